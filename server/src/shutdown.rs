@@ -11,6 +11,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tokio_util::sync::{CancellationToken, WaitForCancellationFuture};
@@ -38,14 +39,22 @@ impl Tasks {
     }
 
     /// Starts a task. The name appears in logs, and in the error of [`Tasks::drain`] if the task does not end.
-    #[expect(clippy::disallowed_methods, reason = "the one place that starts tasks")]
     pub fn spawn<F>(&self, name: &'static str, task: F) -> JoinHandle<Option<F::Output>>
     where
         F: Future + Send + 'static,
         F::Output: Send + 'static,
     {
+        // Boxed, because tokio's code for tasks would otherwise be compiled for each type of future.
+        self.spawn_boxed(name, task.boxed())
+    }
+
+    #[expect(clippy::disallowed_methods, reason = "the one place that starts tasks")]
+    fn spawn_boxed<T: Send + 'static>(
+        &self,
+        name: &'static str,
+        task: BoxFuture<'static, T>,
+    ) -> JoinHandle<Option<T>> {
         let guard = TaskGuard::new(self.running.counter(name));
-        // Combinators, because an async block would store the task twice.
         tokio::spawn(AssertUnwindSafe(task).catch_unwind().map(move |outcome| {
             if outcome.is_err() {
                 tracing::error!(task.name = name, "task `{name}` panicked");
