@@ -51,6 +51,7 @@ mod settings;
 mod shared;
 mod single_use;
 mod store_state;
+mod ticker;
 mod trial_start;
 pub mod wit_type;
 

@@ -1,13 +1,14 @@
-//! `Deadlines`: wakes waiting calls at their deadlines, and decides how long the thread of the ticker sleeps.
+//! `Deadlines`: wakes waiting calls at their deadlines, from a thread of its own.
 //!
 //! The async runtime's timers have a resolution of one millisecond and round up twice. A guest that waits for a CPU
 //! permit would exceed its deadline by up to two ticks. Most calls end long before their deadline, so their timers are
 //! removed without waking the thread.
 
 use std::collections::BTreeMap;
-use std::sync::OnceLock;
+use std::io;
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, Waker};
-use std::thread::{self, Thread};
+use std::thread::{self, JoinHandle, Thread};
 use std::time::Instant;
 
 use parking_lot::{Mutex, MutexGuard};
@@ -25,30 +26,56 @@ struct PendingTimers {
     next: u64,
     /// The time until which the thread sleeps, or has slept. `None` means that it waits to be woken.
     sleeps_until: Option<Instant>,
+    is_stopped: bool,
 }
 
 impl Deadlines {
-    /// Sets the thread that calls [`Self::sleep`]. It is set once.
-    pub(super) fn set_thread(&self, thread: Thread) {
-        let _ = self.thread.set(thread);
+    /// Starts the thread. It calls `on_expired` whenever it has woken tasks. Call this once, before the first timer.
+    pub(super) fn start_thread(
+        self: &Arc<Self>,
+        on_expired: impl Fn() + Send + 'static,
+    ) -> io::Result<JoinHandle<()>> {
+        let deadlines = Arc::clone(self);
+        let thread = thread::Builder::new().name("deadlines".into()).spawn(move || {
+            while deadlines.sleep() {
+                if deadlines.wake_expired(Instant::now()) {
+                    on_expired();
+                }
+            }
+        })?;
+        let _ = self.thread.set(thread.thread().clone());
+        Ok(thread)
     }
 
-    /// Lets the thread sleep until `latest`, until the first deadline, or until it is woken.
-    pub(super) fn sleep(&self, latest: Option<Instant>) {
+    /// Lets the thread end.
+    pub(super) fn stop_thread(&self) {
+        self.pending().is_stopped = true;
+        self.wake_thread();
+    }
+
+    /// Lets the thread sleep until the earliest deadline, or until it is woken. Returns false if it must end.
+    fn sleep(&self) -> bool {
+        let now = Instant::now();
         let until = {
             let mut set = self.pending();
+            if set.is_stopped {
+                return false;
+            }
             let first = set.wakers.first_key_value().map(|((moment, _), _)| *moment);
-            set.sleeps_until = first.into_iter().chain(latest).min();
+            // The timer that woke the thread may be gone. Its time is kept, so that the next one need not wake it again.
+            let planned = set.sleeps_until.filter(|until| *until > now);
+            set.sleeps_until = first.into_iter().chain(planned).min();
             set.sleeps_until
         };
         match until {
-            Some(until) => thread::park_timeout(until.saturating_duration_since(Instant::now())),
+            Some(until) => thread::park_timeout(until.saturating_duration_since(now)),
             None => thread::park(),
         }
+        true
     }
 
     /// Ends the thread's sleep, or the next one if it is awake.
-    pub(super) fn wake_thread(&self) {
+    fn wake_thread(&self) {
         if let Some(thread) = self.thread.get() {
             thread.unpark();
         }
@@ -63,17 +90,19 @@ impl Deadlines {
         }
     }
 
-    /// Wakes the tasks whose timers have expired.
-    pub(super) fn wake_expired(&self, now: Instant) {
+    /// Wakes the tasks whose timers have expired. Returns true if there were any.
+    fn wake_expired(&self, now: Instant) -> bool {
+        let mut has_woken = false;
         loop {
             let mut set = self.pending();
             let Some(first) = set.wakers.first_entry().filter(|first| first.key().0 <= now) else {
-                return;
+                return has_woken;
             };
             let waker = first.remove();
             // Unlock first: the woken task may register another timer.
             drop(set);
             waker.wake();
+            has_woken = true;
         }
     }
 
@@ -114,9 +143,9 @@ impl DeadlineTimer<'_> {
             return Poll::Pending;
         }
         set.wakers.insert((self.moment, number), context.waker().clone());
-        let sleeps_too_long = set.sleeps_until.is_none_or(|until| self.moment < until);
-        drop(set);
-        if sleeps_too_long {
+        if set.sleeps_until.is_none_or(|until| self.moment < until) {
+            set.sleeps_until = Some(self.moment);
+            drop(set);
             self.deadlines.wake_thread();
         }
         Poll::Pending
@@ -138,7 +167,6 @@ impl Drop for DeadlineTimer<'_> {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
     use std::sync::atomic::{AtomicUsize, Ordering};
     use std::task::Wake;
     use std::time::Duration;
@@ -184,19 +212,19 @@ mod tests {
         assert!(deadlines.pending().wakers.is_empty());
     }
 
-    #[test]
-    fn new_timer_ends_a_sleep_without_limit() {
+    #[tokio::test]
+    async fn earlier_timer_ends_the_sleep_of_the_thread() {
         let deadlines = Arc::new(Deadlines::default());
-        let sleeping = thread::spawn({
-            let deadlines = Arc::clone(&deadlines);
-            move || deadlines.sleep(None)
-        });
-        deadlines.set_thread(sleeping.thread().clone());
-        let waker = Arc::new(WakeCounter::default()).into();
-        let mut timer = deadlines.timer_at(Instant::now() + HOUR);
-        assert!(timer.poll(&Context::from_waker(&waker)).is_pending());
-        // Otherwise, this test never ends.
-        sleeping.join().unwrap();
+        let thread = deadlines.start_thread(|| {}).unwrap();
+        let mut late = deadlines.timer_at(Instant::now() + HOUR);
+        assert!(late.poll(&Context::from_waker(Waker::noop())).is_pending());
+        // Otherwise, this test takes an hour.
+        for _ in 0..10 {
+            let soon = Instant::now() + Duration::from_millis(1);
+            deadlines.timer_at(soon).expired().await;
+        }
+        deadlines.stop_thread();
+        thread.join().unwrap();
     }
 
     #[test]

@@ -1,30 +1,22 @@
-//! The wasmtime engines with their settings, and the ticker that interrupts guests at their deadlines.
+//! The wasmtime engines with their settings, and the threads that end guests at their deadlines.
 //!
 //! The *sync* engine runs components without async functions. Their host functions can still wait, on a fiber. The
 //! *concurrent* engine runs components with async functions (WASI 0.3). It is created for the first such component,
 //! because concurrency support is expensive: in a measurement an empty call took 1,109 ns instead of 295 ns.
-//!
-//! The ticker is an OS thread, because it must tick while guests block all async workers. Most calls end before it would
-//! interrupt them, and waking a thread costs more than some calls. So it only looks from time to time whether a guest
-//! runs, and ticks while one does. After the last call it parks, so that an idle node uses no CPU time.
 
 use std::num::NonZeroUsize;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread::JoinHandle;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 pub use protocol::api::handlers::Engine as EngineKind;
 use wasmtime::{Config, Engine, InstanceAllocationStrategy, PoolingAllocationConfig, WasmBacktraceDetails};
 
 use super::deadlines::{DeadlineTimer, Deadlines};
 use super::scheduling::{CpuPermit, CpuPermits, wait_for_first};
+pub use super::ticker::TICK;
+use super::ticker::{RunningGuest, Ticker};
 
-/// The interval at which a running guest checks its deadline.
-pub const TICK: Duration = Duration::from_millis(1);
-/// The interval at which the ticker looks whether a guest runs, while there are calls. A guest can run for this long
-/// before its first tick.
-const WATCH_INTERVAL: Duration = Duration::from_millis(5);
 /// The maximum number of component instances in the pooling allocator. Further calls fail with `Overloaded`.
 pub const INSTANCES_MAX: u32 = 1_000;
 /// The same limit for the concurrent engine, whose instances each serve many calls at a time.
@@ -46,20 +38,9 @@ pub struct Executor {
     kind: EngineKind,
     engine: Engine,
     pub(super) cpu_permits: Arc<CpuPermits>,
-    ticker: Arc<Ticker>,
-    thread: Option<JoinHandle<()>>,
-}
-
-#[derive(Debug, Default)]
-struct Ticker {
-    /// The number of guests that run now. Guests that wait in the host do not count.
-    running: AtomicUsize,
-    /// True if a guest has started to run since the thread last looked.
-    has_run: AtomicBool,
-    /// True while the thread waits for a guest to wake it.
-    parked: AtomicBool,
-    stop: AtomicBool,
-    deadlines: Deadlines,
+    ticker: Ticker,
+    deadlines: Arc<Deadlines>,
+    deadline_thread: Option<JoinHandle<()>>,
 }
 
 impl Executor {
@@ -70,21 +51,18 @@ impl Executor {
         } else {
             Engine::new(&engine_config(kind, false))?
         };
-        let ticker = Arc::new(Ticker::default());
-        let thread = std::thread::Builder::new()
-            .name("epoch-ticker".into())
-            .spawn({
-                let (engine, ticker) = (engine.clone(), Arc::clone(&ticker));
-                move || tick(&engine, &ticker)
-            })
-            .map_err(wasmtime::Error::new)?;
-        ticker.deadlines.set_thread(thread.thread().clone());
+        let ticker = Ticker::start(&engine).map_err(wasmtime::Error::new)?;
+        let deadlines = Arc::<Deadlines>::default();
+        let interrupted = engine.clone();
+        // A guest that runs at its deadline need not wait for the next tick.
+        let thread = deadlines.start_thread(move || interrupted.increment_epoch());
         Ok(Self {
             kind,
             engine,
             cpu_permits: Arc::default(),
             ticker,
-            thread: Some(thread),
+            deadline_thread: Some(thread.map_err(wasmtime::Error::new)?),
+            deadlines,
         })
     }
 
@@ -100,27 +78,17 @@ impl Executor {
 
     /// Registers a running guest until the returned guard is dropped, which must happen when it waits or ends.
     pub fn enter_guest(&self) -> RunningGuest<'_> {
-        let ticker = &*self.ticker;
-        // Written only if necessary, because all workers read it.
-        if !ticker.has_run.load(Ordering::Relaxed) {
-            ticker.has_run.store(true, Ordering::Relaxed);
-        }
-        // `SeqCst` orders this with `Ticker::park`: either `park` sees this guest, or this guest sees `parked`.
-        ticker.running.fetch_add(1, Ordering::SeqCst);
-        if ticker.parked.load(Ordering::SeqCst) && ticker.parked.swap(false, Ordering::SeqCst) {
-            ticker.deadlines.wake_thread();
-        }
-        RunningGuest { ticker }
+        self.ticker.enter_guest()
     }
 
     /// Creates a timer for a guest that waits.
     pub(super) fn deadline_timer(&self, moment: Instant) -> DeadlineTimer<'_> {
-        self.ticker.deadlines.timer_at(moment)
+        self.deadlines.timer_at(moment)
     }
 
     /// Wakes all guests that wait, so that they notice a killed handler.
     pub(super) fn wake_waiting_guests(&self) {
-        self.ticker.deadlines.wake_all();
+        self.deadlines.wake_all();
     }
 
     /// Waits for a CPU permit before a call starts. Returns false if the deadline passes first.
@@ -136,61 +104,10 @@ impl Executor {
 
 impl Drop for Executor {
     fn drop(&mut self) {
-        self.ticker.stop.store(true, Ordering::SeqCst);
-        if let Some(thread) = self.thread.take() {
-            self.ticker.deadlines.wake_thread();
+        self.deadlines.stop_thread();
+        if let Some(thread) = self.deadline_thread.take() {
             let _ = thread.join();
         }
-    }
-}
-
-/// A guest that runs.
-#[derive(Debug)]
-pub struct RunningGuest<'e> {
-    ticker: &'e Ticker,
-}
-
-impl Drop for RunningGuest<'_> {
-    fn drop(&mut self) {
-        self.ticker.running.fetch_sub(1, Ordering::SeqCst);
-    }
-}
-
-fn tick(engine: &Engine, ticker: &Ticker) {
-    let mut was_parked = true;
-    let mut next_tick_at = Instant::now();
-    while !ticker.stop.load(Ordering::SeqCst) {
-        let is_running = ticker.running.load(Ordering::SeqCst) > 0;
-        let has_run = ticker.has_run.swap(false, Ordering::Relaxed);
-        let now = Instant::now();
-        if is_running && !was_parked {
-            // Add to the previous due time, so that delays do not add up. Missed ticks are not repeated.
-            let due = now.max(next_tick_at + TICK);
-            ticker.deadlines.sleep(Some(due));
-            // The deadline of a waiting guest can end the sleep earlier.
-            if Instant::now() >= due {
-                next_tick_at = due;
-                engine.increment_epoch();
-            }
-        } else if is_running || has_run {
-            was_parked = false;
-            ticker.deadlines.sleep(Some(now + WATCH_INTERVAL));
-        } else {
-            was_parked = true;
-            ticker.park();
-        }
-        ticker.deadlines.wake_expired(Instant::now());
-    }
-}
-
-impl Ticker {
-    /// Parks the thread until a guest runs or the deadline of a waiting one passes, unless a guest already runs.
-    fn park(&self) {
-        self.parked.store(true, Ordering::SeqCst);
-        if self.running.load(Ordering::SeqCst) == 0 && !self.stop.load(Ordering::SeqCst) {
-            self.deadlines.sleep(None);
-        }
-        self.parked.store(false, Ordering::SeqCst);
     }
 }
 
@@ -250,45 +167,5 @@ fn has_enough_address_space() -> bool {
             0,
         );
         at != libc::MAP_FAILED && libc::munmap(at, RESERVATION_PROBE_BYTES) == 0
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// A time limit far above the few ticks that parking takes.
-    const WATCHDOG: Duration = Duration::from_secs(60);
-
-    fn wait_until_parked(ticker: &Ticker) {
-        let began = Instant::now();
-        while !ticker.parked.load(Ordering::SeqCst) {
-            assert!(began.elapsed() < WATCHDOG, "the ticker parks when nothing runs");
-            std::thread::yield_now();
-        }
-    }
-
-    #[test]
-    fn ticker_parks_when_idle() {
-        let executor = Executor::new(EngineKind::Sync).unwrap();
-        let wasm = wat::parse_str("(module (func (export \"f\") (loop br 0)))").unwrap();
-        let module = wasmtime::Module::new(executor.engine(), wasm).unwrap();
-        // Start each round with a parked ticker: with a lost wake-up, the loop would never end.
-        for _ in 0..20 {
-            wait_until_parked(&executor.ticker);
-            let running = executor.enter_guest();
-            let mut store = wasmtime::Store::new(executor.engine(), ());
-            store.set_epoch_deadline(1);
-            let instance = wasmtime::Instance::new(&mut store, &module, &[]).unwrap();
-            let spin = instance.get_typed_func::<(), ()>(&mut store, "f").unwrap();
-            let trap = spin.call(&mut store, ()).unwrap_err();
-            assert_eq!(
-                trap.downcast_ref::<wasmtime::Trap>(),
-                Some(&wasmtime::Trap::Interrupt)
-            );
-            assert!(!executor.ticker.parked.load(Ordering::SeqCst));
-            drop(running);
-        }
-        assert_eq!(executor.ticker.running.load(Ordering::SeqCst), 0);
     }
 }

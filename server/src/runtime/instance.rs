@@ -342,6 +342,10 @@ async fn run_until_deadline<F: Future>(
     let mut moment = deadline.time();
     let mut timer = executor.deadline_timer(moment);
     std::future::poll_fn(|context| {
+        // With a permit that came just now, the guest would run until the next tick, and delay the end of others.
+        if cpu_permit.is_preempted() && Instant::now() >= deadline.time() {
+            return Poll::Ready(None);
+        }
         let running = executor.enter_guest();
         let polled = timing::with_timing(is_timed, || future.as_mut().poll(context));
         drop(running);

@@ -85,12 +85,19 @@ impl LoadScore {
 pub(super) struct CpuPermit {
     /// The number of slices of the active call, without the first.
     slices: AtomicU32,
+    /// True while the guest has yielded and waits for a permit to continue.
+    is_preempted: AtomicBool,
     /// Allows a call without a permit to skip the lock.
     has_permit: AtomicBool,
     permit: Mutex<Option<OwnedSemaphorePermit>>,
 }
 
 impl CpuPermit {
+    /// Returns true if the guest would use another slice when it is polled.
+    pub(super) fn is_preempted(&self) -> bool {
+        self.is_preempted.load(Ordering::Relaxed)
+    }
+
     /// Releases the permit, because the guest is not running.
     pub(super) fn release(&self) {
         if self.has_permit.load(Ordering::Relaxed) && self.has_permit.swap(false, Ordering::AcqRel) {
@@ -121,9 +128,11 @@ pub(super) fn yield_slice(
     let (cpu_permit, cpu_permits) = (Arc::clone(cpu_permit), Arc::clone(cpu_permits));
     Box::pin(async move {
         cpu_permit.release();
+        cpu_permit.is_preempted.store(true, Ordering::Relaxed);
         // Yield even if a permit is free, so that timers and sockets are polled between two slices.
         tokio::task::yield_now().await;
         wait_for_first(&cpu_permit, &cpu_permits).await;
+        cpu_permit.is_preempted.store(false, Ordering::Relaxed);
     })
 }
 
