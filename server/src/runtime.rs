@@ -211,7 +211,7 @@ impl Runtime {
             EngineKind::Concurrent => (&self.concurrent_engine()?.executor, self.cache.concurrent()),
         };
         let engine = executor.engine();
-        let component = Component::from_binary(engine, wasm).map_err(Error::Compile)?;
+        let component = executor.compile(wasm).map_err(Error::Compile)?;
         let in_memory = cache.store_or_keep_in_memory(&hash, &component);
         // Map the code from the cache if possible, so that home and its children share the pages.
         let component = cache.load(engine, &hash).unwrap_or(component);

@@ -10,6 +10,7 @@ use std::thread::JoinHandle;
 use std::time::Instant;
 
 pub use protocol::api::handlers::Engine as EngineKind;
+use wasmtime::component::Component;
 use wasmtime::{Config, Engine, InstanceAllocationStrategy, PoolingAllocationConfig, WasmBacktraceDetails};
 
 use super::deadlines::{DeadlineTimer, Deadlines};
@@ -74,6 +75,15 @@ impl Executor {
     /// Returns the wasmtime engine.
     pub fn engine(&self) -> &Engine {
         &self.engine
+    }
+
+    /// Compiles a component for this engine. Blocks.
+    #[expect(unsafe_code, reason = "compiled code is loaded and will be run")]
+    pub(super) fn compile(&self, wasm: &[u8]) -> wasmtime::Result<Component> {
+        // An engine keeps the buffers of its compiler for as long as it exists, so another one compiles.
+        let code = Engine::new(&engine_config(self.kind, false))?.precompile_component(wasm)?;
+        // SAFETY: wasmtime has just created these bytes.
+        unsafe { Component::deserialize(&self.engine, code) }
     }
 
     /// Registers a running guest until the returned guard is dropped, which must happen when it waits or ends.
