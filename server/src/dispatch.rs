@@ -140,6 +140,12 @@ fn check_length(function: &FunctionPath, what: &str, len: usize) -> Result<(), S
 /// The pending reply of a dispatched call. Dropping the future cancels the call.
 pub type ReplyFuture<'a> = Pin<Box<dyn Future<Output = Result<Reply, CallError>> + Send + 'a>>;
 
+/// Creates a future directly on the heap. `Box::pin` creates it on the stack and copies all of it, although most of a
+/// future is unused until it runs.
+pub fn boxed_in_place<F: Future>(create: impl FnOnce() -> F) -> Pin<Box<F>> {
+    Box::into_pin(Box::write(Box::new_uninit(), create()))
+}
+
 /// A destination for calls.
 pub trait Dispatch: Send + Sync + 'static {
     /// Runs the call and returns exactly one reply or error by its deadline.

@@ -26,7 +26,7 @@ use super::kill_switch::KillSwitch;
 use super::program;
 use super::scheduling::{self, CpuPermit, FIRST_TICKS};
 use super::store_state::{CallContext, MovingDeadline, StoreState};
-use crate::dispatch::BodyStream;
+use crate::dispatch::{BodyStream, boxed_in_place};
 
 /// A store with one instance.
 pub(super) struct Instance {
@@ -194,8 +194,9 @@ impl Instance {
             failure::call_error(deployed.context(), &what, self.store.data_mut(), &error)
         })?;
         let outcome = {
-            // Pinned here to avoid a copy into another future, because it is large.
-            let called = pin!(export.call_async(&mut self.store, args));
+            // Boxed, because it is large, and each future that contains it would copy it.
+            let mut called = boxed_in_place(|| export.call_async(&mut self.store, args));
+            let called = called.as_mut();
             let guards = (&*self.cpu_permit, &*deployed.kill_switch);
             run_until_deadline(executor, &deadline, since.is_some(), guards, called).await
         };

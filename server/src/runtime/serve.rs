@@ -25,7 +25,7 @@ use super::shared;
 use super::store_state::{CallContext, CallName};
 use exchange::HttpExchange;
 
-use crate::dispatch::{Call, Dispatch, Dispatcher, Reply, ReplyFuture, check_result};
+use crate::dispatch::{Call, Dispatch, Dispatcher, Reply, ReplyFuture, boxed_in_place, check_result};
 use crate::telemetry::{OpenSpan, fields, status_from_http};
 
 impl Dispatch for Runtime {
@@ -88,7 +88,7 @@ impl Dispatch for BoundFunction {
         match self.deployed(&call) {
             Some(deployed) => {
                 let (checkout, args) = try_warm_instance(&deployed, call)?;
-                Ok(Box::pin(run_warm(checkout, self.index, args)))
+                Ok(boxed_in_place(|| run_warm(checkout, self.index, args)))
             }
             None => Err(call),
         }
@@ -170,7 +170,7 @@ impl Runtime {
         mut call: Call,
     ) -> ReplyFuture<'_> {
         if call.trace.sampled {
-            return Box::pin(self.serve_traced(deployed, call));
+            return boxed_in_place(|| self.serve_traced(deployed, call));
         }
         let invocation = match index {
             Some(index) => Ok(Invocation::Function(index)),
@@ -184,12 +184,12 @@ impl Runtime {
                     arrived: None,
                     span: None,
                 };
-                Box::pin(self.serve_http(exchange, request))
+                boxed_in_place(|| self.serve_http(exchange, request))
             }
             Ok(invocation) => {
                 if let Invocation::Function(index) = invocation {
                     match try_warm_instance(&deployed, call) {
-                        Ok((checkout, args)) => return Box::pin(run_warm(checkout, index, args)),
+                        Ok((checkout, args)) => return boxed_in_place(|| run_warm(checkout, index, args)),
                         Err(returned) => call = returned,
                     }
                 }
