@@ -70,6 +70,7 @@ use tokio::sync::watch;
 
 use crate::cluster;
 use crate::cluster::access::Access;
+use crate::dispatch::boxed_in_place;
 use crate::edges::Edges;
 use crate::load_tests::LoadTests;
 use crate::logs::Logs;
@@ -274,7 +275,10 @@ pub async fn serve_ingress(listener: Listener, context: Arc<Context>, tasks: Tas
         if let Some(peer) = request.extensions().get::<Peer>().copied() {
             forwarded::set_headers(request.headers_mut(), peer, &proxies);
         }
-        async move { Ok::<_, std::convert::Infallible>(ingress::respond(&context, &tasks, request).await) }
+        // Boxed, because each service around this one would copy it.
+        boxed_in_place(|| async move {
+            Ok::<_, std::convert::Infallible>(ingress::respond(&context, &tasks, request).await)
+        })
     });
     let serving = connections::serve(sockets, service, ClientKind::External, tasks.clone());
     tokio::select! {

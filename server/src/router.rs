@@ -24,7 +24,9 @@ use protocol::{
     CallError, ErrorCode, FunctionPath, HandlerName, SpanKind, SpanStatus, TraceContext, Transport, edge_name,
 };
 
-use crate::dispatch::{BodyStream, Call, Dispatch, Dispatcher, HOPS_MAX, Reply, ReplyFuture, check_result};
+use crate::dispatch::{
+    BodyStream, Call, Dispatch, Dispatcher, HOPS_MAX, Reply, ReplyFuture, boxed_in_place, check_result,
+};
 use crate::edges::{CallStatus, CompletedCall, EdgeCounters, EdgeKey, Edges};
 use crate::faults::Faults;
 use crate::shutdown::Tasks;
@@ -575,7 +577,7 @@ fn failed_status(error: &CallError) -> SpanStatus {
 
 impl Dispatch for Router {
     fn dispatch(&self, call: Call) -> ReplyFuture<'_> {
-        Box::pin(self.route(call, None))
+        boxed_in_place(|| self.route(call, None))
     }
 
     fn bind(

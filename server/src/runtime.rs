@@ -66,7 +66,7 @@ use protocol::HandlerName;
 use protocol::control::{InstanceMetrics, InstancePolicy};
 use rustc_hash::FxHashMap;
 use tokio::sync::Notify;
-use wasmtime::component::{Component, Linker};
+use wasmtime::component::Linker;
 
 use crate::clock::Clock;
 use crate::dispatch::Dispatcher;

@@ -13,6 +13,9 @@ use crate::value::{Reader, ValueError, put_bytes, put_leb};
 /// Maximum number of headers.
 pub const HEADERS_MAX: usize = 128;
 
+/// Room for everything before the body, in bytes. Most messages need less, so their body is copied only once.
+const HEAD_CAPACITY: usize = 768;
+
 /// Name of the built-in interface.
 pub const INTERFACE: &str = "cleave:http/exchange@0.1.0";
 /// Name of its function.
@@ -55,18 +58,23 @@ impl Request {
         self.path.split_once('?').map_or(&self.path, |(path, _)| path)
     }
 
+    /// Returns the method and the route, such as `GET /cart`.
+    pub fn name(&self) -> String {
+        [&self.method, " ", self.route()].concat()
+    }
+
     /// Encodes the arguments of the call.
     pub fn encode(&self) -> Bytes {
-        let mut out = Vec::with_capacity(256 + self.body.len());
+        let mut out = Vec::with_capacity(HEAD_CAPACITY + self.body.len());
         for text in [&self.method, &self.scheme, &self.authority, &self.path] {
             put_bytes(&mut out, text.as_bytes());
         }
-        put_headers(&mut out, &self.headers);
+        put_headers(&mut out, self.headers.len(), pairs(&self.headers));
         put_bytes(&mut out, &self.body);
         out.into()
     }
 
-    /// Decodes the arguments of a call. The body is not copied.
+    /// Decodes the arguments of a call. The body and the values of headers are not copied.
     pub fn decode(bytes: &Bytes) -> Result<Self, ValueError> {
         let mut reader = Reader::new(bytes);
         let request = Self {
@@ -74,7 +82,7 @@ impl Request {
             scheme: reader.str()?.to_owned(),
             authority: reader.str()?.to_owned(),
             path: reader.str()?.to_owned(),
-            headers: read_headers(&mut reader)?,
+            headers: read_headers(&mut reader, |value| bytes.slice_ref(value))?,
             body: bytes.slice_ref(reader.bytes()?),
         };
         reader.finish()?;
@@ -85,19 +93,15 @@ impl Request {
 impl Response {
     /// Encodes the result of the call.
     pub fn encode(&self) -> Bytes {
-        let mut out = Vec::with_capacity(256 + self.body.len());
-        put_leb(&mut out, u64::from(self.status));
-        put_headers(&mut out, &self.headers);
-        put_bytes(&mut out, &self.body);
-        out.into()
+        encode_response(self.status, self.headers.len(), pairs(&self.headers), &self.body)
     }
 
-    /// Decodes the result of a call. The body is not copied.
+    /// Decodes the result of a call. The body and the values of headers are not copied.
     pub fn decode(bytes: &Bytes) -> Result<Self, ValueError> {
         let mut reader = Reader::new(bytes);
         let response = Self {
             status: reader.unsigned()?,
-            headers: read_headers(&mut reader)?,
+            headers: read_headers(&mut reader, |value| bytes.slice_ref(value))?,
             body: bytes.slice_ref(reader.bytes()?),
         };
         reader.finish()?;
@@ -105,37 +109,57 @@ impl Response {
     }
 }
 
+/// Encodes a [`Response`] from borrowed parts. `count` must be the number of headers.
+pub fn encode_response<'a>(
+    status: u16,
+    count: usize,
+    headers: impl Iterator<Item = (&'a str, &'a [u8])>,
+    body: &[u8],
+) -> Bytes {
+    let mut out = Vec::with_capacity(HEAD_CAPACITY + body.len());
+    put_leb(&mut out, u64::from(status));
+    put_headers(&mut out, count, headers);
+    put_bytes(&mut out, body);
+    out.into()
+}
+
 /// Encodes the trailers of a streamed body.
 pub fn encode_trailers(trailers: &Headers) -> Bytes {
     let mut out = Vec::new();
-    put_headers(&mut out, trailers);
+    put_headers(&mut out, trailers.len(), pairs(trailers));
     out.into()
 }
 
 /// Decodes the trailers of a streamed body.
 pub fn decode_trailers(bytes: &[u8]) -> Result<Headers, ValueError> {
     let mut reader = Reader::new(bytes);
-    let trailers = read_headers(&mut reader)?;
+    let trailers = read_headers(&mut reader, Bytes::copy_from_slice)?;
     reader.finish()?;
     Ok(trailers)
 }
 
-fn put_headers(out: &mut Vec<u8>, headers: &Headers) {
-    put_leb(out, headers.len() as u64);
+fn pairs(headers: &Headers) -> impl Iterator<Item = (&str, &[u8])> {
+    headers.iter().map(|(name, value)| (name.as_str(), &**value))
+}
+
+fn put_headers<'a>(out: &mut Vec<u8>, count: usize, headers: impl Iterator<Item = (&'a str, &'a [u8])>) {
+    put_leb(out, count as u64);
     for (name, value) in headers {
         put_bytes(out, name.as_bytes());
         put_bytes(out, value);
     }
 }
 
-fn read_headers(reader: &mut Reader<'_>) -> Result<Headers, ValueError> {
+fn read_headers(reader: &mut Reader<'_>, to_bytes: impl Fn(&[u8]) -> Bytes) -> Result<Headers, ValueError> {
     let count = reader.count(2)?;
     if count > HEADERS_MAX {
         return Err(ValueError::IntegerOutOfRange);
     }
-    (0..count)
-        .map(|_| Ok((reader.str()?.to_owned(), Bytes::copy_from_slice(reader.bytes()?))))
-        .collect()
+    let mut headers = Vec::with_capacity(count);
+    for _ in 0..count {
+        headers.push((reader.str()?.to_owned(), to_bytes(reader.bytes()?)));
+    }
+    Ok(headers)
 }
 
 #[cfg(test)]

@@ -17,6 +17,10 @@ where
     if body.size_hint().lower() > bytes_max as u64 {
         return Err(Failure::too_large(bytes_max as u64));
     }
+    // Most requests have no body.
+    if body.is_end_stream() {
+        return Ok(Bytes::new());
+    }
     let collected = Limited::new(body, bytes_max).collect();
     match tokio::time::timeout_at(deadline, collected).await {
         Err(_) => Err(Failure::request_timeout()),

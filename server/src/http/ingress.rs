@@ -76,22 +76,19 @@ pub(super) async fn respond(
     let head = context.sampler.sample(inbound);
     let span = open_span(context, &head, inbound.is_some(), &request);
     let trace = span.as_ref().map_or(head, OpenSpan::context);
-    let wants_json = error_page::prefers_json(request.headers());
+    let (parts, body) = request.into_parts();
+    let request = Request::from_parts(parts, ());
     let is_head = *request.method() == Method::HEAD;
-    let is_local = is_local(&request);
-    let outcome = forward_to_handler(context, tasks, request, trace, began).await;
+    let outcome = forward_to_handler(context, tasks, (&request, body), trace, began).await;
     let (mut response, failed) = match outcome {
         RequestOutcome::Answered(answer) => match answer.build(is_head, tasks) {
             Ok(response) => (response, None),
-            Err(failure) => (
-                error_response(context, &failure, is_local, trace, wants_json),
-                None,
-            ),
+            Err(failure) => (error_response(context, &request, &failure, trace), None),
         },
         RequestOutcome::Redirected(to) => (redirect(StatusCode::PERMANENT_REDIRECT, &to), None),
-        RequestOutcome::Trace(id) => (redirect_to_trace(context, is_local, id), None),
+        RequestOutcome::Trace(id) => (redirect_to_trace(context, is_local(&request), id), None),
         RequestOutcome::Failed(failure, error) => {
-            let response = error_response(context, &failure, is_local, trace, wants_json);
+            let response = error_response(context, &request, &failure, trace);
             (response, Some(failed_status(&failure, error)))
         }
     };
@@ -151,7 +148,7 @@ fn failed_status(failure: &Failure, error: Option<CallError>) -> SpanStatus {
 async fn forward_to_handler(
     context: &Context,
     tasks: &Tasks,
-    request: Request<Incoming>,
+    (request, incoming): (&Request<()>, Incoming),
     trace: TraceContext,
     began: Instant,
 ) -> RequestOutcome {
@@ -166,8 +163,7 @@ async fn forward_to_handler(
         Ok(Target::Trace(id)) => return RequestOutcome::Trace(id),
         Err(failure) => return failure.into(),
     };
-    let (parts, incoming) = request.into_parts();
-    let mut headers = forwarded_headers(&parts.headers);
+    let mut headers = forwarded_headers(request.headers());
     let own = [(TRACEPARENT, trace.to_header()), (X_FORWARDED_PREFIX, prefix)];
     for (name, value) in own.into_iter().filter(|(_, value)| !value.is_empty()) {
         // A request with the maximum number of headers is still forwarded.
@@ -179,13 +175,13 @@ async fn forward_to_handler(
         return Failure::too_many_headers(headers.len(), HEADERS_MAX).into();
     }
     let deadline = began + context.ingress_timeout;
-    let body = match RequestBody::receive(context, tasks, &parts.headers, incoming, deadline).await {
+    let body = match RequestBody::receive(context, tasks, request.headers(), incoming, deadline).await {
         Ok(body) => body,
         Err(failure) => return failure.into(),
     };
     let exchange = http_call::Request {
-        method: parts.method.as_str().to_owned(),
-        scheme: forwarded::scheme(&parts.headers).to_owned(),
+        method: request.method().as_str().to_owned(),
+        scheme: forwarded::scheme(request.headers()).to_owned(),
         authority,
         path,
         headers,
@@ -272,16 +268,15 @@ fn redirect_to_trace(context: &Context, is_local: bool, id: TraceId) -> Response
 
 fn error_response(
     context: &Context,
+    request: &Request<()>,
     failure: &Failure,
-    is_local: bool,
     trace: TraceContext,
-    wants_json: bool,
 ) -> Response<ResponseBody> {
     let failure = failure.clone().with_trace_id(trace.trace_id);
-    let mut response = if wants_json {
+    let mut response = if error_page::prefers_json(request.headers()) {
         error_page::problem_response(&failure)
     } else {
-        error_page::html_response(&failure, &trace_url(context, is_local, trace.trace_id))
+        error_page::html_response(&failure, &trace_url(context, is_local(request), trace.trace_id))
     };
     if let Some(seconds) = failure.retry_after() {
         response.headers_mut().insert(RETRY_AFTER, seconds);

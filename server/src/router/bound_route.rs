@@ -11,7 +11,7 @@ use protocol::{FunctionPath, HandlerName, SpanStatus};
 
 use super::table::{Route, RouteTable};
 use super::{Router, SpanFields, edge_record, failed_status, validate};
-use crate::dispatch::{Call, Dispatch, ReplyFuture};
+use crate::dispatch::{Call, Dispatch, ReplyFuture, boxed_in_place};
 
 /// Dispatches the calls of one caller to one function.
 pub(super) struct BoundRoute {
@@ -118,7 +118,7 @@ impl Dispatch for BoundRoute {
         );
         match self.try_fast_path(call) {
             Ok(reply) => reply,
-            Err(call) => Box::pin(self.router.route(call, Some(self))),
+            Err(call) => boxed_in_place(|| self.router.route(call, Some(self))),
         }
     }
 }

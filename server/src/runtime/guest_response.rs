@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
+use http::HeaderMap;
 use http_body::Frame;
 use http_body_util::BodyExt as _;
 use protocol::http_call::{self, HEADERS_MAX};
@@ -27,8 +28,10 @@ const WHOLE_TIMEOUT: Duration = Duration::from_millis(2);
 
 /// A response whose head has arrived.
 pub(super) struct GuestResponse {
-    /// Status, headers and the first bytes of the body.
-    head: http_call::Response,
+    status: u16,
+    headers: HeaderMap,
+    /// The first bytes of the body.
+    first: Bytes,
     /// The streamed rest of the body.
     rest: Option<GuestBody>,
 }
@@ -82,18 +85,19 @@ impl GuestResponse {
                 }
             }
         };
-        let headers = parts.headers.iter();
-        let head = http_call::Response {
-            status: parts.status.as_u16(),
-            headers: headers
-                .map(|(name, value)| (name.as_str().to_owned(), Bytes::copy_from_slice(value.as_bytes())))
-                .collect(),
-            body: first.freeze(),
-        };
         Ok(Self {
-            head,
+            status: parts.status.as_u16(),
+            headers: parts.headers,
+            first: first.freeze(),
             rest: (!is_whole).then_some(body),
         })
+    }
+
+    /// Encodes everything except the streamed rest.
+    fn encode(&self) -> Bytes {
+        let headers = self.headers.iter();
+        let headers = headers.map(|(name, value)| (name.as_str(), value.as_bytes()));
+        http_call::encode_response(self.status, self.headers.len(), headers, &self.first)
     }
 }
 
@@ -114,7 +118,7 @@ impl ActiveRequest {
         })?;
         // Taken first, because the guest of a response that is refused must not wait for a reader.
         let body = response.rest.take();
-        if response.head.headers.len() > HEADERS_MAX {
+        if response.headers.len() > HEADERS_MAX {
             return Err(failure::too_many_headers(handler, name));
         }
         let outgoing = context
@@ -122,10 +126,10 @@ impl ActiveRequest {
             .map_or(Duration::ZERO, |context| context.outgoing_time);
         let times = self.since.zip(ran);
         Ok(FinishedCall {
-            value: response.head.encode(),
+            value: response.encode(),
             stages: times.map(|(since, ran)| stages(since, lowered, ran, Instant::now(), outgoing)),
-            context,
-            http_status: Some(response.head.status),
+            logs: context.map(|context| context.logs),
+            http_status: Some(response.status),
             body: body.map(|body| BodyStream::for_reply(body, Arc::clone(&self.progress))),
         })
     }

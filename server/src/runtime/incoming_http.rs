@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use futures_util::FutureExt as _;
+use http::HeaderValue;
 use protocol::http_call::Request;
 use tokio::sync::oneshot;
 use wasmtime::Store;
@@ -175,10 +176,10 @@ pub(super) fn http_request(
     head: Request,
     rest: Option<BodyStream>,
 ) -> wasmtime::Result<(http::Request<WasiBody>, Option<RequestGuard>)> {
-    let uri = format!("{}://{}{}", head.scheme, head.authority, head.path);
+    let uri = [&head.scheme, "://", &head.authority, &head.path].concat();
     let mut builder = http::Request::builder().method(head.method.as_str()).uri(uri);
-    for (name, value) in &head.headers {
-        builder = builder.header(name.as_str(), value.as_ref());
+    for (name, value) in head.headers {
+        builder = builder.header(name.as_str(), HeaderValue::from_maybe_shared(value)?);
     }
     let (body, guard) = request_body(head.body, rest);
     Ok((builder.body(body)?, guard))

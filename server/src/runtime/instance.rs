@@ -23,6 +23,7 @@ use super::guest_response::{ActiveRequest, HandledRequest};
 use super::incoming_http::{self, Abandoned, IncomingRequest};
 use super::instance_stats::TerminationReason;
 use super::kill_switch::KillSwitch;
+use super::line_recorder::SpanLogs;
 use super::program;
 use super::scheduling::{self, CpuPermit, FIRST_TICKS};
 use super::store_state::{CallContext, MovingDeadline, StoreState};
@@ -49,8 +50,8 @@ pub(super) struct FinishedCall {
     pub(super) value: Bytes,
     /// The stages, if the call is sampled.
     pub(super) stages: Option<CalleeStages>,
-    /// The context with the log lines of the call, if it is sampled.
-    pub(super) context: Option<CallContext>,
+    /// The log lines for the span, if the call is sampled.
+    pub(super) logs: Option<SpanLogs>,
     /// The status of an HTTP response.
     pub(super) http_status: Option<u16>,
     /// The streamed rest of an HTTP response.
@@ -59,11 +60,11 @@ pub(super) struct FinishedCall {
 
 impl FinishedCall {
     /// Creates the result of a call that ended without returning.
-    fn without_stages(value: Bytes, context: Option<CallContext>) -> Self {
+    fn without_stages(value: Bytes, logs: Option<SpanLogs>) -> Self {
         Self {
             value,
             stages: None,
-            context,
+            logs,
             http_status: None,
             body: None,
         }
@@ -206,32 +207,23 @@ impl Instance {
         match outcome {
             Some(Ok(lifted)) => {
                 self.cpu_permit.release();
-                let context = since.map(|_| self.take_call());
-                let stages = since
-                    .zip(end)
-                    .zip(context.as_ref())
-                    .map(|((since, end), context)| {
-                        let lowered = stopwatch.and_then(|watch| watch.lowered_at()).unwrap_or(since);
-                        stages(
-                            since,
-                            lowered,
-                            lifted.started_at.unwrap_or(end),
-                            end,
-                            context.outgoing_time,
-                        )
-                    });
+                let outgoing = self.store.data().call.outgoing_time;
+                let stages = since.zip(end).map(|(since, end)| {
+                    let lowered = stopwatch.and_then(|watch| watch.lowered_at()).unwrap_or(since);
+                    stages(since, lowered, lifted.started_at.unwrap_or(end), end, outgoing)
+                });
                 Ok(FinishedCall {
                     value: lifted.bytes,
                     stages,
-                    context,
+                    logs: since.map(|_| self.take_logs()),
                     http_status: None,
                     body: None,
                 })
             }
             Some(Err(error)) => {
                 if let Some(value) = program::exit_result(&error, &self.store.data().call) {
-                    let context = since.map(|_| self.take_call());
-                    return Ok(FinishedCall::without_stages(value, context));
+                    let logs = since.map(|_| self.take_logs());
+                    return Ok(FinishedCall::without_stages(value, logs));
                 }
                 let what = function.path.to_string();
                 let guest = self.store.data_mut();
@@ -265,7 +257,7 @@ impl Instance {
         let deadline = self.store.data().call.moving_deadline();
         let active = ActiveRequest {
             handler: name.clone(),
-            name: format!("{} {}", request.head.method, request.head.route()),
+            name: request.head.name(),
             settings: Arc::clone(&self.store.data().settings),
             progress: Arc::clone(&request.progress),
             since,
@@ -315,6 +307,11 @@ impl Instance {
         // The wait does not count as run time.
         self.store.set_epoch_deadline(FIRST_TICKS);
         came
+    }
+
+    /// Removes and returns the log lines for the span of the call that ended.
+    fn take_logs(&mut self) -> SpanLogs {
+        std::mem::take(&mut self.store.data_mut().call.logs)
     }
 
     /// Removes and returns the context of the call that ended, with the log lines for its span.

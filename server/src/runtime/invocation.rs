@@ -82,7 +82,7 @@ impl Invocation {
 fn name_request_span(span: &mut OpenSpan, request: &http_call::Request) {
     let text = |text: &str| Value::Text(text.into());
     let record = span.span_mut();
-    record.name = format!("{} {}", request.method, request.route()).into();
+    record.name = request.name().into();
     record.attributes.extend([
         (fields::HTTP_REQUEST_METHOD.into(), text(&request.method)),
         (fields::URL_PATH.into(), text(request.route())),

@@ -105,7 +105,7 @@ impl Runtime {
                 let own = instance.take_call();
                 let end = own.termination_reason;
                 if let Some(span) = span {
-                    add_logs(span, own);
+                    add_logs(span, own.logs);
                 }
                 deployed.load_score.record_failure();
                 checkout.end(end.unwrap_or_else(|| TerminationReason::from_error(&error)));

@@ -20,6 +20,7 @@ use super::failure;
 use super::instance::{FinishedCall, Instance};
 use super::instance_stats::TerminationReason;
 use super::invocation::Invocation;
+use super::line_recorder::SpanLogs;
 use super::pool::{Checkout, InstancePool};
 use super::shared;
 use super::store_state::{CallContext, CallName};
@@ -240,9 +241,9 @@ impl Runtime {
                 if let Some(span) = &mut span {
                     completed.record_in_span(span);
                 }
-                let (reply, context) = completed.into_reply();
-                if let Some((span, context)) = span.as_mut().zip(context) {
-                    add_logs(span, context);
+                let (reply, logs) = completed.into_reply();
+                if let Some((span, logs)) = span.as_mut().zip(logs) {
+                    add_logs(span, logs);
                 }
                 Ok(reply)
             }
@@ -315,7 +316,7 @@ impl Runtime {
         let mut spoiled = None;
         let outcome = outcome.and_then(|finished| {
             if let Err(error) = check_result(&call.function, &finished.value) {
-                spoiled = Some(finished.context);
+                spoiled = Some(finished.logs);
                 return Err(error);
             }
             Ok(finished)
@@ -339,8 +340,8 @@ impl Runtime {
                         .unwrap_or_else(|| TerminationReason::from_error(&error)),
                 };
                 if let Some(span) = span {
-                    // If only the result was invalid, the call's context was already taken.
-                    add_logs(span, spoiled.flatten().unwrap_or(own));
+                    // If only the result was invalid, the call's log lines were already taken.
+                    add_logs(span, spoiled.flatten().unwrap_or(own.logs));
                 }
                 deployed.load_score.record_failure();
                 checkout.end(end);
@@ -391,15 +392,15 @@ impl Completed {
         self.returns_result && self.finished.value.first() == Some(&1)
     }
 
-    /// Returns the reply, and the context with the log lines for the span.
-    fn into_reply(self) -> (Reply, Option<CallContext>) {
+    /// Returns the reply, and the log lines for the span.
+    fn into_reply(self) -> (Reply, Option<SpanLogs>) {
         let reply = Reply {
             is_err: self.is_err(),
             stages: self.finished.stages,
             body: self.finished.body,
             ..Reply::new(self.finished.value)
         };
-        (reply, self.finished.context)
+        (reply, self.finished.logs)
     }
 
     fn record_in_span(&self, span: &mut OpenSpan) {
@@ -419,11 +420,11 @@ impl Completed {
     }
 }
 
-pub(super) fn add_logs(span: &mut OpenSpan, guest: CallContext) {
+pub(super) fn add_logs(span: &mut OpenSpan, logs: SpanLogs) {
     let record = span.span_mut();
-    record.logs = guest.logs.lines;
-    if guest.logs.dropped > 0 {
-        let dropped = Value::Int(guest.logs.dropped as i64);
+    record.logs = logs.lines;
+    if logs.dropped > 0 {
+        let dropped = Value::Int(logs.dropped as i64);
         record.attributes.push((fields::LOGS_DROPPED.into(), dropped));
     }
 }

@@ -68,7 +68,7 @@ pub(super) enum CallName {
 impl CallName {
     /// Returns the name of an HTTP request: its method and path, truncated to [`REQUEST_NAME_BYTES_MAX`].
     pub(super) fn from_request(request: &Request) -> Self {
-        let name = format!("{} {}", request.method, request.route());
+        let name = request.name();
         Self::Request(name[..name.floor_char_boundary(REQUEST_NAME_BYTES_MAX)].into())
     }
 

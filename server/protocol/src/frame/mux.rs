@@ -5,6 +5,8 @@
 //! frame   stream LEB · kind u8 · len LEB · bytes
 //! ```
 //!
+//! A shared QUIC stream has no hello, because its connection already identifies the client.
+//!
 //! The client opens streams, with increasing ids from 1. A stream begins with its first frame. `fin` is the last `data`
 //! in its direction; that of the reply ends the stream. `reset` ends it at once in both directions. `stop` tells the
 //! client that the server reads no more of a call. `window` allows the peer to send more: on a stream, or with stream 0

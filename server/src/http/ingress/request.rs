@@ -230,7 +230,9 @@ pub(super) fn forwarded_headers(headers: &HeaderMap) -> Headers {
         };
         Some((name.as_str().to_owned(), value))
     });
-    let mut forwarded: Headers = values.collect();
+    // With room for those that the ingress adds.
+    let mut forwarded = Headers::with_capacity(headers.len() + 2);
+    forwarded.extend(values);
     // This value alone also applies to the next connection.
     let accepted = headers.get_all(TE).iter().filter_map(|value| value.to_str().ok());
     if accepted

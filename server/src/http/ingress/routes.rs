@@ -166,7 +166,7 @@ impl IngressRoutes {
         Target::Handler {
             name: name.clone(),
             path,
-            prefix: format!("{outer_prefix}{prefix}"),
+            prefix: [outer_prefix, prefix].concat(),
         }
     }
 }

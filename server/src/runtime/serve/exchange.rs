@@ -17,7 +17,7 @@ use protocol::{CallError, SpanStatus};
 use tokio::sync::{mpsc, oneshot};
 
 use super::{Completed, Runtime, add_logs, begin_call, handler_unloaded};
-use crate::dispatch::{Call, Progress, Reply, check_result};
+use crate::dispatch::{Call, Progress, Reply, boxed_in_place, check_result};
 use crate::runtime::deployed::Deployed;
 use crate::runtime::incoming_http::IncomingRequest;
 use crate::runtime::instance::FinishedCall;
@@ -63,7 +63,7 @@ impl Runtime {
     ) -> Result<Reply, CallError> {
         let (early, mut answered) = oneshot::channel();
         let request_body = exchange.call.body.clone();
-        let mut serving = Box::pin(exchange.serve(request, early));
+        let mut serving = boxed_in_place(|| exchange.serve(request, early));
         tokio::select! {
             biased;
             outcome = &mut serving => match answered.try_recv() {
@@ -208,7 +208,7 @@ impl HttpExchange {
             }
             AttemptResult::Failed { error, end, context } => {
                 if let Some(span) = &mut self.span {
-                    add_logs(span, *context);
+                    add_logs(span, context.logs);
                 }
                 // A client that disconnects is no fault of the handler.
                 if end != TerminationReason::Cancelled {
@@ -260,7 +260,7 @@ impl HttpExchange {
             cold,
         } = *ended?;
         if let (Some(span), Some(context)) = (&mut self.span, context) {
-            add_logs(span, context);
+            add_logs(span, context.logs);
         }
         // The error of a response explains that of its guest.
         let http_status = status?;
@@ -343,9 +343,9 @@ impl HttpExchange {
             self.deployed.stats().add_run_time(stages.run);
         }
         completed.record_in_span(span);
-        let (reply, context) = completed.into_reply();
-        if let Some(context) = context {
-            add_logs(span, context);
+        let (reply, logs) = completed.into_reply();
+        if let Some(logs) = logs {
+            add_logs(span, logs);
         }
         reply
     }

@@ -124,7 +124,7 @@ pub(super) fn start<'a>(
     let IncomingRequest { head, rest, progress } = request;
     let request = Arc::new(ActiveRequest {
         handler: spec.handler.clone(),
-        name: format!("{} {}", head.method, head.route()),
+        name: head.name(),
         settings: accessor.with(|mut access| Arc::clone(&access.data_mut().settings)),
         progress,
         since,

@@ -314,18 +314,12 @@ fn finish(
                 active_call.call.outgoing_time,
             )
         });
-        let next = CallContext::new(
-            active_call.call.name.clone(),
-            active_call.call.deadline,
-            active_call.call.trace,
-            active_call.call.hop,
-        );
         FinishedCall {
             value: output.value,
             stages,
-            context: started
+            logs: started
                 .started_at
-                .map(|_| std::mem::replace(&mut active_call.call, next)),
+                .map(|_| std::mem::take(&mut active_call.call.logs)),
             http_status: None,
             body: None,
         }

@@ -55,7 +55,7 @@ pub(crate) async fn call(
         cold,
     } = *run_job(pool, start).await?;
     if let (Some(span), Some(context)) = (span, context) {
-        add_logs(span, context);
+        add_logs(span, context.logs);
     }
     let mut finished = outcome?;
     check_result(&call.function, &finished.value)?;
