@@ -3,13 +3,14 @@
 //! The guest is not trusted. Pointers, alignment, UTF-8, characters and discriminants are checked. The bytes are
 //! charged to the store's host-call fuel before they are copied.
 
-use protocol::value::{put_bytes, put_char, put_leb, put_sleb};
+use protocol::value::{put_char, put_leb, put_sleb};
 use wasmtime::component::__internal::{InterfaceType, LiftContext};
 use wasmtime::component::Lift;
 use wasmtime::{Result, ValRaw, bail};
 
 use super::layout::{self, ElementLayout, Field, ValueKind, VariantLayout};
-use super::{Lifted, scratch, timing};
+use super::scratch::Scratch;
+use super::{Lifted, timing};
 
 type Slots<'a> = std::slice::Iter<'a, ValRaw>;
 
@@ -38,7 +39,7 @@ unsafe impl<const N: usize> Lift for Lifted<N> {
             Ok(lifting.out)
         });
         Ok(Self {
-            bytes: scratch::into_bytes(lifted?),
+            bytes: lifted?.into_bytes(),
             started_at: began,
         })
     }
@@ -54,7 +55,7 @@ unsafe impl<const N: usize> Lift for Lifted<N> {
             Ok(lifting.out)
         });
         Ok(Self {
-            bytes: scratch::into_bytes(lifted?),
+            bytes: lifted?.into_bytes(),
             started_at: began,
         })
     }
@@ -75,7 +76,7 @@ fn get_u32(memory: &[u8], at: usize) -> Result<u32> {
 struct Lifter<'a, 'cx> {
     cx: &'a mut LiftContext<'cx>,
     memory: &'cx [u8],
-    out: Vec<u8>,
+    out: Scratch,
 }
 
 impl<'a, 'cx> Lifter<'a, 'cx> {
@@ -84,7 +85,7 @@ impl<'a, 'cx> Lifter<'a, 'cx> {
         Self {
             cx,
             memory,
-            out: scratch::take_buffer(),
+            out: Scratch::take(),
         }
     }
 
@@ -96,16 +97,25 @@ impl<'a, 'cx> Lifter<'a, 'cx> {
 
     fn value(&mut self, kind: &ValueKind, at: usize) -> Result<()> {
         match kind {
-            ValueKind::Bool => self.out.push(u8::from(get::<1>(self.memory, at)? != [0])),
-            ValueKind::U8 | ValueKind::S8 => self.out.extend_from_slice(&get::<1>(self.memory, at)?),
-            ValueKind::U16 => put_leb(&mut self.out, u16::from_le_bytes(get(self.memory, at)?).into()),
-            ValueKind::S16 => put_sleb(&mut self.out, i16::from_le_bytes(get(self.memory, at)?).into()),
-            ValueKind::U32 => put_leb(&mut self.out, get_u32(self.memory, at)?.into()),
-            ValueKind::S32 => put_sleb(&mut self.out, i32::from_le_bytes(get(self.memory, at)?).into()),
-            ValueKind::U64 => put_leb(&mut self.out, u64::from_le_bytes(get(self.memory, at)?)),
-            ValueKind::S64 => put_sleb(&mut self.out, i64::from_le_bytes(get(self.memory, at)?)),
-            ValueKind::F32 => self.out.extend_from_slice(&get::<4>(self.memory, at)?),
-            ValueKind::F64 => self.out.extend_from_slice(&get::<8>(self.memory, at)?),
+            ValueKind::Bool => self.out.bytes.push(u8::from(get::<1>(self.memory, at)? != [0])),
+            ValueKind::U8 | ValueKind::S8 => self.out.bytes.extend_from_slice(&get::<1>(self.memory, at)?),
+            ValueKind::U16 => put_leb(
+                &mut self.out.bytes,
+                u16::from_le_bytes(get(self.memory, at)?).into(),
+            ),
+            ValueKind::S16 => put_sleb(
+                &mut self.out.bytes,
+                i16::from_le_bytes(get(self.memory, at)?).into(),
+            ),
+            ValueKind::U32 => put_leb(&mut self.out.bytes, get_u32(self.memory, at)?.into()),
+            ValueKind::S32 => put_sleb(
+                &mut self.out.bytes,
+                i32::from_le_bytes(get(self.memory, at)?).into(),
+            ),
+            ValueKind::U64 => put_leb(&mut self.out.bytes, u64::from_le_bytes(get(self.memory, at)?)),
+            ValueKind::S64 => put_sleb(&mut self.out.bytes, i64::from_le_bytes(get(self.memory, at)?)),
+            ValueKind::F32 => self.out.bytes.extend_from_slice(&get::<4>(self.memory, at)?),
+            ValueKind::F64 => self.out.bytes.extend_from_slice(&get::<8>(self.memory, at)?),
             ValueKind::Char => self.char(get_u32(self.memory, at)?)?,
             ValueKind::Flags(count) => self.flags(*count, at)?,
             ValueKind::String | ValueKind::Bytes | ValueKind::List(_) => {
@@ -139,7 +149,7 @@ impl<'a, 'cx> Lifter<'a, 'cx> {
 
     fn bytes(&mut self, pointer: u32, length: u32) -> Result<()> {
         let bytes = self.checked_slice(pointer, length)?;
-        put_bytes(&mut self.out, bytes);
+        self.out.put_bytes(bytes);
         Ok(())
     }
 
@@ -149,7 +159,7 @@ impl<'a, 'cx> Lifter<'a, 'cx> {
         if !bytes.is_ascii() && std::str::from_utf8(bytes).is_err() {
             bail!("the guest returned a string that is not UTF-8");
         }
-        put_bytes(&mut self.out, bytes);
+        self.out.put_bytes(bytes);
         Ok(())
     }
 
@@ -174,13 +184,13 @@ impl<'a, 'cx> Lifter<'a, 'cx> {
             bail!("a list is not aligned in the guest's memory");
         }
         self.cx.consume_fuel_array(count, element.size)?;
-        put_leb(&mut self.out, count as u64);
+        put_leb(&mut self.out.bytes, count as u64);
         (0..count).try_for_each(|index| self.fields(&element.fields, base + index * element.size))
     }
 
     fn char(&mut self, code: u32) -> Result<()> {
         match char::from_u32(code) {
-            Some(value) => put_char(&mut self.out, value),
+            Some(value) => put_char(&mut self.out.bytes, value),
             None => bail!("the guest returned an invalid character"),
         }
         Ok(())
@@ -190,19 +200,19 @@ impl<'a, 'cx> Lifter<'a, 'cx> {
         if case >= cases.count {
             bail!("the guest returned an unknown case of a variant");
         }
-        put_leb(&mut self.out, case as u64);
+        put_leb(&mut self.out.bytes, case as u64);
         Ok(())
     }
 
     fn flags(&mut self, count: usize, at: usize) -> Result<()> {
-        let start = self.out.len();
+        let start = self.out.bytes.len();
         for index in 0..count.div_ceil(32) {
             let word = match count {
                 0..=8 => u32::from(get::<1>(self.memory, at)?[0]),
                 9..=16 => u32::from(u16::from_le_bytes(get(self.memory, at)?)),
                 _ => get_u32(self.memory, at + 4 * index)?,
             };
-            self.out.extend_from_slice(&word.to_le_bytes());
+            self.out.bytes.extend_from_slice(&word.to_le_bytes());
         }
         self.trim_flags(count, start);
         Ok(())
@@ -211,9 +221,9 @@ impl<'a, 'cx> Lifter<'a, 'cx> {
     /// Truncates the words to `ceil(count / 8)` bytes and clears the unused bits, as the canonical ABI requires.
     fn trim_flags(&mut self, count: usize, start: usize) {
         let bytes = count.div_ceil(8);
-        self.out.truncate(start + bytes);
+        self.out.bytes.truncate(start + bytes);
         let spare = bytes * 8 - count;
-        if let Some(last) = self.out[start..].last_mut() {
+        if let Some(last) = self.out.bytes[start..].last_mut() {
             *last &= 0xff >> spare;
         }
     }
@@ -227,21 +237,21 @@ impl<'a, 'cx> Lifter<'a, 'cx> {
     fn value_from_slots(&mut self, kind: &ValueKind, slots: &mut Slots<'_>) -> Result<()> {
         let mut next = || slots.next().copied().unwrap_or_else(|| ValRaw::u64(0));
         match kind {
-            ValueKind::Bool => self.out.push(u8::from(next().get_u32() != 0)),
-            ValueKind::U8 | ValueKind::S8 => self.out.push(next().get_u32() as u8),
-            ValueKind::U16 => put_leb(&mut self.out, u64::from(next().get_u32() as u16)),
-            ValueKind::S16 => put_sleb(&mut self.out, i64::from(next().get_i32() as i16)),
-            ValueKind::U32 => put_leb(&mut self.out, u64::from(next().get_u32())),
-            ValueKind::S32 => put_sleb(&mut self.out, i64::from(next().get_i32())),
-            ValueKind::U64 => put_leb(&mut self.out, next().get_u64()),
-            ValueKind::S64 => put_sleb(&mut self.out, next().get_i64()),
-            ValueKind::F32 => self.out.extend_from_slice(&next().get_f32().to_le_bytes()),
-            ValueKind::F64 => self.out.extend_from_slice(&next().get_f64().to_le_bytes()),
+            ValueKind::Bool => self.out.bytes.push(u8::from(next().get_u32() != 0)),
+            ValueKind::U8 | ValueKind::S8 => self.out.bytes.push(next().get_u32() as u8),
+            ValueKind::U16 => put_leb(&mut self.out.bytes, u64::from(next().get_u32() as u16)),
+            ValueKind::S16 => put_sleb(&mut self.out.bytes, i64::from(next().get_i32() as i16)),
+            ValueKind::U32 => put_leb(&mut self.out.bytes, u64::from(next().get_u32())),
+            ValueKind::S32 => put_sleb(&mut self.out.bytes, i64::from(next().get_i32())),
+            ValueKind::U64 => put_leb(&mut self.out.bytes, next().get_u64()),
+            ValueKind::S64 => put_sleb(&mut self.out.bytes, next().get_i64()),
+            ValueKind::F32 => self.out.bytes.extend_from_slice(&next().get_f32().to_le_bytes()),
+            ValueKind::F64 => self.out.bytes.extend_from_slice(&next().get_f64().to_le_bytes()),
             ValueKind::Char => self.char(next().get_u32())?,
             ValueKind::Flags(count) => {
-                let start = self.out.len();
+                let start = self.out.bytes.len();
                 for _ in 0..count.div_ceil(32) {
-                    self.out.extend_from_slice(&next().get_u32().to_le_bytes());
+                    self.out.bytes.extend_from_slice(&next().get_u32().to_le_bytes());
                 }
                 self.trim_flags(*count, start);
             }
