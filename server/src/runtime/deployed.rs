@@ -50,6 +50,7 @@ pub(super) struct Deployed {
     /// The injected faults of this node.
     pub(super) faults: Arc<Faults>,
     pub(super) kill_switch: Arc<KillSwitch>,
+    pub(super) tasks: Tasks,
     single_use: Arc<SingleUse>,
     /// True if an instance has answered more than one HTTP request.
     is_reused: AtomicBool,
@@ -202,6 +203,7 @@ impl Deployed {
             recorder: Arc::clone(link_context.recorder),
             faults: Arc::clone(link_context.faults),
             kill_switch,
+            tasks: link_context.tasks.clone(),
             single_use: Arc::clone(link_context.single_use),
             is_reused: AtomicBool::new(false),
             is_replaced: AtomicBool::new(false),

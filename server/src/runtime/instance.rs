@@ -29,6 +29,9 @@ use super::scheduling::{self, CpuPermit, FIRST_TICKS};
 use super::store_state::{CallContext, MovingDeadline, StoreState};
 use crate::dispatch::{BodyStream, boxed_in_place};
 
+/// The growth of memory in bytes from which dropping an instance takes longer than a short call.
+const SLOW_DROP_BYTES_MIN: usize = 1 << 20;
+
 /// A store with one instance.
 pub(super) struct Instance {
     store: Store<StoreState>,
@@ -161,6 +164,16 @@ impl Instance {
     /// Returns the growth of its memory since its start, in bytes.
     pub(super) fn grown_bytes(&self) -> usize {
         self.store.data().limiter.grown_bytes()
+    }
+
+    /// Returns true if its guest was ended while it waited for a CPU permit, and its memory takes long to free.
+    pub(super) fn needs_permit_to_drop(&self) -> bool {
+        self.cpu_permit.is_preempted() && self.grown_bytes() >= SLOW_DROP_BYTES_MIN
+    }
+
+    /// Waits for a CPU permit and drops the instance.
+    pub(super) async fn drop_with_permit(self, executor: &Executor) {
+        scheduling::wait_for_first(&self.cpu_permit, &executor.cpu_permits).await;
     }
 
     /// Starts another call in a warm instance.

@@ -2,7 +2,7 @@
 //!
 //! - A call waits for a free instance until its deadline. If too many calls wait, further ones fail with `Overloaded`.
 //! - An instance returns to the pool only after a successful call. After a trap, a timeout or a cancelled call its
-//!   store is dropped.
+//!   store is dropped. If that takes long, it needs a CPU permit, so that it does not delay short calls.
 //! - An instance is replaced after a maximum number of calls or memory growth, which limits the effect of leaks in a
 //!   guest.
 //! - An instance that is idle for [`IDLE_FOR_MAX`] is dropped, which frees its memory after a peak.
@@ -258,6 +258,8 @@ enum CheckedOut {
     /// An instance that is being created.
     Starting,
     Instance(Instance),
+    /// An instance whose call has ended, and that needs a CPU permit to be dropped.
+    Ended(Instance),
 }
 
 impl Checkout {
@@ -265,7 +267,7 @@ impl Checkout {
     pub(super) fn parts(&mut self) -> (&Arc<Deployed>, Option<&mut Instance>) {
         let instance = match &mut self.instance {
             CheckedOut::Instance(instance) => Some(instance),
-            CheckedOut::Empty | CheckedOut::Starting => None,
+            CheckedOut::Empty | CheckedOut::Starting | CheckedOut::Ended(_) => None,
         };
         (&self.deployed, instance)
     }
@@ -274,7 +276,7 @@ impl Checkout {
     pub(super) fn uses(&self) -> u32 {
         match &self.instance {
             CheckedOut::Instance(instance) => instance.uses(),
-            CheckedOut::Empty | CheckedOut::Starting => 0,
+            CheckedOut::Empty | CheckedOut::Starting | CheckedOut::Ended(_) => 0,
         }
     }
 
@@ -304,8 +306,16 @@ impl Checkout {
     /// Drops the instance and counts the reason.
     pub(super) fn end(&mut self, end: TerminationReason) {
         self.deployed.pool.stats.count_ended(end, 1);
-        self.instance = CheckedOut::Empty;
+        self.discard_instance();
         self.deployed.pool.prewarm_target.notify_removed();
+    }
+
+    fn discard_instance(&mut self) {
+        if let CheckedOut::Instance(instance) = std::mem::replace(&mut self.instance, CheckedOut::Empty)
+            && instance.needs_permit_to_drop()
+        {
+            self.instance = CheckedOut::Ended(instance);
+        }
     }
 }
 
@@ -338,15 +348,26 @@ impl PrewarmPermit<'_> {
 
 impl Drop for Checkout {
     fn drop(&mut self) {
-        if !matches!(self.instance, CheckedOut::Empty) {
+        if matches!(self.instance, CheckedOut::Starting | CheckedOut::Instance(_)) {
             self.deployed
                 .pool
                 .stats
                 .count_ended(TerminationReason::Cancelled, 1);
-            self.instance = CheckedOut::Empty;
+            self.discard_instance();
         }
-        // Return the permit last, so that the instance is dropped before another call creates one.
-        self.deployed.pool.permits.add_permits(1);
+        // Return the permit last, so that the instance is dropped before another call creates one. Without a runtime,
+        // the process is ending.
+        if let CheckedOut::Ended(instance) = std::mem::replace(&mut self.instance, CheckedOut::Empty)
+            && tokio::runtime::Handle::try_current().is_ok()
+        {
+            let deployed = Arc::clone(&self.deployed);
+            self.deployed.tasks.spawn("ended instance", async move {
+                instance.drop_with_permit(&deployed.executor).await;
+                deployed.pool.permits.add_permits(1);
+            });
+        } else {
+            self.deployed.pool.permits.add_permits(1);
+        }
     }
 }
 

@@ -9,6 +9,7 @@ mod messages;
 mod outgoing_http;
 mod output;
 mod pool_exhaustion;
+mod preemption;
 mod programs;
 mod settings;
 mod streamed_bodies;
