@@ -79,8 +79,9 @@ Names:
              order keys and with ten million waiting messages, which need 5 GB in the directory for
              temporary files (about three minutes)
   shop       CPU time per request of the shop in one process, compared with the same handlers
-             linked natively, at 150 requests/s and under full load; memory of an idle server
-             (about two minutes; needs `cargo xtask build` first)
+             linked natively, at 150 requests/s and under full load; one process per handler,
+             compared with one process; memory of an idle server
+             (about three minutes; needs `cargo xtask build` first)
   traces     The trace store: spans stored per second of CPU time, opening and searching a trace
              of a million spans, backlinks, and the delay of the live tail (about a minute)
   ui         The pages in a browser: first load, opening, scrolling and searching traces of

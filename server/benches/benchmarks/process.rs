@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-use common::procfs;
+use common::procfs::{self, ProcessStat};
 
 /// A running server. Dropping it stops the process.
 pub struct Process {
@@ -54,16 +54,20 @@ impl Process {
         copy_components(directory);
         std::fs::write(directory.join("cleave.toml"), RULES).expect("the shop's rules");
         let shop = Self::cleave(directory, &["Cleave", "ingress"]);
-        // The command waits until the placement is applied.
+        shop.place("together");
+        shop
+    }
+
+    /// Changes the placement of the shop, and waits until it is applied.
+    pub fn place(&self, placement: &str) {
         let placed = Command::new(program("cleave"))
-            .args(["place", "together", "--server", shop.url("Cleave")])
+            .args(["place", placement, "--server", self.url("Cleave")])
             .stdout(Stdio::null())
             .status();
         assert!(
             placed.is_ok_and(|status| status.success()),
             "the handlers are placed"
         );
-        shop
     }
 
     /// Wraps another running server and its URL.
@@ -90,11 +94,14 @@ impl Process {
         )
     }
 
-    /// Returns the CPU time of its threads so far.
+    /// Returns the CPU time of its threads and of those of its child processes so far.
     pub fn cpu_ns(&self) -> f64 {
-        let tasks = std::fs::read_dir(format!("/proc/{}/task", self.child.id())).expect("it runs");
-        tasks
-            .flatten()
+        let own = self.child.id();
+        ProcessStat::read_all()
+            .into_iter()
+            .filter(|(id, process)| *id == own || process.parent == own)
+            .filter_map(|(id, _)| std::fs::read_dir(format!("/proc/{id}/task")).ok())
+            .flat_map(Iterator::flatten)
             .filter_map(|task| std::fs::read_to_string(task.path().join("schedstat")).ok())
             .filter_map(|line| line.split(' ').next()?.parse::<f64>().ok())
             .sum()

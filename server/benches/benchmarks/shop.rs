@@ -1,5 +1,5 @@
 //! Cost of the whole shop: CPU time per request in one Cleave process, compared with the same handlers linked natively
-//! (`handlers/native`). Also measures an idle home node.
+//! (`handlers/native`). Also compares one process per handler with one process, and measures an idle home node.
 //!
 //! Both are separate processes under the same open-loop load from `cleave load`, in alternating measurements. The
 //! native shop stores carts in a map, writes no traces and sends its confirmation immediately. The ratio therefore
@@ -55,6 +55,7 @@ pub fn rows() -> Vec<Row> {
     vec![
         compare("shop_cpu_vs_native", LOW, 3.0, 2.0),
         compare("shop_full_cpu_vs_native", FULL, 2.5, 1.6),
+        apart(&cleave, directory.path()),
         Row {
             name: "idle_mb",
             value: idle_mb,
@@ -66,6 +67,20 @@ pub fn rows() -> Vec<Row> {
             ),
         },
     ]
+}
+
+/// Compares a second shop with one process per handler with the one in a single process.
+fn apart(together: &Process, reports: &Path) -> Row {
+    let directory = tempfile::tempdir().expect("a directory for home");
+    let apart = Process::shop(directory.path());
+    apart.place("apart");
+    let measured = measure_paired(
+        ROUNDS,
+        || cpu_us_per_request(&apart, reports, LOW),
+        || cpu_us_per_request(together, reports, LOW),
+    );
+    let compared = ("apart", "together", "µs of CPU time per request");
+    measured.row("shop_apart_cpu_vs_together", Bound::AtMost(2.0), 1.5, compared)
 }
 
 /// Name of the listener under load.
