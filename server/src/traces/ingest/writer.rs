@@ -252,7 +252,7 @@ impl TraceWriter {
             Ok(has_deleted) => has_deleted && (self.measure().await || self.until_age_check().is_zero()),
             Err(error) => {
                 tracing::error!(%error, "deleting old traces failed");
-                self.schedule_age_check(AGE_CHECK_RETRY);
+                self.schedule_age_check(self.clock.steady_ns(), AGE_CHECK_RETRY);
                 false
             }
         }
@@ -261,9 +261,8 @@ impl TraceWriter {
     /// Deletes a slice of expired traces. Returns true if there were any; otherwise schedules the next check.
     async fn prune_old(&mut self) -> Result<bool, db::Error> {
         let age_ns = u64::try_from(self.retention.age.as_nanos()).unwrap_or(u64::MAX);
-        let now_ns = self
-            .confirmed
-            .update(self.clock.unix_ns(), self.clock.steady_ns());
+        let checked_at_ns = self.clock.steady_ns();
+        let now_ns = self.confirmed.update(self.clock.unix_ns(), checked_at_ns);
         let before_ns = now_ns.saturating_sub(age_ns);
         if self.store.prune_ended_before(before_ns).await? {
             return Ok(true);
@@ -271,7 +270,8 @@ impl TraceWriter {
         let oldest_ns = self.store.oldest_end().await?;
         // In an empty store, no trace can expire before the full age has passed.
         let oldest_ns = oldest_ns.unwrap_or(now_ns);
-        self.schedule_age_check(Duration::from_nanos(oldest_ns.saturating_sub(before_ns)));
+        let until_expired = Duration::from_nanos(oldest_ns.saturating_sub(before_ns));
+        self.schedule_age_check(checked_at_ns, until_expired);
         if self.confirmed.is_save_due(self.clock.steady_ns()) {
             self.save_confirmed_time().await;
         }
@@ -290,9 +290,10 @@ impl TraceWriter {
         }
     }
 
-    fn schedule_age_check(&mut self, pause: Duration) {
+    /// Schedules the next check for `pause` after a time of the monotonic clock.
+    fn schedule_age_check(&mut self, from_ns: u64, pause: Duration) {
         let pause = pause.clamp(AGE_CHECK_MIN, AGE_CHECK_MAX);
-        self.next_age_check_ns = self.clock.steady_ns().saturating_add(pause.as_nanos() as u64);
+        self.next_age_check_ns = from_ns.saturating_add(pause.as_nanos() as u64);
     }
 
     fn until_age_check(&self) -> Duration {
