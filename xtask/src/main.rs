@@ -72,7 +72,7 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Build everything and start the shop (first 10 to 15 minutes on 2 cores, then seconds)
+    /// Build everything and start the shop (first about 15 minutes on 2 cores, then seconds)
     Up(up::Options),
     /// Run all checks and all tests, including the browser test
     Test(test::Options),

@@ -86,7 +86,7 @@ fn announce(project: &Project) {
         return;
     }
     println!(
-        "The first build takes 10 to 15 minutes on 2 cores and {} GB in {}. Later builds take seconds.",
+        "The first build takes about 15 minutes on 2 cores and {} GB in {}. Later builds take seconds.",
         DISK_BYTES / 1_000_000_000,
         project.relative(&project.target)
     );
