@@ -101,7 +101,8 @@ pub fn run(project: &Project) -> Result<()> {
     let binary = steps.run("Build the server", || server::build_compact(project))?;
     steps.run("Create the packages", || {
         pack(project, &binary)?;
-        warn_if_large(&binary)
+        let stripped = binary::strip(&binary, binary.with_extension("stripped"))?;
+        warn_if_large(&stripped.path)
     })
 }
 
