@@ -9,6 +9,7 @@
 #![forbid(unsafe_code)]
 
 pub mod activity;
+pub mod backlog;
 pub mod before_after;
 pub mod comparison;
 pub mod completion;

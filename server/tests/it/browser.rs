@@ -16,6 +16,7 @@ mod gallery;
 mod handlers;
 mod jobs;
 mod labs;
+mod late_lists;
 mod learn;
 mod load_runs;
 mod malformed_trace;
@@ -310,6 +311,13 @@ fn pages_match_their_screenshots() {
 fn two_tabs_stay_live() {
     let home = Home::with(&["currency"]).start();
     run_scenario(resilience::two_tabs(&home));
+}
+
+/// Scenario: a trace finishes while a list of traces is fetched.
+#[test]
+fn lists_keep_traces_that_finish_during_their_request() {
+    let home = Home::with(&["currency"]).start();
+    run_scenario(late_lists::keep_new_traces(&home));
 }
 
 /// Scenario: a response arrives after newer events.

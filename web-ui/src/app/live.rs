@@ -93,7 +93,7 @@ pub struct Live {
     pub faults: LiveList<HandlerFault>,
     pub placement: RwSignal<FetchState<PlacementStatus>>,
     pub status: RwSignal<Option<Status>>,
-    /// Traces of the last event.
+    /// Traces of the last event. Lists add them through a [`Backlog`](crate::backlog::Backlog).
     pub new_traces: RwSignal<Vec<TraceSummary>>,
     /// Start of the current connection loss, in ms since the Unix epoch.
     pub disconnected_since: RwSignal<Option<f64>>,
@@ -137,8 +137,9 @@ impl Live {
             cpu: RwSignal::new(BTreeMap::new()),
             usage: RwSignal::new(BTreeMap::new()),
         };
-        live.fetch_all();
+        // The stream is requested first, so that it has the traces that finish after a list was read.
         live.connect();
+        live.fetch_all();
         live
     }
 

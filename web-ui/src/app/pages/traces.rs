@@ -30,6 +30,7 @@ use crate::app::components::{async_state, badges};
 use crate::app::live::{FetchState, Live, live, store_result};
 use crate::app::navigation::{Navigation, navigation};
 use crate::app::{api, shell};
+use crate::backlog::{Backlog, Request};
 use crate::filters::{Match, TimeContext, matches};
 use crate::format;
 use crate::route::{Route, trace_parameters, with_query};
@@ -68,6 +69,10 @@ pub struct TracesState {
     navigation: Navigation,
     /// Incremented with each search. Responses to earlier searches are ignored.
     search_version: StoredValue<u32>,
+    /// Traces that finish while the first page is fetched.
+    backlog: StoredValue<Backlog<TraceSummary>>,
+    /// True while a request for the latest matching traces is scheduled.
+    is_poll_scheduled: StoredValue<bool>,
 }
 
 pub fn page() -> AnyView {
@@ -95,6 +100,8 @@ pub fn page() -> AnyView {
         hold: Hold::new(),
         navigation,
         search_version: StoredValue::new(0),
+        backlog: StoredValue::new(Backlog::default()),
+        is_poll_scheduled: StoredValue::new(false),
     };
     Effect::new(move |before: Option<TraceQuery>| {
         let query = traces.query.get();
@@ -239,6 +246,7 @@ impl TracesState {
     fn fetch_pages(self, mut before: Option<String>) {
         let query = self.query.get_untracked();
         let version = self.search_version.get_value();
+        let request = before.is_none().then(|| self.backlog.write_value().begin());
         self.is_loading.set(true);
         spawn_local(async move {
             let mut found = 0;
@@ -272,7 +280,16 @@ impl TracesState {
             {
                 self.list.set(FetchState::Ready(Vec::new()));
             }
+            if let Some(request) = request {
+                self.add_backlog(request);
+            }
         });
+    }
+
+    /// Adds the traces that finished during a request for the first page.
+    fn add_backlog(self, request: Request) {
+        let waiting = self.backlog.write_value().end(request);
+        live_tail::add(self, &waiting.unwrap_or_default());
     }
 
     /// Appends a page, or replaces the list if it is the first one. An empty first page is ignored while the search
@@ -353,18 +370,22 @@ impl TracesState {
 
     /// Shows what was missed, unless the list must still not change.
     fn catch_up(self) {
-        if self.is_still() || self.new_count.get_untracked() == 0 {
+        let is_fetching = self.backlog.with_value(Backlog::is_open);
+        if self.is_still() || self.new_count.get_untracked() == 0 || is_fetching {
             return;
         }
         let query = self.query.get_untracked();
         let version = self.search_version.get_value();
+        let request = self.backlog.write_value().begin();
         spawn_local(async move {
             let response = fetch_page(&query, None).await;
-            // Another search may have started, the page may have been closed, or the user is back on the list.
-            if self.search_version.try_get_value() != Some(version) || self.is_still() {
+            // Another search may have started, or the page may have been closed.
+            if self.search_version.try_get_value() != Some(version) {
                 return;
             }
             match response {
+                // The user is back on the list.
+                _ if self.is_still() => {}
                 Ok(page) if page.searched_to_unix_ns.is_none() => {
                     self.new_count.set(0);
                     self.next.set(page.next);
@@ -375,6 +396,7 @@ impl TracesState {
                 // The traces are still missing, so the next release tries again.
                 Err(_) => {}
             }
+            self.add_backlog(request);
         });
     }
 

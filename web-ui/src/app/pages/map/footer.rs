@@ -11,6 +11,7 @@ use crate::app::components::hold::Hold;
 use crate::app::live::{FetchState, Live, store_result};
 use crate::app::pages::traces::summary_row;
 use crate::app::{api, shell};
+use crate::backlog::Backlog;
 use crate::headlines::{self, HealthIssue};
 use crate::map::history;
 use crate::route::Route;
@@ -131,16 +132,23 @@ fn is_shown(trace: &TraceSummary) -> bool {
 pub fn recent_traces(live: Live) -> AnyView {
     let list: RwSignal<FetchState<Vec<TraceSummary>>> = RwSignal::new(FetchState::Loading);
     let hold = Hold::new();
+    let backlog = StoredValue::new(Backlog::default());
     let read = move || {
+        let request = backlog.write_value().begin();
         leptos::task::spawn_local(async move {
             let page = api::get::<Page<TraceSummary>>(&format!("traces?limit={FETCHED}")).await;
-            let has_rows = list.try_with_untracked(|list| list.ready().is_some()) == Some(true);
+            // Another request may have started, or the page may have been closed.
+            let Some(fresh) = backlog.try_update_value(|backlog| backlog.end(request)).flatten() else {
+                return;
+            };
+            let has_rows = list.with_untracked(|list| list.ready().is_some());
             if has_rows && hold.is_held.get_untracked() {
                 return;
             }
             let shown =
                 |page: Page<TraceSummary>| page.items.into_iter().filter(is_shown).take(TRACES_MAX).collect();
             store_result(list, page.map(shown));
+            prepend(list, fresh);
         });
     };
     Effect::new(move |_| {
@@ -150,20 +158,14 @@ pub fn recent_traces(live: Live) -> AnyView {
             read();
         }
     });
-    Effect::new(move |_| {
+    Effect::new(move |before: Option<()>| {
         let fresh = live.new_traces.get();
-        if hold.is_held.get_untracked() {
+        // Traces of earlier events are part of the first response.
+        if before.is_none() || hold.is_held.get_untracked() {
             return;
         }
-        list.update(|list| {
-            let FetchState::Ready(list) = list else { return };
-            for trace in fresh.into_iter().filter(is_shown) {
-                if !list.iter().any(|known| known.trace_id == trace.trace_id) {
-                    list.insert(0, trace);
-                }
-            }
-            list.truncate(TRACES_MAX);
-        });
+        let fresh = backlog.write_value().offer(fresh);
+        prepend(list, fresh.unwrap_or_default());
     });
     let empty = || {
         async_state::empty(
@@ -179,6 +181,19 @@ pub fn recent_traces(live: Live) -> AnyView {
         </section>
     }
     .into_any()
+}
+
+/// Inserts traces at the top, oldest first.
+fn prepend(list: RwSignal<FetchState<Vec<TraceSummary>>>, fresh: Vec<TraceSummary>) {
+    list.update(|list| {
+        let FetchState::Ready(list) = list else { return };
+        for trace in fresh.into_iter().filter(is_shown) {
+            if !list.iter().any(|known| known.trace_id == trace.trace_id) {
+                list.insert(0, trace);
+            }
+        }
+        list.truncate(TRACES_MAX);
+    });
 }
 
 fn trace_rows(list: RwSignal<FetchState<Vec<TraceSummary>>>) -> AnyView {

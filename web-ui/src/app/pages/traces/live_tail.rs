@@ -13,7 +13,7 @@ use super::TracesState;
 use super::charts::Charts;
 use crate::app::live::live;
 use crate::format;
-use protocol::api::traces::{TraceQuery, TraceSort};
+use protocol::api::traces::{TraceQuery, TraceSort, TraceSummary};
 
 /// Scroll distance that pauses the list, in px.
 const SCROLL_THRESHOLD: f64 = 48.0;
@@ -40,7 +40,6 @@ impl Pause {
 /// Updates the list with new traces, and pauses it while the user scrolls.
 pub fn follow(traces: TracesState, pictures: Charts) {
     let live = live();
-    let is_asked = StoredValue::new(false);
     Effect::new(move |before: Option<()>| {
         let fresh = live.new_traces.get();
         // Traces of earlier events are part of the first page.
@@ -48,17 +47,8 @@ pub fn follow(traces: TracesState, pictures: Charts) {
             return;
         }
         pictures.add_finished(&fresh);
-        if traces.add_finished(&fresh) && !is_asked.get_value() {
-            is_asked.set_value(true);
-            set_timeout(
-                move || {
-                    if is_asked.try_set_value(false).is_none() {
-                        traces.fetch_newest();
-                    }
-                },
-                POLL_INTERVAL,
-            );
-        }
+        let fresh = traces.backlog.write_value().offer(fresh);
+        add(traces, &fresh.unwrap_or_default());
     });
     let scrolled = window_event_listener(ev::scroll, move |_| {
         let y = window().scroll_y().unwrap_or_default();
@@ -77,6 +67,23 @@ pub fn follow(traces: TracesState, pictures: Charts) {
             traces.catch_up();
         }
     });
+}
+
+/// Adds finished traces to the list. Asks the server soon if only it can decide whether they match.
+pub fn add(traces: TracesState, fresh: &[TraceSummary]) {
+    if !traces.add_finished(fresh) || traces.is_poll_scheduled.get_value() {
+        return;
+    }
+    traces.is_poll_scheduled.set_value(true);
+    set_timeout(
+        move || {
+            // The page may have been closed.
+            if traces.is_poll_scheduled.try_set_value(false).is_none() {
+                traces.fetch_newest();
+            }
+        },
+        POLL_INTERVAL,
+    );
 }
 
 /// Ends a pause at the user's request, so the list is updated even while it is held.
