@@ -249,19 +249,14 @@ fn linked_traces(links: &[LinkedTrace]) -> AnyView {
 
 /// Returns a link to a trace on the other side of a queue.
 fn linked_trace(link: &LinkedTrace) -> AnyView {
-    let link_text = if link.follows {
-        format!(
-            "continued by {} after {} ({})",
-            link.name,
-            format::duration(link.wait_ns),
-            format::duration(link.duration_ns)
-        )
-    } else {
-        format!(
-            "continues {}, {} later",
-            link.name,
-            format::duration(link.wait_ns)
-        )
+    let name = &link.name;
+    let (wait, duration) = (format::duration(link.wait_ns), format::duration(link.duration_ns));
+    // A message can be delivered before the call that sent it has ended.
+    let link_text = match (link.follows, link.wait_ns) {
+        (true, 0) => format!("continued by {name} at once ({duration})"),
+        (true, _) => format!("continued by {name} after {wait} ({duration})"),
+        (false, 0) => format!("continues {name} at once"),
+        (false, _) => format!("continues {name}, {wait} later"),
     };
     let arrow = if link.follows { "→" } else { "←" };
     view! {
