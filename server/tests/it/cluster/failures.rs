@@ -130,14 +130,13 @@ impl CartClient<'_> {
         self.tally.calls.fetch_add(1, Ordering::Relaxed);
         let response = self.api.try_send(request).expect("home runs");
         if !response.status.is_success() {
-            self.tally.failed.fetch_add(1, Ordering::Relaxed);
-            let text = response.text();
-            if !text.contains("unreachable") {
-                self.tally.unexpected.lock().push(text);
-            }
-            return;
+            return self.count_failure(response.text());
         }
         let reply: Value = response.expect();
+        // If only home's packets get lost, the cart can still report that it got no answer from its storage.
+        if !reply["result"]["err"].is_null() {
+            return self.count_failure(reply.to_string());
+        }
         let quantity = reply["result"]["ok"][0]["quantity"].as_u64().unwrap_or_default();
         self.acknowledged += 1;
         assert!(
@@ -146,6 +145,13 @@ impl CartClient<'_> {
             self.acknowledged,
             self.requested
         );
+    }
+
+    fn count_failure(&self, error: String) {
+        self.tally.failed.fetch_add(1, Ordering::Relaxed);
+        if !error.contains("unreachable") {
+            self.tally.unexpected.lock().push(error);
+        }
     }
 }
 
