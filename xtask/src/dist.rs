@@ -49,6 +49,13 @@ const BINARY_BYTES_MAX: u64 = 45_000_000;
 
 const CHECKSUMS: &str = "SHA256SUMS";
 
+/// The finished packages.
+pub struct Packages {
+    pub folder: PathBuf,
+    /// Size of the stripped binary in them.
+    binary_bytes: u64,
+}
+
 /// Content of both packages.
 struct Content {
     version: String,
@@ -100,9 +107,8 @@ pub fn run(project: &Project) -> Result<()> {
     let mut steps = Progress::new(2);
     let binary = steps.run("Build the server", || server::build_compact(project))?;
     steps.run("Create the packages", || {
-        pack(project, &binary)?;
-        let stripped = binary::strip(&binary, binary.with_extension("stripped"))?;
-        warn_if_large(&stripped.path)
+        warn_if_large(pack(project, &binary)?.binary_bytes);
+        Ok(())
     })
 }
 
@@ -118,8 +124,8 @@ fn check_requirements(project: &Project) -> Result<()> {
     Ok(())
 }
 
-/// Packs a binary and returns the folder of the packages.
-pub fn pack(project: &Project, binary: &Path) -> Result<PathBuf> {
+/// Packs a binary.
+pub fn pack(project: &Project, binary: &Path) -> Result<Packages> {
     let folder = project.target.join("dist");
     if folder.exists() {
         fs::remove_dir_all(&folder).with_context(|| format!("empty {}", folder.display()))?;
@@ -136,37 +142,43 @@ pub fn pack(project: &Project, binary: &Path) -> Result<PathBuf> {
         folder.join(CHECKSUMS),
         sums.context("checksums are made by coreutils")?,
     )?;
-    report(project, &folder, &names, &content.binary)?;
+    let binary_bytes = file_bytes(&content.binary.path)?;
+    let packages = Packages { folder, binary_bytes };
+    report(project, &packages, &names, &content.binary.requirements)?;
     fs::remove_dir_all(&stage.root).context("remove the stage of the packages")?;
-    Ok(folder)
+    Ok(packages)
 }
 
-fn report(project: &Project, folder: &Path, names: &[String], binary: &Binary) -> Result<()> {
+fn report(
+    project: &Project,
+    packages: &Packages,
+    names: &[String],
+    requirements: &Requirements,
+) -> Result<()> {
     for name in names {
-        let file = folder.join(name);
+        let file = packages.folder.join(name);
         print_detail(&format!(
             "{}  {}",
             project.relative(&file),
             size(file_bytes(&file)?)
         ));
     }
-    let Requirements { machine, glibc, .. } = &binary.requirements;
+    let Requirements { machine, glibc, .. } = requirements;
     print_detail(&format!(
         "for Linux on {machine} with glibc {glibc} or newer; the binary size is {}",
-        size(file_bytes(&binary.path)?)
+        size(packages.binary_bytes)
     ));
     Ok(())
 }
 
 /// Warns if the small binary is too large. Binaries for tests may be larger.
-fn warn_if_large(binary: &Path) -> Result<()> {
-    if file_bytes(binary)? > BINARY_BYTES_MAX {
+fn warn_if_large(binary_bytes: u64) {
+    if binary_bytes > BINARY_BYTES_MAX {
         print_detail(&format!(
             "warning: the binary should be at most {}; check for new dependencies or features",
             size(BINARY_BYTES_MAX)
         ));
     }
-    Ok(())
 }
 
 fn file_bytes(file: &Path) -> Result<u64> {

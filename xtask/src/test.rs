@@ -2,8 +2,10 @@
 //!
 //! Dependencies are those of the release profile, so they are compiled once. Tests find components, browser, packages and
 //! container image through `CLEAVE_COMPONENTS`, `CHROME`, `CLEAVE_PACKAGES` and `CLEAVE_IMAGE`. The last lines are the
-//! results of cargo, one per test binary.
+//! results of cargo, one per test binary, and the reasons of failed tests.
 //! Not here: the tests. The browser test is the module `browser` of `server/tests/it`.
+
+mod failures;
 
 use std::io::{BufRead, BufReader, Read};
 use std::process::{Command, Stdio};
@@ -23,7 +25,7 @@ use crate::{axe, browser, build, dist, engines, hosts, lint, server, standalone}
 #[command(after_help = "\
 Builds the examples and the test guests, and the files in server/embedded if they are older than
 their sources. Then runs the lints and all tests. The last lines are the results, one per test
-binary.
+binary, and the reasons of failed tests.
 
 Examples:
   cargo xtask test
@@ -102,7 +104,7 @@ pub fn run(project: &Project, options: &Options) -> Result<()> {
         .args(&options.passed_on);
     cargo
         .env("CLEAVE_COMPONENTS", project.components_dir())
-        .env("CLEAVE_PACKAGES", &packages)
+        .env("CLEAVE_PACKAGES", &packages.folder)
         .envs(image.iter().map(|image| ("CLEAVE_IMAGE", image)));
     if has_engines {
         cargo.env("CLEAVE_TEST_ENGINES", engines::REQUIRED);
@@ -121,7 +123,8 @@ pub fn run(project: &Project, options: &Options) -> Result<()> {
 #[derive(Default)]
 struct TestOutcome {
     binaries: Vec<String>,
-    results: Vec<String>,
+    /// Lines that the test binaries have printed.
+    output: Vec<String>,
     succeeded: bool,
 }
 
@@ -135,14 +138,14 @@ fn tests(cargo: &mut Command) -> Result<TestOutcome> {
     let stdout = child.stdout.take().context("capture cargo's output")?;
     let stderr = child.stderr.take().context("capture cargo's messages")?;
     let messages = thread::spawn(move || forward_lines(stderr, |line| eprintln!("{line}"), binary));
-    let results = forward_lines(stdout, |line| println!("{line}"), result);
+    let output = forward_lines(stdout, |line| println!("{line}"), |line| Some(line.to_owned()));
     let binaries = messages
         .join()
         .map_err(|_| anyhow::anyhow!("the reader of cargo's messages panicked"))?;
     let succeeded = child.wait().context("wait for cargo")?.success();
     Ok(TestOutcome {
         binaries,
-        results,
+        output,
         succeeded,
     })
 }
@@ -183,9 +186,10 @@ fn result(line: &str) -> Option<String> {
 
 fn report(outcome: &TestOutcome, steps: &Progress) -> Result<()> {
     println!("\nSummary");
+    let results: Vec<String> = outcome.output.iter().filter_map(|line| result(line)).collect();
     // A binary that aborts prints no result. Then results cannot be matched with names.
-    let named = outcome.binaries.len() == outcome.results.len();
-    for (index, result) in outcome.results.iter().enumerate() {
+    let named = outcome.binaries.len() == results.len();
+    for (index, result) in results.iter().enumerate() {
         let name = if named {
             outcome.binaries[index].as_str()
         } else {
@@ -193,14 +197,17 @@ fn report(outcome: &TestOutcome, steps: &Progress) -> Result<()> {
         };
         println!("{result}  {name}");
     }
-    let passed: u64 = outcome.results.iter().map(|result| count(result, "passed")).sum();
-    let failed: u64 = outcome.results.iter().map(|result| count(result, "failed")).sum();
+    for failure in failures::find(&outcome.output) {
+        println!("\nFAILED {}\n    {}", failure.test, failure.reason.join("\n    "));
+    }
+    let passed: u64 = results.iter().map(|result| count(result, "passed")).sum();
+    let failed: u64 = results.iter().map(|result| count(result, "failed")).sum();
     println!(
         "{passed} passed, {failed} failed, in {}",
         format_duration(steps.elapsed())
     );
     if !outcome.succeeded {
-        bail!("tests failed: the list is above, under `failures:`");
+        bail!("tests failed: their complete output is above, under `failures:`");
     }
     if passed == 0 {
         bail!("no test matched: run `cargo xtask test -- --list` to list all tests");
@@ -255,7 +262,7 @@ mod tests {
     fn a_run_without_a_single_test_fails() {
         let outcome = TestOutcome {
             binaries: vec![],
-            results: vec!["test result: ok. 0 passed".into()],
+            output: vec!["test result: ok. 0 passed".into()],
             succeeded: true,
         };
         assert!(
