@@ -36,6 +36,8 @@ const BACKLINK_QUERIES: u128 = 2_000;
 /// Load for the measurement of the live tail, and its duration.
 const LIVE_SPANS_PER_S: u64 = 20_000;
 const LIVE_FOR: Duration = Duration::from_secs(5);
+/// Timeout for closing a store. It takes far less.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A store in its own directory.
 struct Harness {
@@ -67,16 +69,29 @@ impl Harness {
 
 /// Runs all benchmarks of `traces`.
 pub fn rows(executor: &Runtime) -> Vec<Row> {
-    let mut rows = executor.block_on(ingest());
+    let mut rows = with_store(executor, ingest);
     rows.push(received());
-    rows.extend(executor.block_on(large()));
-    rows.push(executor.block_on(backlinks()));
-    rows.push(executor.block_on(live()));
+    rows.extend(with_store(executor, large));
+    rows.push(with_store(executor, backlinks));
+    rows.push(with_store(executor, live));
     rows
 }
 
-async fn ingest() -> Vec<Row> {
-    let harness = Harness::open().await;
+/// Runs a benchmark with an empty store. Closes it afterwards, because its threads must not outlive the runtime.
+fn with_store<T>(executor: &Runtime, measure: impl AsyncFnOnce(&Harness) -> T) -> T {
+    executor.block_on(async {
+        let harness = Harness::open().await;
+        let result = measure(&harness).await;
+        harness
+            .tasks
+            .drain(CLOSE_TIMEOUT)
+            .await
+            .expect("the store closes");
+        result
+    })
+}
+
+async fn ingest(harness: &Harness) -> Vec<Row> {
     let mut cpu = 0.0;
     let began = Instant::now();
     let mut made = Duration::ZERO;
@@ -157,8 +172,7 @@ fn received() -> Row {
     }
 }
 
-async fn large() -> Vec<Row> {
-    let harness = Harness::open().await;
+async fn large(harness: &Harness) -> Vec<Row> {
     let mut batch = Vec::new();
     for request in 0..LARGE_SPANS / 50 {
         batch.extend(spans::large_trace_part(LARGE, request));
@@ -227,8 +241,7 @@ async fn large() -> Vec<Row> {
     rows
 }
 
-async fn backlinks() -> Row {
-    let harness = Harness::open().await;
+async fn backlinks(harness: &Harness) -> Row {
     for id in 0..40_000 {
         harness.traces.ingest(spans::request(id));
         harness.traces.ingest(spans::attempt(id));
@@ -263,8 +276,7 @@ async fn backlinks() -> Row {
     )
 }
 
-async fn live() -> Row {
-    let harness = Harness::open().await;
+async fn live(harness: &Harness) -> Row {
     let mut follower = harness.traces.subscribe();
     let clock = harness.recorder.clock().clone();
     let recorder = Arc::clone(&harness.recorder);
