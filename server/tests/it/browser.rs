@@ -30,7 +30,7 @@ mod traces;
 
 use std::path::{Path, PathBuf};
 
-use chromium::{Chromium, Page, Theme};
+use chromium::{Chromium, Page};
 
 use self::gallery::Gallery;
 use crate::support::{Home, Req, SHOP, cleave, wait_for};
@@ -419,6 +419,7 @@ impl Tour {
         let handlers = cleave.attributes(".map-handler", "data-handler").await;
         assert_eq!(handlers.len(), SHOP.len(), "{handlers:?}");
         shop::generate_traffic(shop, &self.shop_url).await;
+        self.gallery.document(cleave, "map-together").await;
         self.gallery.take(cleave, "map-together").await;
         cleave::place_apart(cleave, SHOP.len()).await;
         self.assert_no_console_errors("the change of placement").await;
@@ -430,10 +431,6 @@ impl Tour {
         shop::generate_traffic(shop, &self.shop_url).await;
         cleave.wait_for(".map-line.crossing").await;
         self.gallery.take(cleave, "map-apart").await;
-        self.gallery.document(cleave, "map-apart.png", Theme::Light).await;
-        self.gallery
-            .document(cleave, "map-apart-dark.png", Theme::Dark)
-            .await;
 
         cleave::visit(cleave, "traces").await;
         cleave.wait_for("tr[data-trace]").await;
@@ -444,7 +441,6 @@ impl Tour {
         assert!(nodes.len() >= 5, "{nodes:?}");
         cleave::read_steps(cleave, "payment").await;
         self.gallery.take(cleave, "trace").await;
-        self.gallery.document(cleave, "trace.png", Theme::Light).await;
         trace::look_around(cleave, &self.gallery).await;
         self.assert_no_console_errors("the purchase apart").await;
     }

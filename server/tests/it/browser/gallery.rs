@@ -43,15 +43,23 @@ impl Gallery {
         restore(page).await;
     }
 
-    /// Takes one screenshot for the documentation.
-    pub(super) async fn document(&self, page: &mut Page, file: &str, theme: Theme) {
+    /// Replaces the pictures `NAME.png` and `NAME-dark.png` of the documentation. They must exist, because a file
+    /// with another name would be shown nowhere.
+    pub(super) async fn document(&self, page: &mut Page, name: &str) {
+        let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs");
+        let pictures = [(Theme::Light, ""), (Theme::Dark, "-dark")]
+            .map(|(theme, suffix)| (theme, docs.join(format!("{name}{suffix}.png"))));
+        for (_, file) in &pictures {
+            assert!(file.exists(), "the documentation has no {}", file.display());
+        }
         if !self.update_docs {
             return;
         }
         page.set_viewport(WIDTHS[0].0, WIDTHS[0].1, SCALE_DOCS).await;
-        page.set_theme(theme).await;
-        page.screenshot(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs").join(file))
-            .await;
+        for (theme, file) in pictures {
+            page.set_theme(theme).await;
+            page.screenshot(&file).await;
+        }
         restore(page).await;
     }
 }
