@@ -28,6 +28,15 @@ pub fn duration(ns: u64) -> String {
     }
 }
 
+/// Formats the time that a message waited in its queue. It is 0 if the message was delivered before the call that
+/// sent it had ended.
+pub fn queue_delay(wait_ns: u64) -> String {
+    match wait_ns {
+        0 => "at once".to_owned(),
+        _ => format!("{} later", duration(wait_ns)),
+    }
+}
+
 /// Formats a ratio of at least 1: `1.3`, `9.7`, `51`.
 pub fn ratio(times: f64) -> String {
     if times < 9.95 {
@@ -157,6 +166,12 @@ pub fn signature(wit: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn message_without_a_wait_is_handled_at_once() {
+        assert_eq!(queue_delay(0), "at once");
+        assert_eq!(queue_delay(42_800), "42.8 µs later");
+    }
 
     #[test]
     fn escapes_bidi_controls() {

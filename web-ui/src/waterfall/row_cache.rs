@@ -63,7 +63,7 @@ impl<'a> RowRef<'a> {
 
     /// Returns the text of the tooltip.
     pub fn description(self) -> String {
-        use crate::format::{count, duration, plural};
+        use crate::format::{count, duration, plural, queue_delay};
         let row = self.row;
         let mut parts = Vec::new();
         match &row.repeats {
@@ -90,7 +90,7 @@ impl<'a> RowRef<'a> {
         }
         parts.push(format!("starts at {}", duration(row.outer.0)));
         if let Some(later) = row.later {
-            parts.push(format!("handled {} later", duration(later.wait_ns)));
+            parts.push(format!("handled {}", queue_delay(later.wait_ns)));
         }
         if row.orphan {
             parts.push("caller not recorded".to_owned());

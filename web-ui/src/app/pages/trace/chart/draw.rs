@@ -172,7 +172,7 @@ impl RowPainter<'_> {
         });
         self.pen.dot(x.max(5.0), y, 5.0);
         let Some(later) = row_ref.row.later else { return };
-        let text = format!("→ {} later", format::duration(later.wait_ns));
+        let text = format!("→ {}", format::queue_delay(later.wait_ns));
         let width = text.chars().count() as f64 * CHAR_WIDTH;
         let fits = x + 14.0 + width < self.pen.width;
         let left = if fits {
