@@ -158,6 +158,7 @@ impl LoadTests {
         Ok(LoadSummary {
             title: document.title,
             sentences: document.summary,
+            ..LoadSummary::default()
         })
     }
 

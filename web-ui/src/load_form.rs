@@ -63,6 +63,7 @@ impl LoadForm {
             rate_per_s,
             duration_s: seconds.map(|seconds| seconds.ceil() as u32),
             thresholds: self.thresholds.split(',').filter_map(text).collect(),
+            ..LoadTestRequest::default()
         })
     }
 }

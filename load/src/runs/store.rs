@@ -338,6 +338,7 @@ fn summarize(report: &Report) -> LoadRun {
         version: info.version,
         exit_code: report.exit_code(),
         interrupted: report.interrupted,
+        warnings: Vec::new(),
         scenario: report.scenario.clone(),
         target: report.target.clone(),
         rate_per_s: report.rate_per_s,

@@ -3,13 +3,10 @@
 use std::fs;
 use std::path::Path;
 
-use protocol::api::load_tests::{DURATION_MAX_S, LoadTestRequest, PLACEMENTS_MAX, RATE_MAX};
+use protocol::api::load_tests::{DURATION_MAX_S, LoadTestRequest, NAME_BYTES_MAX, PLACEMENTS_MAX, RATE_MAX};
 
 use super::Error;
 use crate::atomic_file;
-
-/// Longest name of a placement, in bytes.
-const NAME_BYTES_MAX: usize = 40;
 
 /// Checks a request, and writes its scenario and placements into `folder`.
 pub(super) fn prepare(request: &LoadTestRequest, folder: &Path) -> Result<(), Error> {

@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::load_tests::LoadWarning;
+
 /// Summary of a stored load test.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
@@ -21,6 +23,9 @@ pub struct LoadRun {
     pub exit_code: u8,
     /// True if the run was stopped early.
     pub interrupted: bool,
+    /// Reasons to distrust the run, and missed thresholds.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<LoadWarning>,
     /// Name of the scenario.
     pub scenario: String,
     /// URL that received the requests.

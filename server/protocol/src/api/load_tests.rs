@@ -2,8 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::placement::Placement;
+use super::placement::{Mode, Placement};
 use crate::format::shell_word;
+use crate::name::HandlerName;
 
 /// Highest rate that can be requested, per second. `cleave load` on another machine has no such limit.
 pub const RATE_MAX: f64 = 20_000.0;
@@ -11,6 +12,8 @@ pub const RATE_MAX: f64 = 20_000.0;
 pub const DURATION_MAX_S: u32 = 3_600;
 /// Maximum number of placements that are compared.
 pub const PLACEMENTS_MAX: usize = 4;
+/// Longest name of a placement, in bytes.
+pub const NAME_BYTES_MAX: usize = 40;
 /// Number of seconds for which a running test keeps its progress.
 pub const SECONDS_MAX: usize = 600;
 
@@ -21,12 +24,18 @@ pub struct LoadTestRequest {
     /// Name under which the run is stored.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
-    /// Scenario in TOML. The default is the mix of the demo shop.
+    /// Scenario in TOML. The default is `scenario.toml` beside the node's `cleave.toml`, else the mix of the demo shop.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub scenario: Option<String>,
     /// Placements to compare, the base first. Empty for a test of the current placement.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub compare: Vec<ComparedPlacement>,
+    /// With `compare`: spend the time on the operations that use a handler that the placements run in different places.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub focus: bool,
+    /// Handlers whose split is measured, instead of `compare`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub split: Vec<HandlerName>,
     /// Requests per second, at most [`RATE_MAX`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rate_per_s: Option<f64>,
@@ -110,10 +119,85 @@ pub struct LoadTestSecond {
 
 /// `GET load-runs/{id}/summary`: the result in a few sentences.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct LoadSummary {
     /// The most important result.
     pub title: String,
+    /// What a reader must know before trusting the title. It belongs directly below it.
+    pub warnings: Vec<LoadWarning>,
+    /// Result of each operation that uses a moved handler. Empty without `split` or `focus`.
+    pub answers: Vec<OperationAnswer>,
+    /// The rest of the result.
     pub sentences: Vec<String>,
+}
+
+/// A reason to distrust a run, or a check that it failed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LoadWarning {
+    pub kind: LoadWarningKind,
+    /// True if the times of the run are not reliable. Then the report gives no advice.
+    pub spoils: bool,
+    /// What happened and what helps, in whole sentences.
+    pub text: String,
+}
+
+/// Cause of a warning.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum LoadWarningKind {
+    /// The target did not keep up with the load, or had hardly a free CPU core.
+    Overloaded,
+    /// Other processes used much of the machine.
+    BusyMachine,
+    /// The load generator was the bottleneck.
+    GeneratorLimited,
+    /// More than 1 % of the requests failed.
+    Errors,
+    ThresholdMissed,
+}
+
+impl LoadWarningKind {
+    /// Returns a few words for a list of runs.
+    pub fn label(self) -> &'static str {
+        match self {
+            Self::Overloaded => "overloaded",
+            Self::BusyMachine => "busy machine",
+            Self::GeneratorLimited => "generator-limited",
+            Self::Errors => "errors",
+            Self::ThresholdMissed => "threshold missed",
+        }
+    }
+}
+
+/// How the median duration of one operation differs between the base and another placement.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct OperationAnswer {
+    /// Name of the operation.
+    pub operation: String,
+    /// Name of the other placement.
+    pub placement: String,
+    pub change: OperationChange,
+    /// Median in the base.
+    pub base_ns: Option<u64>,
+    /// Median in the other placement.
+    pub other_ns: Option<u64>,
+    /// 95 % interval of the added time. Negative values are saved time.
+    pub added_ns: Option<(i64, i64)>,
+    /// All of this as a sentence, which begins with the operation.
+    pub text: String,
+}
+
+/// Verdict on one operation.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum OperationChange {
+    Longer,
+    Shorter,
+    NoClearDifference,
+    /// Too few operations or rounds were measured.
+    #[default]
+    Unknown,
 }
 
 /// A line that `cleave load --progress json` writes to standard error.
@@ -129,9 +213,11 @@ pub enum LoadProgress {
 }
 
 /// File with the scenario.
-const SCENARIO_FILE: &str = "scenario.toml";
+pub const SCENARIO_FILE: &str = "scenario.toml";
 /// Folder that [`LoadTestRequest::script`] creates for the files, so that it replaces none of the user.
 const SCRIPT_FOLDER: &str = "load-test";
+/// End of the name of a placement that would have the name of the base.
+const VARIANT: &str = "-variant";
 /// Default addresses of `cleave load`.
 const TARGET: &str = "127.0.0.1:8080";
 const SERVER: &str = "127.0.0.1:7070";
@@ -139,6 +225,18 @@ const SERVER: &str = "127.0.0.1:7070";
 const SHORT_S: u32 = 60;
 
 impl ComparedPlacement {
+    /// Names two placements by what they are, such as `together` and `checkout-apart`. The names differ.
+    pub fn pair(base: &Placement, other: &Placement) -> [Self; 2] {
+        let mut pair = [base, other].map(|placement| Self {
+            name: descriptive_name(placement),
+            placement: placement.clone(),
+        });
+        if pair[0].name == pair[1].name {
+            pair[1].name.push_str(VARIANT);
+        }
+        pair
+    }
+
     /// Returns the name of the file with the placement. `together` and `apart` without further settings need none.
     fn file(&self) -> Option<String> {
         let plain = Placement {
@@ -150,7 +248,48 @@ impl ComparedPlacement {
     }
 }
 
+/// Describes groups, transport and replicas in letters, digits and hyphens: `ad-and-cart-with-checkout-apart-uds`.
+fn descriptive_name(placement: &Placement) -> String {
+    let group = |group: &Vec<HandlerName>| {
+        let names: Vec<&str> = group.iter().map(HandlerName::as_str).collect();
+        names.join("-with-")
+    };
+    let groups: Vec<String> = placement.groups.iter().map(group).collect();
+    let (long, short) = match placement.mode {
+        Mode::Groups if !groups.is_empty() => (
+            format!("{}-apart", groups.join("-and-")),
+            format!("{}-processes", groups.len() + 1),
+        ),
+        Mode::Groups | Mode::Together => ("together".to_owned(), "together".to_owned()),
+        Mode::Apart => ("apart".to_owned(), "apart".to_owned()),
+    };
+    let mut settings = placement.transport_options().to_string();
+    for (handler, replicas) in &placement.replicas {
+        settings.push_str(&format!(" {handler} x{replicas}"));
+    }
+    let words = |text: String| {
+        let text = text.replace('%', " percent").replace('µ', "u");
+        let words = text.split(|char: char| !char.is_ascii_alphanumeric());
+        words
+            .filter(|word| !word.is_empty())
+            .collect::<Vec<_>>()
+            .join("-")
+    };
+    let names = [format!("{long} {settings}"), long, format!("{short} {settings}")].map(words);
+    let fits = |name: &String| name.len() + VARIANT.len() <= NAME_BYTES_MAX;
+    names.into_iter().find(fits).unwrap_or(short)
+}
+
 impl LoadTestRequest {
+    /// Returns the request that measures a change of the placement in the same way as `cleave load --split`.
+    pub fn for_change(base: &Placement, other: &Placement) -> Self {
+        Self {
+            compare: ComparedPlacement::pair(base, other).into(),
+            focus: true,
+            ..Self::default()
+        }
+    }
+
     /// Returns the files that the command reads, each with its name and its text.
     pub fn files(&self) -> Vec<(String, String)> {
         let scenario = self.scenario.iter();
@@ -175,9 +314,12 @@ impl LoadTestRequest {
             let sides: Vec<String> = self.compare.iter().map(side).collect();
             options.push(format!("--compare={}", sides.join(",")));
         }
+        options.extend(self.focus.then(|| "--focus".to_owned()));
+        options.extend(self.split.iter().map(|handler| format!("--split={handler}")));
         options.extend(self.rate_per_s.map(|rate| format!("--rate={rate}")));
         options.extend(self.duration_s.map(|seconds| format!("--duration={seconds}s")));
-        if !self.compare.is_empty() && self.duration_s.is_some_and(|seconds| seconds < SHORT_S) {
+        let is_comparison = !self.compare.is_empty() || !self.split.is_empty();
+        if is_comparison && self.duration_s.is_some_and(|seconds| seconds < SHORT_S) {
             options.push("--warmup=500ms".to_owned());
         }
         let thresholds = self.thresholds.iter();
@@ -236,7 +378,6 @@ fn write_command(file: &str, text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::placement::Mode;
 
     fn side(name: &str, mode: Mode) -> ComparedPlacement {
         ComparedPlacement {
@@ -269,6 +410,27 @@ mod tests {
         assert_eq!(request.script(TARGET, SERVER), lines.join("\n"));
         let small = LoadTestRequest::default();
         assert_eq!(small.script(TARGET, SERVER), "cleave load");
+    }
+
+    #[test]
+    fn placements_are_named_by_what_they_are() {
+        let names = |base: &str, other: &str| {
+            let [base, other] = [base, other].map(|json| serde_json::from_str(json).unwrap());
+            ComparedPlacement::pair(&base, &other).map(|side| side.name)
+        };
+        let groups = |groups: &str| format!(r#"{{"mode": "groups", "groups": {groups}}}"#);
+        assert_eq!(
+            names(r#"{"mode": "together"}"#, &groups(r#"[["checkout"]]"#)),
+            ["together", "checkout-apart"]
+        );
+        assert_eq!(
+            names(&groups(r#"[["ad", "cart"]]"#), &groups(r#"[["ad"], ["cart"]]"#)),
+            ["ad-with-cart-apart", "ad-and-cart-apart"]
+        );
+        let slow = r#"{"mode": "apart", "transport": "uds", "delay": "2ms", "replicas": {"ad": 2}}"#;
+        let many = groups(r#"[["recommendation"], ["checkout"], ["currency"]]"#);
+        assert_eq!(names(slow, &many), ["apart-uds-2ms-ad-x2", "4-processes"]);
+        assert_eq!(names(&many, &many), ["4-processes", "4-processes-variant"]);
     }
 
     #[test]
