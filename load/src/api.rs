@@ -3,6 +3,7 @@
 mod faults;
 mod ingress;
 mod plain_http;
+mod traces;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -13,9 +14,7 @@ use protocol::api::edge_costs::EdgeCosts;
 use protocol::api::handlers::Handler;
 use protocol::api::nodes::Node;
 use protocol::api::placement::{Accepted, Placement, PlacementStatus};
-use protocol::api::traces::TraceDetail;
 use protocol::api::{Page, Status};
-use protocol::{HandlerName, Span, SpanKind, TraceId};
 use serde::de::DeserializeOwned;
 
 use crate::server::{HttpsClient, Server};
@@ -23,6 +22,7 @@ use crate::stop::Stop;
 
 pub use ingress::serves;
 use plain_http::PlainHttp;
+pub use traces::is_request;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 const POLL: Duration = Duration::from_millis(50);
@@ -91,23 +91,6 @@ impl Api {
         self.call(Method::GET, path, None).await
     }
 
-    /// Waits for the trace of a request, whose spans arrive a moment after the response. Returns `None` after `deadline`,
-    /// for example if the request was not sampled.
-    pub async fn complete_trace(&mut self, id: TraceId, deadline: Instant) -> Option<TraceDetail> {
-        let path = format!("/api/v1/traces/{id}");
-        loop {
-            // An error can mean that no span has arrived yet.
-            let trace: Option<TraceDetail> = self.call(Method::GET, &path, None).await.ok();
-            if let Some(trace) = trace.filter(is_complete) {
-                return Some(trace);
-            }
-            if Instant::now() >= deadline {
-                return None;
-            }
-            tokio::time::sleep(POLL).await;
-        }
-    }
-
     /// Requests exactly this placement and waits until it is applied. Returns false if `stop` came first.
     pub async fn place(
         &mut self,
@@ -166,12 +149,4 @@ impl Api {
         };
         serde_json::from_slice(json).with_context(|| format!("read the answer of `{}{path}`", self.url))
     }
-}
-
-/// Returns true if the whole trace has arrived. A trace that was not sampled can have single spans of slow or failed
-/// calls, but none of its request.
-fn is_complete(trace: &TraceDetail) -> bool {
-    let is_request = |span: &Span| span.kind == SpanKind::Server && span.handler == HandlerName::ingress();
-    let has_request = trace.spans.iter().any(|row| is_request(&row.span));
-    has_request && trace.summary.missing == 0 && trace.truncated == 0
 }

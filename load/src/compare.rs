@@ -16,6 +16,7 @@ use anyhow::{Context, bail};
 
 use crate::api::Api;
 use crate::edges;
+use crate::focus::Focus;
 use crate::generator::Generator;
 use crate::knee::Slo;
 use crate::levels::{self, Level, Load};
@@ -54,8 +55,32 @@ pub struct Compare {
     pub budget: Duration,
     /// Durations of warm-ups, measurements and blocks.
     pub timing: ComparisonTiming,
+    /// What the comparison spends its time on. The scenario of the options has its weights.
+    pub focus: Option<Focus>,
     /// Loads and rounds of an earlier comparison. Without them, they follow from the capacities and the time limit.
     pub repeated: Option<ComparisonPlan>,
+}
+
+impl Compare {
+    /// Makes the comparison spend its time on the operations that use the moved handlers. Unless rates or a latency
+    /// limit are given, it measures at one low rate.
+    pub async fn focus_on_moved_handlers(&mut self, stop: &Stop, sink: &Sink) -> anyhow::Result<()> {
+        sink(&Event::Phase(
+            "finding the operations that use the moved handlers".to_owned(),
+        ));
+        let (began, mut stop) = (Instant::now(), stop.clone());
+        let (focus, rate_per_s) = tokio::select! {
+            found = Focus::find(&self.options, &self.sides) => found?,
+            () = stop.stopped() => bail!("stopped before the first measurement"),
+        };
+        if self.rates_per_s.is_empty() && self.slo.is_none() {
+            self.rates_per_s.push(rate_per_s);
+        }
+        self.options.scenario = focus.apply(&self.options.scenario);
+        self.focus = Some(focus);
+        self.budget = self.budget.saturating_sub(began.elapsed());
+        Ok(())
+    }
 }
 
 /// Runs the comparison, restores the placement and returns the report.
@@ -268,6 +293,7 @@ impl Run<'_> {
         let rate_limit = |held: &f64| held.is_finite().then_some(*held);
         let comparison = ComparisonPlan {
             sides: self.compare.sides.clone(),
+            focus: self.compare.focus.clone(),
             loads: self.loads.clone(),
             rate_limits: self.held.iter().map(rate_limit).collect(),
             slo: self.compare.slo.as_ref().map(ToString::to_string),
@@ -324,8 +350,11 @@ impl Run<'_> {
         let detailed = self.detailed_load();
         let totals = &self.totals[detailed];
         let level = &mut levels[detailed];
+        let focus = self.compare.focus.as_ref();
         for (comparison, other) in level.comparisons.iter_mut().zip(&totals[1..]) {
-            if !level.limited {
+            // The answer of a focus is about its operations only. It is also given if the run is spoiled, with a warning.
+            if !level.limited || focus.is_some() {
+                let questions = focus.map_or(questions, |focus| focus.operations.len().max(1));
                 comparison.compare_operations(&totals[0], other, operations, questions);
             }
         }

@@ -15,6 +15,10 @@ pub use chart::{Axis, Chart, Series, Style};
 pub struct Document {
     /// The most important result, as one sentence.
     pub title: String,
+    /// What a reader must know before trusting the title.
+    pub warnings: Vec<String>,
+    /// The parts of the answer, as a list.
+    pub answers: Vec<String>,
     /// The rest of the answer, in a few sentences.
     pub summary: Vec<String>,
     /// How the result was measured, in one line.

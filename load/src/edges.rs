@@ -2,21 +2,32 @@
 //!
 //! The overhead of a call is its time without the work of the callee and its own calls. So the overheads of all edges
 //! add up, and their differences show which boundary makes a placement slower.
+//!
+//! The server computes the overheads. Calls are counted here, in complete traces of HTTP requests and of the messages
+//! that they sent. So the counts depend neither on the time at which a consumer ran, nor on spans that are still missing.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
+use protocol::SpanKind;
 use protocol::api::edge_costs::EdgeCosts;
 use serde::{Deserialize, Serialize};
 
-use crate::api::Api;
+use crate::api::{Api, is_request};
+
+/// Largest number of requests of a placement whose calls are counted. Each is one request to the API.
+const COUNTED_MAX: usize = 1_000;
+/// Time after a response until the trace of its request can be listed.
+const STORE_TIME: Duration = Duration::from_millis(500);
+/// Time limit for the last traces to be complete.
+const WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// Calls in the traced requests of a placement.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct TracedCalls {
-    /// Number of traced requests.
+    /// Number of traced HTTP requests.
     pub requests: u64,
     /// Calls between two handlers, the largest overhead first.
     pub edges: Vec<EdgeStats>,
@@ -30,7 +41,7 @@ pub struct EdgeStats {
     pub caller: String,
     /// Name of the called handler.
     pub callee: String,
-    /// Average number of calls in a request, over all traced requests.
+    /// Average number of calls that a request causes, also in consumers of its messages.
     pub calls_per_request: f64,
     /// Median overhead of one call.
     pub overhead_ns: u64,
@@ -38,9 +49,11 @@ pub struct EdgeStats {
     pub request_overhead_ns: u64,
 }
 
-/// Reads the calls of requests that started in one of these periods. Spans arrive a moment after the response, so the
-/// newest requests may be missing.
+/// Reads the calls of requests that started in one of these periods.
 pub async fn read(api: &mut Api, periods: &[Range<Instant>]) -> anyhow::Result<TracedCalls> {
+    if let Some(last) = periods.last() {
+        tokio::time::sleep_until((last.end.min(Instant::now()) + STORE_TIME).into()).await;
+    }
     // An empty period costs nothing, and tells the time on the server's clock.
     let server_ms = api.edge_costs(0, 0).await?.now_unix_ms;
     let now = Instant::now();
@@ -48,11 +61,55 @@ pub async fn read(api: &mut Api, periods: &[Range<Instant>]) -> anyhow::Result<T
         let ago = now.saturating_duration_since(at).as_millis();
         server_ms.saturating_sub(ago as u64)
     };
+    let periods: Vec<Range<u64>> = periods
+        .iter()
+        .map(|period| unix_ms(period.start)..unix_ms(period.end))
+        .collect();
+    // If the traces cannot be listed, the counts of the server remain.
+    let counted = count(api, &periods).await.unwrap_or_default();
     let mut costs = Vec::with_capacity(periods.len());
-    for period in periods {
-        costs.push(api.edge_costs(unix_ms(period.start), unix_ms(period.end)).await?);
+    for period in &periods {
+        costs.push(api.edge_costs(period.start, period.end).await?);
     }
-    Ok(combine(&costs))
+    let mut calls = combine(&costs);
+    for edge in &mut calls.edges {
+        if let Some(count) = counted.calls.get(&(edge.caller.clone(), edge.callee.clone())) {
+            edge.calls_per_request = *count as f64 / counted.requests as f64;
+        }
+    }
+    Ok(calls)
+}
+
+/// Number of HTTP requests, and of the calls that they caused by caller and callee.
+#[derive(Debug, Default)]
+struct Counted {
+    requests: usize,
+    calls: BTreeMap<(String, String), u64>,
+}
+
+/// Counts the calls of the newest requests of each period.
+async fn count(api: &mut Api, periods: &[Range<u64>]) -> anyhow::Result<Counted> {
+    let deadline = Instant::now() + WAIT_MAX;
+    let mut counted = Counted::default();
+    for period in periods {
+        let page = api.request_traces(period, COUNTED_MAX.div_ceil(periods.len()), None);
+        // The oldest first, because the newest may still be running.
+        for summary in page.await?.items.iter().rev() {
+            let Some(trace) = api.complete_trace(summary.trace_id, deadline).await else {
+                continue;
+            };
+            let messages = api.message_traces(&trace, deadline).await;
+            for span in messages.iter().chain([&trace]).flat_map(|trace| &trace.spans) {
+                let span = &span.span;
+                counted.requests += usize::from(is_request(span));
+                if let Some(callee) = span.peer.as_ref().filter(|_| span.kind == SpanKind::Client) {
+                    let edge = (span.handler.to_string(), callee.to_string());
+                    *counted.calls.entry(edge).or_default() += 1;
+                }
+            }
+        }
+    }
+    Ok(counted)
 }
 
 /// Adds up the calls of several periods. Medians are averaged by their number of calls.

@@ -35,6 +35,14 @@ pub fn range(low: &str, high: &str) -> String {
     }
 }
 
+/// Formats a ratio. A small one keeps two digits, so that it never reads as 0.
+pub fn ratio(value: f64) -> String {
+    match value > 0.0 && value < 0.1 {
+        true => format!("{value:.*}", 1 + (-value.log10()).ceil() as usize),
+        false => significant(value),
+    }
+}
+
 /// Formats a share as a percentage: `0 %`, `0.04 %`, `12.3 %`.
 pub fn percent(share: f64) -> String {
     match share * 100.0 {
@@ -55,6 +63,14 @@ mod tests {
         assert_eq!(
             [range("0.18", "0.22"), range("1 s", "1 s")],
             ["0.18 to 0.22", "1 s"]
+        );
+    }
+
+    #[test]
+    fn small_ratios_are_not_0() {
+        assert_eq!(
+            [0.0042, 0.05, 0.5, 16.3].map(ratio),
+            ["0.0042", "0.050", "0.50", "16.3"]
         );
     }
 

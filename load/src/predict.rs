@@ -20,6 +20,7 @@ mod traces;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
+use protocol::api::load_tests::{LoadWarning, LoadWarningKind};
 
 use self::costs::{Basis, Costs};
 use self::estimate::{Estimate, Input};
@@ -119,7 +120,17 @@ pub async fn run(predict: &Predict, stop: &Stop, sink: &Sink) -> anyhow::Result<
         Traffic::Sent(load) => source.measure(load).await?,
         Traffic::Stored(_) => None,
     };
+    let mut warnings = source.warnings;
+    if estimate.usage.is_some_and(|usage| usage.is_overloaded()) {
+        warnings.push(LoadWarning {
+            kind: LoadWarningKind::Overloaded,
+            spoils: true,
+            text: "The CPU cores would not carry this load together with the other processes of the machine."
+                .to_owned(),
+        });
+    }
     let mut report = Report::new(predict, estimate, &costs);
+    report.warnings = warnings;
     report.notes = notes;
     report.interrupted = stop.is_stopped();
     if let Some(measured) = measured {

@@ -35,9 +35,17 @@ pub fn memory(root: u32, except: Option<u32>) -> Option<Memory> {
     })
 }
 
-/// Returns the time that all cores together were busy since the start of the machine. Time that other virtual machines
-/// took counts as busy.
-pub fn machine_busy_seconds() -> Option<f64> {
+/// CPU time of all cores together since the start of the machine.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub struct MachineTime {
+    /// Time that other virtual machines took counts as busy.
+    pub busy_seconds: f64,
+    /// Busy and idle time.
+    pub total_seconds: f64,
+}
+
+/// Returns the CPU time of the machine.
+pub fn machine_time() -> Option<MachineTime> {
     const IDLE: std::ops::RangeInclusive<usize> = 3..=4;
     let stat = std::fs::read_to_string("/proc/stat").ok()?;
     let fields = stat
@@ -47,8 +55,14 @@ pub fn machine_busy_seconds() -> Option<f64> {
         .split_whitespace()
         .take(8);
     let ticks = fields.map(|ticks| ticks.parse::<u64>().unwrap_or_default());
-    let busy = ticks.enumerate().filter(|(field, _)| !IDLE.contains(field));
-    Some(procfs::seconds(busy.map(|(_, ticks)| ticks).sum()))
+    let busy = ticks
+        .clone()
+        .enumerate()
+        .filter(|(field, _)| !IDLE.contains(field));
+    Some(MachineTime {
+        busy_seconds: procfs::seconds(busy.map(|(_, ticks)| ticks).sum()),
+        total_seconds: procfs::seconds(ticks.sum()),
+    })
 }
 
 fn tree(all: &BTreeMap<u32, ProcessStat>, root: u32, except: Option<u32>) -> Option<BTreeSet<u32>> {

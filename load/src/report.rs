@@ -3,6 +3,7 @@
 //! The JSON is stable: fields are added, never renamed. A value that was not measured is `null`, never 0. Missing fields
 //! have defaults, so reports of earlier versions can be read.
 
+mod answers;
 mod comparison;
 mod cores;
 mod description;
@@ -17,13 +18,16 @@ mod placements;
 mod quality;
 mod summary;
 mod terms;
+mod warnings;
 
 use std::collections::BTreeMap;
 
 use hdrhistogram::Histogram;
+use protocol::api::load_tests::LoadSummary;
 use serde::{Deserialize, Serialize};
 
 use crate::edges::TracedCalls;
+use crate::focus::Focus;
 use crate::format;
 use crate::generator::{Generator, is_overloaded};
 use crate::jackknife::Distribution;
@@ -33,7 +37,7 @@ use crate::machine::Machine;
 use crate::peak::PeakReport;
 use crate::runs::calls::OperationCalls;
 use crate::runs::diff::RunDiff;
-use crate::runs::{RunInfo, RunPlan};
+use crate::runs::{Measurement, RunInfo, RunPlan};
 use crate::schedule::Arrivals;
 use crate::timeline::{self, TimeSlice};
 use crate::totals::{BlockTotals, PlacementTotals};
@@ -105,6 +109,14 @@ pub struct Report {
     /// Comparison with an earlier run.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub baseline: Option<RunDiff>,
+}
+
+/// The JSON of a report. It begins with the summary, which follows from the rest and is not read again.
+#[derive(Debug, Serialize)]
+struct ReportJson<'r> {
+    summary: LoadSummary,
+    #[serde(flatten)]
+    report: &'r Report,
 }
 
 /// Measurements of one placement.
@@ -279,6 +291,15 @@ impl PlacementResult {
         }
     }
 
+    /// Lists the failures by kind: `status 500 × 3, timeout × 1`.
+    fn errors_text(&self) -> String {
+        let kinds = self.errors_by_kind.iter();
+        let kinds: Vec<String> = kinds
+            .map(|(kind, count)| format!("{kind} × {}", format::count(*count)))
+            .collect();
+        kinds.join(", ")
+    }
+
     /// Returns a remark if the target could not keep up with the load.
     pub fn overload_note(&self, generator: &Generator) -> Option<String> {
         let cause = match generator.limited {
@@ -353,14 +374,35 @@ impl Report {
         counts.max().unwrap_or_default()
     }
 
+    /// Returns what a comparison spent its time on, unless that is the whole scenario.
+    pub fn focus(&self) -> Option<&Focus> {
+        match &self.plan.as_ref()?.measurement {
+            Measurement::Comparison(comparison) => comparison.focus.as_ref(),
+            Measurement::Single(_) | Measurement::Peak(_) => None,
+        }
+    }
+
     /// Returns indented JSON that ends with a newline.
     pub fn to_json(&self) -> String {
-        indented_json(self)
+        indented_json(&self.with_summary())
+    }
+
+    /// Returns what is written as JSON.
+    pub(crate) fn with_summary(&self) -> impl Serialize {
+        ReportJson {
+            summary: self.summary(),
+            report: self,
+        }
     }
 
     /// Reads a report that any version with the same schema wrote.
     pub fn from_json(json: &[u8]) -> Result<Self, String> {
-        let report: Self = serde_json::from_slice(json).map_err(|error| format!("not a report: {error}"))?;
+        let mut report: Self =
+            serde_json::from_slice(json).map_err(|error| format!("not a report: {error}"))?;
+        let of_levels = report.levels.iter_mut().flat_map(|level| &mut level.comparisons);
+        of_levels
+            .chain(&mut report.comparisons)
+            .for_each(Comparison::correct_intervals);
         match report.schema {
             SCHEMA if !report.placements.is_empty() => Ok(report),
             0 | SCHEMA => Err("not a report of `cleave load`".to_owned()),

@@ -12,7 +12,7 @@ use protocol::api::handlers::Handler;
 use protocol::api::nodes::Node;
 
 use crate::api::Api;
-use crate::process::{self, Memory};
+use crate::process::{self, MachineTime, Memory};
 
 /// Usage of the server at one moment.
 #[derive(Debug, Clone, Default)]
@@ -30,6 +30,8 @@ pub struct ServerStats {
     pub cold_starts: Option<(u64, u64)>,
     /// CPU time of the load generator.
     pub generator_cpu_seconds: Option<f64>,
+    /// CPU time of the load generator's machine.
+    pub machine: Option<MachineTime>,
 }
 
 /// Usage of a node on another machine.
@@ -97,6 +99,7 @@ impl StatsReader {
             bytes: nodes.as_deref().map(bytes),
             cold_starts: handlers.as_deref().map(cold_starts),
             generator_cpu_seconds,
+            machine: process::machine_time(),
         }
     }
 
@@ -191,6 +194,17 @@ impl ServerStats {
         Some(self.generator_cpu_seconds? - before.generator_cpu_seconds?)
     }
 
+    /// Returns the CPU time of the machine since an earlier reading. Only other processes than the server and the load
+    /// generator count as busy.
+    pub fn other_processes_since(&self, before: &Self) -> Option<MachineTime> {
+        let (now, earlier) = (self.machine?, before.machine?);
+        let own = self.local_cpu_seconds_since(before)? + self.generator_cpu_seconds_since(before)?;
+        Some(MachineTime {
+            busy_seconds: now.busy_seconds - earlier.busy_seconds - own,
+            total_seconds: now.total_seconds - earlier.total_seconds,
+        })
+    }
+
     /// Returns the cold starts since an earlier reading. The counts of processes that ended in between are lost.
     pub fn cold_starts_since(&self, before: &Self) -> Option<u64> {
         Some(self.cold_starts?.0.saturating_sub(before.cold_starts?.0))
@@ -260,6 +274,22 @@ mod tests {
         };
         assert_eq!(unanswered.cpu_seconds_since(&before), None);
         assert_eq!(unanswered.cpu_seconds_since(&reading(1.0, &[])), Some(2.0));
+    }
+
+    #[test]
+    fn other_processes_are_the_rest_of_the_machine() {
+        let reading = |server, generator, busy_seconds, total_seconds| ServerStats {
+            cpu_seconds: Some(server),
+            generator_cpu_seconds: Some(generator),
+            machine: Some(MachineTime {
+                busy_seconds,
+                total_seconds,
+            }),
+            ..ServerStats::default()
+        };
+        let others = reading(3.0, 1.5, 106.0, 510.0).other_processes_since(&reading(1.0, 1.0, 100.0, 500.0));
+        let others = others.unwrap();
+        assert_eq!((others.busy_seconds, others.total_seconds), (3.5, 10.0));
     }
 
     #[test]

@@ -7,6 +7,7 @@ use crate::capacity::CapacityOutcome;
 use crate::edges::TracedCalls;
 use crate::jackknife::Distribution;
 use crate::open_loop::{Due, OpenLoopOutcome};
+use crate::process::MachineTime;
 use crate::recorder::Recorder;
 use crate::timeline::BlockTimeline;
 use crate::worker_thread::BUSY_SHARE;
@@ -39,6 +40,8 @@ pub struct PlacementTotals {
     pub start_p50_us: Option<u64>,
     /// CPU time of the load generator.
     pub generator_cpu_seconds: Option<f64>,
+    /// CPU time of other processes in each block in which it is known.
+    pub other_processes: Vec<MachineTime>,
     /// Largest memory at the end of a block.
     pub memory_bytes: Option<u64>,
     /// Largest number of processes at the end of a block.
@@ -104,6 +107,7 @@ impl PlacementTotals {
             cold_starts: Some(0),
             start_p50_us: None,
             generator_cpu_seconds: Some(0.0),
+            other_processes: Vec::new(),
             memory_bytes: None,
             processes: None,
             other_machines: 0,
@@ -175,6 +179,8 @@ impl PlacementTotals {
             .generator_cpu_seconds
             .zip(generator)
             .map(|(sum, block)| sum + block);
+        self.other_processes
+            .extend(outcome.after.other_processes_since(&outcome.before));
         if let Some(memory) = outcome.after.memory {
             self.memory_bytes = self.memory_bytes.max(Some(memory.bytes));
             self.processes = self.processes.max(Some(memory.processes));

@@ -3,6 +3,9 @@
 //! Intervals must also cover another run on another day. The rounds of one run cannot show that variation, so a spread
 //! between runs is assumed. Medians and means have a standard error from the `jackknife`, higher quantiles the interval
 //! of their `tail`.
+//!
+//! A winner needs more evidence than one 95 % interval, because a report asks many questions. So the interval of an
+//! inconclusive difference is widened to include 0, and never contradicts its verdict.
 
 use crate::jackknife::{self, Distribution, ROUNDS_MIN};
 use crate::student::{HalfWidths, combine_errors};
@@ -93,23 +96,38 @@ impl Difference {
             rounds,
             questions,
         });
+        let interval = evidence.as_ref().map(Evidence::interval);
+        let verdict = evidence.map_or(Verdict::Inconclusive { rounds: None }, |evidence| {
+            evidence.verdict()
+        });
         Self {
             base,
             other,
-            interval: evidence.as_ref().map(Evidence::interval),
-            verdict: evidence.map_or(Verdict::Inconclusive { rounds: None }, |evidence| {
-                evidence.verdict()
-            }),
+            interval: match verdict {
+                Verdict::Inconclusive { .. } => interval.map(|(low, high)| (low.min(0.0), high.max(0.0))),
+                _ => interval,
+            },
+            verdict,
         }
     }
 
-    /// Returns the ratio of the other side to the base with its interval, as (ratio, low, high). `None` if the base is
-    /// 0.
+    /// Returns the ratio of the other side to the base with its interval, as (ratio, low, high). `None` if a value is 0.
     pub fn ratio(&self) -> Option<(f64, f64, f64)> {
-        let (low, high) = self.interval?;
-        let of = |difference: f64| ((self.base + difference) / self.base).max(0.0);
-        (self.base > 0.0).then(|| (self.other / self.base, of(low), of(high)))
+        ratio(self.base, self.other, self.interval?)
     }
+}
+
+/// Converts the interval of other − base to that of other ÷ base, as (ratio, low, high). `None` if a value is 0.
+///
+/// Noise grows with the value, so the error counts as that of the larger side. Then all ratios are above 0, and swapping
+/// the sides inverts them.
+pub fn ratio(base: f64, other: f64, (low, high): (f64, f64)) -> Option<(f64, f64, f64)> {
+    let smaller = base.min(other);
+    let of = |difference: f64| match difference >= 0.0 {
+        true => (smaller + difference) / smaller,
+        false => smaller / (smaller - difference),
+    };
+    (smaller > 0.0).then(|| (other / base, of(low), of(high)))
 }
 
 /// Uncertainty of a difference, from the variation within one run.

@@ -33,6 +33,7 @@ mod queue;
 mod run;
 mod scale;
 mod schedule;
+mod split;
 mod token;
 mod topic;
 mod trace;

@@ -16,7 +16,8 @@ use load::report::Report;
 use load::runs::{self, Store};
 use parking_lot::Mutex;
 use protocol::api::load_runs::{LoadDiff, LoadRun};
-use protocol::api::load_tests::{LoadSummary, LoadTest, LoadTestRequest, LoadTestState};
+use protocol::api::load_tests::{LoadSummary, LoadTest, LoadTestRequest, LoadTestState, SCENARIO_FILE};
+use protocol::format::shell_word;
 use tokio_util::sync::CancellationToken;
 
 use crate::clock::Clock;
@@ -50,6 +51,8 @@ pub struct LoadTests {
     target: SocketAddr,
     api: SocketAddr,
     input: PathBuf,
+    /// File of the scenario for requests without one. It need not exist.
+    scenario: PathBuf,
     store: Store,
     directory: PathBuf,
     clock: Clock,
@@ -64,13 +67,22 @@ struct Current {
 }
 
 impl LoadTests {
-    /// Creates the load tests of a node with this data directory. Tests stop with `tasks`.
-    pub fn new(data: &Path, target: SocketAddr, api: SocketAddr, clock: Clock, tasks: Tasks) -> Self {
+    /// Creates the load tests of a node with this data directory. `project` is the folder of its `cleave.toml`. Tests
+    /// stop with `tasks`.
+    pub fn new(
+        data: &Path,
+        project: &Path,
+        target: SocketAddr,
+        api: SocketAddr,
+        clock: Clock,
+        tasks: Tasks,
+    ) -> Self {
         let directory = Store::default_directory().unwrap_or_else(|| data.join(RUNS_FOLDER));
         Self {
             target,
             api,
             input: data.join(INPUT_FOLDER),
+            scenario: project.join(SCENARIO_FILE),
             store: Store::new(&directory),
             directory,
             clock,
@@ -87,8 +99,12 @@ impl LoadTests {
             return Err(Error::Busy);
         }
         input::prepare(request, &self.input)?;
+        let scenario = (request.scenario.is_none() && self.scenario.is_file())
+            .then(|| format!("--scenario={}", self.scenario.display()));
+        let mut command = request.command(&self.target.to_string(), &self.api.to_string());
+        command.extend(scenario.iter().map(|option| format!(" {}", shell_word(option))));
         let test = LoadTest {
-            command: request.command(&self.target.to_string(), &self.api.to_string()),
+            command,
             started_unix_ms: self.clock.now_ms(),
             ..LoadTest::default()
         };
@@ -101,6 +117,11 @@ impl LoadTests {
         drop(current);
         let mut arguments = vec!["load".to_owned()];
         arguments.extend(request.options(&format!("{}/", self.input.display())));
+        let remedy = (request.scenario.is_none() && scenario.is_none()).then(|| {
+            let file = std::path::absolute(&self.scenario).unwrap_or_else(|_| self.scenario.clone());
+            format!("\nTo use a scenario here, save it as `{}`.", file.display())
+        });
+        arguments.extend(scenario);
         arguments.extend([
             format!("--target=http://{}", self.target),
             format!("--server=http://{}", self.api),
@@ -114,7 +135,7 @@ impl LoadTests {
             }
         };
         self.tasks.spawn("load-test", async move {
-            process::run(&arguments, stop, update).await
+            process::run(&arguments, remedy.as_deref(), stop, update).await
         });
         Ok(test)
     }
@@ -154,12 +175,7 @@ impl LoadTests {
 
     /// Returns the result of a stored run in a few sentences. Blocks on files.
     pub fn summary(&self, id: u32) -> Result<LoadSummary, Error> {
-        let document = self.report(id)?.to_document();
-        Ok(LoadSummary {
-            title: document.title,
-            sentences: document.summary,
-            ..LoadSummary::default()
-        })
+        self.report(id).map(|report| report.summary())
     }
 
     /// Compares a stored run with an earlier one. Blocks on files.

@@ -13,6 +13,13 @@ pub(super) fn caveats(report: &Report) -> Vec<String> {
             format!("no verdict at {rate} requests/s: the load generator was the bottleneck")
         })
         .collect();
+    if let Some(focus) = report.focus().filter(|focus| !focus.untraced.is_empty()) {
+        caveats.push(format!(
+            "it is unknown if these operations use {}, because they failed or had no trace: {}",
+            focus.handlers_text(),
+            focus.untraced.join(", ")
+        ));
+    }
     if report.rounds < ROUNDS_MIN {
         caveats.push(format!(
             "{} too few for an interval",

@@ -36,6 +36,7 @@ fn compare(fake: &TestServer) -> Compare {
             rounds_min: 6,
             rounds_max: 6,
         },
+        focus: None,
         repeated: None,
     }
 }

@@ -21,6 +21,16 @@ pub(super) fn render(document: &Document) -> String {
          <body>\n<main>\n<header>{LOGO}<div>\n<h1>{0}</h1>\n",
         escape(&document.title),
     );
+    for text in &document.warnings {
+        let _ = writeln!(out, "<p class=\"warning\"><b>Warning:</b> {}</p>", escape(text));
+    }
+    if !document.answers.is_empty() {
+        out.push_str("<ul class=\"summary\">\n");
+        for text in &document.answers {
+            let _ = writeln!(out, "<li>{}</li>", escape(text));
+        }
+        out.push_str("</ul>\n");
+    }
     for text in &document.summary {
         let _ = writeln!(out, "<p class=\"summary\">{}</p>", escape(text));
     }

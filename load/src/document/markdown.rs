@@ -4,6 +4,15 @@ use super::{Document, Section, Table, Tone};
 
 pub(super) fn render(document: &Document) -> String {
     let mut out = format!("## {}\n", escape(&document.title));
+    for text in &document.warnings {
+        out.push_str(&format!("\n> **Warning:** {}\n", escape(text)));
+    }
+    if !document.answers.is_empty() {
+        out.push('\n');
+    }
+    for text in &document.answers {
+        out.push_str(&format!("- {}\n", escape(text)));
+    }
     let details = [&document.details];
     for text in document.summary.iter().chain(details) {
         paragraph(text, &mut out);

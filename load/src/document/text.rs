@@ -11,7 +11,14 @@ const GAP: usize = 2;
 
 pub(super) fn render(document: &Document) -> String {
     let mut out = String::new();
-    for sentence in [&document.title].into_iter().chain(&document.summary) {
+    paragraph(&document.title, &mut out);
+    for text in &document.warnings {
+        item("Warning: ", text, &mut out);
+    }
+    for text in &document.answers {
+        item("- ", text, &mut out);
+    }
+    for sentence in &document.summary {
         paragraph(sentence, &mut out);
     }
     paragraph(&document.details, &mut out);
@@ -52,6 +59,18 @@ fn paragraph(text: &str, out: &mut String) {
         if !part.is_empty() {
             line(&part, out);
         }
+    }
+}
+
+/// Writes a paragraph that begins with a marker, and indents its other lines.
+fn item(marker: &str, text: &str, out: &mut String) {
+    const INDENT: &str = "  ";
+    for (index, part) in wrap(&format!("{marker}{text}"), WIDTH - INDENT.len())
+        .iter()
+        .enumerate()
+    {
+        let indent = if index == 0 { "" } else { INDENT };
+        line(&format!("{indent}{part}"), out);
     }
 }
 

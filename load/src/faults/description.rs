@@ -27,8 +27,8 @@ pub(super) fn describe(report: &FaultReport) -> Document {
         title: title(report, &kinds),
         details: details(report),
         summary: sentences.flatten().collect(),
-        figures: Vec::new(),
         sections,
+        ..Document::default()
     }
 }
 

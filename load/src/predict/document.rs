@@ -1,5 +1,6 @@
 //! Describes a prediction for people.
 
+use super::costs::Basis;
 use super::report::{EdgeRow, Measured, Report, Row};
 use crate::document::{Cell, Document, Section, Table, Tone};
 use crate::format::{count, duration, duration_f64, significant};
@@ -8,21 +9,25 @@ use crate::format::{count, duration, duration_f64, significant};
 const ERRORS_MAX: (f64, f64) = (0.15, 0.30);
 /// Maximum number of rows per table. JSON has all.
 const ROWS_MAX: usize = 12;
+/// Text of a value that was not measured.
+const UNKNOWN: &str = "unknown";
 
 /// Creates the document.
 pub fn describe(report: &Report) -> Document {
     let total = &report.total;
     let is_measured = total.measured.is_some();
     let mut summary = vec![format!(
-        "Its p99 is {} instead of {}.",
+        "The predicted p99 is {}; {} was measured in the current placement.",
         duration(total.predicted.p99),
         duration(total.current.p99)
     )];
-    summary.extend(total.measured.as_ref().map(measured_sentence));
-    if report.interrupted {
-        summary
-            .push("The run was stopped, so the predicted placement was not measured completely.".to_owned());
-    }
+    summary.push(match &total.measured {
+        Some(measured) => measured_sentence(measured),
+        None if report.interrupted => {
+            "The run was stopped, so the predicted placement was not measured completely.".to_owned()
+        }
+        None => "The predicted placement was not measured; `--run` does that.".to_owned(),
+    });
     let operations = report.operations.iter().take(ROWS_MAX).chain([total]);
     let mut requests = requests_table(is_measured);
     operations.for_each(|row| requests.row(cells(row, is_measured)));
@@ -47,6 +52,11 @@ pub fn describe(report: &Report) -> Document {
             duration(total.predicted.p50),
             duration(total.current.p50)
         ),
+        warnings: report
+            .warnings
+            .iter()
+            .map(|warning| warning.text.clone())
+            .collect(),
         details: details(report),
         summary,
         sections,
@@ -60,8 +70,12 @@ fn details(report: &Report) -> String {
         format!("{} stored requests", count(report.requests as u64)),
     ];
     parts.extend(report.transports.iter().map(|transport| {
+        let source = match transport.basis {
+            Basis::Calls => format!("measured in {} stored calls", count(transport.calls as u64)),
+            Basis::Estimate => "a rough estimate".to_owned(),
+        };
         format!(
-            "a call over {} costs {}",
+            "a call over {} costs {} ({source})",
             transport.name,
             duration(transport.cost_p50_ns)
         )
@@ -114,10 +128,7 @@ fn edges_table(edges: &[&EdgeRow], is_measured: bool) -> Table {
         let Row {
             current, predicted, ..
         } = edge.row;
-        let mut cells: Vec<Cell> = vec![
-            edge.row.name.as_str().into(),
-            significant(edge.calls_per_request).into(),
-        ];
+        let mut cells: Vec<Cell> = vec![edge_name(edge).into(), significant(edge.calls_per_request).into()];
         cells.extend(match &edge.row.measured {
             Some(measured) => [
                 duration(predicted.p50).into(),
@@ -128,15 +139,24 @@ fn edges_table(edges: &[&EdgeRow], is_measured: bool) -> Table {
             // The edge was not called in the measurement.
             None if is_measured => [
                 duration(predicted.p50).into(),
-                "-".into(),
+                UNKNOWN.into(),
                 duration(predicted.p99).into(),
-                "-".into(),
+                UNKNOWN.into(),
             ],
             None => [current.p50, predicted.p50, current.p99, predicted.p99].map(|ns| duration(ns).into()),
         });
         table.row(cells);
     }
     table
+}
+
+/// Returns the name of an edge, with its callee unless the interface has its name.
+fn edge_name(edge: &EdgeRow) -> String {
+    let (name, callee) = (&edge.row.name, &edge.callee);
+    match name.ends_with(&format!("/{callee}")) {
+        true => name.clone(),
+        false => format!("{name} ({callee})"),
+    }
 }
 
 fn cells(row: &Row, is_measured: bool) -> Vec<Cell> {
@@ -154,11 +174,11 @@ fn cells(row: &Row, is_measured: bool) -> Vec<Cell> {
         // No such request was measured.
         None if is_measured => [
             duration(predicted.p50).into(),
-            "-".into(),
-            "-".into(),
+            UNKNOWN.into(),
+            UNKNOWN.into(),
             duration(predicted.p99).into(),
-            "-".into(),
-            "-".into(),
+            UNKNOWN.into(),
+            UNKNOWN.into(),
         ],
         None => [
             duration(now.p50).into(),
@@ -208,11 +228,14 @@ mod tests {
             schema: SCHEMA,
             from: "together".to_owned(),
             to: "groups [checkout]".to_owned(),
+            warnings: Vec::new(),
             requests: 1_000,
             seed: 1,
             total: row("all requests"),
             operations: vec![row("GET /")],
             edges: vec![EdgeRow {
+                caller: "frontend".parse().unwrap(),
+                callee: "checkout".parse().unwrap(),
                 calls_per_request: 0.25,
                 transport: "direct",
                 predicted_transport: "quic",
@@ -229,6 +252,7 @@ mod tests {
         let text = describe(&report(None)).to_text();
         for part in [
             "a request takes 5.00 ms instead of 4.00 ms",
+            "The predicted placement was not measured",
             "+1.00 ms",
             "frontend -> shop:checkout/checkout",
         ] {

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use common::splitmix64::to_unit_f64;
-use protocol::{EdgeName, Transport};
+use protocol::{EdgeName, HandlerName, Transport};
 
 use super::costs::{Basis, Costs, TransportCosts};
 use super::idle::{IdleClass, classify};
@@ -64,6 +64,10 @@ struct Durations {
     predicted: Vec<f64>,
 }
 
+/// Durations of calls, and their current and predicted route. Several handlers can serve one interface, so an edge is
+/// known by its callee too.
+type Edges<'i> = BTreeMap<(&'i EdgeName, &'i HandlerName), (Durations, Route, Route)>;
+
 /// A call with its routes in both placements.
 struct Change<'i> {
     call: &'i Call,
@@ -75,7 +79,7 @@ struct Change<'i> {
     costs: Option<&'i TransportCosts>,
 }
 
-impl Input<'_> {
+impl<'i> Input<'i> {
     /// Replays all requests.
     pub fn estimate(&self) -> Estimate {
         let usage = self
@@ -84,34 +88,40 @@ impl Input<'_> {
         let names = OperationNames::new(self.requests.iter().map(|request| request.name.as_str()));
         let mut total = Durations::default();
         let mut operations: BTreeMap<String, Durations> = BTreeMap::new();
-        let mut edges: BTreeMap<&EdgeName, (Durations, Route, Route)> = BTreeMap::new();
+        let mut edges = Edges::new();
         let mut transports = BTreeSet::new();
         let mut uncertain = 0;
         let classes = classify(self.requests, |call| self.target.nodes_of(call));
         for (index, (request, classes)) in self.requests.iter().zip(classes).enumerate() {
             let calls = request.calls().zip(classes);
-            let changes: Vec<Change<'_>> = calls.map(|(call, idle)| self.change(call, idle)).collect();
+            let changes: Vec<Change<'i>> = calls.map(|(call, idle)| self.change(call, idle)).collect();
             uncertain += usize::from(changes.iter().any(Change::is_uncertain));
             let duration = request.duration_ns() as f64;
             let operation = operations.entry(names.operation(&request.name)).or_default();
             operation.current.push(duration);
             total.current.push(duration);
-            for change in &changes {
-                let (durations, ..) = edges
-                    .entry(&change.call.edge)
-                    .or_insert_with(|| (Durations::default(), change.from, change.to));
-                durations.current.push(change.call.duration_ns as f64);
-                transports
-                    .extend((change.from.transport != change.to.transport).then_some(change.to.transport));
-            }
-            for replay in self.replays(index, &changes, usage) {
+            let mut replay = |request: &Request, changes: &[Change<'i>]| {
+                let replays: Vec<Replay> = self.replays(request, index, changes, usage).collect();
+                for (at, change) in changes.iter().enumerate() {
+                    let Change { call, from, to, .. } = *change;
+                    let (durations, ..) = edges
+                        .entry((&call.edge, &call.callee))
+                        .or_insert_with(|| (Durations::default(), from, to));
+                    durations.current.push(call.duration_ns as f64);
+                    durations
+                        .predicted
+                        .extend(replays.iter().map(|replay| replay.calls[at]));
+                    transports.extend((from.transport != to.transport).then_some(to.transport));
+                }
+                replays
+            };
+            for replay in replay(request, &changes) {
                 operation.predicted.push(replay.duration);
                 total.predicted.push(replay.duration);
-                for (change, duration) in changes.iter().zip(replay.calls) {
-                    if let Some((durations, ..)) = edges.get_mut(&change.call.edge) {
-                        durations.predicted.push(duration);
-                    }
-                }
+            }
+            for message in &request.messages {
+                let changes = message.calls().map(|call| self.change(call, IdleClass::IN_USE));
+                replay(message, &changes.collect::<Vec<_>>());
             }
         }
         Estimate {
@@ -128,6 +138,7 @@ impl Input<'_> {
     /// use of the machine.
     fn replays(
         &self,
+        request: &Request,
         index: usize,
         changes: &[Change<'_>],
         usage: Option<Usage>,
@@ -145,11 +156,11 @@ impl Input<'_> {
                 .enumerate()
                 .map(|(index, change)| change.extra_ns(slowdown, (draw, index)))
                 .collect();
-            self.requests[index].replay(slowdown, &extra)
+            request.replay(slowdown, &extra)
         })
     }
 
-    fn change<'c>(&'c self, call: &'c Call, idle: IdleClass) -> Change<'c> {
+    fn change(&self, call: &'i Call, idle: IdleClass) -> Change<'i> {
         let (from, to) = (self.current.route(call), self.target.route(call));
         let is_other = from.transport != to.transport;
         Change {
@@ -172,7 +183,7 @@ impl Input<'_> {
             true => medians.get(&route.transport).copied().unwrap_or_default() * CPU_SHARE,
             false => 0.0,
         };
-        for call in self.requests.iter().flat_map(Request::calls) {
+        for call in self.requests.iter().flat_map(Request::calls_with_messages) {
             sum += cpu(&self.target.route(call)) - cpu(&self.current.route(call));
         }
         sum / self.requests.len().max(1) as f64
@@ -222,14 +233,18 @@ fn operation_rows(operations: BTreeMap<String, Durations>) -> Vec<Row> {
     rows
 }
 
-fn edge_rows(edges: BTreeMap<&EdgeName, (Durations, Route, Route)>, requests: usize) -> Vec<EdgeRow> {
-    let row = |(edge, (durations, from, to)): (&EdgeName, (Durations, Route, Route))| EdgeRow {
-        calls_per_request: durations.current.len() as f64 / requests.max(1) as f64,
-        transport: from.transport.as_str(),
-        predicted_transport: to.transport.as_str(),
-        row: durations.row(&edge.to_string()),
-    };
-    let mut rows: Vec<EdgeRow> = edges.into_iter().map(row).collect();
+fn edge_rows(edges: Edges<'_>, requests: usize) -> Vec<EdgeRow> {
+    let rows = edges
+        .into_iter()
+        .map(|((edge, callee), (durations, from, to))| EdgeRow {
+            caller: edge.caller.clone(),
+            callee: callee.clone(),
+            calls_per_request: durations.current.len() as f64 / requests.max(1) as f64,
+            transport: from.transport.as_str(),
+            predicted_transport: to.transport.as_str(),
+            row: durations.row(&edge.to_string()),
+        });
+    let mut rows: Vec<EdgeRow> = rows.collect();
     rows.sort_by(|a, b| b.change_per_request_ns().total_cmp(&a.change_per_request_ns()));
     rows
 }

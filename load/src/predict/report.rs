@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use protocol::HandlerName;
+use protocol::api::load_tests::LoadWarning;
 use serde::Serialize;
 
 use super::Predict;
@@ -23,6 +25,8 @@ pub struct Report {
     pub from: String,
     /// The predicted placement.
     pub to: String,
+    /// Reasons to distrust the requests that were sent.
+    pub warnings: Vec<LoadWarning>,
     /// Number of requests in the traces behind the prediction.
     pub requests: usize,
     /// Seed of the schedule and of the replay.
@@ -48,7 +52,7 @@ pub struct Row {
     pub name: String,
     /// Number of requests or calls behind the prediction.
     pub count: usize,
-    /// Latency in the current placement.
+    /// Measured latency in the current placement.
     #[serde(rename = "current_ns")]
     pub current: Quantiles,
     /// Predicted latency in the other placement.
@@ -62,7 +66,10 @@ pub struct Row {
 /// Calls along one edge.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct EdgeRow {
-    /// Average number of calls per request.
+    pub caller: HandlerName,
+    /// The called handler. Edges with the same name differ in it if several handlers serve their interface.
+    pub callee: HandlerName,
+    /// Average number of calls that a request causes, also in consumers of its messages.
     pub calls_per_request: f64,
     /// Transport in the current placement.
     pub transport: &'static str,
@@ -80,7 +87,7 @@ pub struct TransportRow {
     pub name: &'static str,
     /// Source of the cost.
     pub basis: Basis,
-    /// Number of stored calls behind it.
+    /// Number of stored calls behind it; 0 for an estimate.
     pub calls: usize,
     /// Median cost of one call, without the work of the callee.
     pub cost_p50_ns: u64,
@@ -114,7 +121,11 @@ impl Report {
             Some(TransportRow {
                 name: transport.as_str(),
                 basis: costs.basis,
-                calls: costs.count(),
+                calls: if costs.basis == Basis::Calls {
+                    costs.count()
+                } else {
+                    0
+                },
                 cost_p50_ns: costs.round_trip_p50_ns(),
             })
         });
@@ -128,6 +139,7 @@ impl Report {
             total: estimate.total,
             operations: estimate.operations,
             edges: estimate.edges,
+            warnings: Vec::new(),
             notes: Vec::new(),
             interrupted: false,
         }
@@ -143,7 +155,7 @@ impl Report {
         let names = OperationNames::new(requests.iter().map(|request| request.name.as_str()));
         let mut total = Vec::new();
         let mut operations: BTreeMap<String, Vec<f64>> = BTreeMap::new();
-        let mut edges: BTreeMap<String, Vec<f64>> = BTreeMap::new();
+        let mut edges: BTreeMap<(String, HandlerName), Vec<f64>> = BTreeMap::new();
         for request in requests {
             let duration = request.duration_ns() as f64;
             total.push(duration);
@@ -151,8 +163,10 @@ impl Report {
                 .entry(names.operation(&request.name))
                 .or_default()
                 .push(duration);
-            for call in request.calls() {
-                let durations = edges.entry(call.edge.to_string()).or_default();
+            for call in request.calls_with_messages() {
+                let durations = edges
+                    .entry((call.edge.to_string(), call.callee.clone()))
+                    .or_default();
                 durations.push(call.duration_ns as f64);
             }
         }
@@ -161,7 +175,8 @@ impl Report {
             row.add_measured(operations.remove(&row.name));
         }
         for edge in &mut self.edges {
-            edge.row.add_measured(edges.remove(&edge.row.name));
+            let key = (edge.row.name.clone(), edge.callee.clone());
+            edge.row.add_measured(edges.remove(&key));
         }
     }
 }

@@ -2,6 +2,9 @@
 //!
 //! A replay keeps the order of the work: what began after a call ended still begins after it, with the same gap. Calls
 //! that ran at the same time still do, so only the longest of them counts.
+//!
+//! A trace can have several requests, and spans of their callers, if these sent a `traceparent`. Only the spans below a
+//! request belong to it.
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap};
@@ -10,6 +13,8 @@ use std::fmt;
 use protocol::api::traces::{SpanRow, TraceDetail};
 use protocol::span::Stages;
 use protocol::{EdgeName, HandlerName, NodeName, Span, SpanId, SpanKind, SpanStatus, Transport};
+
+use crate::api::is_request;
 
 /// Attribute with the edge of a call.
 const EDGE: &str = "cleave.edge";
@@ -21,13 +26,15 @@ pub struct Request {
     pub name: String,
     /// Start since the Unix epoch.
     pub start_unix_ns: u64,
+    /// Work of the consumers of its messages, for which it does not wait.
+    pub messages: Vec<Self>,
     steps: Vec<ReplayStep>,
 }
 
 /// One span of a request. All times are in ns.
 #[derive(Debug, Clone, PartialEq)]
 struct ReplayStep {
-    /// Start after the start of the trace.
+    /// Start after the start of the request.
     start: u64,
     duration: u64,
     /// Indexes of its children, by start.
@@ -85,28 +92,50 @@ impl fmt::Display for Unusable {
 }
 
 impl Request {
-    /// Reads a stored trace.
-    pub fn new(trace: &TraceDetail) -> Result<Self, Unusable> {
-        let root = trace.spans.first().map(|row| &row.span);
-        let is_request = |span: &&Span| {
-            span.kind == SpanKind::Server
-                && span.parent_id.is_none()
-                && span.handler == HandlerName::ingress()
+    /// Reads the HTTP requests of a stored trace.
+    pub fn all_of(trace: &TraceDetail) -> Vec<Result<Self, Unusable>> {
+        let (mut trees, mut outside) = (Vec::new(), Vec::new());
+        let mut rest = trace.spans.as_slice();
+        while let Some((first, others)) = rest.split_first() {
+            if is_request(&first.span) {
+                let below = others.iter().take_while(|row| row.depth > first.depth).count();
+                trees.push(&rest[..=below]);
+                rest = &others[below..];
+            } else {
+                outside.push(&first.span);
+                rest = others;
+            }
+        }
+        if trees.is_empty() {
+            return vec![Err(Unusable::NotARequest)];
+        }
+        // Spans of other systems have no stages. What they lack does not matter.
+        let is_incomplete = trace.truncated > 0
+            || (outside.is_empty() && trace.summary.missing > 0)
+            || outside.iter().any(|span| span.stages.is_some());
+        let read = |rows: &[SpanRow]| {
+            let has = |is: fn(&Span) -> bool| rows.iter().any(|row| is(&row.span));
+            if has(|span| matches!(span.status, SpanStatus::Failed { .. })) {
+                Err(Unusable::Failed)
+            } else if is_incomplete || lacks_callee(rows) {
+                Err(Unusable::Incomplete)
+            } else if has(|span| span.cold == Some(true)) {
+                Err(Unusable::ColdStart)
+            } else {
+                Self::from_tree(rows).ok_or(Unusable::NotARequest)
+            }
         };
-        let root = root.filter(is_request).ok_or(Unusable::NotARequest)?;
-        if trace.summary.errors > 0 {
-            return Err(Unusable::Failed);
-        }
-        if trace.truncated > 0 || trace.orphans > 0 || trace.summary.missing > 0 {
-            return Err(Unusable::Incomplete);
-        }
-        if trace.spans.iter().any(|row| row.span.cold == Some(true)) {
-            return Err(Unusable::ColdStart);
-        }
-        let mut steps: Vec<ReplayStep> = trace.spans.iter().map(ReplayStep::new).collect();
-        let rows = trace.spans.iter().enumerate();
+        trees.into_iter().map(read).collect()
+    }
+
+    /// Reads a span and those below it, in tree order. Returns `None` if there is no span.
+    pub fn from_tree(spans: &[SpanRow]) -> Option<Self> {
+        let root = spans.first()?;
+        let step = |row| ReplayStep::new(row, root.offset_ns);
+        let mut steps: Vec<ReplayStep> = spans.iter().map(step).collect();
+        let rows = spans.iter().enumerate();
         let index: HashMap<SpanId, usize> = rows.map(|(index, row)| (row.span.span_id, index)).collect();
-        for (child, row) in trace.spans.iter().enumerate() {
+        for (child, row) in spans.iter().enumerate() {
             let parent = row.span.parent_id.and_then(|parent| index.get(&parent).copied());
             // A parent is before its children. Anything else would be a cycle.
             if let Some(parent) = parent.filter(|parent| *parent < child) {
@@ -123,9 +152,10 @@ impl Request {
             children.sort_by_key(|child| steps[*child].start);
             steps[parent].children = children;
         }
-        Ok(Self {
-            name: root.name.to_string(),
-            start_unix_ns: trace.summary.start_unix_ns,
+        Some(Self {
+            name: root.span.name.to_string(),
+            start_unix_ns: root.span.start_unix_ns,
+            messages: Vec::new(),
             steps,
         })
     }
@@ -138,6 +168,11 @@ impl Request {
     /// Returns the calls between handlers.
     pub fn calls(&self) -> impl Iterator<Item = &Call> {
         self.steps.iter().filter_map(|step| step.call.as_ref())
+    }
+
+    /// Returns its calls, and those of the consumers of its messages.
+    pub fn calls_with_messages(&self) -> impl Iterator<Item = &Call> {
+        self.calls().chain(self.messages.iter().flat_map(Self::calls))
     }
 
     /// Replays the request. `slowdown` multiplies all recorded times. `extra` has the additional ns of each call, in the
@@ -209,19 +244,29 @@ impl Timeline {
 }
 
 impl ReplayStep {
-    fn new(row: &SpanRow) -> Self {
+    /// `root_ns` is the offset of the request in its trace.
+    fn new(row: &SpanRow, root_ns: u64) -> Self {
+        let start = row.offset_ns.saturating_sub(root_ns);
         Self {
-            start: row.offset_ns,
+            start,
             duration: row.span.duration_ns,
             children: Vec::new(),
-            call: call(row),
+            call: call(&row.span, start),
         }
     }
 }
 
+/// Returns true if the span of a callee has not arrived. In tree order, it would follow its call.
+fn lacks_callee(rows: &[SpanRow]) -> bool {
+    rows.iter().enumerate().any(|(index, row)| {
+        let is_answered = matches!(row.span.stages, Some(Stages::Caller(_)))
+            && row.span.transport != Some(Transport::Queue);
+        is_answered && rows.get(index + 1).is_none_or(|next| next.depth <= row.depth)
+    })
+}
+
 /// Returns the call of a client span that has stages.
-fn call(row: &SpanRow) -> Option<Call> {
-    let span = &row.span;
+fn call(span: &Span, start_ns: u64) -> Option<Call> {
     let Some(Stages::Caller(stages)) = &span.stages else {
         return None;
     };
@@ -240,7 +285,7 @@ fn call(row: &SpanRow) -> Option<Call> {
             Transport::Queue => span.node != NodeName::home(),
             transport => transport.is_between_nodes(),
         },
-        start_ns: row.offset_ns,
+        start_ns,
         duration_ns: span.duration_ns,
         round_trip_ns: stages.send + stages.travel,
     })

@@ -9,6 +9,7 @@ use protocol::HandlerName;
 use protocol::api::Page;
 use protocol::api::edge_costs::EdgeCosts;
 use protocol::api::edges::Edge;
+use protocol::api::load_tests::LoadWarning;
 
 use super::costs::Costs;
 use super::queueing::Usage;
@@ -16,12 +17,15 @@ use super::request::{Call, Request};
 use super::traces::{self, REQUESTS_MAX, Stored};
 use super::{Load, Predict};
 use crate::api::Api;
+use crate::generator::Generator;
 use crate::open_loop::{self, OpenLoopPlan};
 use crate::placement::{PlacementSwitch, Side, with_restore_error};
 use crate::progress::{Event, Sink};
+use crate::report::{PlacementResult, Report};
 use crate::run::prepare;
 use crate::server_stats::StatsReader;
 use crate::stop::Stop;
+use crate::totals::PlacementTotals;
 use crate::{process, worker_thread};
 
 /// Number of past placements that are searched for calls between processes.
@@ -41,6 +45,8 @@ pub(super) struct Source<'p> {
     api: Api,
     stop: &'p Stop,
     sink: &'p Sink,
+    /// Reasons to distrust the requests that were sent so far, each kind once.
+    pub(super) warnings: Vec<LoadWarning>,
 }
 
 impl<'p> Source<'p> {
@@ -50,6 +56,7 @@ impl<'p> Source<'p> {
             api,
             stop,
             sink,
+            warnings: Vec::new(),
         }
     }
 
@@ -93,10 +100,9 @@ impl<'p> Source<'p> {
         };
         let meter = UsageMeter::start(&self.api);
         let start = (self.predict.now_ms)() + load.warmup.as_millis() as u64;
-        let mut client = StatsReader::client_only();
-        let recorder = open_loop::run(&plan, &mut client, self.stop, self.sink)
-            .await?
-            .recorder;
+        let mut stats = StatsReader::new(Api::resolve(&options.server).await?);
+        let outcome = open_loop::run(&plan, &mut stats, self.stop, self.sink).await?;
+        let recorder = &outcome.recorder;
         if recorder.requests > 0 && recorder.errors == recorder.requests {
             bail!(
                 "no request to `{}` succeeded: {}",
@@ -106,6 +112,17 @@ impl<'p> Source<'p> {
         }
         let usage = meter.usage(load.rate_per_s);
         let end = (self.predict.now_ms)();
+        let mut totals = PlacementTotals::new(&format!("the {label}"), prepared.operations.len());
+        totals.add_block(&outcome, 0);
+        let run = Report {
+            placements: vec![PlacementResult::new(&totals, &prepared.operations)],
+            generator: Generator::assess(&[totals], plan.threads, options.users),
+            machine: prepared.machine,
+            ..Report::default()
+        };
+        let mut warnings = run.warnings_for(true);
+        warnings.retain(|new| self.warnings.iter().all(|known| known.kind != new.kind));
+        self.warnings.extend(warnings);
         tokio::time::sleep(STORE_TIME).await;
         Ok((self.read(&(start..end), REQUESTS_MAX).await?, usage))
     }
@@ -183,7 +200,7 @@ impl UsageMeter {
     fn start(api: &Api) -> Self {
         let busy_seconds = match api.is_remote() {
             true => None,
-            false => process::machine_busy_seconds(),
+            false => process::machine_time().map(|time| time.busy_seconds),
         };
         Self {
             start: Instant::now(),
@@ -193,7 +210,7 @@ impl UsageMeter {
 
     /// Returns the average use since the start. Returns `None` without `/proc`, and if the server is on another machine.
     fn usage(&self, requests_per_s: f64) -> Option<Usage> {
-        let busy = process::machine_busy_seconds()? - self.busy_seconds?;
+        let busy = process::machine_time()?.busy_seconds - self.busy_seconds?;
         Some(Usage {
             cores: std::thread::available_parallelism().map_or(1, usize::from),
             busy_cores: busy / self.start.elapsed().as_secs_f64(),

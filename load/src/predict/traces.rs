@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::time::Instant;
 
 use anyhow::Context;
+use protocol::TransportOptions;
 use protocol::api::Page;
 use protocol::api::event_log::{ENTRIES_MAX, EventKind, LifecycleEvent};
-use protocol::api::traces::{TraceDetail, TracePage};
-use protocol::{HandlerName, TransportOptions, url};
+use protocol::api::traces::TraceDetail;
 
 use super::request::{Request, Unusable};
 use crate::api::Api;
@@ -15,8 +16,6 @@ use crate::stop::Stop;
 
 /// Maximum number of requests. More would not change an estimate, but each is one request to the API.
 pub const REQUESTS_MAX: usize = 1_500;
-/// Traces per page, the maximum of the API.
-const PAGE: usize = 500;
 
 /// Stored requests, and the number of traces that are not used.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -43,16 +42,7 @@ pub async fn read(
     let mut stored = Stored::default();
     let mut cursor: Option<String> = None;
     loop {
-        let mut path = format!(
-            "/api/v1/traces?limit={PAGE}&handler={}&from={}&to={}",
-            HandlerName::ingress(),
-            times.start,
-            times.end
-        );
-        if let Some(cursor) = &cursor {
-            path.push_str(&format!("&before={}", url::encode(cursor)));
-        }
-        let page: TracePage = api.get(&path).await.context("list the traces")?;
+        let page = api.request_traces(times, requests_max, cursor.as_deref()).await?;
         for summary in &page.items {
             if stored.requests.len() >= requests_max || stop.is_stopped() {
                 return Ok(stored);
@@ -63,9 +53,21 @@ pub async fn read(
                 *stored.unusable.entry(Unusable::Incomplete).or_default() += 1;
                 continue;
             };
-            match Request::new(&trace) {
-                Ok(request) => stored.requests.push(request),
-                Err(reason) => *stored.unusable.entry(reason).or_default() += 1,
+            let mut messages = api.message_traces(&trace, Instant::now()).await;
+            for request in Request::all_of(&trace) {
+                match request {
+                    // A long trace of a caller can continue in the next placement.
+                    Ok(request) if request.start_unix_ns / 1_000_000 > times.end => {}
+                    Ok(mut request) => {
+                        // Only their sum matters, so the first request of a trace gets all.
+                        let messages = messages.drain(..);
+                        request.messages = messages
+                            .filter_map(|trace| Request::from_tree(&trace.spans))
+                            .collect();
+                        stored.requests.push(request);
+                    }
+                    Err(reason) => *stored.unusable.entry(reason).or_default() += 1,
+                }
             }
         }
         cursor = page.next;

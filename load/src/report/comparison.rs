@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::jackknife::{self, Distribution};
 use crate::totals::{BlockTotals, PlacementTotals, pairs};
-use crate::verdict::{Difference, Verdict};
+use crate::verdict::{self, Difference, Verdict};
 
 /// Smallest number of operations per placement whose median is compared.
 const OPERATIONS_MIN: u64 = 20;
@@ -46,7 +46,7 @@ pub struct ComparedMetric {
     pub other: f64,
     /// Other − base.
     pub difference: Option<f64>,
-    /// 95 % confidence interval of the difference.
+    /// 95 % confidence interval of the difference. It includes 0 if the verdict is `inconclusive`.
     pub interval: Option<(f64, f64)>,
     /// Ratio of the other placement to the base, then the ends of its 95 % confidence interval.
     pub ratio: Option<(f64, f64, f64)>,
@@ -130,6 +130,27 @@ impl Comparison {
             metric.answer = Verdict::Inconclusive { rounds: None }.describe(&self.base, &self.other);
             metric.rounds_needed = None;
         }
+        self.correct_intervals();
+    }
+
+    /// Makes each interval agree with its verdict, after that was withdrawn or if an earlier version stored it.
+    pub(crate) fn correct_intervals(&mut self) {
+        let operations = self.operations.iter_mut().map(|operation| &mut operation.metric);
+        for metric in self.differences.iter_mut().chain(operations) {
+            let Some((low, high)) = metric.interval else {
+                continue;
+            };
+            if metric.ratio.is_some_and(|(_, low, _)| low <= 0.0) {
+                metric.ratio = verdict::ratio(metric.base, metric.other, (low, high));
+                metric.interval = Some((low.max(-metric.base), high));
+            }
+            if metric.answer == "inconclusive" {
+                metric.interval = metric.interval.map(|(low, high)| (low.min(0.0), high.max(0.0)));
+                metric.ratio = metric
+                    .ratio
+                    .map(|(ratio, low, high)| (ratio, low.min(1.0), high.max(1.0)));
+            }
+        }
     }
 
     /// Returns the comparison of one metric.
@@ -152,7 +173,8 @@ impl ComparedMetric {
             base: difference.base,
             other: difference.other,
             difference: difference.interval.map(|_| difference.other - difference.base),
-            interval: difference.interval,
+            // No placement saves more than everything.
+            interval: (difference.interval).map(|(low, high)| (low.max(-difference.base), high)),
             ratio: difference.ratio(),
             answer: difference.verdict.describe(names.0, names.1),
             rounds_needed,

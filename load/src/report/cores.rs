@@ -19,11 +19,18 @@ pub struct Cores {
     pub server: Option<f64>,
     /// Cores of the load generator.
     pub load_generator: Option<f64>,
+    /// Share of the machine's CPU time that other processes used, from 0 to 1. Absent if it is unknown.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub other_processes_share: Option<f64>,
 }
 
 impl Cores {
     pub(crate) fn from_totals(totals: &PlacementTotals) -> Self {
+        let blocks = || totals.other_processes.iter();
+        let busy: f64 = blocks().map(|time| time.busy_seconds).sum();
+        let total: f64 = blocks().map(|time| time.total_seconds).sum();
         Self {
+            other_processes_share: (total > 0.0).then(|| (busy / total).clamp(0.0, 1.0)),
             server: totals.cores(totals.local_cpu_seconds),
             load_generator: totals.cores(totals.generator_cpu_seconds),
         }
@@ -36,7 +43,14 @@ impl Cores {
 
 /// Returns the cores of each placement at the load that the report describes in detail.
 pub(super) fn section(report: &Report) -> Option<Section> {
-    let mut table = Table::new(&["placement", "#server", "#load generator", "#available", "#used"]);
+    let mut table = Table::new(&[
+        "placement",
+        "#server",
+        "#load generator",
+        "#available",
+        "#used",
+        "#used by other processes",
+    ]);
     for placement in &report.placements {
         let Some(sum) = placement.cores.sum() else {
             continue;
@@ -52,6 +66,9 @@ pub(super) fn section(report: &Report) -> Option<Section> {
                 true => Cell::new(format::percent(share), Tone::Bad),
                 false => Cell::from(format::percent(share)),
             },
+            (placement.cores.other_processes_share)
+                .map_or_else(|| "—".to_owned(), format::percent)
+                .into(),
         ]);
     }
     (!table.rows.is_empty()).then(|| Section {
@@ -61,7 +78,7 @@ pub(super) fn section(report: &Report) -> Option<Section> {
 }
 
 /// Returns true if the machine had hardly a free core.
-fn is_saturated(report: &Report, cores: Cores) -> bool {
+pub(super) fn is_saturated(report: &Report, cores: Cores) -> bool {
     let available = report.machine.cores as f64;
     let sum = cores.sum().filter(|_| report.machine.same_host);
     sum.is_some_and(|sum| sum >= NEAR_SATURATION * available)

@@ -1,17 +1,36 @@
 //! Describes a report for people, the most important part first.
 
+use protocol::api::load_tests::LoadSummary;
+
 use super::{
-    Comparison, PlacementResult, Report, cores, distribution, edges, loads, operations, over_time, peak,
-    placements, quality, summary, terms,
+    Comparison, PlacementResult, Report, answers, cores, distribution, edges, loads, operations, over_time,
+    peak, placements, quality, summary, terms,
 };
 use crate::document::{Document, Figure};
 use crate::format;
 use crate::runs::diff::RunDiff;
 
 impl Report {
+    /// Returns the result in a few sentences, with which every format begins.
+    pub fn summary(&self) -> LoadSummary {
+        let mut sentences = summary::sentences(self).into_iter();
+        let mut title = sentences.next().unwrap_or_default();
+        if self.is_spoiled() {
+            title.push_str(" This run is not reliable.");
+        }
+        LoadSummary {
+            title,
+            warnings: self.warnings(),
+            answers: answers::all(self),
+            sentences: sentences
+                .chain(self.baseline.iter().map(RunDiff::summary))
+                .collect(),
+        }
+    }
+
     /// Describes the report independently of its format.
     pub fn to_document(&self) -> Document {
-        let mut sentences = summary::sentences(self).into_iter();
+        let summary = self.summary();
         let each = operations::of_each(self);
         let (mut sections, details) = match (&self.peak, self.comparisons.is_empty()) {
             (Some(peak), _) => (peak::sections(self, peak), each),
@@ -34,10 +53,10 @@ impl Report {
         }
         sections.push(terms::section(self));
         Document {
-            title: sentences.next().unwrap_or_default(),
-            summary: sentences
-                .chain(self.baseline.iter().map(RunDiff::summary))
-                .collect(),
+            title: summary.title,
+            warnings: summary.warnings.into_iter().map(|warning| warning.text).collect(),
+            answers: summary.answers.into_iter().map(|answer| answer.text).collect(),
+            summary: summary.sentences,
             details: self.details(),
             figures: self.figures(),
             sections,
@@ -55,17 +74,17 @@ impl Report {
         Some((find(&comparison.base)?, find(&comparison.other)?))
     }
 
-    /// Returns the most important numbers of the first comparison.
+    /// Returns the most important numbers of the first comparison, if they are reliable.
     fn figures(&self) -> Vec<Figure> {
-        let Some(comparison) = self.comparisons.first() else {
+        let Some(comparison) = self.comparisons.first().filter(|_| !self.is_spoiled()) else {
             return Vec::new();
         };
         let Some((base, other)) = self.compared(comparison) else {
             return Vec::new();
         };
-        let times = |ratio: f64| format!("{} ×", format::significant(ratio));
+        let times = |ratio: f64| format!("{} ×", format::ratio(ratio));
         let mut figures = Vec::new();
-        if let Some(operation) = summary::slowest(comparison) {
+        if let Some(operation) = summary::slowest(self, comparison) {
             let metric = &operation.metric;
             let [before, after] = [metric.base, metric.other].map(format::duration_f64);
             figures.push(Figure {
@@ -103,8 +122,14 @@ impl Report {
     /// Describes in one line how the report was measured.
     fn details(&self) -> String {
         let rate = format::significant(self.rate_per_s);
+        let focus = self.focus().map_or_else(String::new, |focus| {
+            format!(
+                ", weighted toward the operations that use {}",
+                focus.handlers_text()
+            )
+        });
         let mut parts = vec![
-            format!("{} mix on {}", self.scenario, self.target),
+            format!("{} mix on {}{focus}", self.scenario, self.target),
             match &self.peak {
                 Some(peak) => {
                     let highest = format::significant(self.rate_per_s * peak.factor);

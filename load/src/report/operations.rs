@@ -84,7 +84,7 @@ fn with_ratio([base, other]: [Option<f64>; 2]) -> [String; 3] {
     let time = |ns: Option<f64>| ns.map_or_else(|| "—".to_owned(), format::duration_f64);
     let ratio = base.zip(other).filter(|(base, _)| *base > 0.0);
     let ratio = ratio.map_or_else(String::new, |(base, other)| {
-        format!("{} ×", format::significant(other / base))
+        format!("{} ×", format::ratio(other / base))
     });
     [time(base), time(other), ratio]
 }

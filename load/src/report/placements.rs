@@ -5,7 +5,7 @@ use crate::document::{Cell, Section, Table, Tone};
 use crate::format;
 
 /// Longest name of a placement at the head of a column.
-const NAME_CHARS_MAX: usize = 16;
+const NAME_CHARS_MAX: usize = 14;
 
 pub(super) fn sections(report: &Report) -> Vec<Section> {
     let compared = report.comparisons.iter();
@@ -28,7 +28,7 @@ fn comparison_section(report: &Report, comparison: &Comparison) -> Option<Sectio
         let shown = |value: Option<f64>| value.map_or_else(|| "—".to_owned(), entry.show);
         let ratio = match (base, other) {
             (Some(base), Some(other)) if entry.has_ratio && base > 0.0 => {
-                format!("{} ×", format::significant(other / base))
+                format!("{} ×", format::ratio(other / base))
             }
             _ => String::new(),
         };
@@ -54,7 +54,7 @@ fn comparison_section(report: &Report, comparison: &Comparison) -> Option<Sectio
 pub(super) fn interval(metric: Option<&ComparedMetric>) -> String {
     let ends = metric.and_then(|metric| metric.ratio);
     let text = ends.map(|(_, low, high)| {
-        let [low, high] = [low, high].map(format::significant);
+        let [low, high] = [low, high].map(format::ratio);
         format!("{low} – {high}")
     });
     text.unwrap_or_default()

@@ -10,13 +10,9 @@ pub(super) fn section(report: &Report) -> Section {
         table.row([Cell::new(name, Tone::Soft), Cell::new(text, tone)]);
     };
     for placement in report.placements.iter().filter(|placement| placement.errors > 0) {
-        let kinds = placement.errors_by_kind.iter();
-        let kinds: Vec<String> = kinds
-            .map(|(kind, count)| format!("{kind} × {}", format::count(*count)))
-            .collect();
         row(
             "errors",
-            format!("{}: {}", placement.name, kinds.join(", ")),
+            format!("{}: {}", placement.name, placement.errors_text()),
             Tone::Bad,
         );
     }

@@ -70,6 +70,7 @@ pub(crate) fn placement(name: &str) -> PlacementResult {
         cores: Cores {
             server: Some(0.15),
             load_generator: Some(0.05),
+            other_processes_share: Some(0.02),
         },
         curve: vec![
             (0.5, 1_000_000),
@@ -121,15 +122,17 @@ fn apart() -> PlacementResult {
     apart
 }
 
-fn compared_metric(quantity: &str, base: f64, ratio: f64, answer: &str) -> ComparedMetric {
+pub(super) fn compared_metric(quantity: &str, base: f64, ratio: f64, answer: &str) -> ComparedMetric {
     let more = base * (ratio - 1.0);
+    // An inconclusive interval includes no difference.
+    let least = if answer == "inconclusive" { 0.0 } else { 0.5 };
     ComparedMetric {
         quantity: quantity.to_owned(),
         base,
         other: base * ratio,
         difference: Some(more),
-        interval: Some((more.min(more * 3.0) * 0.5, more.max(more * 3.0) * 0.5)),
-        ratio: Some((ratio, 1.0 + (ratio - 1.0) * 0.5, 1.0 + (ratio - 1.0) * 1.5)),
+        interval: Some(((more * least).min(more * 1.5), (more * least).max(more * 1.5))),
+        ratio: Some((ratio, 1.0 + (ratio - 1.0) * least, 1.0 + (ratio - 1.0) * 1.5)),
         answer: answer.to_owned(),
         rounds_needed: (answer == "inconclusive").then_some(21),
     }
@@ -495,7 +498,7 @@ fn answer_matches_verdicts() {
     );
     assert_eq!(
         answer((1.3, "inconclusive"), (1.1, "inconclusive")),
-        "Split into 11 processes, the run was too short to compare response times."
+        "Split into 11 processes, there is no clear difference for any operation."
     );
     let mut report = comparison();
     report.comparisons[0].operations.clear();

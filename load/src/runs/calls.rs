@@ -72,7 +72,7 @@ async fn count_all(options: &Options) -> anyhow::Result<Vec<OperationCalls>> {
     tokio::time::sleep(PAUSE).await;
     let mut traced = Vec::new();
     for (user, operation) in (FIRST_USER..).zip(&options.scenario.operations) {
-        if let Some(traces) = perform(&work, operation, user).await {
+        if let Some(traces) = perform(&work, operation, user, DRAW).await {
             traced.push((operation, traces));
         }
     }
@@ -90,11 +90,16 @@ async fn count_all(options: &Options) -> anyhow::Result<Vec<OperationCalls>> {
 }
 
 /// Performs an operation and returns the traces of its requests. Returns `None` if a request fails or has no trace.
-async fn perform(work: &Workload, operation: &Operation, user: u64) -> Option<Vec<TraceId>> {
+pub(crate) async fn perform(
+    work: &Workload,
+    operation: &Operation,
+    user: u64,
+    draw: u64,
+) -> Option<Vec<TraceId>> {
     let mut session = Session::new(user);
     let mut traces = Vec::new();
     for step in &operation.steps {
-        let response = work.exchange(&mut session, step, DRAW).await.ok()?;
+        let response = work.exchange(&mut session, step, draw).await.ok()?;
         if !step.expect.allows(response.status.as_u16()) {
             return None;
         }

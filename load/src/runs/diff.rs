@@ -52,6 +52,9 @@ pub struct RunDiff {
     pub compared_operations: usize,
     /// Reasons to distrust the comparison.
     pub notes: Vec<String>,
+    /// Runs whose times are not reliable, each with the reason.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unreliable: Vec<String>,
 }
 
 /// Comparison of one placement.
@@ -221,6 +224,13 @@ impl RunDiff {
             calls,
             compared_operations,
             notes: notes(baseline, run),
+            unreliable: [(baseline.name.as_str(), baseline.newest()), ("this run", run)]
+                .into_iter()
+                .filter_map(|(name, run)| {
+                    let warning = run.warnings().into_iter().find(|warning| warning.spoils)?;
+                    Some(format!("{name} ({})", warning.kind.label()))
+                })
+                .collect(),
         })
     }
 
@@ -354,6 +364,9 @@ fn notes(baseline: &Baseline, run: &Report) -> Vec<String> {
         notes.push(
             "the runs have different schedules; `cleave load repeat` sends the identical one".to_owned(),
         );
+    }
+    if earlier.focus() != run.focus() {
+        notes.push("the runs weight the operations differently, because of --split or --focus".to_owned());
     }
     if run.interrupted || earlier.interrupted {
         notes.push("one of the runs ended early".to_owned());

@@ -1,8 +1,11 @@
 //! The checks of a run as JUnit XML, which CI systems show as test results.
 //!
 //! Each threshold, each metric of a baseline and each operation's calls is one test case. So the file names what failed.
+//! Other warnings come first, as skipped test cases: they do not change the exit code, so they must not fail a build.
 
 use std::fmt::Write;
+
+use protocol::api::load_tests::LoadWarningKind;
 
 use super::diff::{Change, RunDiff};
 use crate::format;
@@ -25,6 +28,8 @@ enum CaseOutcome {
     Failed(String),
     /// The measurement is not valid.
     Error(String),
+    /// A warning.
+    Skipped(String),
 }
 
 /// Describes the checks of a run as JUnit XML.
@@ -33,13 +38,15 @@ pub fn render(report: &Report) -> String {
     let count = |kind: fn(&CaseOutcome) -> bool| cases.iter().filter(|case| kind(&case.outcome)).count();
     let failures = count(|outcome| matches!(outcome, CaseOutcome::Failed(_)));
     let errors = count(|outcome| matches!(outcome, CaseOutcome::Error(_)));
+    let skipped = count(|outcome| matches!(outcome, CaseOutcome::Skipped(_)));
     let counts = format!(
         "tests=\"{}\" failures=\"{failures}\" errors=\"{errors}\"",
         cases.len()
     );
     let suite = escape(&format!("cleave load: {}", report.scenario));
     let mut out = format!(
-        "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<testsuites {counts}>\n  <testsuite name=\"{suite}\" {counts}>\n"
+        "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<testsuites {counts}>\n  <testsuite name=\"{suite}\" {counts} \
+         skipped=\"{skipped}\">\n"
     );
     for case in &cases {
         let (class, name) = (escape(&case.class), escape(&case.name));
@@ -48,6 +55,7 @@ pub fn render(report: &Report) -> String {
             CaseOutcome::Passed => out.push_str("/>\n"),
             CaseOutcome::Failed(reason) => element("failure", reason, &mut out),
             CaseOutcome::Error(reason) => element("error", reason, &mut out),
+            CaseOutcome::Skipped(reason) => element("skipped", reason, &mut out),
         }
     }
     out.push_str("  </testsuite>\n</testsuites>\n");
@@ -59,15 +67,28 @@ fn element(kind: &str, reason: &str, out: &mut String) {
 }
 
 fn cases(report: &Report) -> Vec<TestCase> {
-    let mut cases: Vec<TestCase> = report
-        .placements
-        .iter()
-        .map(|placement| {
-            let is_dead = placement.requests == placement.errors;
-            let reason = || format!("all {} requests failed", format::count(placement.requests));
-            TestCase::new(&placement.name, "requests succeed", is_dead.then(reason))
+    let has_own_case = |kind| {
+        matches!(
+            kind,
+            LoadWarningKind::GeneratorLimited | LoadWarningKind::ThresholdMissed
+        )
+    };
+    let warnings = report
+        .warnings()
+        .into_iter()
+        .filter(|warning| !has_own_case(warning.kind));
+    let mut cases: Vec<TestCase> = warnings
+        .map(|warning| TestCase {
+            class: "warning".to_owned(),
+            name: warning.kind.label().to_owned(),
+            outcome: CaseOutcome::Skipped(warning.text),
         })
         .collect();
+    cases.extend(report.placements.iter().map(|placement| {
+        let is_dead = placement.requests == placement.errors;
+        let reason = || format!("all {} requests failed", format::count(placement.requests));
+        TestCase::new(&placement.name, "requests succeed", is_dead.then(reason))
+    }));
     if let Some(reason) = report
         .generator
         .reason
@@ -89,6 +110,7 @@ fn cases(report: &Report) -> Vec<TestCase> {
         )
     }));
     cases.extend(report.baseline.iter().flat_map(baseline_cases));
+    cases.sort_by_key(|case| case.outcome == CaseOutcome::Passed);
     cases
 }
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 use common::splitmix64::mix;
 use serde::{Deserialize, Serialize};
 
+use crate::focus::Focus;
 use crate::levels::Load;
 use crate::peak::PeakPlan;
 use crate::placement::Side;
@@ -77,6 +78,9 @@ pub struct SinglePlan {
 pub struct ComparisonPlan {
     /// The placements, the base first.
     pub sides: Vec<Side>,
+    /// What the comparison spends its time on, unless that is the whole scenario.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub focus: Option<Focus>,
     /// The loads, in ascending order.
     pub loads: Vec<Load>,
     /// Highest rate at which each placement is measured. `None` means at all loads.

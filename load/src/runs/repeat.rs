@@ -60,8 +60,14 @@ impl RunPlan {
 
     /// Sends the same requests at the same times again. `options` are those of the plan. Fails if this version would
     /// send others.
-    pub async fn repeat(&self, options: Options, stop: &Stop, sink: &Sink) -> anyhow::Result<Report> {
+    pub async fn repeat(&self, mut options: Options, stop: &Stop, sink: &Sink) -> anyhow::Result<Report> {
         self.check()?;
+        if let Measurement::Comparison(ComparisonPlan {
+            focus: Some(focus), ..
+        }) = &self.measurement
+        {
+            options.scenario = focus.apply(&options.scenario);
+        }
         let hash = schedule_hash(&options.scenario, self.arrivals, self.seed, &self.measurement);
         ensure!(
             hash == self.schedule_hash,
@@ -126,6 +132,7 @@ impl ComparisonPlan {
                 block_warmup: Duration::from_nanos(self.block_warmup_ns),
                 ..ComparisonTiming::default()
             },
+            focus: self.focus.clone(),
             repeated: Some(self.clone()),
         })
     }

@@ -238,7 +238,7 @@ impl Store {
         counter.lock()?;
         let id = self.next_id(&mut counter)?;
         report.run = Some(RunInfo { id, ..info });
-        let json = serde_json::to_vec(report).expect("a report is plain data");
+        let json = serde_json::to_vec(&report.with_summary()).expect("a report is plain data");
         let mut file = self.open(PARTIAL_FILE)?;
         file.set_len(0)?;
         file.write_all(&json)?;
@@ -338,7 +338,7 @@ fn summarize(report: &Report) -> LoadRun {
         version: info.version,
         exit_code: report.exit_code(),
         interrupted: report.interrupted,
-        warnings: Vec::new(),
+        warnings: report.warnings(),
         scenario: report.scenario.clone(),
         target: report.target.clone(),
         rate_per_s: report.rate_per_s,

@@ -191,3 +191,43 @@ fn enough_slow_requests_have_a_winner() {
         assert_eq!(found.verdict, Verdict::Base, "{found:?}");
     }
 }
+
+#[test]
+fn intervals_are_possible_and_agree_with_their_verdicts() {
+    let mut noise = Noise(10);
+    let mut inconclusive = 0;
+    for _ in 0..150 {
+        let other = Requests {
+            factor: (1.5 * noise.normal()).exp(),
+            late: 0.4 * noise.uniform(),
+            ..USUAL
+        };
+        let quantile = if noise.uniform() < 0.5 { 0.5 } else { 0.99 };
+        let found = compare([USUAL, other], 6, quantile, &mut noise);
+        let (ratio, low, high) = found.ratio().unwrap();
+        assert!(0.0 < low && low <= ratio && ratio <= high, "{found:?}");
+        match found.verdict {
+            Verdict::Base => assert!(low > 1.0, "{found:?}"),
+            Verdict::Other => assert!(high < 1.0, "{found:?}"),
+            Verdict::Equivalent => {}
+            Verdict::Inconclusive { .. } => {
+                inconclusive += 1;
+                assert!(low <= 1.0 && high >= 1.0, "{found:?}");
+            }
+        }
+    }
+    assert!(inconclusive > 20, "{inconclusive}");
+}
+
+#[test]
+fn intervals_of_ratios_contain_a_known_factor() {
+    for (seed, factor) in [(11, 0.2), (12, 0.8), (13, 1.0), (14, 1.3), (15, 6.0)] {
+        let mut noise = Noise(seed);
+        let ratios = (0..100)
+            .filter_map(|_| compare([USUAL, Requests { factor, ..USUAL }], 6, 0.5, &mut noise).ratio());
+        let covered = ratios
+            .filter(|(_, low, high)| (*low..=*high).contains(&factor))
+            .count();
+        assert!(covered >= 92, "{covered} of 100 contain {factor}");
+    }
+}

@@ -16,6 +16,7 @@ mod repeat;
 mod runs;
 mod saving;
 mod scale;
+mod split;
 mod verify;
 mod write_document;
 
@@ -48,6 +49,7 @@ use self::progress::ProgressArgs;
 use self::repeat::RepeatArgs;
 use self::runs::RunsCommand;
 use self::saving::SavingArgs;
+use self::split::SplitArgs;
 use self::write_document::write_document;
 use super::SERVER;
 use super::client::{self, api_server};
@@ -70,7 +72,8 @@ const RATES_MAX: usize = 8;
     after_help = "\
 EXAMPLES:
   cleave load --rate 200 --duration 1m --threshold 'p99<50ms'
-  cleave load --compare together,apart                       measure the cost of a split
+  cleave load --split checkout                               measure what a process of its own costs checkout
+  cleave load --compare together,apart                       measure the cost of splitting everything
   cleave load --demo --compare together,apart                the same with a demo shop that runs only meanwhile
   cleave load --scale frontend=2                             measure what replicas of one handler bring
   cleave load --verify together,apart                        find code that breaks when it is split
@@ -103,17 +106,17 @@ pub struct LoadArgs {
     #[arg(long, value_name = "FILE")]
     scenario: Option<PathBuf>,
 
-    /// Requests per second; several only with --compare [default: 100; with --compare, 25, 50 and 75 % of the smallest
-    /// capacity]
+    /// Requests per second; several only in a comparison [default: 100; with --split, up to 50; with --compare, 25, 50
+    /// and 75 % of the smallest capacity]
     #[arg(long, value_name = "R,…", value_delimiter = ',', value_parser = rate)]
     rate: Vec<f64>,
 
-    /// Time to measure [default: 30s]; with --peak, length of the peak [default: 30s]; with --compare, total time limit
-    /// [default: 112s; with --find-knee, 300s]
+    /// Time to measure [default: 30s]; with --peak, length of the peak [default: 30s]; in a comparison, total time limit
+    /// [default: 112s; with --split, 60s; with --find-knee, 300s]
     #[arg(long, value_name = "D", value_parser = measured_time)]
     duration: Option<Duration>,
 
-    /// Warm-up time, not measured [default: 3s]; with --compare, after each change of placement [default: 1500ms]
+    /// Warm-up time, not measured [default: 3s]; in a comparison, after each change of placement [default: 1500ms]
     #[arg(long, value_name = "D", value_parser = time)]
     warmup: Option<Duration>,
 
@@ -128,6 +131,9 @@ pub struct LoadArgs {
     /// Random seed for the schedule and the order of blocks; always part of the report [default: random]
     #[arg(long, value_name = "N")]
     seed: Option<u32>,
+
+    #[command(flatten)]
+    split: SplitArgs,
 
     /// Placements to compare with the first: `together`, `apart`, or files with a [placement] section. Transport
     /// options can follow: a transport (`+codec`, `+uds`, `+tcp`, `+quic`, `+fastest`), delay (`+2ms`), jitter
@@ -229,8 +235,11 @@ pub async fn run(mut args: LoadArgs) -> ExitCode {
         args.target.clone_from(&shop.shop);
         args.server.clone_from(&shop.api);
     }
-    // Boxed, because it contains the futures of a whole run.
-    let code = Box::pin(send(&args, scenario, baseline)).await;
+    let code = match args.resolve_split().await {
+        // Boxed, because it contains the futures of a whole run.
+        Ok(()) => Box::pin(send(&args, scenario, baseline)).await,
+        Err(error) => fail(error.exit_code(), &error.to_string()),
+    };
     if let Some(shop) = shop {
         shop.stop().await;
     }
@@ -308,11 +317,24 @@ impl LoadArgs {
         self.json.as_deref() == Some(Path::new("-"))
     }
 
+    fn is_comparison(&self) -> bool {
+        !self.compare.is_empty() || self.split.is_requested()
+    }
+
+    /// Sets the placements that `--split` compares. They depend on the running target.
+    async fn resolve_split(&mut self) -> Result<(), Error> {
+        if self.split.is_requested() {
+            self.compare = self.split.sides(&self.server).await?;
+            self.check_thresholds().map_err(Error::Usage)?;
+        }
+        Ok(())
+    }
+
     fn check(&self) -> Result<(), String> {
         check_sides("--compare", &self.compare)?;
         check_sides("--verify", &self.verify.verify)?;
-        if self.compare.is_empty() && self.rate.len() > 1 {
-            return Err("several values of --rate need --compare".to_owned());
+        if !self.is_comparison() && self.rate.len() > 1 {
+            return Err("several values of --rate need --compare or --split".to_owned());
         }
         if self.rate.len() > RATES_MAX {
             return Err(format!("--rate takes at most {RATES_MAX} values"));
@@ -327,7 +349,7 @@ impl LoadArgs {
             _ => &self.compare,
         };
         for threshold in &self.threshold {
-            if compared.is_empty() && threshold.is_of_capacity() {
+            if compared.is_empty() && !self.is_comparison() && threshold.is_of_capacity() {
                 return Err(format!(
                     "only a comparison measures the capacity for --threshold '{threshold}'; add --compare, or use `rate`"
                 ));
@@ -336,8 +358,10 @@ impl LoadArgs {
             if let Some(placement) = placement
                 && !compared.iter().any(|side| side.name == placement)
             {
+                let names: Vec<&str> = compared.iter().map(|side| side.name.as_str()).collect();
                 return Err(format!(
-                    "--threshold refers to `{placement}`, which is not compared"
+                    "--threshold refers to `{placement}`, which is not compared; the placements are {}",
+                    names.join(", ")
                 ));
             }
         }

@@ -7,11 +7,12 @@ use clap::builder::{PossibleValuesParser, TypedValueParser};
 use http::Method;
 use protocol::api::placement::{Placement, PlacementStatus};
 use protocol::transport::{Bandwidth, Delay, Loss};
-use protocol::{TransportOptions, TransportSetting};
+use protocol::{HandlerName, TransportOptions, TransportSetting};
 
 use super::Remote;
 use super::error::Error;
 use super::output::{print, print_json};
+use super::split::Deployment;
 use super::wait_for_placement::{apply_and_wait, warn_config_differs};
 use crate::config;
 use crate::placement::summary::summary;
@@ -32,6 +33,7 @@ placement.
 
 EXAMPLES:
   cleave place apart
+  cleave place --split checkout    checkout in a process of its own, the rest as it is
   cleave place groups.toml         a file with [placement], mode = \"groups\" and groups = [[\"cart\", \"checkout\"]]
   cleave place apart --transport uds --delay 2ms --jitter 500us --loss 1% --bandwidth 100Mbit/s
   cleave place apart+uds+2ms+~500us+1%+100Mbit/s        the same
@@ -42,6 +44,10 @@ pub(super) struct PlaceArgs {
     /// New placement; omit it to print the current one
     #[arg(value_name = "together|apart|FILE")]
     placement: Option<String>,
+
+    /// Handlers that get a process of their own; the others stay as they are, or as the new placement has them
+    #[arg(long, value_name = "HANDLER,…", value_delimiter = ',')]
+    split: Vec<HandlerName>,
 
     /// Transport of calls
     #[arg(long, value_name = "TRANSPORT", value_parser = transport_parser())]
@@ -86,16 +92,20 @@ impl PlaceArgs {
             loss: self.loss,
             bandwidth: self.bandwidth,
         };
-        let placement = match &self.placement {
+        let mut placement = match &self.placement {
             Some(text) => {
                 config::placement_argument(text).map_err(|error| Error::Usage(error.to_string()))?
             }
-            None if options.is_empty() => return Ok(None),
+            None if options.is_empty() && self.split.is_empty() => return Ok(None),
             None => {
                 let status: PlacementStatus = self.remote.client().get("placement").await?;
                 status.desired
             }
         };
+        if !self.split.is_empty() {
+            let deployment = Deployment::read(&self.remote.client()).await?;
+            placement = deployment.split(placement, &self.split).map_err(Error::Usage)?;
+        }
         let options = options.or(placement.transport_options());
         Ok(Some(placement.with_transport_options(options)))
     }

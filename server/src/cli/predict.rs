@@ -2,8 +2,6 @@
 //!
 //! This module has the arguments and the output. The `load` crate replays the stored requests.
 
-mod target;
-
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -16,15 +14,14 @@ use load::run::{Options, USERS};
 use load::schedule::Arrivals;
 use load::stop;
 use protocol::HandlerName;
-use protocol::api::Page;
-use protocol::api::handlers::Handler;
-use protocol::api::placement::{Placement, PlacementStatus};
+use protocol::api::placement::Placement;
 
 use super::Remote;
 use super::client::api_server;
 use super::error::Error;
 use super::load::{measured_time, progress_sink, rate, read_scenario, stop_on_ctrl_c, time, url};
 use super::output::{eprint_line, print, print_json_text};
+use super::split::{Deployment, is_alone};
 use crate::clock::Clock;
 use crate::config;
 
@@ -187,15 +184,13 @@ async fn prediction(args: &PredictArgs) -> Result<Predict, Error> {
 
 /// Returns the current and the predicted placement, with the node of each handler.
 async fn places(args: &PredictArgs) -> Result<(Places, Places), Error> {
-    let client = args.remote.client();
-    let status: PlacementStatus = client.get("placement").await?;
-    if !status.settled {
+    let deployment = Deployment::read(&args.remote.client()).await?;
+    if !deployment.is_settled {
         return Err(Error::Failed(
             "a change of the placement is in progress; wait for it with `cleave place`".to_owned(),
         ));
     }
-    let handlers: Page<Handler> = client.get("handlers").await?;
-    let current = status.desired;
+    let current = deployment.placement.clone();
     let requested = match &args.placement {
         None => current.clone(),
         Some(text) => {
@@ -205,12 +200,16 @@ async fn places(args: &PredictArgs) -> Result<(Places, Places), Error> {
         }
     };
     let places = |placement: Placement| -> Result<Places, String> {
-        let nodes = target::nodes(&placement, &handlers.items)?;
+        let nodes = deployment.nodes(&placement)?;
         Ok(Places { placement, nodes })
     };
-    let target = places(requested)
-        .and_then(|requested| target::split(requested.placement, &requested.nodes, &args.split))
-        .and_then(places);
+    let alone = args.split.iter().find(|handler| is_alone(&requested, handler));
+    let target = deployment
+        .split(requested, &args.split)
+        .and_then(|target| match alone {
+            Some(alone) => Err(format!("`{alone}` already has a process of its own")),
+            None => places(target),
+        });
     let current = places(current).map_err(Error::Failed)?;
     Ok((current, target.map_err(Error::Usage)?))
 }

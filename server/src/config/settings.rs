@@ -223,7 +223,7 @@ impl Config {
     }
 
     /// Returns a path of the configuration, which is relative to its file.
-    fn resolve_path(&self, path: &Path) -> PathBuf {
+    pub fn resolve_path(&self, path: &Path) -> PathBuf {
         let folder = self.file.as_ref().and_then(|(file, _)| file.parent());
         folder.map_or_else(|| path.to_owned(), |folder| folder.join(path))
     }

@@ -38,6 +38,12 @@ fn check(request: &LoadTestRequest) -> Result<(), Error> {
             "`compare` needs 2 to {PLACEMENTS_MAX} placements, or none"
         ));
     }
+    if !request.split.is_empty() && !request.compare.is_empty() {
+        return invalid("`split` and `compare` exclude each other".to_owned());
+    }
+    if request.focus && request.compare.is_empty() {
+        return invalid("`focus` needs placements in `compare`".to_owned());
+    }
     // The name becomes part of a file name and of a list separated by commas.
     let is_plain = |name: &str| {
         let mut bytes = name.bytes();

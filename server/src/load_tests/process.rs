@@ -15,9 +15,11 @@ const STOP_MAX: Duration = Duration::from_secs(30);
 /// Longest message of a failed test, in bytes.
 const ERROR_BYTES_MAX: usize = 4_000;
 
-/// Runs `cleave` with these arguments, and passes each change of its state to `update`.
+/// Runs `cleave` with these arguments, and passes each change of its state to `update`. `scenario_remedy` is added to
+/// an error that asks for a scenario.
 pub(super) async fn run(
     arguments: &[String],
+    scenario_remedy: Option<&str>,
     stop: CancellationToken,
     update: impl Fn(&dyn Fn(&mut LoadTest)),
 ) {
@@ -34,6 +36,9 @@ pub(super) async fn run(
             test.state = LoadTestState::Failed;
             test.exit_code = status.code();
             test.error = Some(match (message.is_empty(), status.success()) {
+                (false, _) if message.contains("--scenario") => {
+                    format!("{message}{}", scenario_remedy.unwrap_or_default())
+                }
                 (false, _) => message.clone(),
                 (true, true) => "It was stopped before its first result.".to_owned(),
                 (true, false) => "No request succeeded. See the failed traces.".to_owned(),

@@ -48,6 +48,7 @@ mod queue_commands;
 mod queue_faults;
 mod queue_moves;
 mod scale;
+mod split;
 mod split_safety;
 mod start;
 mod storage_faults;

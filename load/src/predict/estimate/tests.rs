@@ -4,7 +4,7 @@ use protocol::NodeName;
 use protocol::api::edge_costs::EdgeCosts;
 use protocol::api::placement::{Mode, Placement};
 
-use super::super::request::tests::request;
+use super::super::request::tests::{request, with_one_interface};
 use super::*;
 
 /// Calls over QUIC cost this.
@@ -141,4 +141,39 @@ fn calls_to_idle_processes_cost_more() {
     assert_eq!(predict(&[&busy, &idle], 2_000), (1_190_000, false));
     // Without calls after such pauses, the others are the best guess.
     assert_eq!(predict(&[&busy], 2_000), (1_040_000, true));
+}
+
+#[test]
+fn calls_are_counted_by_callee_and_in_consumers() {
+    let calls = [("cart", 100, 50), ("ad", 200, 50), ("ad", 300, 50)];
+    let mut sender = with_one_interface(request(1_000, Transport::Direct, &calls));
+    let message = request(9_000, Transport::Direct, &[("email", 100, 50)]);
+    sender.messages = vec![message; 3];
+    let requests = [sender, request(1_000, Transport::Direct, &[])];
+    let estimate = Input {
+        requests: &requests,
+        current: &places("home", ""),
+        target: &places("cart", ""),
+        costs: &costs(&[]),
+        usage: None,
+        seed: 1,
+    }
+    .estimate();
+    let edges = estimate.edges.iter();
+    let edges: BTreeMap<&str, (f64, &str)> = edges
+        .map(|edge| {
+            (
+                edge.callee.as_str(),
+                (edge.calls_per_request, edge.predicted_transport),
+            )
+        })
+        .collect();
+    let expected = [
+        ("cart", (0.5, "quic")),
+        ("ad", (1.0, "direct")),
+        ("email", (1.5, "direct")),
+    ];
+    assert_eq!(edges, expected.into());
+    // No request waits for a consumer.
+    assert_eq!((estimate.total.count, estimate.total.predicted.p99), (2, 1_000));
 }

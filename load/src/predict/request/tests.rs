@@ -12,7 +12,9 @@ pub type FrontendCall<'c> = (&'c str, u64, u64);
 /// Creates a request to the frontend that takes `duration` ns and makes these calls. Over a transport between nodes,
 /// each callee has a node of its own.
 pub fn request(duration: u64, transport: Transport, calls: &[FrontendCall<'_>]) -> Request {
-    Request::new(&trace(duration, transport, calls)).unwrap()
+    Request::all_of(&trace(duration, transport, calls))
+        .remove(0)
+        .unwrap()
 }
 
 fn trace(duration: u64, transport: Transport, calls: &[FrontendCall<'_>]) -> TraceDetail {
@@ -33,12 +35,14 @@ fn trace(duration: u64, transport: Transport, calls: &[FrontendCall<'_>]) -> Tra
         }));
         let edge = format!("frontend -> shop:{callee}/{callee}");
         client.span.attributes = vec![(EDGE.into(), Value::Text(edge.into()))];
+        client.depth = 1;
         spans.push(client);
         let server = (start + carry / 2, duration - carry);
         let mut server = row(id + 1, Some(id), (*callee, SpanKind::Server), server);
         if transport.is_between_nodes() {
             server.span.node = NodeName::parse(callee).unwrap();
         }
+        server.depth = 2;
         spans.push(server);
     }
     TraceDetail {
@@ -123,7 +127,7 @@ fn calls_in_sequence_add_up_and_overlapping_calls_do_not() {
 fn unusable_traces_have_a_reason() {
     let good = || trace(1_000, Transport::Direct, &[("cart", 100, 200)]);
     let mut failed = good();
-    failed.summary.errors = 1;
+    failed.spans[2].span.status = failure();
     let mut incomplete = good();
     incomplete.summary.missing = 1;
     let mut cold = good();
@@ -136,6 +140,63 @@ fn unusable_traces_have_a_reason() {
         (cold, Unusable::ColdStart),
         (message, Unusable::NotARequest),
     ] {
-        assert_eq!(Request::new(&trace), Err(reason));
+        assert_eq!(Request::all_of(&trace), [Err(reason)]);
     }
+}
+
+fn failure() -> SpanStatus {
+    SpanStatus::Failed {
+        code: protocol::ErrorCode::Unreachable,
+        message: String::new(),
+    }
+}
+
+/// Returns the spans of a request as a caller's trace has them: later, deeper, and below the span 99.
+fn below_caller(duration: u64, start: u64, depth: u32) -> Vec<SpanRow> {
+    let mut spans = trace(duration, Transport::Direct, &[("cart", 100, 200)]).spans;
+    spans[0].span.parent_id = Some(SpanId(99));
+    for row in &mut spans {
+        row.offset_ns += start;
+        row.depth += depth;
+    }
+    spans
+}
+
+#[test]
+fn requests_with_a_traceparent_equal_those_without() {
+    let plain = |duration| Ok(request(duration, Transport::Direct, &[("cart", 100, 200)]));
+    let mut traced = trace(1, Transport::Direct, &[]);
+    traced.spans = below_caller(1_000, 0, 0);
+    assert_eq!(Request::all_of(&traced), [plain(1_000)]);
+
+    // The caller sends two requests in one trace.
+    traced.spans.extend(below_caller(2_000, 5_000, 0));
+    traced.orphans = 1;
+    assert_eq!(Request::all_of(&traced), [plain(1_000), plain(2_000)]);
+
+    // Its own spans are stored too. That one failed and another is missing says nothing about the requests.
+    let mut gateway = row(99, Some(98), ("gateway", SpanKind::Client), (0, 9_000));
+    gateway.span.status = failure();
+    traced.spans = [
+        vec![gateway],
+        below_caller(1_000, 700, 1),
+        below_caller(2_000, 5_000, 1),
+    ]
+    .concat();
+    (traced.summary.errors, traced.summary.missing) = (1, 1);
+    assert_eq!(Request::all_of(&traced), [plain(1_000), plain(2_000)]);
+
+    traced.spans.pop();
+    assert_eq!(
+        Request::all_of(&traced),
+        [plain(1_000), Err(Unusable::Incomplete)]
+    );
+}
+
+/// Makes each call of a request use the same interface.
+pub fn with_one_interface(mut request: Request) -> Request {
+    for call in request.steps.iter_mut().filter_map(|step| step.call.as_mut()) {
+        call.edge = "frontend -> wasi:http/incoming-handler".parse().unwrap();
+    }
+    request
 }

@@ -107,10 +107,14 @@ impl RunDiff {
         let calls = self.calls.iter().filter(|edge| edge.is_regression());
         let calls = calls.map(|edge| format!("`{}` causes more calls, {}", edge.operation, edge.sentence()));
         let worse: Vec<String> = metrics.chain(calls).collect();
-        match worse.as_slice() {
+        let result = match worse.as_slice() {
             [] => format!("No regression against {}.", self.baseline),
             [first] => format!("Worse than {}: {first}.", self.baseline),
             [first, rest @ ..] => format!("Worse than {}: {first}, and {} more.", self.baseline, rest.len()),
+        };
+        match self.unreliable.is_empty() {
+            true => result,
+            false => format!("{result} Not reliable: {}.", self.unreliable.join(" and ")),
         }
     }
 

@@ -88,7 +88,7 @@ impl LoadArgs {
             self.seed = self.seed.or_else(|| u32::try_from(newest.seed).ok());
             if self.rate.is_empty() {
                 let levels = newest.levels.iter().map(|level| level.rate_per_s);
-                self.rate = levels.filter(|_| !self.compare.is_empty()).collect();
+                self.rate = levels.filter(|_| self.is_comparison()).collect();
             }
             if self.rate.is_empty() {
                 self.rate.push(newest.rate_per_s);

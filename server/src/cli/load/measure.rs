@@ -21,6 +21,8 @@ const WARMUP: Duration = Duration::from_secs(3);
 /// Default time limit of a comparison. With start, last responses and restored placement it takes less than two
 /// minutes.
 const COMPARE_DURATION: Duration = Duration::from_secs(112);
+/// Default time limit of a comparison that answers one question, at one load.
+const FOCUS_DURATION: Duration = Duration::from_secs(60);
 /// Default time limit of a search for knees, which measures more loads.
 const KNEE_DURATION: Duration = Duration::from_secs(300);
 
@@ -60,17 +62,24 @@ async fn send_load(args: &LoadArgs, options: Options, stop: &Stop) -> anyhow::Re
     }
     let mut timing = ComparisonTiming::default();
     timing.switch_warmup = args.warmup.unwrap_or(timing.switch_warmup);
-    let compare = Compare {
+    let mut compare = Compare {
         options,
         sides: args.compare.clone(),
         rates_per_s: args.rate.clone(),
         slo: args.slo.clone(),
-        budget: args.duration.unwrap_or(match args.find_knee {
-            true => KNEE_DURATION,
-            false => COMPARE_DURATION,
-        }),
+        budget: args
+            .duration
+            .unwrap_or(match (args.find_knee, args.split.has_focus()) {
+                (true, _) => KNEE_DURATION,
+                (false, true) => FOCUS_DURATION,
+                (false, false) => COMPARE_DURATION,
+            }),
         timing,
+        focus: None,
         repeated: None,
     };
+    if args.split.has_focus() {
+        compare.focus_on_moved_handlers(stop, &sink).await?;
+    }
     load::compare::run(&compare, stop, &sink).await
 }

@@ -165,19 +165,25 @@ fn row(run: &LoadRun, now_unix_ms: u64) -> [String; 10] {
     ]
 }
 
-/// Describes the exit code of a run.
+/// Describes the exit code of a run and its warnings.
 fn result(run: &LoadRun) -> String {
-    let result = match run.exit_code {
-        0 => "ok",
-        3 => "threshold missed",
-        4 => "generator-limited",
-        5 => "worse than baseline",
-        _ => "failed",
+    let failure = match run.exit_code {
+        // Each of these has a warning.
+        0 | 3 | 4 => None,
+        5 => Some("worse than baseline"),
+        _ => Some("failed"),
     };
-    match run.interrupted {
-        true => format!("{result}, ended early"),
-        false => result.to_owned(),
+    let mut parts = Vec::from_iter(failure);
+    for warning in &run.warnings {
+        if !parts.contains(&warning.kind.label()) {
+            parts.push(warning.kind.label());
+        }
     }
+    if parts.is_empty() {
+        parts.push("ok");
+    }
+    parts.extend(run.interrupted.then_some("ended early"));
+    parts.join(", ")
 }
 
 fn show(args: &ShowArgs) -> Result<(), Error> {

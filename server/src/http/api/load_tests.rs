@@ -5,9 +5,8 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::State;
 use axum::response::{Html, IntoResponse, Response};
-use http::header::CONTENT_SECURITY_POLICY;
+use http::header::{CONTENT_SECURITY_POLICY, CONTENT_TYPE};
 use http::{HeaderValue, StatusCode};
-use load::report::Report;
 use protocol::api::Page;
 use protocol::api::load_runs::{LoadDiff, LoadDiffQuery, LoadRun};
 use protocol::api::load_tests::{LoadSummary, LoadTest, LoadTestRequest, LoadTestStatus};
@@ -50,10 +49,13 @@ pub(super) async fn runs(State(shared): State<AppState>) -> Result<Json<Page<Loa
 pub(super) async fn run(
     State(shared): State<AppState>,
     PathParam(id): PathParam<u32>,
-) -> Result<Json<Report>, Failure> {
-    read(&shared.context, move |tests| tests.report(id))
-        .await
-        .map(Json)
+) -> Result<Response, Failure> {
+    let json = read(&shared.context, move |tests| Ok(tests.report(id)?.to_json())).await?;
+    Ok((
+        [(CONTENT_TYPE, HeaderValue::from_static("application/json"))],
+        json,
+    )
+        .into_response())
 }
 
 pub(super) async fn remove(

@@ -1,5 +1,6 @@
 //! The parts of home that its listeners use.
 
+use std::path::Path;
 use std::sync::Arc;
 
 use super::Home;
@@ -17,6 +18,7 @@ impl Home {
             traces: self.stores.traces.clone(),
             load_tests: LoadTests::new(
                 &self.data,
+                &self.config.resolve_path(Path::new("")),
                 self.addresses.ingress,
                 self.addresses.ui,
                 self.clock.clone(),

@@ -1,0 +1,53 @@
+//! `cleave load --split`: compares the current placement with and without a process for each of some handlers.
+
+use clap::Args;
+use load::placement::Side;
+use protocol::HandlerName;
+use protocol::api::load_tests::ComparedPlacement;
+
+use crate::cli::client::Client;
+use crate::cli::error::Error;
+use crate::cli::split::{self, Deployment};
+
+/// Arguments that make a comparison answer one question.
+#[derive(Debug, Args)]
+pub(super) struct SplitArgs {
+    /// Measure what it costs to give each of these handlers a process of its own, for each operation that uses one
+    #[arg(
+        long,
+        value_name = "HANDLER,…",
+        value_delimiter = ',',
+        conflicts_with_all = ["compare", "scale", "verify", "faults", "peak"]
+    )]
+    split: Vec<HandlerName>,
+
+    /// With --compare: spend the time on the operations that use a moved handler, as --split does
+    #[arg(long, requires = "compare")]
+    focus: bool,
+}
+
+impl SplitArgs {
+    /// Returns true if the placements to compare follow from the current one.
+    pub(super) fn is_requested(&self) -> bool {
+        !self.split.is_empty()
+    }
+
+    /// Returns true if a comparison spends its time on the operations that use a moved handler.
+    pub(super) fn has_focus(&self) -> bool {
+        self.focus || self.is_requested()
+    }
+
+    /// Returns the placements to compare. Handlers that are split already run at home in the base.
+    pub(super) async fn sides(&self, server: &str) -> Result<Vec<Side>, Error> {
+        let deployment = Deployment::read(&Client::new(server)).await?;
+        let base = split::merge(deployment.placement.clone(), &self.split).map_err(Error::Usage)?;
+        let other = deployment
+            .split(base.clone(), &self.split)
+            .map_err(Error::Usage)?;
+        let side = |side: ComparedPlacement| Side {
+            name: side.name,
+            placement: side.placement,
+        };
+        Ok(ComparedPlacement::pair(&base, &other).map(side).into())
+    }
+}

@@ -1,0 +1,143 @@
+//! `--split` of `cleave place`, `load` and `predict`: a placement in which some handlers have processes of their own.
+
+use std::collections::BTreeMap;
+
+use protocol::api::Page;
+use protocol::api::handlers::Handler;
+use protocol::api::placement::{Mode, Placement, PlacementStatus};
+use protocol::{HandlerName, NodeName};
+
+use super::client::Client;
+use super::error::Error;
+use crate::placement::plan::{CHILDREN_MAX, members, plan};
+
+/// Node of each handler.
+pub(super) type Nodes = BTreeMap<HandlerName, NodeName>;
+
+/// The placement and the handlers of a running node.
+pub(super) struct Deployment {
+    /// The requested placement.
+    pub(super) placement: Placement,
+    /// True if it is active, and every handler runs.
+    pub(super) is_settled: bool,
+    handlers: Vec<Handler>,
+}
+
+impl Deployment {
+    pub(super) async fn read(client: &Client) -> Result<Self, Error> {
+        let status: PlacementStatus = client.get("placement").await?;
+        let handlers: Page<Handler> = client.get("handlers").await?;
+        Ok(Self {
+            placement: status.desired,
+            is_settled: status.settled,
+            handlers: handlers.items,
+        })
+    }
+
+    /// Returns the node of each handler in a placement, or every reason why the placement is impossible.
+    pub(super) fn nodes(&self, placement: &Placement) -> Result<Nodes, String> {
+        let plan = plan(placement, &members(&self.handlers), CHILDREN_MAX).map_err(|errors| {
+            let errors: Vec<String> = errors.iter().map(ToString::to_string).collect();
+            errors.join("\n  ")
+        })?;
+        let node = |handler: &Handler| Some((handler.name.clone(), plan.node_of(&handler.name)?.clone()));
+        Ok(self.handlers.iter().filter_map(node).collect())
+    }
+
+    /// Gives each of these handlers a process of its own. Fails if one is unknown or cannot be split off.
+    pub(super) fn split(&self, placement: Placement, handlers: &[HandlerName]) -> Result<Placement, String> {
+        let split = split(placement.clone(), handlers);
+        // Only the names in groups are checked.
+        if placement.mode == Mode::Apart && !handlers.is_empty() {
+            self.nodes(&self::split(Placement::default(), handlers))?;
+        }
+        self.nodes(&split).map(|_| split)
+    }
+}
+
+/// Returns true if a handler has a process of its own.
+pub(super) fn is_alone(placement: &Placement, handler: &HandlerName) -> bool {
+    match placement.mode {
+        Mode::Together => false,
+        Mode::Apart => true,
+        Mode::Groups => (placement.groups.iter()).any(|group| group == std::slice::from_ref(handler)),
+    }
+}
+
+/// Moves those of the handlers home that have a process of their own.
+pub(super) fn merge(mut placement: Placement, handlers: &[HandlerName]) -> Result<Placement, String> {
+    if placement.mode == Mode::Apart {
+        return Err(
+            "every handler already has a process of its own; run `cleave place together` first".to_owned(),
+        );
+    }
+    (placement.groups).retain(|group| !matches!(group.as_slice(), [only] if handlers.contains(only)));
+    if placement.groups.is_empty() {
+        placement.mode = Mode::Together;
+    }
+    Ok(placement)
+}
+
+fn split(placement: Placement, handlers: &[HandlerName]) -> Placement {
+    if handlers.iter().all(|handler| is_alone(&placement, handler)) {
+        return placement;
+    }
+    let mut groups = match placement.mode {
+        Mode::Groups => placement.groups.clone(),
+        Mode::Together | Mode::Apart => Vec::new(),
+    };
+    for group in &mut groups {
+        group.retain(|name| !handlers.contains(name));
+    }
+    groups.retain(|group| !group.is_empty());
+    for handler in handlers {
+        let group = vec![handler.clone()];
+        if !groups.contains(&group) {
+            groups.push(group);
+        }
+    }
+    Placement {
+        mode: Mode::Groups,
+        groups,
+        ..placement
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn names(names: &[&str]) -> Vec<HandlerName> {
+        names.iter().map(|name| name.parse().unwrap()).collect()
+    }
+
+    fn groups(groups: &[&[&str]]) -> Placement {
+        Placement {
+            mode: Mode::Groups,
+            groups: groups.iter().map(|group| names(group)).collect(),
+            ..Placement::default()
+        }
+    }
+
+    #[test]
+    fn split_handlers_leave_home_and_their_groups() {
+        let together = split(Placement::default(), &names(&["cart", "ad", "cart"]));
+        assert_eq!(together, groups(&[&["cart"], &["ad"]]));
+        let pair = groups(&[&["cart", "checkout"], &["ad"]]);
+        let cart = split(pair.clone(), &names(&["cart"]));
+        assert_eq!(cart, groups(&[&["checkout"], &["ad"], &["cart"]]));
+        assert_eq!(split(pair.clone(), &names(&["ad"])), pair);
+    }
+
+    #[test]
+    fn merge_undoes_a_split() {
+        let cart = names(&["cart"]);
+        assert_eq!(merge(groups(&[&["cart"]]), &cart), Ok(Placement::default()));
+        assert_eq!(
+            merge(groups(&[&["cart"], &["ad"]]), &cart),
+            Ok(groups(&[&["ad"]]))
+        );
+        let pair = groups(&[&["cart", "checkout"]]);
+        assert_eq!(merge(pair.clone(), &cart), Ok(pair));
+    }
+}
