@@ -54,7 +54,6 @@ mod tests {
         let handler = PlacedHandler {
             handler: HandlerName::parse("cart").unwrap(),
             node: NodeName::home(),
-            block: None,
         };
         LayoutInput::new(vec![handler], &BTreeMap::new(), width)
     }

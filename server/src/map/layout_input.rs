@@ -6,9 +6,9 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use protocol::{HandlerName, NodeName};
+use protocol::{HandlerName, MachineName, NodeName};
 
-use super::blocks::find_blocks;
+use super::columns::find_blocks;
 
 /// Maximum number of edges within blocks. More would only hide each other.
 const BLOCK_EDGES_MAX: usize = 100;
@@ -20,53 +20,78 @@ const EDGES_MAX: usize = 2_000;
 pub struct PlacedHandler {
     pub handler: HandlerName,
     pub node: NodeName,
-    /// Block that the handler belongs to. [`LayoutInput::new`] sets it.
-    pub block: Option<usize>,
 }
 
 /// Input of the layout.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct LayoutInput {
     pub(super) handlers: Vec<PlacedHandler>,
-    /// Pairs of caller and callee, as indices of `handlers`, sorted. They are not in the same block.
+    /// Block that each handler belongs to.
+    pub(super) blocks: Vec<Option<usize>>,
+    /// Pairs of caller and callee, as indices of `handlers`, sorted.
     pub(super) edges: Vec<(usize, usize)>,
-    /// Edges between handlers of the same block, sorted.
-    pub(super) block_edges: Vec<(usize, usize)>,
     pub(super) width: u32,
+}
+
+/// A machine with its nodes, and the indices of their handlers.
+pub(super) struct Machine<'a> {
+    pub(super) name: MachineName,
+    pub(super) nodes: BTreeMap<&'a NodeName, Vec<usize>>,
 }
 
 impl LayoutInput {
     /// Finds the blocks and selects the edges. `handlers` are sorted by name. `calls` has the number of calls of each
     /// edge, which is a pair of different indices of `handlers`. `width` is that of the frame, in pixels.
-    pub fn new(mut handlers: Vec<PlacedHandler>, calls: &BTreeMap<(usize, usize), u64>, width: u32) -> Self {
+    pub fn new(handlers: Vec<PlacedHandler>, calls: &BTreeMap<(usize, usize), u64>, width: u32) -> Self {
         let edges: Vec<(usize, usize)> = calls.keys().copied().collect();
         let blocks = find_blocks(handlers.len(), &edges);
-        for (handler, block) in handlers.iter_mut().zip(&blocks) {
-            handler.block = *block;
-        }
         let (block_edges, edges): (Vec<_>, Vec<_>) = edges
             .into_iter()
             .partition(|&(from, to)| blocks[from].is_some() && blocks[from] == blocks[to]);
+        let mut edges = most_used(edges, calls, EDGES_MAX);
+        edges.extend(most_used(block_edges, calls, BLOCK_EDGES_MAX));
+        edges.sort_unstable();
         Self {
             handlers,
-            edges: most_used(edges, calls, EDGES_MAX),
-            block_edges: most_used(block_edges, calls, BLOCK_EDGES_MAX),
+            blocks,
+            edges,
             width,
         }
     }
+
+    /// Returns the machines, that of the home node first.
+    pub(super) fn machines(&self) -> Vec<Machine<'_>> {
+        let mut machines: BTreeMap<_, BTreeMap<_, Vec<usize>>> = BTreeMap::new();
+        for (at, handler) in self.handlers.iter().enumerate() {
+            let nodes = machines.entry(handler.node.machine()).or_default();
+            nodes.entry(&handler.node).or_default().push(at);
+        }
+        let machine = |(name, nodes): (Option<MachineName>, _)| Machine {
+            name: name.unwrap_or_else(MachineName::home),
+            nodes,
+        };
+        machines.into_iter().map(machine).collect()
+    }
+
+    /// Returns true if caller and callee of an edge are in the same block.
+    pub(super) fn is_within_block(&self, (from, to): (usize, usize)) -> bool {
+        self.blocks[from].is_some() && self.blocks[from] == self.blocks[to]
+    }
+
+    /// Returns true if caller and callee of an edge run on the same node.
+    pub(super) fn is_within_node(&self, (from, to): (usize, usize)) -> bool {
+        self.handlers[from].node == self.handlers[to].node
+    }
 }
 
-/// Returns the edges with the most calls, sorted. The number of calls changes their selection less often than the rate
+/// Returns the edges with the most calls. The number of calls changes their selection less often than the rate
 /// would, so lines do not come and go.
 fn most_used(
     mut edges: Vec<(usize, usize)>,
     calls: &BTreeMap<(usize, usize), u64>,
     max: usize,
 ) -> Vec<(usize, usize)> {
-    if edges.len() > max {
-        edges.sort_by_key(|edge| Reverse(calls[edge]));
-        edges.truncate(max);
-        edges.sort_unstable();
-    }
+    edges.sort_by_key(|edge| Reverse(calls[edge]));
+    edges.truncate(max);
     edges
 }

@@ -1,228 +1,306 @@
-//! Tests of the layout.
+//! Tests of the layout. They read only what the page gets: rectangles and SVG paths.
 
-use std::collections::BTreeSet;
-
+use common::splitmix64;
 use protocol::HandlerName;
 
+use super::curves::{Point, STRAIGHT};
 use super::*;
 
-const SHOP: [&str; 10] = [
-    "frontend",
-    "ad",
-    "recommendation",
-    "checkout",
-    "cart",
-    "currency",
-    "catalog",
-    "payment",
-    "shipping",
-    "email",
+/// The handlers of the shop, sorted, each with its callees.
+const SHOP: [(&str, &str); 10] = [
+    ("ad", ""),
+    ("cart", ""),
+    ("catalog", ""),
+    ("checkout", "cart catalog currency email payment shipping"),
+    ("currency", ""),
+    ("email", ""),
+    (
+        "frontend",
+        "ad cart catalog checkout currency recommendation shipping",
+    ),
+    ("payment", ""),
+    ("recommendation", "catalog"),
+    ("shipping", ""),
 ];
-const EDGES: [(usize, usize); 13] = [
-    (0, 1),
-    (0, 2),
-    (0, 3),
-    (0, 4),
-    (0, 5),
-    (0, 6),
-    (0, 8),
-    (2, 6),
-    (3, 4),
-    (3, 6),
-    (3, 7),
-    (3, 8),
-    (3, 9),
-];
+/// Tolerance for rounded coordinates.
+const ROUNDING: f64 = 0.2;
 
-fn placed_handlers(node: impl Fn(&str) -> String) -> Vec<PlacedHandler> {
-    SHOP.iter()
-        .map(|name| PlacedHandler {
-            handler: HandlerName::parse(name).unwrap(),
-            node: NodeName::parse(&node(name)).unwrap(),
-            block: None,
-        })
-        .collect()
-}
-
-fn inside(inner: &Rect, outer: &Rect) -> bool {
-    inner.x >= outer.x
-        && inner.y >= outer.y
-        && inner.x + inner.w <= outer.x + outer.w + 1e-6
-        && inner.y + inner.h <= outer.y + outer.h + 1e-6
-}
-
-fn apart_boxes(scene: &Scene) -> bool {
-    let boxes: Vec<&Rect> = scene.nodes.values().collect();
-    boxes.iter().enumerate().all(|(at, a)| {
-        boxes[at + 1..].iter().all(|b| {
-            a.x + a.w <= b.x + 1e-6
-                || b.x + b.w <= a.x + 1e-6
-                || a.y + a.h <= b.y + 1e-6
-                || b.y + b.h <= a.y + 1e-6
-        })
-    })
-}
-
-#[test]
-fn handlers_are_inside_their_node() {
-    let placements: [Vec<PlacedHandler>; 3] = [
-        placed_handlers(|_| "home".to_owned()),
-        placed_handlers(str::to_owned),
-        placed_handlers(|name| {
-            if name.starts_with('c') {
-                "group-1".to_owned()
-            } else {
-                "home".to_owned()
-            }
-        }),
-    ];
-    for placement in &placements {
-        for width in [360.0, 700.0, 1_000.0, 2_000.0] {
-            let scene = wide_scene(placement, &EDGES, width);
-            assert!(apart_boxes(&scene), "{width}");
-            for (at, handler) in placement.iter().enumerate() {
-                let (inner, outer) = (scene.handlers[at], scene.nodes[&handler.node]);
-                assert!(inside(&inner, &outer), "{width} {handler:?} {inner:?} {outer:?}");
-            }
-            let frame = Rect {
-                x: 0.0,
-                y: 0.0,
-                w: scene.width,
-                h: scene.height,
-            };
-            assert!(scene.nodes.values().all(|node| inside(node, &frame)), "{width}");
-        }
+fn place(handler: &str, node: &str) -> PlacedHandler {
+    PlacedHandler {
+        handler: HandlerName::parse(handler).unwrap(),
+        node: NodeName::parse(node).unwrap(),
     }
 }
 
-#[test]
-fn nodes_are_inside_their_machine() {
-    let on_b = |name: &str| name.starts_with('c');
-    let apart = placed_handlers(|name| {
-        if on_b(name) {
-            format!("{name}@b")
-        } else {
-            name.to_owned()
-        }
+fn shop(node: impl Fn(&str) -> String, width: u32) -> MapLayout {
+    let index = |name: &str| SHOP.iter().position(|(known, _)| *known == name).unwrap();
+    let calls = SHOP.iter().flat_map(|(caller, callees)| {
+        let callees = callees.split_whitespace();
+        callees.map(move |callee| ((index(caller), index(callee)), 1))
     });
-    let groups = placed_handlers(|name| if on_b(name) { "group-1@b" } else { "home" }.to_owned());
-    for placement in [apart, groups] {
-        for width in [360.0, 1_000.0, 2_000.0] {
-            let scene = wide_scene(&placement, &EDGES, width);
-            assert!(apart_boxes(&scene), "{width}");
-            let [(_, home), (_, b)] = &scene.machines[..] else {
-                panic!("{:?}", scene.machines);
-            };
-            assert!(home.y + home.h <= b.y && b.y + b.h <= scene.height, "{width}");
-            for (name, rect) in &scene.nodes {
-                let machine = if name.machine().is_some() { b } else { home };
-                assert!(inside(rect, machine), "{width} {name} {rect:?} {machine:?}");
+    let handlers = SHOP.iter().map(|(name, _)| place(name, &node(name)));
+    layout(&LayoutInput::new(handlers.collect(), &calls.collect(), width))
+}
+
+/// Lays out the handlers `h000`, `h001` and so on. Later callers make more calls.
+fn numbered(nodes: &[String], edges: impl Iterator<Item = (usize, usize)>, width: u32) -> MapLayout {
+    let handlers = nodes.iter().enumerate();
+    let handlers = handlers.map(|(at, node)| place(&format!("h{at:03}"), node));
+    let calls = edges
+        .filter(|(from, to)| from != to)
+        .map(|edge| (edge, edge.0 as u64));
+    layout(&LayoutInput::new(handlers.collect(), &calls.collect(), width))
+}
+
+fn mesh(count: usize) -> impl Iterator<Item = (usize, usize)> {
+    (0..count).flat_map(move |from| (0..count).map(move |to| (from, to)))
+}
+
+/// Returns points along an SVG path, at most 10 pixels apart.
+fn trace(path: &str) -> Vec<Point> {
+    let mut points: Vec<Point> = Vec::new();
+    for command in path.split(['M', 'L', 'C']).skip(1) {
+        let numbers: Vec<f64> = command
+            .split_whitespace()
+            .map(|number| number.parse().unwrap())
+            .collect();
+        let given = numbers.chunks(2).map(|pair| (pair[0], pair[1]));
+        let controls: Vec<Point> = points.last().copied().into_iter().chain(given).collect();
+        let legs = controls
+            .windows(2)
+            .map(|leg| (leg[1].0 - leg[0].0).hypot(leg[1].1 - leg[0].1));
+        let steps = (legs.fold(0.0, f64::max) * (controls.len() - 1) as f64 / 10.0) as usize + 1;
+        for step in 1..=steps {
+            // De Casteljau's algorithm.
+            let (t, mut rest) = (step as f64 / steps as f64, controls.clone());
+            for end in (1..rest.len()).rev() {
+                for at in 0..end {
+                    let (a, b) = (rest[at], rest[at + 1]);
+                    rest[at] = (a.0 + (b.0 - a.0) * t, a.1 + (b.1 - a.1) * t);
+                }
             }
-            for (handler, rect) in placement.iter().zip(&scene.handlers) {
-                assert!(inside(rect, &scene.nodes[&handler.node]), "{width} {handler:?}");
-            }
+            points.push(rest[0]);
         }
     }
-    let single = wide_scene(&placed_handlers(|name| format!("{name}@b")), &EDGES, 1_000.0);
-    assert!(single.machines.is_empty());
+    points
 }
 
-#[test]
-fn layout_fits_frame_together_and_apart() {
-    let together = wide_scene(&placed_handlers(|_| "home".to_owned()), &EDGES, 1_000.0);
-    assert_eq!(together.nodes.len(), 1);
-    let apart = wide_scene(&placed_handlers(str::to_owned), &EDGES, 1_000.0);
-    assert_eq!(apart.nodes.len(), 10);
-    assert!(apart.width <= 1_000.0 && together.width <= 1_000.0);
+fn contains(rect: &Rect, (x, y): Point) -> bool {
+    let within = |at: f64, start: f64, length: f64| at > start + ROUNDING && at < start + length - ROUNDING;
+    within(x, rect.x, rect.w) && within(y, rect.y, rect.h)
 }
 
-#[test]
-fn callers_stay_left_after_a_split() {
-    for alone in ["checkout", "recommendation", "cart"] {
-        // Names that are sorted before and after `home`.
-        for node in ["a", "z"] {
-            let place = |name: &str| if name == alone { node } else { "home" }.to_owned();
-            let scene = wide_scene(&placed_handlers(place), &EDGES, 1_200.0);
-            let left = |name: &str| scene.nodes[&NodeName::parse(name).unwrap()].x;
-            assert!(left("home") < left(node), "{alone} on {node}");
+fn is_inside(inner: &Rect, outer: &Rect) -> bool {
+    inner.x >= outer.x - ROUNDING
+        && inner.y >= outer.y - ROUNDING
+        && inner.x + inner.w <= outer.x + outer.w + ROUNDING
+        && inner.y + inner.h <= outer.y + outer.h + ROUNDING
+}
+
+fn are_apart(rects: &[Rect]) -> bool {
+    let is_before = |a: &Rect, b: &Rect| a.x + a.w < b.x || a.y + a.h < b.y;
+    let mut pairs = (0..rects.len()).flat_map(|a| (0..a).map(move |b| (&rects[a], &rects[b])));
+    pairs.all(|(a, b)| is_before(a, b) || is_before(b, a))
+}
+
+fn ends<'a>(map: &'a MapLayout, line: &MapLine) -> [&'a HandlerBox; 2] {
+    [&line.caller, &line.callee].map(|name| map.handlers.iter().find(|known| known.name == *name).unwrap())
+}
+
+/// Checks what holds for every map.
+fn check(map: &MapLayout, case: &str) {
+    let (x, y, w, h) = (0.0, 0.0, map.width, map.height);
+    let frame = Rect { x, y, w, h };
+    let machines: Vec<Rect> = map.machines.iter().map(|machine| machine.rect).collect();
+    let nodes: Vec<Rect> = map.nodes.iter().map(|node| node.rect).collect();
+    assert!(are_apart(&machines) && are_apart(&nodes), "{case}");
+    assert!(
+        machines.iter().chain(&nodes).all(|rect| is_inside(rect, &frame)),
+        "{case}"
+    );
+    for node in map.nodes.iter().filter(|_| !machines.is_empty()) {
+        let name = node.name.machine().unwrap_or_else(MachineName::home);
+        let machine = map.machines.iter().find(|machine| machine.name == name).unwrap();
+        assert!(is_inside(&node.rect, &machine.rect), "{case}: {node:?}");
+    }
+    for handler in &map.handlers {
+        let node = map.nodes.iter().find(|node| node.name == handler.node).unwrap();
+        assert!(is_inside(&handler.rect, &node.rect), "{case}: {handler:?}");
+    }
+    let mut boxes: Vec<Rect> = map.handlers.iter().map(|handler| handler.rect).collect();
+    for line in &map.lines {
+        let mut points = trace(&line.path);
+        for point in &points {
+            assert!(contains(&frame, *point), "{case}: {line:?} leaves the map");
+            let behind = map
+                .handlers
+                .iter()
+                .find(|handler| contains(&handler.rect, *point));
+            assert_eq!(behind, None, "{case}: {line:?}");
+        }
+        for handler in ends(map, line) {
+            check_end(&points, &handler.rect, &format!("{case}: {line:?}"));
+            points.reverse();
+        }
+        if let Some((x, y)) = line.label {
+            let is_on_line = points.iter().any(|point| (point.0 - x).hypot(point.1 - y) < 6.0);
+            assert!(is_on_line, "{case}: {line:?}");
+            let (x, y, w, h) = (x - 48.0, y - 9.0, 96.0, 18.0);
+            boxes.push(Rect { x, y, w, h });
+        }
+    }
+    assert!(are_apart(&boxes), "{case}: handlers or labels overlap");
+}
+
+/// Checks that a line begins at a side of the box, and is straight under the whole arrowhead.
+fn check_end(points: &[Point], rect: &Rect, case: &str) {
+    let (x, y) = points[0];
+    let is_at_side = (x - rect.x).abs() < ROUNDING || (x - rect.x - rect.w).abs() < ROUNDING;
+    assert!(is_at_side && y > rect.y && y < rect.y + rect.h, "{case}");
+    let straight = points.iter().take_while(|point| (point.1 - y).abs() < ROUNDING);
+    let length = straight.map(|point| (point.0 - x).abs()).fold(0.0, f64::max);
+    assert!(length > STRAIGHT - ROUNDING, "{case}");
+}
+
+/// Returns the lines whose caller is not to the left of its callee.
+fn backward_lines(map: &MapLayout) -> Vec<&MapLine> {
+    let is_backward = |line: &&MapLine| {
+        let [caller, callee] = ends(map, line);
+        caller.rect.x + caller.rect.w >= callee.rect.x
+    };
+    map.lines.iter().filter(is_backward).collect()
+}
+
+/// Checks that no line runs over the box of a node that has neither its caller nor its callee.
+fn check_other_nodes(map: &MapLayout, case: &str) {
+    for line in &map.lines {
+        let own = ends(map, line).map(|handler| &handler.node);
+        let points = trace(&line.path);
+        for node in map.nodes.iter().filter(|node| !own.contains(&&node.name)) {
+            let is_over = points.iter().any(|point| contains(&node.rect, *point));
+            assert!(!is_over, "{case}: {line:?} runs over {}", node.name);
         }
     }
 }
 
 #[test]
-fn narrow_layout_fits_frame() {
-    for placement in [
-        placed_handlers(|_| "home".to_owned()),
-        placed_handlers(str::to_owned),
-    ] {
-        let scene = wide_scene(&placement, &EDGES, 358.0);
-        assert!(scene.narrow);
-        assert!(scene.nodes.values().all(|node| node.x + node.w <= 358.0 + 1e-6));
+fn every_split_of_one_or_two_handlers_of_the_shop_is_readable() {
+    let names = SHOP.map(|(name, _)| name);
+    let pairs = (0..names.len()).flat_map(|a| (0..=a).map(move |b| [names[a], names[b]]));
+    let mut cases: Vec<(Vec<&str>, bool)> = vec![(Vec::new(), false), (names.to_vec(), false)];
+    for pair in pairs {
+        cases.push((pair.to_vec(), false));
+        if pair[0] != pair[1] {
+            cases.push((pair.to_vec(), true));
+        }
+    }
+    assert_eq!(cases.len(), 2 + 10 + 2 * 45);
+    for (moved, share_a_node) in cases {
+        let node = |name: &str| match (moved.contains(&name), share_a_node) {
+            (false, _) => "home".to_owned(),
+            (true, false) => name.to_owned(),
+            (true, true) => "group-1".to_owned(),
+        };
+        for width in [330, 720, 1_144] {
+            let case = format!("{moved:?}, sharing a node: {share_a_node}, {width} px");
+            let map = shop(node, width);
+            check(&map, &case);
+            check_other_nodes(&map, &case);
+            assert_eq!((map.width, map.lines.len()), (f64::from(width), 14), "{case}");
+            assert!(map.narrow || backward_lines(&map).is_empty(), "{case}");
+            // The map with its controls fits the window of a laptop.
+            assert!(map.narrow || map.height < 700.0, "{case}: {}", map.height);
+            let is_labelled = map.lines.iter().all(|line| line.label.is_some());
+            assert!(width < 1_000 || is_labelled, "{case}");
+        }
+    }
+}
+
+#[test]
+fn random_applications_on_random_nodes_are_readable() {
+    let mut state = 0u64;
+    let mut below = move |end: usize| {
+        state = state.wrapping_add(splitmix64::INCREMENT);
+        splitmix64::mix(state) as usize % end
+    };
+    for seed in 0..90 {
+        let (count, node_count, machine_count) = (1 + below(16), 1 + below(6), 1 + below(3));
+        let node = |at: usize| match at % machine_count {
+            0 => format!("n{at}"),
+            machine => format!("n{at}@m{machine}"),
+        };
+        let nodes: Vec<String> = (0..count).map(|_| node(below(node_count))).collect();
+        let has_cycles = seed % 3 == 0;
+        // Edges without cycles lead to a higher rank.
+        let ranks: Vec<usize> = (0..count).map(|_| below(6)).collect();
+        let edges = (0..below(4 * count)).map(|_| (below(count), below(count)));
+        let edges: Vec<_> = edges
+            .filter(|(from, to)| has_cycles || ranks[*from] < ranks[*to])
+            .collect();
+        for width in [300, 1_200] {
+            let case = format!("{width} px, {nodes:?}, {edges:?}");
+            let map = numbered(&nodes, edges.iter().copied(), width);
+            check(&map, &case);
+            assert!(
+                has_cycles || map.narrow || backward_lines(&map).is_empty(),
+                "{case}"
+            );
+        }
+    }
+}
+
+#[test]
+fn one_line_of_a_ring_and_half_of_those_between_peers_run_backwards() {
+    for node in [|_| "home".to_owned(), |at: usize| format!("n{at}")] {
+        let nodes: Vec<String> = (0..5).map(node).collect();
+        let ring = numbered(&nodes, (0..5).map(|at| (at, (at + 1) % 5)), 1_144);
+        let peers = numbered(&nodes, mesh(5), 1_144);
+        for (map, backward) in [(&ring, 1), (&peers, 10)] {
+            check(map, "cycles");
+            check_other_nodes(map, "cycles");
+            assert_eq!((backward_lines(map).len(), map.width), (backward, 1_144.0));
+        }
+        assert_eq!(
+            peers,
+            numbered(&nodes, mesh(5), 1_144),
+            "the layout is repeatable"
+        );
+    }
+}
+
+#[test]
+fn machines_have_boxes_only_if_there_are_several() {
+    for width in [330, 1_144] {
+        let node = |name: &str| format!("{name}{}", if name.starts_with('c') { "@b" } else { "" });
+        let map = shop(node, width);
+        check(&map, "two machines");
+        let machines: Vec<&str> = map.machines.iter().map(|machine| machine.name.as_str()).collect();
+        assert_eq!(machines, ["home", "b"]);
+        assert!(shop(|name| format!("{name}@b"), width).machines.is_empty());
     }
 }
 
 #[test]
 fn empty_input_gives_empty_layout() {
-    assert!(wide_scene(&[], &[], 1_000.0).nodes.is_empty());
-    assert!(wide_scene(&[], &[], 300.0).nodes.is_empty());
+    for width in [300, 1_000] {
+        let map = numbered(&[], mesh(0), width);
+        assert!(map.nodes.is_empty() && map.height == 0.0, "{map:?}");
+    }
 }
 
 #[test]
 fn large_layout_is_complete() {
-    let placed_handlers: Vec<PlacedHandler> = (0..500)
-        .map(|at| PlacedHandler {
-            handler: HandlerName::parse(&format!("h{at:03}")).unwrap(),
-            node: NodeName::parse(&format!("n{:02}", at % 64)).unwrap(),
-            block: None,
-        })
-        .collect();
-    let calls: BTreeMap<(usize, usize), u64> = (0..2_000usize)
-        .map(|at| (at * 7 % 499, at * 13 % 487 + 10))
-        .filter(|(from, to)| from < to)
-        .map(|edge| (edge, 1))
-        .collect();
-    assert!(calls.len() > 500, "{}", calls.len());
-    let input = LayoutInput::new(placed_handlers, &calls, 1_280);
-    let map_layout = layout(&input);
-    assert_eq!((map_layout.handlers.len(), map_layout.nodes.len()), (500, 64));
-    assert_eq!(map_layout.lines.len(), calls.len());
-    assert!(
-        map_layout
-            .lines
-            .iter()
-            .all(|line| line.path.starts_with('M') && line.label.is_none())
-    );
-}
-
-/// Returns fifty handlers that call each other, and sixteen others: four of them call three each.
-fn dense_input(node: impl Fn(usize) -> String, width: u32) -> LayoutInput {
-    let handlers = (0..66).map(|at| PlacedHandler {
-        handler: HandlerName::parse(&format!("h{at:02}")).unwrap(),
-        node: NodeName::parse(&node(at)).unwrap(),
-        block: None,
-    });
-    let mesh = (0..50usize).flat_map(|from| (0..50usize).map(move |to| (from, to)));
-    let tree = (54..66usize).map(|callee| (50 + (callee - 54) / 3, callee));
-    let edges = mesh.chain(tree).filter(|(from, to)| from != to);
-    // Later callers make more calls.
-    let calls: BTreeMap<(usize, usize), u64> = edges.map(|edge| (edge, edge.0 as u64)).collect();
-    LayoutInput::new(handlers.collect(), &calls, width)
+    let nodes: Vec<String> = (0..500).map(|at| format!("n{:02}", at % 64)).collect();
+    let edges = (0..2_000).map(|at| (at * 7 % 499, at * 13 % 487 + 10));
+    let edges: Vec<_> = edges.filter(|(from, to)| from < to).collect();
+    let map = numbered(&nodes, edges.iter().copied(), 1_280);
+    assert_eq!((map.handlers.len(), map.nodes.len()), (500, 64));
+    assert!(edges.len() > 500 && map.lines.len() == edges.len());
+    assert!(backward_lines(&map).is_empty() && map.lines.iter().all(|line| line.label.is_none()));
 }
 
 #[test]
 fn dense_group_is_a_compact_block_with_its_busiest_lines() {
-    let input = dense_input(|_| "home".to_owned(), 1_200);
-    let drawn = layout(&input);
-    assert!(drawn.width <= 1_200.0 && drawn.height < 1_500.0, "{drawn:?}");
-    assert_eq!((drawn.handlers.len(), drawn.lines.len()), (66, 112));
-    assert!(input.block_edges.iter().all(|(from, _)| *from >= 47));
-    // A line with waypoints has several curves.
-    let is_direct = |line: &MapLine| line.path.matches('C').count() == 1;
-    assert!(drawn.lines.iter().all(is_direct), "{drawn:?}");
-}
-
-#[test]
-fn handlers_of_a_block_are_inside_their_node() {
     let placements: [fn(usize) -> String; 3] = [
         |_| "home".to_owned(),
         |at| format!("n{:02}", at / 5),
@@ -233,27 +311,13 @@ fn handlers_of_a_block_are_inside_their_node() {
     ];
     for (index, node) in placements.into_iter().enumerate() {
         for width in [360, 1_200] {
-            let input = dense_input(node, width);
-            let scene = wide_scene(&input.handlers, &input.edges, f64::from(width));
-            assert!(apart_boxes(&scene), "{index} {width}");
-            let mut corners = BTreeSet::new();
-            for (handler, rect) in input.handlers.iter().zip(&scene.handlers) {
-                assert!(
-                    inside(rect, &scene.nodes[&handler.node]),
-                    "{index} {width} {handler:?}"
-                );
-                corners.insert((rect.x.to_bits(), rect.y.to_bits()));
-            }
-            assert_eq!(corners.len(), 66, "{index} {width}");
-            for (machine, rect) in &scene.machines {
-                let nodes = scene.nodes.iter();
-                let is_own = |name: &NodeName| name.machine().unwrap_or_else(MachineName::home) == *machine;
-                let mut own = nodes.filter(|(name, _)| is_own(name));
-                assert!(
-                    own.all(|(_, node)| inside(node, rect)),
-                    "{index} {width} {machine}"
-                );
-            }
+            // Fifty handlers call each other. Of sixteen others, four call three each.
+            let tree = (54..66).map(|callee| (50 + (callee - 54) / 3, callee));
+            let map = numbered(&Vec::from_iter((0..66).map(node)), mesh(50).chain(tree), width);
+            check(&map, &format!("placement {index}, {width} px"));
+            assert_eq!((map.lines.len(), map.width), (112, f64::from(width)));
+            assert!(map.lines.iter().all(|line| line.caller.as_str() >= "h047"));
+            assert!(index > 0 || map.narrow || map.height < 1_800.0, "{}", map.height);
         }
     }
 }

@@ -99,7 +99,6 @@ fn placed_handlers(context: &Context, query: &MapQuery, handlers: &[Handler]) ->
                     .or_else(|| handler.nodes.first().cloned())
                     .unwrap_or_else(unplaced),
                 handler: handler.name.clone(),
-                block: None,
             }
         })
         .collect();

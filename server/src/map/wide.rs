@@ -1,0 +1,214 @@
+//! The wide layout: handlers in columns, in the order of their calls. The box of a node spans the columns of its
+//! handlers, so a handler that is split off keeps its column and moves above or below the others.
+//!
+//! Promises: a line changes its height only in the gaps between columns. Where it passes columns, it has a *track* of
+//! its own between their boxes. So it never meets the box of a handler.
+
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+
+use protocol::api::map::Rect;
+
+use super::curves::{Route, STRAIGHT, TURN_MIN};
+use super::layout_input::Machine;
+use super::ordering::{self, Graph, Segment};
+use super::stack::{Kind, Part};
+use super::{HANDLER_HEIGHT, HANDLER_WIDTH, LayoutInput, PADDING, ROW_GAP, Scene, columns};
+
+/// Smallest and largest gap between two columns.
+const COLUMN_GAP: (f64, f64) = (64.0, 280.0);
+/// Height of a track with room for a label, and of one without.
+const TRACK_HEIGHT: (f64, f64) = (24.0, 8.0);
+/// Number of edges outside of blocks up to which tracks have room for labels.
+const ROOMY_EDGES_MAX: usize = 60;
+/// Number of different distances at which lines within one column turn, and the space between them.
+const TURNS: (usize, f64) = (6, 4.0);
+
+/// Handlers and tracks with their columns. The leaf of a handler has its index; those of tracks follow.
+struct Plan<'a> {
+    input: &'a LayoutInput,
+    machines: Vec<Machine<'a>>,
+    /// Column of each handler.
+    columns: Vec<usize>,
+    /// Node of each handler, as the index of its first handler.
+    nodes: Vec<usize>,
+    /// Leaf and columns of each edge that passes columns.
+    tracks: Vec<Option<(usize, RangeInclusive<usize>)>>,
+}
+
+pub(super) fn scene(input: &LayoutInput) -> Scene {
+    let machines = input.machines();
+    let margin = if machines.len() > 1 {
+        2.0 * PADDING
+    } else {
+        PADDING
+    };
+    let room = f64::from(input.width) - 2.0 * margin;
+    let fitting = ((room + COLUMN_GAP.0) / (HANDLER_WIDTH + COLUMN_GAP.0)) as usize;
+    let plan = Plan::new(input, machines, fitting);
+    let graph = plan.graph();
+    let map = ordering::arrange(plan.parts(), &graph);
+
+    let gaps = *map.columns.end() as f64;
+    let boxes = (gaps + 1.0) * HANDLER_WIDTH;
+    let gap = ((room - boxes) / gaps.max(1.0)).clamp(COLUMN_GAP.0, COLUMN_GAP.1);
+    let content = boxes + gaps * gap;
+    // A layout that is narrower than its frame is centered.
+    let first = margin + (room - content).max(0.0) / 2.0;
+    let left = |column: usize| first + column as f64 * (HANDLER_WIDTH + gap);
+    let mut scene = Scene {
+        width: content.max(room) + 2.0 * margin,
+        height: map.height,
+        handlers: vec![Rect::default(); input.handlers.len()],
+        ..Scene::default()
+    };
+    map.visit(0.0, &mut |part, top| {
+        let (y, h) = (top + ROW_GAP / 2.0, part.height - ROW_GAP);
+        let x = left(*part.columns.start());
+        let w = left(*part.columns.end()) + HANDLER_WIDTH - x;
+        match part.kind {
+            Kind::Leaf(at) if at < input.handlers.len() => scene.handlers[at] = Rect { x, y, w, h },
+            Kind::Node(at) => {
+                let (x, w) = (x - PADDING, w + 2.0 * PADDING);
+                scene
+                    .nodes
+                    .insert(input.handlers[at].node.clone(), Rect { x, y, w, h });
+            }
+            Kind::Machine(at) => {
+                let (name, x, w) = (plan.machines[at].name.clone(), 0.0, scene.width);
+                scene.machines.push((name, Rect { x, y, w, h }));
+            }
+            Kind::Leaf(_) | Kind::Map => {}
+        }
+    });
+    scene.routes = plan.routes(&map.centers(graph.fixed.len()), left);
+    scene
+}
+
+impl<'a> Plan<'a> {
+    fn new(input: &'a LayoutInput, machines: Vec<Machine<'a>>, fitting: usize) -> Self {
+        let mut nodes = vec![0; input.handlers.len()];
+        let mut handlers = Vec::with_capacity(nodes.len());
+        for members in machines.iter().flat_map(|machine| machine.nodes.values()) {
+            for &member in members {
+                nodes[member] = members[0];
+                handlers.push(member);
+            }
+        }
+        let columns = columns::assign(&handlers, &input.edges, &input.blocks, fitting);
+        let mut leaves = handlers.len()..;
+        let track = |&(from, to): &(usize, usize)| {
+            let (first, last) = (columns[from].min(columns[to]), columns[from].max(columns[to]));
+            let passed = (first + 1 < last).then(|| first + 1..=last - 1)?;
+            Some((leaves.next()?, passed))
+        };
+        Self {
+            tracks: input.edges.iter().map(track).collect(),
+            input,
+            machines,
+            columns,
+            nodes,
+        }
+    }
+
+    /// Returns the map with its machines, nodes, handlers and tracks, in no particular order.
+    fn parts(&self) -> Part {
+        let sections = columns::find_sections(&self.input.edges, &self.input.blocks);
+        let mut inside: BTreeMap<usize, Vec<Part>> = BTreeMap::new();
+        let mut spans: BTreeMap<usize, (usize, usize)> = BTreeMap::new();
+        for (at, (&node, &column)) in self.nodes.iter().zip(&self.columns).enumerate() {
+            let handler = Part::leaf(at, column..=column, sections[at], HANDLER_HEIGHT + ROW_GAP);
+            inside.entry(node).or_default().push(handler);
+            let span = spans.entry(node).or_insert((column, column));
+            *span = (span.0.min(column), span.1.max(column));
+        }
+        let has_label = |edge: &&(usize, usize)| !self.input.is_within_block(**edge);
+        let is_roomy = self.input.edges.iter().filter(has_label).count() <= ROOMY_EDGES_MAX;
+        // A track is in the node of the callee or the caller if that spans it, or else in the machine of the callee.
+        let mut beside: BTreeMap<usize, Vec<Part>> = BTreeMap::new();
+        for (&(from, to), track) in self.input.edges.iter().zip(&self.tracks) {
+            let Some((leaf, passed)) = track else { continue };
+            let height = match is_roomy && !self.input.is_within_block((from, to)) {
+                true => TRACK_HEIGHT.0,
+                false => TRACK_HEIGHT.1,
+            };
+            let track = Part::leaf(*leaf, passed.clone(), sections[from], height);
+            let spans_it = |node: &usize| spans[node].0 <= *passed.start() && *passed.end() <= spans[node].1;
+            match [self.nodes[to], self.nodes[from]].into_iter().find(spans_it) {
+                Some(node) => inside.entry(node).or_default().push(track),
+                None => beside.entry(self.nodes[to]).or_default().push(track),
+            }
+        }
+        let mut machines = Vec::new();
+        for (at, machine) in self.machines.iter().enumerate() {
+            let mut parts = Vec::new();
+            for node in machine.nodes.values().map(|members| members[0]) {
+                parts.push(Part::frame(
+                    Kind::Node(node),
+                    inside.remove(&node).unwrap_or_default(),
+                ));
+                parts.extend(beside.remove(&node).unwrap_or_default());
+            }
+            if self.machines.len() == 1 {
+                return Part::frame(Kind::Map, parts);
+            }
+            let mut frame = Part::frame(Kind::Machine(at), parts);
+            (frame.columns, frame.section) = (0..=self.last_column(), at);
+            machines.push(frame);
+        }
+        Part::frame(Kind::Map, machines)
+    }
+
+    fn last_column(&self) -> usize {
+        self.columns.iter().copied().max().unwrap_or(0)
+    }
+
+    fn graph(&self) -> Graph {
+        let mut gaps = vec![Vec::new(); self.last_column()];
+        for (&(from, to), track) in self.input.edges.iter().zip(&self.tracks) {
+            let nodes = [from, to].map(|handler| Kind::Node(self.nodes[handler]));
+            let (left, right) = match self.columns[from] < self.columns[to] {
+                true => (from, to),
+                false => (to, from),
+            };
+            let (first, end) = (self.columns[left], self.columns[right]);
+            let leaf_in = |column: usize| match track {
+                Some((leaf, passed)) if passed.contains(&column) => *leaf,
+                _ if column == first => left,
+                _ => right,
+            };
+            for (gap, segments) in gaps.iter_mut().enumerate().take(end).skip(first) {
+                let leaves = (leaf_in(gap), leaf_in(gap + 1));
+                segments.push(Segment { leaves, nodes });
+            }
+        }
+        // Handlers of a block stay sorted by name.
+        let blocks = self.input.blocks.iter().enumerate();
+        let fixed = blocks.map(|(at, block)| block.map(|_| at as f64 * ROW_GAP));
+        let tracks = self.tracks.iter().flatten().map(|_| None);
+        Graph {
+            gaps,
+            fixed: fixed.chain(tracks).collect(),
+        }
+    }
+
+    /// Returns the route of each edge. `left` returns the left side of a column.
+    fn routes(&self, centers: &[f64], left: impl Fn(usize) -> f64) -> Vec<Route> {
+        let edges = self.input.edges.iter().zip(&self.tracks).enumerate();
+        let route = |(at, (&(from, to), track)): (usize, (_, &Option<(usize, RangeInclusive<usize>)>))| {
+            let column = self.columns[from];
+            let distance = TURN_MIN + (at % TURNS.0) as f64 * TURNS.1;
+            match track {
+                Some((leaf, passed)) => Route::Track {
+                    left: left(*passed.start()) - STRAIGHT,
+                    right: left(*passed.end()) + HANDLER_WIDTH + STRAIGHT,
+                    y: centers[*leaf],
+                },
+                None if column != self.columns[to] => Route::Direct,
+                None if column == self.last_column() => Route::Turn(left(column) - distance),
+                None => Route::Turn(left(column) + HANDLER_WIDTH + distance),
+            }
+        };
+        edges.map(route).collect()
+    }
+}
