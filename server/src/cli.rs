@@ -29,6 +29,7 @@ mod new;
 mod output;
 mod place;
 mod predict;
+mod project;
 mod queue;
 mod run;
 mod scale;

@@ -95,8 +95,8 @@ pub struct Config {
     pub cluster: Cluster,
     /// `[tls]`.
     pub tls: Tls,
-    /// `[dev]`: the build of a project, for `cleave dev`.
-    pub dev: Option<Dev>,
+    /// `[dev]` and `[dev.NAME]`: the builds of a project, for `cleave dev`.
+    pub dev: Vec<Dev>,
     /// Path of the file and its text encoding, for error messages.
     file: Option<(PathBuf, &'static str)>,
     handler_refs: Vec<HandlerRef>,

@@ -1,50 +1,51 @@
-//! `cleave dev`: builds a project, serves it, and repeats both after each change.
+//! `cleave dev`: builds the handlers of a project, serves them, and repeats both for those that change.
 //!
-//! The section `[dev]` of the project's `cleave.toml` has the build command. Only this command runs it, `cleave up`
-//! never does. A new version replaces the one before without a failed call. If a build fails, the version before keeps
-//! serving.
+//! The sections `[dev]` and `[dev.NAME]` of the project's `cleave.toml` have the build commands. Only this command runs
+//! them, `cleave up` never does. A new version replaces the one before without a failed call. If a build fails, the
+//! version before keeps serving. A change of `cleave.toml` restarts the node, because it reads its settings only once.
 
 mod activity;
 mod build;
+mod session;
+mod sources;
 mod tools;
 mod watcher;
 
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::time::Instant;
 
 use clap::Args;
 use protocol::HandlerName;
-use protocol::api::Status;
-use protocol::api::handlers::Handler;
 
-use super::client::{self, Client};
+use super::client;
 use super::error::Error;
 use super::output::{eprint_line, list, print};
+use super::project::{CONFIG, Project, wit_deps};
+use super::run_multi_threaded;
 use super::up::NodeArgs;
-use super::{SERVER, run_multi_threaded};
-use crate::config::{Config, Dev};
-use crate::embedded::is_shop_interface;
 use crate::node::dev::{self, DevNode};
-use activity::Activity;
-use watcher::Watcher;
-
-/// Configuration file of a project.
-const CONFIG: &str = "cleave.toml";
+use session::{Session, Target};
 
 /// Arguments of `cleave dev`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Run it in the directory of a project; `cleave new` creates one. The node's data is in .cleave. If a default port is in
-use, the next free port is used. The output of the handler and a link to each trace are printed as they arrive.
+Run it in the directory of a project; `cleave new` creates one, and `cleave new --add` adds handlers to it. A handler is
+built only if its files have changed. The node's data is in .cleave. If a default port is in use, the next free port is
+used. The output of the handlers and a link to each trace are printed as they arrive.
 
 EXAMPLES:
   cleave dev                                     build, serve, and repeat on each change
   cleave dev --shop                              together with the demo shop, whose handlers the project can call
-  cleave dev --placement apart                   in a process of its own
-  cleave dev --server http://127.0.0.1:7070      deploy to a running node
-  cleave dev --once                              write the component to NAME.wasm and start nothing")]
+  cleave dev --placement apart                   each handler in a process of its own
+  cleave dev api --server http://127.0.0.1:7070  deploy one handler to a running node
+  cleave dev --once                              write each component to NAME.wasm and start nothing
+  cleave dev --once -o data/handlers/            write them to the directory from which `cleave up` serves")]
 pub(super) struct DevArgs {
+    /// Handlers to build [default: all of the project]
+    #[arg(value_name = "HANDLER")]
+    handlers: Vec<HandlerName>,
+
     /// Configuration file; its directory is that of the project
     #[arg(long, value_name = "FILE", default_value = CONFIG)]
     config: PathBuf,
@@ -53,17 +54,21 @@ pub(super) struct DevArgs {
     #[arg(long)]
     shop: bool,
 
-    /// Deploy to this running node instead of starting one
+    /// Deploy to this running node instead of starting one. That node keeps its own settings
     #[arg(long, value_name = "URL", value_parser = client::server, conflicts_with_all = ["shop", "placement", "ui", "ingress", "open"])]
     server: Option<String>,
 
-    /// Build once and write the component, without starting a node
+    /// Build once and write the components, without starting a node
     #[arg(long, conflicts_with_all = ["server", "shop", "placement", "ui", "ingress", "open"])]
     once: bool,
 
-    /// File for the component [default: NAME.wasm]
-    #[arg(long, short, value_name = "FILE", requires = "once")]
+    /// File for the component, or directory for several [default: NAME.wasm in the directory of the handler]
+    #[arg(long, short, value_name = "PATH", requires = "once")]
     output: Option<PathBuf>,
+
+    /// At the start, also build handlers whose files have not changed, e.g. after an update of their tools
+    #[arg(long)]
+    rebuild: bool,
 
     #[command(flatten)]
     node: NodeArgs,
@@ -71,15 +76,6 @@ pub(super) struct DevArgs {
     /// Open the UI in a browser
     #[arg(long)]
     open: bool,
-}
-
-/// A project with its build.
-struct Project {
-    /// Directory of the configuration file.
-    root: PathBuf,
-    config: Config,
-    dev: Dev,
-    handler: HandlerName,
 }
 
 pub(super) fn run(args: DevArgs) -> ExitCode {
@@ -94,190 +90,102 @@ pub(super) fn run(args: DevArgs) -> ExitCode {
     })
 }
 
-async fn develop(args: DevArgs) -> Result<(), Error> {
-    let project = Project::load(&args.config)?;
-    tools::check(&project.dev.tools, &project.root).await?;
+async fn develop(mut args: DevArgs) -> Result<(), Error> {
+    let mut project = load(&args).await?;
     if args.once {
-        let component = build::run(&project).await?;
-        let output = args.output;
-        let output = output.unwrap_or_else(|| project.root.join(format!("{}.wasm", project.handler)));
-        let written = std::fs::write(&output, &component);
-        written.map_err(|error| Error::Failed(format!("cannot write `{}`: {error}", output.display())))?;
-        return print(&format!("{}\n", output.display()));
+        return build_once(&project, args.output.as_deref()).await;
     }
-    let watcher = Watcher::start(&project)?;
+    if args.rebuild {
+        project
+            .chosen()
+            .try_for_each(|build| sources::forget(&project, build))?;
+    }
+    while let Some(changed) = Box::pin(serve(&args, &project)).await? {
+        project = changed;
+        args.open = false;
+    }
+    Ok(())
+}
+
+/// Reads the project, and checks that the chosen handlers have their tools.
+async fn load(args: &DevArgs) -> Result<Project, Error> {
+    let mut project = Project::load(&args.config)?;
+    project.choose(&args.handlers)?;
+    let mut problems = Vec::new();
+    for build in project.chosen() {
+        if let Err(error) = tools::check(&build.dev.tools, &build.root).await {
+            problems.push(build.locate(error).to_string());
+        }
+    }
+    match problems.is_empty() {
+        true => Ok(project),
+        false => Err(Error::Failed(problems.join("\n"))),
+    }
+}
+
+/// Builds the chosen handlers, whether they have changed or not, and writes their components.
+async fn build_once(project: &Project, output: Option<&Path>) -> Result<(), Error> {
+    wit_deps::update(project)?;
+    let has_several = project.chosen().count() > 1;
+    let is_directory = |path: &Path| has_several || path.is_dir() || path.to_string_lossy().ends_with('/');
+    for build in project.chosen() {
+        if has_several {
+            eprint_line(&format!("building {}", build.handler));
+        }
+        let built = build::run(build).await.and_then(|()| build::component(build));
+        let component = built.map_err(|error| build.locate(error))?;
+        let name = format!("{}.wasm", build.handler);
+        let file = match output {
+            Some(directory) if is_directory(directory) => directory.join(name),
+            Some(file) => file.to_owned(),
+            None => build.root.join(name),
+        };
+        let created = file.parent().map_or(Ok(()), fs::create_dir_all);
+        let written = created.and_then(|()| fs::write(&file, &component));
+        written.map_err(|error| Error::Failed(format!("cannot write `{}`: {error}", file.display())))?;
+        print(&format!("{}\n", file.display()))?;
+    }
+    Ok(())
+}
+
+/// Serves the project until the process is interrupted, or until its configuration changes. Then it returns the changed
+/// project.
+async fn serve(args: &DevArgs, project: &Project) -> Result<Option<Project>, Error> {
     if let Some(server) = &args.server {
-        return Session::new(&project, server, Target::Running).run(watcher).await;
+        let sections = project.node_sections();
+        if !sections.is_empty() {
+            eprint_line(&format!(
+                "not in effect: {} of `{}`, because the node at {server} has its own configuration; copy them there \
+                 and restart that node, or run `cleave dev` without --server",
+                list(sections),
+                args.config.display()
+            ));
+        }
+        let session = Session::new(args, project, server, Target::Running);
+        return session.run().await.map(Some);
+    }
+    if project.config.store.is_some() {
+        eprint_line(
+            "not in effect: [store], because only `cleave up` shares its data with a second home node",
+        );
     }
     let target = if args.shop { Target::WithShop } else { Target::Own };
     let node = DevNode {
-        data: project
-            .root
-            .join(if args.shop { ".cleave/shop" } else { ".cleave/node" }),
+        data: project.data().join(if args.shop { "shop" } else { "node" }),
         config: project.config.clone(),
-        placement: args.node.placement,
-        handler: project.handler.clone(),
+        placement: args.node.placement.clone(),
+        handlers: project.builds.iter().map(|build| build.handler.clone()).collect(),
         with_shop: args.shop,
         ui: args.node.ui,
         ingress: args.node.ingress,
         open: args.open,
     };
     let running = dev::run(node, |address| {
-        let session = Session::new(&project, &format!("http://{address}"), target);
-        async move { session.run(watcher).await }
+        let session = Session::new(args, project, &format!("http://{address}"), target);
+        async move { session.run().await }
     });
     let ended = Box::pin(running).await;
-    let ended = ended.map_err(|error| Error::Failed(format!("{error:#}")))?;
-    ended.unwrap_or(Ok(()))
+    ended
+        .map_err(|error| Error::Failed(format!("{error:#}")))?
+        .transpose()
 }
-
-impl Project {
-    fn load(file: &Path) -> Result<Self, Error> {
-        if !file.exists() {
-            return Err(Error::Failed(format!(
-                "there is no `{}`; run this in the directory of a project, or create one with `cleave new`",
-                file.display()
-            )));
-        }
-        let config = Config::load(file).map_err(|error| Error::Failed(error.to_string()))?;
-        let missing = |key: &str| {
-            let file = file.display();
-            Error::Failed(format!(
-                "`{file}` has no `{key}`; `cleave new` shows a complete example"
-            ))
-        };
-        let dev = config.dev.clone().ok_or_else(|| missing("[dev]"))?;
-        if dev.build.is_empty() {
-            return Err(missing("[dev] build"));
-        }
-        if dev.component.as_os_str().is_empty() {
-            return Err(missing("[dev] component"));
-        }
-        let root = std::path::absolute(file).ok();
-        let root = root
-            .and_then(|file| file.parent().map(Path::to_owned))
-            .unwrap_or_default();
-        let directory = root.file_name().unwrap_or_default();
-        let directory = directory.to_string_lossy().into_owned();
-        let handler = match &dev.handler {
-            Some(handler) => handler.clone(),
-            None => HandlerName::parse(&directory)
-                .map_err(|error| Error::Failed(format!("{error}; or set `handler` in `[dev]`")))?,
-        };
-        Ok(Self {
-            root,
-            config,
-            dev,
-            handler,
-        })
-    }
-}
-
-/// The node that serves a project.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Target {
-    /// The node of `--server`.
-    Running,
-    /// A node that runs only the project.
-    Own,
-    /// A node that also runs the demo shop, which has the page at `/`.
-    WithShop,
-}
-
-/// Builds a project and deploys it to a node, again and again.
-struct Session<'p> {
-    project: &'p Project,
-    /// URL of the node's API.
-    server: String,
-    client: Client,
-    target: Target,
-}
-
-impl<'p> Session<'p> {
-    fn new(project: &'p Project, server: &str, target: Target) -> Self {
-        Self {
-            project,
-            server: server.to_owned(),
-            client: Client::new(server),
-            target,
-        }
-    }
-
-    /// Runs until it is dropped. Fails only if the node cannot be reached.
-    async fn run(&self, mut watcher: Watcher) -> Result<(), Error> {
-        let status: Status = self.client.get("status").await?;
-        let activity = Activity::new(&self.client, &self.server, &self.project.handler);
-        tokio::select! {
-            ended = self.rebuild(&status, &mut watcher) => ended,
-            ended = activity.print() => ended,
-        }
-    }
-
-    async fn rebuild(&self, status: &Status, watcher: &mut Watcher) -> Result<(), Error> {
-        let mut has_served = false;
-        loop {
-            match self.build_and_deploy().await {
-                Ok(handler) if !has_served => {
-                    self.print_links(&handler, status)?;
-                    has_served = true;
-                }
-                Ok(_) => {}
-                Err(error) => eprint_line(&format!("{error}\nwaiting for a change")),
-            }
-            watcher.changed().await;
-        }
-    }
-
-    async fn build_and_deploy(&self) -> Result<Handler, Error> {
-        let name = &self.project.handler;
-        let began = Instant::now();
-        print(&format!("building {name}\n"))?;
-        let component = build::run(self.project).await?;
-        let handler = self.client.deploy(name, component.into()).await?;
-        let seconds = began.elapsed().as_secs_f64();
-        print(&format!(
-            "{name} serves version {} after {seconds:.1} s\n",
-            handler.version
-        ))?;
-        for missing in &handler.missing {
-            eprint_line(&format!(
-                "no handler provides `{}`: {}",
-                missing.interface, missing.reason
-            ));
-        }
-        let mut missing = handler.missing.iter();
-        let needs_shop = missing.any(|missing| is_shop_interface(missing.interface.as_str()));
-        if needs_shop && self.target == Target::Own {
-            eprint_line("the demo shop provides such interfaces; `cleave dev --shop` runs it too");
-        }
-        Ok(handler)
-    }
-
-    fn print_links(&self, handler: &Handler, status: &Status) -> Result<(), Error> {
-        let name = &self.project.handler;
-        let mut text = String::new();
-        if handler.http {
-            let is_root = self.target == Target::Own && self.project.config.ingress.root == *name;
-            let path = match is_root {
-                true => "/".to_owned(),
-                false => format!("/~{name}/"),
-            };
-            text.push_str(&format!("  page     http://{}{path}\n", status.ingress));
-        }
-        if !handler.exports.is_empty() {
-            let exports = handler.exports.iter().map(|export| export.interface.as_str());
-            text.push_str(&format!("  exports  {}\n", list(exports)));
-        }
-        text.push_str(&format!("  handler  {}/handlers/{name}\n", self.server));
-        if self.server != SERVER {
-            text.push_str(&format!(
-                "  option   --server {} (add it to `cleave call` and other commands)\n",
-                self.server
-            ));
-        }
-        print(&text)
-    }
-}
-
-#[cfg(test)]
-mod tests;

@@ -1,12 +1,12 @@
-//! `cleave new`: creates a project for a handler, in one of several languages.
+//! `cleave new`: creates a project for a handler, in one of several languages, or adds a handler to a project.
 //!
 //! A project consists of plain files: code, a test, WIT and a `cleave.toml` for `cleave dev`. It needs no file of this
 //! repository. Existing files are never overwritten.
 
+mod add;
 mod language;
 mod names;
-mod project;
-mod wit_packages;
+mod scaffold;
 
 use std::fs;
 use std::io;
@@ -21,27 +21,37 @@ use serde_json::json;
 use super::Remote;
 use super::error::Error;
 use super::output::{Table, print, print_json};
+use super::project::wit_packages::{self, WitPackages};
+use super::project::{CONFIG, Project};
+use add::Addition;
 use language::Language;
-use project::Project;
-use wit_packages::WitPackages;
+use scaffold::{Kind, Place, Scaffold};
 
 /// Arguments of `cleave new`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The project is written to a new directory with the name of the handler. Its README lists the commands to install, test
-and run it. --import adds the WIT of an interface that the handler calls. It finds the interfaces of the demo shop and
-of Cleave itself, and those of the handlers on a running node.
+The handler is written to a new directory with its name. Its README lists the commands to install, test and run it.
+With --add, it becomes a part of the project in the current directory, and its build is appended to that cleave.toml.
+In an empty directory, --add starts a project.
+
+--import adds the WIT of an interface that the handler calls. It finds the interfaces of the project's other handlers,
+of the demo shop and of Cleave itself, and those of the handlers on a running node.
 
 EXAMPLES:
   cleave new greeter --lang python                     a handler with one function
   cleave new blog --lang js --http                     a web service
   cleave new store --lang ts --http --import shop:catalog/catalog
   cleave new counter --lang rust --import cleave:state/store
+  cleave new --add web --lang js --http --import local:greeter/greeter
   cleave new --list                                    the languages, with the tools that they need")]
 pub(super) struct NewArgs {
     /// Name of the handler and of its directory
     #[arg(required_unless_present = "list", value_parser = project_name)]
     name: Option<HandlerName>,
+
+    /// Add the handler to the project in the current directory
+    #[arg(long)]
+    add: bool,
 
     /// Programming language
     #[arg(long, value_enum, value_name = "LANGUAGE", required_unless_present = "list")]
@@ -56,7 +66,7 @@ pub(super) struct NewArgs {
     imports: Vec<InterfaceName>,
 
     /// List the languages
-    #[arg(long, conflicts_with_all = ["name", "lang", "http", "imports"])]
+    #[arg(long, conflicts_with_all = ["name", "add", "lang", "http", "imports"])]
     list: bool,
 
     #[command(flatten)]
@@ -67,28 +77,77 @@ pub(super) async fn run(args: &NewArgs) -> Result<(), Error> {
     let (Some(name), Some(language)) = (&args.name, args.lang) else {
         return list(args.remote.json);
     };
-    let mut packages = WitPackages::embedded();
-    for interface in &args.imports {
-        if packages.find(interface).is_none() {
-            let wit = find_on_node(&args.remote, interface, &packages).await?;
-            packages.add(&wit).map_err(|error| {
-                Error::Failed(format!("the WIT of `{interface}` cannot be used: {error}"))
-            })?;
-        }
-    }
-    let project = Project::new(name, language, args.http, packages, &args.imports).map_err(Error::Failed)?;
-    let directory = Path::new(name.as_str());
-    let files = project.files();
-    write(directory, &files)?;
+    let project = match args.add {
+        true => add::open_project(name)?,
+        false => None,
+    };
+    let packages = find_imports(args, project.as_ref()).await?;
+    let sections = project.as_ref().map(Project::node_sections).unwrap_or_default();
+    let kind = Kind {
+        language,
+        is_http: args.http,
+    };
+    let place = Place {
+        is_added: args.add,
+        sections: &sections,
+    };
+    let scaffold = Scaffold::new(name, kind, place, packages, &args.imports).map_err(Error::Failed)?;
+    let mut files = scaffold.files();
+    let config = files
+        .extract_if(.., |(path, _)| args.add && path == CONFIG)
+        .next();
+    let addition = config
+        .map(|(_, sections)| Addition::new(project.as_ref(), &sections))
+        .transpose()?;
+    write(Path::new(name.as_str()), &files)?;
+    addition.as_ref().map_or(Ok(()), Addition::write)?;
     if args.remote.json {
         let paths: Vec<_> = files.iter().map(|(path, _)| path).collect();
         return print_json(&json!({ "directory": name, "language": language.name(), "files": paths }));
     }
-    let steps = project.steps();
+    let added = if args.add {
+        ", and added it to cleave.toml"
+    } else {
+        ""
+    };
     print(&format!(
-        "Created {} in {name}/. Next:\n\n  cd {name}\n{steps}",
-        project.description()
+        "Created {} in {name}/{added}. Next:\n\n  cd {name}\n{}",
+        scaffold.description(),
+        scaffold.steps()
     ))
+}
+
+/// Returns packages that have all imports. Handlers of the project come first, and a running node comes last.
+async fn find_imports(args: &NewArgs, project: Option<&Project>) -> Result<WitPackages, Error> {
+    let mut packages = WitPackages::embedded();
+    let mut siblings = Vec::new();
+    for build in project.iter().flat_map(|project| &project.builds) {
+        siblings.push((build, wit_packages::exports(build)));
+    }
+    for interface in &args.imports {
+        let unusable = |error| Error::Failed(format!("the WIT of `{interface}` cannot be used: {error}"));
+        let provider = siblings.iter().find(|(_, exports)| {
+            let mut exports = exports.iter().flatten();
+            exports.any(|export| interface.covers(export))
+        });
+        if let Some((build, _)) = provider {
+            packages.add_handler(build).map_err(unusable)?;
+        } else if packages.find(interface).is_none() {
+            let mut known = packages.interface_names();
+            for (build, exports) in &siblings {
+                let exports = exports.as_ref().map_err(|error| {
+                    Error::Failed(format!(
+                        "`{interface}` was not found, and the WIT of `{}` has an error: {error}",
+                        build.handler
+                    ))
+                })?;
+                known.extend(exports.iter().map(|export| export.unversioned().to_owned()));
+            }
+            let wit = find_on_node(&args.remote, interface, &known).await?;
+            packages.add(&wit).map_err(unusable)?;
+        }
+    }
+    Ok(packages)
 }
 
 fn list(as_json: bool) -> Result<(), Error> {
@@ -106,19 +165,15 @@ fn list(as_json: bool) -> Result<(), Error> {
     print(&table.render())
 }
 
-/// Returns the WIT of a handler on the running node that exports the interface.
-async fn find_on_node(
-    remote: &Remote,
-    interface: &InterfaceName,
-    packages: &WitPackages,
-) -> Result<String, Error> {
+/// Returns the WIT of a handler on the running node that exports the interface. `known` has the other interfaces
+/// that could be meant.
+async fn find_on_node(remote: &Remote, interface: &InterfaceName, known: &[String]) -> Result<String, Error> {
     let client = remote.client();
     let handlers: Page<Handler> = match client.get("handlers").await {
         Ok(handlers) => handlers,
         Err(Error::NotRunning { server, .. }) => {
-            let known = packages.interface_names();
             return Err(Error::Failed(format!(
-                "`{interface}` is neither an interface of Cleave nor of the demo shop, and no node is running at \
+                "`{interface}` is no interface of the project, of Cleave or of the demo shop, and no node is running at \
                  {server} that could have it{}",
                 did_you_mean(interface, known.iter().map(String::as_str))
             )));
@@ -135,9 +190,10 @@ async fn find_on_node(
         .collect();
     let provider = exports.iter().find(|(_, export)| interface.covers(export));
     let Some((handler, _)) = provider else {
+        let exported = exports.iter().map(|(_, export)| export.as_str());
         return Err(Error::Failed(format!(
             "no handler exports `{interface}`{}; `cleave ls` lists all exports",
-            did_you_mean(interface, exports.iter().map(|(_, export)| export.as_str()))
+            did_you_mean(interface, exported.chain(known.iter().map(String::as_str)))
         )));
     };
     let detail: HandlerDetail = client.get(&format!("handlers/{handler}")).await?;

@@ -1,4 +1,4 @@
-//! `Dev`: the section `[dev]`, with which `cleave dev` builds a project. Other commands only check it.
+//! `Dev`: the sections `[dev]` and `[dev.NAME]`, with which `cleave dev` builds handlers. Other commands only check them.
 
 use std::path::PathBuf;
 
@@ -11,11 +11,15 @@ use super::sections::handler_name;
 /// Folder with the WIT of a project.
 const WIT: &str = "wit";
 
-/// Build of a project. Paths are relative to the directory of the file.
+/// Build of one handler. It runs in `directory`, and its other paths are relative to that.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Dev {
-    /// Handler that the project builds. The default is the name of the project's directory.
+    /// Header of the section, for messages.
+    pub section: String,
+    /// Handler that is built. For `[dev]`, the default is the name of the project's directory.
     pub handler: Option<HandlerName>,
+    /// Directory of the handler, relative to that of the file.
+    pub directory: PathBuf,
     /// Program and arguments of the build. No shell interprets them. Empty if the key is missing.
     pub build: Vec<String>,
     /// Component or module that the build writes. Empty if the key is missing.
@@ -39,14 +43,66 @@ pub struct Tool {
     pub version_min: Vec<u32>,
 }
 
-/// Reads `[dev]`, if the file has it.
-pub(super) fn read(root: &mut Section<'_, '_>) -> Option<Dev> {
-    let mut section = root.section("dev")?;
+/// Reads the builds, in the order of the file.
+pub(super) fn read(root: &mut Section<'_, '_>) -> Vec<Dev> {
+    let Some(mut section) = root.section("dev") else {
+        return Vec::new();
+    };
+    let handler = section.find("handler", text(handler_name));
+    let unnamed = build(
+        &mut section,
+        "[dev]".to_owned(),
+        handler.map(|found| found.value),
+        "",
+    );
+    let mut named = section.other_sections();
+    named.sort_by_key(|(name, _)| name.line);
+    section.report_unknown_keys();
+    let mut builds = Vec::new();
+    if named.is_empty() || Dev::KEYS.iter().any(|key| section.has(key)) {
+        builds.push(unnamed);
+    }
+    for (name, mut section) in named {
+        let handler = handler_name(&name.value).map_err(|reason| section.report_at(&name, reason));
+        builds.push(build(
+            &mut section,
+            format!("[{}]", name.key),
+            handler.ok(),
+            &name.value,
+        ));
+        section.report_unknown_keys();
+    }
+    builds
+}
+
+impl Dev {
+    /// The keys of `[dev]`. No `[dev.NAME]` can have such a name.
+    pub const KEYS: [&str; 8] = [
+        "handler",
+        "directory",
+        "build",
+        "component",
+        "wit",
+        "world",
+        "watch",
+        "tools",
+    ];
+}
+
+/// Reads the keys that both kinds of sections have. `directory` is the default of that key.
+fn build(
+    section: &mut Section<'_, '_>,
+    header: String,
+    handler: Option<HandlerName>,
+    directory: &str,
+) -> Dev {
     let path = || text(|path| Ok(PathBuf::from(path)));
-    let dev = Dev {
-        handler: section
-            .find("handler", text(handler_name))
-            .map(|found| found.value),
+    Dev {
+        section: header,
+        handler,
+        directory: section
+            .find("directory", path())
+            .map_or_else(|| directory.into(), |found| found.value),
         build: section
             .find(
                 "build",
@@ -71,9 +127,7 @@ pub(super) fn read(root: &mut Section<'_, '_>) -> Option<Dev> {
         tools: section
             .find("tools", list("[\"node 20\", \"npm\"]", tool))
             .map_or_else(Vec::new, |found| found.value),
-    };
-    section.report_unknown_keys();
-    Some(dev)
+    }
 }
 
 /// Returns a reader for arrays of strings that `parse` accepts.
@@ -115,11 +169,30 @@ mod tests {
     #[test]
     fn reads_the_build_of_a_project() {
         let text = "[dev]\nbuild = [\"make\"]\ncomponent = \"a.wasm\"\ntools = [\"node 20.19\", \"make\"]\n";
-        let dev = Config::parse(text).unwrap().dev.unwrap();
+        let dev = Config::parse(text).unwrap().dev.remove(0);
         assert_eq!(dev.watch, [PathBuf::from("src"), PathBuf::from("wit")]);
         assert_eq!(dev.tools[0].version_min, [20, 19]);
         assert!(dev.tools[1].version_min.is_empty());
-        assert_eq!(Config::parse("").unwrap().dev, None);
+        assert_eq!(Config::parse("").unwrap().dev, []);
+    }
+
+    #[test]
+    fn reads_several_builds_in_the_order_of_the_file() {
+        let builds = |text: &str| {
+            let builds = Config::parse(text).unwrap().dev.into_iter();
+            let builds = builds.map(|dev| format!("{} {}", dev.section, dev.directory.display()));
+            builds.collect::<Vec<_>>()
+        };
+        let named = "[dev.web]\n[dev.api]\ndirectory = \"services/api\"\n";
+        assert_eq!(builds(named), ["[dev.web] web", "[dev.api] services/api"]);
+        let both = format!("[dev]\nbuild = [\"make\"]\n{named}");
+        assert_eq!(
+            builds(&both),
+            ["[dev] ", "[dev.web] web", "[dev.api] services/api"]
+        );
+        let problems = Config::parse("[dev.Web]\n[dev.api]\nhandler = \"other\"\n").unwrap_err();
+        let lines: Vec<_> = problems.iter().map(|problem| problem.line).collect();
+        assert_eq!(lines, [1, 3]);
     }
 
     #[test]

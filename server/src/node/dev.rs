@@ -25,8 +25,8 @@ pub struct DevNode {
     pub config: Config,
     /// Placement, as in `cleave up --placement`.
     pub placement: Option<String>,
-    /// Handler that the project builds.
-    pub handler: HandlerName,
+    /// Handlers that the project builds.
+    pub handlers: Vec<HandlerName>,
     /// Adds the handlers of the demo shop.
     pub with_shop: bool,
     /// Address of the UI and the API. By default, the next free port is used.
@@ -44,7 +44,9 @@ pub async fn run<F: Future>(
     develop: impl FnOnce(SocketAddr) -> F,
 ) -> anyhow::Result<Option<F::Output>> {
     let mut interrupts = ShutdownSignals::listen()?.with_hangup()?;
-    node.config.expect_handler(&node.handler);
+    for handler in &node.handlers {
+        node.config.expect_handler(handler);
+    }
     if node.with_shop {
         let shop = Config::parse(embedded::demo_config()).expect("the shop is tested with its configuration");
         add_shop(&mut node.config, shop);

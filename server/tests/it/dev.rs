@@ -5,6 +5,9 @@
 use std::path::Path;
 use std::process::{Command, Stdio};
 
+use wit_parser::abi::{AbiVariant, WasmType};
+use wit_parser::{Resolve, WorldItem};
+
 use crate::demo::DemoProcess;
 use crate::support::{Client, ClosedPort, Slot, cleave_in, read_component};
 
@@ -92,13 +95,7 @@ fn dev_once_writes_only_the_component() {
 fn dev_serves_each_version_and_survives_broken_ones() {
     let _slot = Slot::take();
     let project = project();
-    let mut command = Command::new(env!("CARGO_BIN_EXE_cleave"));
-    command
-        .args(["dev", "--ui", "127.0.0.1:0", "--ingress", "127.0.0.1:0"])
-        .current_dir(project.path())
-        .env_remove("RUST_LOG")
-        .stdin(Stdio::null());
-    let mut dev = DemoProcess::start(command);
+    let mut dev = start_dev(project.path(), &FREE_PORTS);
     let catalog = read_component("catalog");
     dev.wait_for_output(&format!("stock serves version {}", version(&catalog)));
     let address = dev.wait_for_output("  handler  http://");
@@ -128,4 +125,257 @@ fn dev_serves_each_version_and_survives_broken_ones() {
     assert_eq!(handlers["items"][0]["version"], version(&changed));
     let (status, output) = dev.stop_with_signal(libc::SIGINT);
     assert!(status.success(), "{output}");
+}
+
+/// Returns a build that copies a component, and counts its runs in the file `builds`.
+fn counted_build(project: &Path, name: &str, component: &str) -> String {
+    write(
+        &project.join(name).join("src/handler.wasm"),
+        read_component(component),
+    );
+    format!(
+        "[dev.{name}]\nbuild = [\"sh\", \"-c\", \"echo {name} >> ../builds && cp src/handler.wasm out.wasm\"]\n\
+         component = \"out.wasm\"\nwatch = [\"src\"]\n"
+    )
+}
+
+fn write(file: &Path, content: impl AsRef<[u8]>) {
+    std::fs::create_dir_all(file.parent().expect("a folder")).expect("a directory");
+    std::fs::write(file, content).expect("a file");
+}
+
+fn read(file: impl AsRef<Path>) -> String {
+    std::fs::read_to_string(file).expect("a file")
+}
+
+fn start_dev(project: &Path, arguments: &[&str]) -> DemoProcess {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_cleave"));
+    command.arg("dev").args(arguments).current_dir(project);
+    command.env_remove("RUST_LOG").stdin(Stdio::null());
+    DemoProcess::start(command)
+}
+
+const FREE_PORTS: [&str; 4] = ["--ui", "127.0.0.1:0", "--ingress", "127.0.0.1:0"];
+
+/// Returns the address of the node's API from the link to a handler.
+fn api_address(dev: &mut DemoProcess, handler: &str) -> String {
+    dev.wait_for_output(&format!("/handlers/{handler}"));
+    let output = dev.output();
+    let link = output
+        .lines()
+        .rfind(|line| line.ends_with(&format!("/handlers/{handler}")));
+    let address = link.and_then(|link| link.split('/').nth(2));
+    address.expect("a link has an address").to_owned()
+}
+
+#[test]
+fn dev_builds_only_what_changed_and_applies_settings() {
+    let _slot = Slot::take();
+    let project = tempfile::tempdir().unwrap();
+    let root = project.path();
+    let builds = [
+        counted_build(root, "advice", "recommendation"),
+        counted_build(root, "stock", "catalog"),
+    ];
+    let config = format!("{}[handler.stock]\ninstances = 3\n", builds.concat());
+    write(&root.join("cleave.toml"), &config);
+    let mut dev = start_dev(root, &FREE_PORTS);
+    let api = Client::new(&api_address(&mut dev, "stock"));
+    let stock: serde_json::Value = api.get("/api/v1/handlers/stock");
+    assert_eq!(stock["limits"]["instances_max"], 3, "{stock}");
+    assert_eq!(stock["callers"][0]["handler"], "advice", "{stock}");
+    // The provider came second, so this was true only for a moment.
+    assert!(!dev.output().contains("no handler provides"), "{}", dev.output());
+
+    let changed = with_note(read_component("catalog"));
+    write(
+        &root.join("advice/src/handler.wasm"),
+        read_component("recommendation"),
+    );
+    write(&root.join("stock/src/handler.wasm"), &changed);
+    dev.wait_for_output(&format!("stock serves version {}", version(&changed)));
+    assert_eq!(read(root.join("builds")), "advice\nstock\nstock\n");
+
+    write(&root.join("cleave.toml"), format!("{config}instanses = 4\n"));
+    dev.wait_for_output("the former settings stay");
+    let added = counted_build(root, "money", "currency");
+    write(&root.join("cleave.toml"), config.replace("= 3", "= 4") + &added);
+    let api = Client::new(&api_address(&mut dev, "money"));
+    let stock: serde_json::Value = api.get("/api/v1/handlers/stock");
+    assert_eq!(stock["limits"]["instances_max"], 4, "{stock}");
+    assert_eq!(read(root.join("builds")), "advice\nstock\nstock\nmoney\n");
+    let (status, output) = dev.stop_with_signal(libc::SIGINT);
+    assert!(status.success(), "{output}");
+
+    std::fs::remove_file(root.join("builds")).unwrap();
+    std::fs::remove_file(root.join("money/out.wasm")).unwrap();
+    write(&root.join("advice/src/new.txt"), "");
+    let mut dev = start_dev(root, &FREE_PORTS);
+    let server = format!("http://{}", api_address(&mut dev, "money"));
+    assert_eq!(read(root.join("builds")), "advice\nmoney\n");
+
+    let mut second = start_dev(root, &["stock", "--rebuild", "--server", &server]);
+    assert!(
+        second
+            .wait_for_output("not in effect:")
+            .starts_with("[handler.stock] of")
+    );
+    second.wait_for_output("stock serves version");
+    assert_eq!(read(root.join("builds")), "advice\nmoney\nstock\n");
+
+    cleave_in(root, &["dev", "--once", "-o", "all"]).ok();
+    assert_eq!(std::fs::read(root.join("all/stock.wasm")).unwrap(), changed);
+    assert_eq!(std::fs::read_dir(root.join("all")).unwrap().count(), 3);
+    let ran = cleave_in(root, &["dev", "--once", "stok"]).failed(2);
+    assert!(
+        ran.stderr.contains("it has advice, stock, money"),
+        "{}",
+        ran.stderr
+    );
+}
+
+#[test]
+fn added_handlers_share_interfaces_without_a_node() {
+    let directory = tempfile::tempdir().unwrap();
+    let closed = ClosedPort::reserve();
+    let new = |directory: &Path, arguments: &str| {
+        let arguments = format!("new {arguments} --server {}", closed.url);
+        cleave_in(directory, &arguments.split(' ').collect::<Vec<_>>())
+    };
+    new(directory.path(), "first --lang python").ok();
+    let root = directory.path().join("first");
+    let config =
+        format!("\u{feff}# mine\n{}", read(root.join("cleave.toml")).trim_end()).replace('\n', "\r\n");
+    write(&root.join("cleave.toml"), &config);
+    new(&root, "--add web --lang js --http --import local:first/greeter").ok();
+    new(&root, "--add admin --lang python --http").ok();
+    let extended = read(root.join("cleave.toml"));
+    let appended = extended.strip_prefix(&config).expect("the former text stays");
+    assert!(appended.contains("\r\n[dev.web]\r\n") && appended.contains("\r\n[dev.admin]\r\n"));
+    assert_eq!(appended.matches("[ingress]").count(), 1, "{appended}");
+    assert!(!root.join("web/cleave.toml").exists());
+
+    for (arguments, code, message) in [
+        ("--add web --lang go", 1, "already has a handler `web`"),
+        ("--add src --lang go", 1, "`src` already exists"),
+        ("--add tools --lang go", 2, "is a key of `[dev]`"),
+        (
+            "--add x --lang go --import local:frist/greeter",
+            1,
+            "did you mean `local:first/greeter`?",
+        ),
+    ] {
+        let ran = new(&root, arguments).failed(code);
+        assert!(ran.stderr.contains(message), "{}", ran.stderr);
+    }
+    let ran = new(&root.join("web"), "--add x --lang go").failed(1);
+    assert!(
+        ran.stderr.contains("the directory above has one"),
+        "{}",
+        ran.stderr
+    );
+    assert_eq!(read(root.join("cleave.toml")), extended);
+
+    // The build checks the WIT before it runs its command.
+    let build = |name: &str| format!("[dev.{name}]\nbuild = [\"touch\", \"out\"]\ncomponent = \"out\"\n");
+    let builds = [
+        build("admin"),
+        build("web"),
+        build("first"),
+        "directory = \".\"\n".to_owned(),
+    ];
+    write(&root.join("cleave.toml"), builds.concat());
+    let edit =
+        |file: &str, from: &str, to: &str| write(&root.join(file), read(root.join(file)).replace(from, to));
+    edit("wit/world.wit", "greet:", "welcome:");
+    let imports = "import local:first/greeter@0.1.0; import wasi:http/outgoing-handler@0.2.12;\n\
+                   import cleave:state/store@0.1.0; export";
+    edit("admin/wit/world.wit", "export", imports);
+    cleave_in(&root, &["dev", "--once"]).ok();
+    for handler in ["web", "admin"] {
+        let copy = read(root.join(handler).join("wit/deps/local-first-0.1.0/package.wit"));
+        assert!(copy.contains("welcome:") && !copy.contains("greet:"), "{copy}");
+    }
+    let ran = cleave_in(&root, &["dev", "--once"]).ok();
+    assert!(!ran.stderr.contains("wrote"), "{}", ran.stderr);
+}
+
+/// Returns a module that imports every function of a world's interfaces, and exports `greet` of the template.
+fn module_with_all_imports(wit: &Path, package: &str) -> Vec<u8> {
+    let mut resolve = Resolve::new();
+    let (main, _) = resolve.push_dir(wit).expect("valid WIT");
+    let world = resolve.select_world(&[main], Some("handler")).expect("a world");
+    let mut text = "(module\n".to_owned();
+    for item in resolve.worlds[world].imports.values() {
+        let WorldItem::Interface { id, .. } = item else {
+            continue;
+        };
+        for (name, function) in &resolve.interfaces[*id].functions {
+            let signature = resolve.wasm_signature(AbiVariant::GuestImport, function);
+            let [parameters, results] = [signature.params, signature.results].map(|types| {
+                let names = types.iter().map(|ty| match ty {
+                    WasmType::I64 | WasmType::PointerOrI64 => " i64",
+                    WasmType::F32 => " f32",
+                    WasmType::F64 => " f64",
+                    _ => " i32",
+                });
+                names.collect::<String>()
+            });
+            let interface = resolve.id_of(*id).expect("a name");
+            text +=
+                &format!("(import {interface:?} {name:?} (func (param{parameters}) (result{results})))\n");
+        }
+    }
+    text += &format!(
+        r#"(memory (export "memory") 1)
+           (func (export "cabi_realloc") (param i32 i32 i32 i32) (result i32) unreachable)
+           (func (export "local:{package}/greeter@0.1.0#greet") (param i32 i32) (result i32) unreachable))"#
+    );
+    wat::parse_str(text).expect("a valid module")
+}
+
+#[test]
+fn every_provided_interface_can_be_imported_and_links() {
+    let _slot = Slot::take();
+    let project = tempfile::tempdir().unwrap();
+    let root = project.path();
+    let closed = ClosedPort::reserve();
+    let stable = "cleave:handler/names cleave:queue/queue cleave:state/store wasi:blobstore/blobstore \
+                  wasi:messaging/producer wasi:messaging/request-reply wasi:keyvalue/store wasi:keyvalue/atomics \
+                  wasi:keyvalue/batch wasi:config/store wasi:logging/logging wasi:http/outgoing-handler \
+                  wasi:cli/environment wasi:clocks/wall-clock wasi:random/random";
+    let newer = "wasi:http/client wasi:clocks/system-clock wasi:clocks/monotonic-clock@0.3.0 \
+                 wasi:random/random@0.3.0 wasi:cli/environment@0.3.0 wasi:cli/stdout@0.3.0";
+    let mut config = String::new();
+    for (name, interfaces) in [("stable", stable), ("newer", newer)] {
+        let mut arguments = vec!["new", "--add", name, "--lang", "rust", "--server", &closed.url];
+        arguments.extend(
+            interfaces
+                .split(' ')
+                .flat_map(|interface| ["--import", interface]),
+        );
+        cleave_in(root, &arguments).ok();
+        let module = module_with_all_imports(&root.join(name).join("wit"), name);
+        write(&root.join(name).join("module.wasm"), module);
+        config +=
+            &format!("[dev.{name}]\nbuild = [\"true\"]\ncomponent = \"module.wasm\"\nworld = \"handler\"\n");
+    }
+    let grants = "queues = [\"jobs\"]\nhosts = [\"example.org\"]\n";
+    config += &format!("[handler.stable]\n{grants}[handler.newer]\n{grants}");
+    write(&root.join("cleave.toml"), config);
+    let mut dev = start_dev(root, &FREE_PORTS);
+    let api = Client::new(&api_address(&mut dev, "stable"));
+    for (name, interfaces) in [("stable", stable), ("newer", newer)] {
+        let handler: serde_json::Value = api.get(&format!("/api/v1/handlers/{name}"));
+        assert_eq!(handler["state"], "serving", "{handler}");
+        assert_eq!(
+            handler["exports"][0]["functions"][0]["reports_failed_calls"],
+            true
+        );
+        let imports = handler["imports"].to_string();
+        assert!(
+            interfaces.split(' ').all(|interface| imports.contains(interface)),
+            "{imports}"
+        );
+    }
 }

@@ -147,7 +147,7 @@ impl Sample {
             ("python", false) => "src/greeting.py".to_owned(),
             ("python", true) => "src/service.py".to_owned(),
             ("c", true) => "src/service.c".to_owned(),
-            ("go", false) => format!("export_local_{}_greeter/greeter.go", self.name.replace('-', "_")),
+            ("go", false) => "greeting/greeting.go".to_owned(),
             ("go", true) => "service/service.go".to_owned(),
             (extension, false) => format!("src/greeting.{extension}"),
             (extension, true) => format!("src/app.{extension}"),

@@ -1,4 +1,4 @@
-//! `Activity`: prints the log lines of a handler and its traces as they arrive.
+//! `Activity`: prints the log lines of a project's handlers and their traces as they arrive.
 
 use protocol::HandlerName;
 use protocol::api::logs::LogPage;
@@ -13,20 +13,20 @@ use crate::text::escape;
 /// Maximum number of traces that are printed at once. Under load, the newest ones are sufficient.
 const TRACES_MAX: usize = 3;
 
-/// What a handler does while it is developed.
+/// What handlers do while they are developed.
 pub(super) struct Activity<'s> {
     client: &'s Client,
     /// URL of the web UI.
     server: &'s str,
-    handler: &'s HandlerName,
+    handlers: &'s [HandlerName],
 }
 
 impl<'s> Activity<'s> {
-    pub(super) fn new(client: &'s Client, server: &'s str, handler: &'s HandlerName) -> Self {
+    pub(super) fn new(client: &'s Client, server: &'s str, handlers: &'s [HandlerName]) -> Self {
         Self {
             client,
             server,
-            handler,
+            handlers,
         }
     }
 
@@ -39,12 +39,19 @@ impl<'s> Activity<'s> {
     }
 
     async fn print_lines(&self) -> Result<(), Error> {
-        let path = format!("logs?handler={}&", self.handler);
+        let path = match self.handlers {
+            [handler] => format!("logs?handler={handler}&"),
+            _ => "logs?".to_owned(),
+        };
         let newest: LogPage = self.client.get(&format!("{path}limit=1")).await?;
         logs::follow(self.client, &path, newest.newest, |lines| {
-            let messages = lines.iter().map(|line| &line.record.message);
-            let text: String = messages
-                .map(|message| format!("  | {}\n", escape(message)))
+            let records = lines.iter().map(|line| &line.record);
+            let text: String = records
+                .filter(|record| self.handlers.contains(&record.handler))
+                .map(|record| match self.handlers {
+                    [_] => format!("  | {}\n", escape(&record.message)),
+                    _ => format!("  {} | {}\n", record.handler, escape(&record.message)),
+                })
                 .collect();
             print(&text)
         })
@@ -60,7 +67,7 @@ impl<'s> Activity<'s> {
                 .map_err(|error| Error::Failed(format!("cannot parse an event with traces: {error}")))?;
             let own: Vec<_> = traces
                 .iter()
-                .filter(|trace| trace.handlers.contains(self.handler))
+                .filter(|trace| self.handlers.iter().any(|own| trace.handlers.contains(own)))
                 .collect();
             let text: String = own[own.len().saturating_sub(TRACES_MAX)..]
                 .iter()

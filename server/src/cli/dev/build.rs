@@ -1,47 +1,51 @@
-//! Runs the build of a project and returns its component.
+//! Runs the build of a handler and reads its component.
 
 use std::path::Path;
 
 use tokio::process::Command;
 use wit_parser::Resolve;
 
-use super::{Project, tools};
+use super::tools;
 use crate::cli::error::Error;
+use crate::cli::project::Build;
 use crate::runtime::componentize::componentize;
 
 /// First bytes of a module, which is not yet a component.
 const MODULE: &[u8] = b"\0asm\x01\0\0\0";
 
-/// Checks the WIT, runs the build command and reads its result. The command writes to this terminal.
-pub(super) async fn run(project: &Project) -> Result<Vec<u8>, Error> {
-    let dev = &project.dev;
-    let wit = project.root.join(&dev.wit);
-    check_wit(&wit)?;
-    let (program, arguments) = dev.build.split_first().expect("a project has a build command");
-    let path = tools::find(program, &project.root).ok_or_else(|| {
+/// Checks the WIT and runs the build command. The command writes to this terminal.
+pub(super) async fn run(build: &Build) -> Result<(), Error> {
+    let dev = &build.dev;
+    check_wit(&build.wit())?;
+    let (program, arguments) = dev.build.split_first().expect("a chosen build has a command");
+    let path = tools::find(program, &build.root).ok_or_else(|| {
         Error::Failed(format!(
             "`{program}` is not installed, but `build` in cleave.toml runs it"
         ))
     })?;
-    let file = project.root.join(&dev.component);
-    if let Some(folder) = file.parent() {
+    if let Some(folder) = build.output().parent() {
         // Some tools do not create the folder of their output. If this fails, the build reports it.
         let _ = std::fs::create_dir_all(folder);
     }
     let status = Command::new(path)
         .args(arguments)
-        .current_dir(&project.root)
+        .current_dir(&build.root)
         .stdin(std::process::Stdio::null())
         .kill_on_drop(true)
         .status()
         .await;
     let command = dev.build.join(" ");
     match status {
-        Ok(status) if status.success() => {}
-        Ok(status) => return Err(Error::Failed(format!("the build failed (`{command}`, {status})"))),
-        Err(error) => return Err(Error::Failed(format!("cannot run `{command}`: {error}"))),
+        Ok(status) if status.success() => Ok(()),
+        Ok(status) => Err(Error::Failed(format!("the build failed (`{command}`, {status})"))),
+        Err(error) => Err(Error::Failed(format!("cannot run `{command}`: {error}"))),
     }
-    let bytes = std::fs::read(&file).map_err(|error| {
+}
+
+/// Reads the result of the last build. A module is completed to a component.
+pub(super) fn component(build: &Build) -> Result<Vec<u8>, Error> {
+    let (dev, wit) = (&build.dev, build.wit());
+    let bytes = std::fs::read(build.output()).map_err(|error| {
         Error::Failed(format!(
             "the build did not write `{}`, which `component` in cleave.toml names: {error}",
             dev.component.display()

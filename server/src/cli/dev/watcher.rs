@@ -1,54 +1,72 @@
-//! `Watcher`: waits until files of a project have changed.
+//! `Watcher`: waits until files of a project have changed, and tells whose they are.
 //!
 //! Reading a file is no change. Output of tools inside the watched folders, such as `__pycache__`, is ignored, because
 //! it would start the next build.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use notify::event::ModifyKind;
 use notify::{Event, EventKind, RecommendedWatcher, RecursiveMode, Watcher as _};
+use parking_lot::Mutex;
+use protocol::HandlerName;
 use tokio::sync::Notify;
 
-use super::Project;
+use super::sources::is_ignored;
 use crate::cli::error::Error;
+use crate::cli::project::Project;
 
 /// Time without another change after which a build starts. Editors write several files at once.
 const SETTLE_TIME: Duration = Duration::from_millis(50);
-/// Folders that tools write.
-const IGNORED_FOLDERS: [&str; 4] = ["__pycache__", "node_modules", "target", "build"];
+
+/// The owner of watched files.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Change {
+    Config,
+    Sources(HandlerName),
+}
 
 pub(super) struct Watcher {
-    changes: Arc<Notify>,
+    changes: Arc<Changes>,
     /// Ends the observation when it is dropped.
     _watcher: RecommendedWatcher,
 }
 
+#[derive(Default)]
+struct Changes {
+    unseen: Mutex<BTreeSet<Change>>,
+    added: Notify,
+}
+
 impl Watcher {
-    /// Observes the files and folders in `watch`.
+    /// Observes the configuration, and the files and folders in `watch` of the chosen builds.
     pub(super) fn start(project: &Project) -> Result<Self, Error> {
-        // Events have absolute paths without links.
-        let root = project
-            .root
-            .canonicalize()
-            .unwrap_or_else(|_| project.root.clone());
-        let watched: Vec<PathBuf> = project.dev.watch.iter().map(|path| root.join(path)).collect();
-        let changes = Arc::new(Notify::new());
-        let (sender, paths, base) = (Arc::clone(&changes), watched.clone(), root.clone());
+        let mut watched = vec![(Change::Config, resolved(&project.file))];
+        for build in project.chosen() {
+            let paths = build.watched().map(|path| resolved(&path));
+            watched.extend(paths.map(|path| (Change::Sources(build.handler.clone()), path)));
+        }
+        let changes = Arc::new(Changes::default());
+        let (sender, owners) = (Arc::clone(&changes), watched.clone());
         let watcher = notify::recommended_watcher(move |event: notify::Result<Event>| {
-            // After an error, files may have changed unnoticed.
-            if event.is_ok_and(|event| !is_relevant(&event, &paths, &base)) {
-                return;
+            for (owner, path) in &owners {
+                // After an error, files may have changed unnoticed.
+                if event.as_ref().map_or(true, |event| is_relevant(event, path)) {
+                    sender.unseen.lock().insert(owner.clone());
+                    sender.added.notify_one();
+                }
             }
-            sender.notify_one();
         });
-        let mut watcher = watcher.map_err(|error| watch_failed(&root, &error))?;
-        for path in &watched {
-            // A file is watched through its folder, because editors replace files.
+        let mut watcher = watcher.map_err(|error| watch_failed(&project.root, &error))?;
+        // A file is watched through its folder, because editors replace files. Folders come last, because a second
+        // watch of the same folder replaces the first one.
+        watched.sort_by_key(|(_, path)| path.is_dir());
+        for (_, path) in &watched {
             let (path, mode) = match path.is_dir() {
                 true => (path.as_path(), RecursiveMode::Recursive),
-                false => (path.parent().unwrap_or(&root), RecursiveMode::NonRecursive),
+                false => (path.parent().unwrap_or(path), RecursiveMode::NonRecursive),
             };
             watcher
                 .watch(path, mode)
@@ -61,13 +79,26 @@ impl Watcher {
     }
 
     /// Waits for a change since the last call, and until the files are quiet.
-    pub(super) async fn changed(&mut self) {
-        self.changes.notified().await;
-        while tokio::time::timeout(SETTLE_TIME, self.changes.notified())
+    pub(super) async fn changed(&self) -> BTreeSet<Change> {
+        self.changes.added.notified().await;
+        self.settled().await
+    }
+
+    /// Waits until the files are quiet. Returns the changes since the last call.
+    pub(super) async fn settled(&self) -> BTreeSet<Change> {
+        while tokio::time::timeout(SETTLE_TIME, self.changes.added.notified())
             .await
             .is_ok()
         {}
+        std::mem::take(&mut self.changes.unseen.lock())
     }
+}
+
+/// Returns a path without links and `..`. A folder that several builds watch then has one name in all events.
+fn resolved(path: &Path) -> PathBuf {
+    let in_folder = || Some(path.parent()?.canonicalize().ok()?.join(path.file_name()?));
+    let resolved = path.canonicalize().ok().or_else(in_folder);
+    resolved.unwrap_or_else(|| path.to_owned())
 }
 
 fn watch_failed(path: &Path, error: &notify::Error) -> Error {
@@ -78,17 +109,14 @@ fn watch_failed(path: &Path, error: &notify::Error) -> Error {
 }
 
 /// Returns true if the event changed a watched file.
-fn is_relevant(event: &Event, watched: &[PathBuf], root: &Path) -> bool {
+fn is_relevant(event: &Event, watched: &Path) -> bool {
     let is_change = !matches!(
         event.kind,
         EventKind::Modify(ModifyKind::Metadata(_)) | EventKind::Access(_)
     );
     let is_source = |path: &PathBuf| {
-        let inside = path.strip_prefix(root).unwrap_or(path).iter();
-        let mut names = inside.map(|name| name.to_string_lossy());
-        watched.iter().any(|watched| path.starts_with(watched))
-            && !names
-                .any(|name| name.starts_with('.') || name.ends_with('~') || IGNORED_FOLDERS.contains(&&*name))
+        let inside = path.strip_prefix(watched);
+        inside.is_ok_and(|inside| !inside.iter().any(is_ignored))
     };
     is_change && (event.need_rescan() || event.paths.iter().any(is_source))
 }
@@ -104,7 +132,8 @@ mod tests {
         let root = Path::new("/home/ann/greeter");
         let watched = [root.join("src"), root.join("package.json")];
         let is_relevant = |kind: EventKind, path: &str| {
-            is_relevant(&Event::new(kind).add_path(root.join(path)), &watched, root)
+            let event = Event::new(kind).add_path(root.join(path));
+            watched.iter().any(|watched| is_relevant(&event, watched))
         };
         let created = EventKind::Create(CreateKind::File);
         assert!(is_relevant(created, "src/greeting.js"));

@@ -3,7 +3,7 @@
 use clap::ValueEnum;
 
 use super::names::{camel_case, pascal_case, snake_case};
-use super::wit_packages::Interface;
+use crate::cli::project::wit_packages::Interface;
 
 /// A programming language.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -65,6 +65,16 @@ impl Language {
         }
     }
 
+    /// Returns true if the tools of the templates can import async functions.
+    pub(super) fn has_async_imports(self) -> bool {
+        matches!(self, Self::Rust | Self::Python | Self::C)
+    }
+
+    /// Returns true if an instance of a web service can answer only one request.
+    pub(super) fn has_single_use_instances(self) -> bool {
+        matches!(self, Self::Js | Self::Ts)
+    }
+
     /// Returns the only file that can use imported interfaces, because the tests load the others without Cleave. In Go,
     /// every file can import them.
     pub(super) fn component_file(self) -> Option<&'static str> {
@@ -114,7 +124,7 @@ impl Language {
         let path = [namespace, package, name].map(|part| snake_case(part));
         match self {
             Self::Rust => format!("use {}::{}::{};\n", path[0], path[1], path[2]),
-            Self::Js | Self::Ts => format!("import * as {} from \"{id}\";\n", camel_case(name)),
+            Self::Js | Self::Ts => format!("import * as {} from \"{id}\";\n", js_module(interface)),
             Self::Python => format!("from wit_world.imports import {}\n", python_module(interface)),
             Self::C => String::new(),
             Self::Go => {
@@ -132,7 +142,7 @@ impl Language {
         let module = snake_case(&interface.name);
         match self {
             Self::Rust => format!("{module}::{}", snake_case(function)),
-            Self::Js | Self::Ts => format!("{}.{}", camel_case(&interface.name), camel_case(function)),
+            Self::Js | Self::Ts => format!("{}.{}", js_module(interface), camel_case(function)),
             Self::Python => format!("{}.{}", python_module(interface), snake_case(function)),
             Self::C => {
                 let parts =
@@ -148,6 +158,14 @@ impl Language {
             Self::Python | Self::Go => "",
             _ => ";",
         }
+    }
+}
+
+/// Returns the name for an imported interface in JavaScript. `greeter` is taken by the export of the template.
+fn js_module(interface: &Interface) -> String {
+    match interface.is_ambiguous || interface.name == "greeter" {
+        true => camel_case(&format!("{}-{}", interface.package, interface.name)),
+        false => camel_case(&interface.name),
     }
 }
 

@@ -10,9 +10,15 @@ fn project(language: Language, is_http: bool, imports: &[&str]) -> Vec<(String, 
         .map(|name| InterfaceName::parse(name).unwrap())
         .collect();
     let name = HandlerName::parse("my-store").unwrap();
-    Project::new(&name, language, is_http, WitPackages::embedded(), &imports)
-        .unwrap()
-        .files()
+    Scaffold::new(
+        &name,
+        Kind { language, is_http },
+        Place::default(),
+        WitPackages::embedded(),
+        &imports,
+    )
+    .unwrap()
+    .files()
 }
 
 fn text<'f>(files: &'f [(String, String)], path: &str) -> &'f str {
@@ -44,7 +50,7 @@ fn every_template_is_complete() {
             // The shop has an imported interface.
             assert!(commands.ends_with("cleave dev --shop\n"), "{readme}");
             text(&files, ".gitignore");
-            text(&files, "cleave.toml").parse::<toml::Table>().unwrap();
+            crate::config::Config::parse(text(&files, "cleave.toml")).unwrap();
             for (path, text) in &files {
                 let is_rendered =
                     !text.contains("{{name") && !text.contains("{{snake") && !path.contains('{');
@@ -63,7 +69,10 @@ fn projects_contain_only_the_wit_they_need() {
             .filter_map(|(path, _)| path.strip_prefix("wit/deps/"));
         paths.map(str::to_owned).collect::<Vec<_>>()
     };
-    assert!(packages(&project(Language::Rust, false, &[])).is_empty());
+    assert_eq!(
+        packages(&project(Language::Rust, false, &[])),
+        ["cleave-call-0.1.0/package.wit"]
+    );
     let files = project(Language::Rust, false, &["shop:catalog/catalog"]);
     assert_eq!(
         packages(&files),
@@ -131,7 +140,11 @@ fn interfaces_of_a_running_node_are_added() {
     packages.add(wit).unwrap();
     let account = InterfaceName::parse("acme:bank/account").unwrap();
     let name = HandlerName::parse("teller").unwrap();
-    let project = Project::new(&name, Language::Python, false, packages, &[account]).unwrap();
+    let kind = Kind {
+        language: Language::Python,
+        is_http: false,
+    };
+    let project = Scaffold::new(&name, kind, Place::default(), packages, &[account]).unwrap();
     let files = project.files();
     assert!(text(&files, "wit/deps/acme-bank-1.2.0/package.wit").contains("balance"));
     assert!(text(&files, "wit/world.wit").contains("import acme:bank/account@1.2.0;"));

@@ -31,7 +31,7 @@ impl DemoProcess {
         }
     }
 
-    pub(super) fn output(&self) -> String {
+    pub(crate) fn output(&self) -> String {
         self.lines.lock().join("\n")
     }
 

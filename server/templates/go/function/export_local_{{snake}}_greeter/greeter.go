@@ -1,13 +1,14 @@
 // Package export_local_{{snake}}_greeter implements the interface `greeter` in `wit/world.wit`.
 package export_local_{{snake}}_greeter
 
-import "strings"
+import (
+	witTypes "go.bytecodealliance.org/pkg/wit/types"
 
-// Greet returns a greeting. An empty name gives a greeting for a stranger.
-func Greet(name string) string {
-	name = strings.TrimSpace(name)
-	if name == "" {
-		name = "stranger"
-	}
-	return "Hello, " + name + "!"
+	greeter "example.com/{{name}}/bindings/local_{{snake}}_greeter"
+	"example.com/{{name}}/greeting"
+)
+
+// Greet is the function `greet`.
+func Greet(name string) witTypes.Result[string, greeter.Fault] {
+	return witTypes.Ok[string, greeter.Fault](greeting.Greet(name))
 }

@@ -2,6 +2,7 @@
 
 from service import create_app
 from wit_world import exports
+from wit_world.imports.http_types import IncomingRequest, ResponseOutparam
 from wsgi import serve
 
 app = create_app()
@@ -11,5 +12,5 @@ app.test_client().get("/no-such-page")
 
 
 class IncomingHandler(exports.IncomingHandler):
-    def handle(self, request, response_out) -> None:
+    def handle(self, request: IncomingRequest, response_out: ResponseOutparam) -> None:
         serve(app, request, response_out)

@@ -2,6 +2,7 @@
 
 import io
 import sys
+from typing import Any
 from urllib.parse import unquote_to_bytes
 
 from componentize_py_types import Err, Ok
@@ -70,7 +71,7 @@ def environment(request, body: RequestBody) -> dict:
     path, _, query = (request.path_with_query() or "/").partition("?")
     authority = request.authority() or "localhost"
     host, _, port = authority.partition(":")
-    environ = {
+    environ: dict[str, Any] = {
         "REQUEST_METHOD": method(request.method()),
         "SCRIPT_NAME": "",
         "PATH_INFO": unquote_to_bytes(path).decode("latin-1"),

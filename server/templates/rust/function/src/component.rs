@@ -2,13 +2,13 @@
 
 wit_bindgen::generate!({ path: "wit", world: "handler", generate_all });
 
-use exports::local::{{snake}}::greeter::Guest;
+use exports::local::{{snake}}::greeter::{Fault, Guest};
 
 struct Component;
 
 impl Guest for Component {
-    fn greet(name: String) -> String {
-        crate::greet(&name)
+    fn greet(name: String) -> Result<String, Fault> {
+        Ok(crate::greet(&name))
     }
 }
 

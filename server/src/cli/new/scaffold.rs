@@ -1,4 +1,4 @@
-//! `Project`: a new project, rendered from the embedded templates.
+//! `Scaffold`: the files of a new handler, rendered from the embedded templates.
 //!
 //! A placeholder is `{{name}}`. If it is alone on its line, a value with several lines keeps the indentation, and an
 //! empty value removes the line. Paths can contain placeholders too.
@@ -7,30 +7,46 @@ use protocol::{HandlerName, InterfaceName};
 
 use super::language::Language;
 use super::names::snake_case;
-use super::wit_packages::{Interface, WitPackages};
+use crate::cli::project::wit_packages::{Interface, WitPackages, is_wasi_0_3};
 use crate::embedded;
 
 /// Address of the ingress of `cleave dev`, if its port is free.
 const INGRESS: &str = "http://127.0.0.1:8080";
 
-/// A project that is not written yet.
-pub(super) struct Project {
-    language: Language,
-    is_http: bool,
+/// The template of a handler.
+#[derive(Clone, Copy)]
+pub(super) struct Kind {
+    pub(super) language: Language,
+    pub(super) is_http: bool,
+}
+
+/// The project of a handler. The default is a new one with only this handler.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Place<'p> {
+    /// True if the handler is in a directory below the project's `cleave.toml`.
+    pub(super) is_added: bool,
+    /// Headers of the sections that this file has already.
+    pub(super) sections: &'p [String],
+}
+
+/// A handler that is not written yet.
+pub(super) struct Scaffold {
+    kind: Kind,
     values: Vec<(&'static str, String)>,
-    /// Files below `wit/deps`, with their paths.
+    /// Files below `wit`, with their paths.
     dependencies: Vec<(String, String)>,
 }
 
-impl Project {
-    /// Creates a project whose handler imports the given interfaces. `packages` must have them.
+impl Scaffold {
+    /// Creates a handler that imports the given interfaces. `packages` must have them.
     pub(super) fn new(
         name: &HandlerName,
-        language: Language,
-        is_http: bool,
+        kind: Kind,
+        place: Place<'_>,
         mut packages: WitPackages,
         imports: &[InterfaceName],
     ) -> Result<Self, String> {
+        let language = kind.language;
         if let Some(patch) = language.wasi_patch() {
             packages.set_wasi_patch(patch);
         }
@@ -43,26 +59,36 @@ impl Project {
             }
         }
         let imported = roots.len();
-        roots.extend(is_http.then(|| packages.http_handler()));
+        roots.push(match kind.is_http {
+            true => packages.http_handler(),
+            false => packages.call_types(),
+        });
         let interfaces: Vec<_> = roots[..imported]
             .iter()
             .map(|id| packages.describe(*id, &roots))
             .collect();
-        let wasi_version = packages.wasi_version();
-        let mut values = values(name, language, is_http, &interfaces);
-        values.push(("wasi_version", wasi_version));
+        let newer = interfaces.iter().find(|interface| is_wasi_0_3(&interface.id));
+        if let Some(interface) = newer.filter(|_| kind.is_http || !language.has_async_imports()) {
+            return Err(format!(
+                "`{}` needs async functions, which only the templates for Rust, Python and C without --http have; choose \
+                 one of them, or import an interface of WASI 0.2",
+                interface.id
+            ));
+        }
+        let mut values = values(name, kind, place, &interfaces);
+        values.push(("wasi_version", packages.wasi_version()));
+        values.push(("rust_async", newer.map_or("", |_| ", \"async\"").to_owned()));
         Ok(Self {
-            language,
-            is_http,
+            kind,
             values,
             dependencies: packages.files(&roots),
         })
     }
 
-    /// Returns the files of the project with their paths.
+    /// Returns the files of the handler with their paths.
     pub(super) fn files(&self) -> Vec<(String, String)> {
-        let kind = if self.is_http { "http" } else { "function" };
-        let language = self.language.name();
+        let kind = if self.kind.is_http { "http" } else { "function" };
+        let language = self.kind.language.name();
         let folders = [
             format!("{kind}/"),
             format!("{language}/shared/"),
@@ -80,15 +106,16 @@ impl Project {
             Some((self.render(&path), self.render(file.text())))
         });
         let mut files: Vec<_> = templates.collect();
-        files.extend(self.dependencies.iter().cloned());
+        let dependencies = self.dependencies.iter();
+        files.extend(dependencies.map(|(path, text)| (format!("wit/{path}"), text.clone())));
         files.sort();
         files
     }
 
-    /// Describes the project for people.
+    /// Describes the handler for people.
     pub(super) fn description(&self) -> String {
-        let title = self.language.title();
-        match self.is_http {
+        let title = self.kind.language.title();
+        match self.kind.is_http {
             true => format!("a web service in {title}"),
             false => format!("a handler in {title}"),
         }
@@ -137,10 +164,13 @@ fn placeholder(key: &str) -> String {
 
 fn values(
     name: &HandlerName,
-    language: Language,
-    is_http: bool,
+    kind: Kind,
+    place: Place<'_>,
     interfaces: &[Interface],
 ) -> Vec<(&'static str, String)> {
+    let Kind { language, is_http } = kind;
+    let lacks = |section: &str| !place.sections.iter().any(|other| other == section);
+    let is_root = is_http && lacks("[ingress]");
     let snake = snake_case(name.as_str());
     let imports: String = interfaces
         .iter()
@@ -151,33 +181,41 @@ fn values(
         .any(|interface| embedded::is_shop_interface(&interface.id));
     let dev_options = if needs_shop { " --shop" } else { "" };
     let try_it = match is_http {
-        true if needs_shop => format!("The page is at <{INGRESS}/~{name}/>."),
+        true if needs_shop || !is_root => format!("The page is at <{INGRESS}/~{name}/>."),
         true => format!("The page is at <{INGRESS}>."),
         false => {
             format!("In another terminal, call it:\n`cleave call local:{name}/greeter greet '[\"Ada\"]'`.")
         }
     };
-    let ingress = match is_http {
-        true => format!("\n[ingress]\nroot = \"{name}\""),
-        false => String::new(),
+    let mut settings = String::new();
+    if is_http && language.has_single_use_instances() && lacks(&format!("[handler.{name}]")) {
+        settings.push_str(&format!(
+            "\n[handler.{name}]\n# An instance of the JavaScript engine answers only one request.\npolicy = \"fresh\"\n"
+        ));
+    }
+    if is_root {
+        settings.push_str(&format!("\n[ingress]\nroot = \"{name}\"\n"));
+    }
+    let (dev_section, to_project, config) = match place.is_added {
+        true => (format!("[dev.{name}]"), "cd .. && ", "../cleave.toml"),
+        false => (format!("[dev]\nhandler = \"{name}\""), "", "cleave.toml"),
     };
     let usage = match interfaces.is_empty() {
         true => String::new(),
         false => usage_section(name, language, interfaces, needs_shop),
     };
-    let go_package = match is_http {
-        true => "service".to_owned(),
-        false => format!("export_local_{snake}_greeter"),
-    };
+    let go_package = if is_http { "service" } else { "greeting" };
     vec![
         ("name", name.to_string()),
         ("snake", snake),
         ("wit_imports", imports),
-        ("dev_options", dev_options.to_owned()),
+        ("dev_section", dev_section),
+        ("dev_command", format!("{to_project}cleave dev{dev_options}")),
+        ("config", config.to_owned()),
         ("try_it", try_it),
-        ("ingress", ingress),
+        ("settings", settings),
         ("usage", usage),
-        ("go_package", go_package),
+        ("go_package", go_package.to_owned()),
     ]
 }
 

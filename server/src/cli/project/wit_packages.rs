@@ -6,44 +6,58 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use protocol::InterfaceName;
+use protocol::{HandlerName, InterfaceName};
 use wit_component::WitPrinter;
-use wit_parser::{InterfaceId, PackageId, Resolve, SourceMap};
+use wit_parser::{InterfaceId, PackageId, PackageName, Resolve, SourceMap, WorldItem};
 
+use super::Build;
 use crate::embedded;
 
 /// Interface of web services.
 const HTTP_HANDLER: &str = "wasi:http/incoming-handler";
-/// Comment above the interfaces of the WebAssembly System Interface.
-const WASI_LICENSE: &str =
-    "// Published by the WASI project under the Apache License 2.0 with the LLVM exception.\n";
+/// Interface with the error of a failed call.
+const CALL_TYPES: &str = "cleave:call/types";
+/// Name of the file in each folder of `wit/deps`.
+pub(super) const PACKAGE_FILE: &str = "package.wit";
+/// Beginning of the comment above the interfaces of the WebAssembly System Interface.
+pub(super) const WASI_NOTE: &str = "// Published by the WASI project";
+/// Packages of WASI that are published without a licence.
+const WITHOUT_LICENSE: [&str; 2] = ["blobstore", "messaging"];
+/// Beginning of the comment above the package of another handler of the project.
+pub(super) const COPY_NOTE: &str = "// A copy that `cleave dev` renews.";
 
 /// Parsed WIT packages.
-pub(super) struct WitPackages {
+pub(in crate::cli) struct WitPackages {
     resolve: Resolve,
+    /// Packages that handlers of the project define.
+    owners: BTreeMap<PackageName, HandlerName>,
 }
 
 /// An interface that a project imports.
-pub(super) struct Interface {
+pub(in crate::cli) struct Interface {
     /// Name with its version.
-    pub(super) id: String,
-    pub(super) namespace: String,
-    pub(super) package: String,
-    pub(super) name: String,
+    pub(in crate::cli) id: String,
+    pub(in crate::cli) namespace: String,
+    pub(in crate::cli) package: String,
+    pub(in crate::cli) name: String,
     /// True if the project has another interface with the same name.
-    pub(super) is_ambiguous: bool,
+    pub(in crate::cli) is_ambiguous: bool,
     /// Functions, each with the number of its parameters.
-    pub(super) functions: Vec<(String, usize)>,
+    pub(in crate::cli) functions: Vec<(String, usize)>,
 }
 
 impl WitPackages {
     /// Returns the packages of Cleave, of the demo shop and of the published standards.
-    pub(super) fn embedded() -> Self {
-        let mut folders: BTreeMap<&str, SourceMap> = BTreeMap::new();
-        for file in embedded::wit() {
+    pub(in crate::cli) fn embedded() -> Self {
+        let mut folders: BTreeMap<_, SourceMap> = BTreeMap::new();
+        let templates = embedded::templates().iter();
+        let standards =
+            templates.filter(|file| file.path.starts_with("deps/") && file.path.ends_with(".wit"));
+        let files = embedded::wit().iter().map(|file| ("", file));
+        for (origin, file) in files.chain(standards.map(|file| ("templates", file))) {
             let folder = file.path.rsplit_once('/').map_or("", |(folder, _)| folder);
             folders
-                .entry(folder)
+                .entry((origin, folder))
                 .or_default()
                 .push_str(file.path, file.text());
         }
@@ -55,11 +69,25 @@ impl WitPackages {
         let mut resolve = Resolve::new();
         let pushed = resolve.push_groups(main, groups.collect());
         pushed.expect("the embedded WIT has all its dependencies");
-        Self { resolve }
+        Self {
+            resolve,
+            owners: BTreeMap::new(),
+        }
+    }
+
+    /// Adds the packages in the WIT folder of a handler of the project.
+    pub(in crate::cli) fn add_handler(&mut self, build: &Build) -> Result<(), String> {
+        let (resolve, package) = read_folder(build)?;
+        self.owners
+            .insert(resolve.packages[package].name.clone(), build.handler.clone());
+        self.resolve
+            .merge(resolve)
+            .map(drop)
+            .map_err(|error| format!("{error:#}"))
     }
 
     /// Adds the packages of a handler. `wit` is the text that the API returns for it.
-    pub(super) fn add(&mut self, wit: &str) -> Result<(), String> {
+    pub(in crate::cli) fn add(&mut self, wit: &str) -> Result<(), String> {
         // The text begins with the world, which refers to interfaces of WASI that it does not contain.
         let packages = wit.find("\npackage ").map_or("", |start| &wit[start..]);
         let mut resolve = Resolve::new();
@@ -71,7 +99,7 @@ impl WitPackages {
     }
 
     /// Changes the version of the WASI interfaces to `0.2.PATCH`, for tools that support only that one.
-    pub(super) fn set_wasi_patch(&mut self, patch: u64) {
+    pub(in crate::cli) fn set_wasi_patch(&mut self, patch: u64) {
         let current = self.wasi_version();
         for (_, package) in &mut self.resolve.packages {
             if let Some(version) = &mut package.name.version
@@ -84,30 +112,54 @@ impl WitPackages {
     }
 
     /// Returns the version of `wasi:http`, which most packages of WASI share.
-    pub(super) fn wasi_version(&self) -> String {
+    pub(in crate::cli) fn wasi_version(&self) -> String {
         let http = self.resolve.interfaces[self.http_handler()].package;
         let http = http.and_then(|package| self.resolve.packages[package].name.version.as_ref());
         http.map_or_else(String::new, ToString::to_string)
     }
 
     /// Returns the interface of web services.
-    pub(super) fn http_handler(&self) -> InterfaceId {
+    pub(in crate::cli) fn http_handler(&self) -> InterfaceId {
         let name = InterfaceName::parse(HTTP_HANDLER).expect("this is an interface name");
         self.find(&name).expect("`wasi:http` is embedded")
     }
 
-    /// Returns an interface that can be used where `name` is asked for.
-    pub(super) fn find(&self, name: &InterfaceName) -> Option<InterfaceId> {
-        let mut interfaces = self.resolve.interfaces.iter().map(|(id, _)| id);
-        interfaces.find(|id| {
-            let found = self.resolve.id_of(*id);
-            let found = found.and_then(|found| InterfaceName::parse(&found).ok());
-            found.is_some_and(|found| name.covers(&found))
-        })
+    /// Returns the interface with the error of a failed call.
+    pub(in crate::cli) fn call_types(&self) -> InterfaceId {
+        let name = InterfaceName::parse(CALL_TYPES).expect("this is an interface name");
+        self.find(&name).expect("`cleave:call` is embedded")
+    }
+
+    /// Returns an interface that can be used where `name` is asked for. WASI 0.3 comes last, because few tools support
+    /// it.
+    pub(in crate::cli) fn find(&self, name: &InterfaceName) -> Option<InterfaceId> {
+        let interfaces = self.resolve.interfaces.iter().filter_map(|(id, _)| {
+            let found = InterfaceName::parse(&self.resolve.id_of(id)?).ok()?;
+            name.covers(&found).then(|| (is_wasi_0_3(found.as_str()), id))
+        });
+        interfaces.min().map(|(_, id)| id)
+    }
+
+    /// Returns those of the interfaces that are known in exactly their version. WASI 0.2 gets the version that they name.
+    pub(super) fn find_exactly(&mut self, names: &[(PackageName, String)]) -> Vec<InterfaceId> {
+        let wasi = names.iter().filter(|(package, _)| package.namespace == "wasi");
+        let mut versions = wasi.filter_map(|(package, _)| package.version.as_ref());
+        if let Some(version) = versions.find(|version| version.minor == 2 && version.pre.is_empty()) {
+            self.set_wasi_patch(version.patch);
+        }
+        let found = names.iter().filter_map(|(name, interface)| {
+            let mut packages = self
+                .resolve
+                .packages
+                .iter()
+                .filter(|(_, package)| package.name == *name);
+            packages.find_map(|(_, package)| package.interfaces.get(interface).copied())
+        });
+        found.collect()
     }
 
     /// Returns the names of all interfaces, without versions.
-    pub(super) fn interface_names(&self) -> Vec<String> {
+    pub(in crate::cli) fn interface_names(&self) -> Vec<String> {
         let names = self.resolve.interfaces.iter();
         names
             .filter_map(|(id, _)| self.resolve.id_of(id))
@@ -116,7 +168,7 @@ impl WitPackages {
     }
 
     /// Describes an imported interface. `roots` are all interfaces that the project uses itself.
-    pub(super) fn describe(&self, id: InterfaceId, roots: &[InterfaceId]) -> Interface {
+    pub(in crate::cli) fn describe(&self, id: InterfaceId, roots: &[InterfaceId]) -> Interface {
         let interface = &self.resolve.interfaces[id];
         let package = interface
             .package
@@ -140,8 +192,8 @@ impl WitPackages {
         }
     }
 
-    /// Returns the files below `wit/deps` for a project that uses the interfaces in `roots`, with their paths.
-    pub(super) fn files(&mut self, roots: &[InterfaceId]) -> Vec<(String, String)> {
+    /// Returns the files for a handler that uses the interfaces in `roots`, with their paths below its WIT folder.
+    pub(in crate::cli) fn files(&mut self, roots: &[InterfaceId]) -> Vec<(String, String)> {
         let mut roots = roots.to_vec();
         for id in self.with_dependencies(&roots) {
             let package = self.resolve.interfaces[id].package;
@@ -169,17 +221,18 @@ impl WitPackages {
             .version
             .as_ref()
             .map_or_else(String::new, |version| format!("-{version}"));
-        let path = format!("wit/deps/{}-{}{version}/package.wit", name.namespace, name.name);
+        let path = format!("deps/{}-{}{version}/{PACKAGE_FILE}", name.namespace, name.name);
         let mut printer = WitPrinter::default();
         printer
             .print(&self.resolve, id, &[])
             .expect("a parsed package can be printed");
-        let license = if name.namespace == "wasi" {
-            WASI_LICENSE
-        } else {
-            ""
+        let note = match self.owners.get(name) {
+            Some(owner) => format!("{COPY_NOTE} Change the original in the handler `{owner}`.\n"),
+            None if name.namespace != "wasi" => String::new(),
+            None if WITHOUT_LICENSE.contains(&name.name.as_str()) => format!("{WASI_NOTE}.\n"),
+            None => format!("{WASI_NOTE} under the Apache License 2.0 with the LLVM exception.\n"),
         };
-        (path, format!("{license}{}", printer.output))
+        (path, format!("{note}{}", printer.output))
     }
 
     /// Returns the interfaces and all others whose types they use.
@@ -192,5 +245,33 @@ impl WitPackages {
             }
         }
         used
+    }
+}
+
+/// Returns true for an interface of WASI 0.3, which needs async functions.
+pub(in crate::cli) fn is_wasi_0_3(interface: &str) -> bool {
+    interface.starts_with("wasi:") && interface.contains("@0.3.")
+}
+
+/// Returns the interfaces that the worlds of a handler of the project export. A handler without WIT has none.
+pub(in crate::cli) fn exports(build: &Build) -> Result<Vec<InterfaceName>, String> {
+    if !build.wit().exists() {
+        return Ok(Vec::new());
+    }
+    let (resolve, package) = read_folder(build)?;
+    let worlds = resolve.packages[package].worlds.values();
+    let items = worlds.flat_map(|world| resolve.worlds[*world].exports.values());
+    let names = items.filter_map(|item| match item {
+        WorldItem::Interface { id, .. } => InterfaceName::parse(&resolve.id_of(*id)?).ok(),
+        _ => None,
+    });
+    Ok(names.collect())
+}
+
+fn read_folder(build: &Build) -> Result<(Resolve, PackageId), String> {
+    let mut resolve = Resolve::new();
+    match resolve.push_path(build.wit()) {
+        Ok((package, _)) => Ok((resolve, package)),
+        Err(error) => Err(resolve.render_error(&error)),
     }
 }

@@ -1,4 +1,4 @@
-package export_local_{{snake}}_greeter
+package greeting
 
 import "testing"
 

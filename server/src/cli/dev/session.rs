@@ -1,0 +1,251 @@
+//! `Session`: builds the handlers of a project and deploys them to a node, again and again.
+//!
+//! Builds run one after the other, because they share the terminal. A failed one does not hold up the others.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Instant;
+
+use protocol::HandlerName;
+use protocol::api::handlers::Handler;
+use protocol::api::{Page, Status};
+
+use super::activity::Activity;
+use super::sources::Sources;
+use super::watcher::{Change, Watcher};
+use super::{DevArgs, build, load};
+use crate::cli::SERVER;
+use crate::cli::client::Client;
+use crate::cli::error::Error;
+use crate::cli::output::{eprint_line, list, print};
+use crate::cli::project::{Build, Project, wit_deps};
+use crate::config::Config;
+use crate::embedded::is_shop_interface;
+
+/// The node that serves a project.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Target {
+    /// The node of `--server`.
+    Running,
+    /// A node that runs only the project.
+    Own,
+    /// A node that also runs the demo shop, which has the page at `/`.
+    WithShop,
+}
+
+pub(super) struct Session<'p> {
+    args: &'p DevArgs,
+    project: &'p Project,
+    /// URL of the node's API.
+    server: String,
+    client: Client,
+    target: Target,
+}
+
+/// What a session has deployed.
+#[derive(Default)]
+struct Deployments {
+    /// Handlers that have served.
+    served: BTreeSet<HandlerName>,
+    /// Handlers whose last version the node has refused, with the reason.
+    refused: BTreeMap<HandlerName, Error>,
+}
+
+impl<'p> Session<'p> {
+    pub(super) fn new(args: &'p DevArgs, project: &'p Project, server: &str, target: Target) -> Self {
+        Self {
+            args,
+            project,
+            server: server.to_owned(),
+            client: Client::new(server),
+            target,
+        }
+    }
+
+    /// Runs until the configuration changes, and returns the changed project. Fails if the node cannot be reached.
+    pub(super) async fn run(&self) -> Result<Project, Error> {
+        let watcher = Watcher::start(self.project)?;
+        let status: Status = self.client.get("status").await?;
+        let handlers: Vec<_> = self.project.chosen().map(|build| build.handler.clone()).collect();
+        let activity = Activity::new(&self.client, &self.server, &handlers);
+        tokio::select! {
+            changed = self.rebuild(&status, &watcher, &handlers) => changed,
+            Err(error) = activity.print() => Err(error),
+        }
+    }
+
+    async fn rebuild(
+        &self,
+        status: &Status,
+        watcher: &Watcher,
+        all: &[HandlerName],
+    ) -> Result<Project, Error> {
+        let mut deployments = Deployments::default();
+        let mut changes: BTreeSet<_> = all.iter().cloned().map(Change::Sources).collect();
+        // The file was not watched while the node started.
+        changes.insert(Change::Config);
+        loop {
+            if let Err(error) = wit_deps::update(self.project) {
+                eprint_line(&error.to_string());
+            }
+            changes.extend(watcher.settled().await);
+            if changes.remove(&Change::Config)
+                && let Some(project) = self.changed_project().await?
+            {
+                return Ok(project);
+            }
+            if !changes.is_empty() {
+                let before = deployments.served.clone();
+                let has_failed = self.update(&changes, &mut deployments).await?;
+                self.print_handlers(status, &before, &deployments.served).await?;
+                if has_failed {
+                    eprint_line("waiting for a change");
+                }
+            }
+            changes = watcher.changed().await;
+        }
+    }
+
+    /// Returns the project if its configuration is different now, and can be used.
+    async fn changed_project(&self) -> Result<Option<Project>, Error> {
+        if Config::load(&self.args.config).is_ok_and(|config| config == self.project.config) {
+            return Ok(None);
+        }
+        let file = self.args.config.display();
+        match load(self.args).await {
+            Ok(project) => print(&format!("`{file}` has changed; starting again\n")).map(|()| Some(project)),
+            Err(error) => {
+                eprint_line(&format!(
+                    "{error}\nthe former settings stay until `{file}` is saved again"
+                ));
+                Ok(None)
+            }
+        }
+    }
+
+    /// Builds and deploys the changed handlers. Returns true if one has failed.
+    async fn update(&self, changes: &BTreeSet<Change>, deployments: &mut Deployments) -> Result<bool, Error> {
+        let mut has_failed = false;
+        let is_changed = |build: &&Build| changes.contains(&Change::Sources(build.handler.clone()));
+        for build in self.project.chosen().filter(is_changed) {
+            let (name, began) = (&build.handler, Instant::now());
+            let sources = Sources::read(self.project, build);
+            if !sources.are_built() {
+                print(&format!("building {name}\n"))?;
+                deployments.refused.remove(name);
+                if let Err(error) = build::run(build).await {
+                    eprint_line(&build.locate(error).to_string());
+                    has_failed = true;
+                    continue;
+                }
+                sources.set_built();
+            } else if deployments.served.contains(name) {
+                continue;
+            } else {
+                print(&format!("{name} has not changed since its last build\n"))?;
+            }
+            self.deploy(build, began, deployments).await?;
+        }
+        // After a change of an interface, the node accepts the new provider only when its callers are new too.
+        let mut refused_before = usize::MAX;
+        while deployments.served.len() > 1 && deployments.refused.len() < refused_before {
+            refused_before = deployments.refused.len();
+            for build in self.project.chosen() {
+                if deployments.refused.contains_key(&build.handler) {
+                    self.deploy(build, Instant::now(), deployments).await?;
+                }
+            }
+        }
+        for (name, error) in &deployments.refused {
+            eprint_line(&format!("{name}: {error}"));
+        }
+        Ok(has_failed || !deployments.refused.is_empty())
+    }
+
+    async fn deploy(
+        &self,
+        build: &Build,
+        began: Instant,
+        deployments: &mut Deployments,
+    ) -> Result<(), Error> {
+        let name = &build.handler;
+        let deployed = match build::component(build) {
+            Ok(component) => self.client.deploy(name, component.into()).await,
+            Err(error) => Err(error),
+        };
+        match deployed {
+            Ok(Handler { version, .. }) => {
+                deployments.refused.remove(name);
+                deployments.served.insert(name.clone());
+                let seconds = began.elapsed().as_secs_f64();
+                print(&format!("{name} serves version {version} after {seconds:.1} s\n"))
+            }
+            Err(error) => {
+                deployments.refused.insert(name.clone(), error);
+                Ok(())
+            }
+        }
+    }
+
+    /// Prints the missing imports of the handlers that serve, and the links of those that did not serve before.
+    async fn print_handlers(
+        &self,
+        status: &Status,
+        before: &BTreeSet<HandlerName>,
+        served: &BTreeSet<HandlerName>,
+    ) -> Result<(), Error> {
+        let handlers: Page<Handler> = self.client.get("handlers").await?;
+        let mut text = String::new();
+        for handler in handlers
+            .items
+            .iter()
+            .filter(|handler| served.contains(&handler.name))
+        {
+            self.print_missing_imports(handler);
+            if !before.contains(&handler.name) {
+                text.push_str(&self.links(handler, status));
+            }
+        }
+        if !text.is_empty() && self.server != SERVER {
+            text.push_str(&format!(
+                "  option   --server {} (add it to `cleave call` and other commands)\n",
+                self.server
+            ));
+        }
+        print(&text)
+    }
+
+    fn print_missing_imports(&self, handler: &Handler) {
+        for missing in &handler.missing {
+            eprint_line(&format!(
+                "no handler provides `{}` for {}: {}",
+                missing.interface, handler.name, missing.reason
+            ));
+        }
+        let mut missing = handler.missing.iter();
+        let needs_shop = missing.any(|missing| is_shop_interface(missing.interface.as_str()));
+        if needs_shop && self.target == Target::Own {
+            eprint_line("the demo shop provides such interfaces; `cleave dev --shop` runs it too");
+        }
+    }
+
+    fn links(&self, handler: &Handler, status: &Status) -> String {
+        let name = &handler.name;
+        let mut text = String::new();
+        if self.project.chosen().count() > 1 {
+            text.push_str(&format!("{name}\n"));
+        }
+        if handler.http {
+            let is_root = self.target == Target::Own && self.project.config.ingress.root == *name;
+            let path = match is_root {
+                true => "/".to_owned(),
+                false => format!("/~{name}/"),
+            };
+            text.push_str(&format!("  page     http://{}{path}\n", status.ingress));
+        }
+        if !handler.exports.is_empty() {
+            let exports = handler.exports.iter().map(|export| export.interface.as_str());
+            text.push_str(&format!("  exports  {}\n", list(exports)));
+        }
+        text + &format!("  handler  {}/handlers/{name}\n", self.server)
+    }
+}

@@ -1,0 +1,82 @@
+//! `Addition`: the change of a project's `cleave.toml` that adds a handler.
+//!
+//! The sections of the handler are appended, so comments and the order of the file stay as they are.
+
+use std::fs::{self, OpenOptions};
+use std::io::Write as _;
+use std::path::Path;
+
+use protocol::HandlerName;
+
+use crate::atomic_file;
+use crate::cli::error::Error;
+use crate::cli::output::eprint_line;
+use crate::cli::project::{CONFIG, Project};
+use crate::config::{Config, Dev};
+
+/// A checked change that is not written yet.
+pub(super) struct Addition {
+    /// The text of the file before, and its encoding. `None` for a new project.
+    before: Option<(String, &'static str)>,
+    appended: String,
+}
+
+/// Returns the project in the current directory, if the handler can be added to it. An empty directory has none yet.
+pub(super) fn open_project(name: &HandlerName) -> Result<Option<Project>, Error> {
+    if Dev::KEYS.contains(&name.as_str()) {
+        return Err(Error::Usage(format!(
+            "`{name}` is a key of `[dev]`, so there can be no section `[dev.{name}]`; choose another name"
+        )));
+    }
+    let is_hidden = |entry: fs::DirEntry| entry.file_name().as_encoded_bytes().starts_with(b".");
+    if fs::read_dir(".").is_ok_and(|entries| entries.flatten().all(is_hidden)) {
+        return Ok(None);
+    }
+    let project = Project::load(Path::new(CONFIG))?;
+    match project.find(name) {
+        Some(_) => Err(Error::Failed(format!(
+            "the project already has a handler `{name}`; choose another name"
+        ))),
+        None => Ok(Some(project)),
+    }
+}
+
+impl Addition {
+    /// Checks that the configuration of the project is valid with the sections.
+    pub(super) fn new(project: Option<&Project>, sections: &str) -> Result<Self, Error> {
+        let before = project.map(Project::text).transpose()?;
+        let text = before.as_ref().map_or("", |(text, _)| text.as_str());
+        let separator = match text.chars().next_back() {
+            None => "",
+            Some('\n') => "\n",
+            Some(_) => "\n\n",
+        };
+        let mut appended = format!("{separator}{sections}");
+        if text.contains("\r\n") {
+            appended = appended.replace('\n', "\r\n");
+        }
+        if let Err(problems) = Config::parse(&format!("{text}{appended}")) {
+            let reason = problems.first().map_or("", |problem| problem.reason.as_str());
+            return Err(Error::Failed(format!(
+                "`{CONFIG}` would be invalid ({reason}); change it so that these sections can follow at its end:\n\n{sections}"
+            )));
+        }
+        Ok(Self { before, appended })
+    }
+
+    pub(super) fn write(&self) -> Result<(), Error> {
+        let written = match &self.before {
+            None if Path::new(".gitignore").exists() => fs::write(CONFIG, &self.appended),
+            None => fs::write(CONFIG, &self.appended).and_then(|()| fs::write(".gitignore", "/.cleave/\n")),
+            Some((_, "UTF-8")) => {
+                let file = OpenOptions::new().append(true).open(CONFIG);
+                file.and_then(|mut file| file.write_all(self.appended.as_bytes()))
+            }
+            Some((text, encoding)) => {
+                eprint_line(&format!("`{CONFIG}` was in {encoding}, and is now in UTF-8"));
+                atomic_file::write(Path::new(CONFIG), format!("{text}{}", self.appended).as_bytes())
+            }
+        };
+        written.map_err(|error| Error::Failed(format!("cannot write `{CONFIG}`: {error}")))
+    }
+}
