@@ -93,6 +93,8 @@ pub struct Reply {
     pub stages: Option<CalleeStages>,
     /// The duration of step 2 in ns, measured by the sending node until the frame was written. 0 for a local call.
     pub sent_ns: u64,
+    /// The time in ns for which the call waited until its connection was open. It is not part of `sent_ns`.
+    pub connect_ns: u64,
     /// The caller's span. It ends when it is dropped, so keep it until the caller has lowered the value.
     pub span: Option<OpenSpan>,
     /// The body that follows the value. Dropping it cancels the call.
@@ -107,6 +109,7 @@ impl Reply {
             is_err: false,
             stages: None,
             sent_ns: 0,
+            connect_ns: 0,
             span: None,
             body: None,
         }

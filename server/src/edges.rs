@@ -8,6 +8,7 @@
 //! `history` keeps the last hour, and `costs` breaks down the latency of calls. Not here: queues of edges, which the
 //! API adds.
 
+mod active_routes;
 mod aggregate;
 pub mod costs;
 mod counters;
@@ -29,13 +30,14 @@ use protocol::api::history::{History as PastHour, PlacementSnapshot};
 use protocol::api::nodes::Node;
 use protocol::api::placement::PlacementStatus;
 use protocol::builtin::settings;
-use protocol::control::EdgeMetrics;
+use protocol::control::{EdgeMetrics, Routes};
 use protocol::{HandlerName, InterfaceName, NodeName, Transport, edge_name};
 use rustc_hash::FxHashMap;
 
 use crate::clock::Clock;
 use crate::shutdown::Tasks;
 
+use active_routes::ActiveRoutes;
 use aggregate::Aggregate;
 pub use counters::EdgeCounters;
 use history::History;
@@ -59,6 +61,16 @@ impl EdgeKey {
     /// Returns the name that spans use: `checkout -> shop:email/email`.
     pub fn name(&self) -> String {
         edge_name(&self.caller, &self.interface)
+    }
+}
+
+impl From<&Edge> for EdgeKey {
+    fn from(edge: &Edge) -> Self {
+        Self {
+            caller: edge.caller.clone(),
+            callee: edge.callee.clone(),
+            interface: edge.interface.clone(),
+        }
     }
 }
 
@@ -95,6 +107,7 @@ pub struct Edges {
     clock: Clock,
     counters: RwLock<FxHashMap<EdgeKey, Arc<EdgeCounters>>>,
     aggregate: Mutex<Aggregate>,
+    routes: Mutex<ActiveRoutes>,
     history: Mutex<History>,
     is_full: AtomicBool,
 }
@@ -106,6 +119,7 @@ impl Edges {
             clock,
             counters: RwLock::default(),
             aggregate: Mutex::default(),
+            routes: Mutex::default(),
             history: Mutex::default(),
             is_full: AtomicBool::new(false),
         }
@@ -189,11 +203,30 @@ impl Edges {
     }
 
     /// Returns all edges that were called since the start, sorted by caller, callee and interface. Includes merged
-    /// nodes.
+    /// nodes. An edge has the transport of its next call.
     pub fn snapshot(&self) -> Vec<Edge> {
         let local = self.local_counters();
-        let mut aggregate = self.aggregate.lock();
-        aggregate.snapshot(&local, self.clock.steady_ns())
+        let mut edges = self.aggregate.lock().snapshot(&local, self.clock.steady_ns());
+        let routes = self.routes.lock();
+        for edge in &mut edges {
+            edge.transport = routes.transport(&EdgeKey::from(&*edge)).unwrap_or(edge.transport);
+        }
+        edges
+    }
+
+    /// Records the routes that this node has applied.
+    pub fn set_routes(&self, routes: &Arc<Routes>) {
+        self.routes.lock().replace(routes, self.clock.steady_ns());
+    }
+
+    /// Returns the time of the last change of the placement, in ns since the Unix epoch.
+    pub fn placed_since_unix_ns(&self) -> u64 {
+        let Some(since_ns) = self.routes.lock().since_ns() else {
+            return 0;
+        };
+        // The wall clock may have been set since then.
+        let age_ns = self.clock.steady_ns().saturating_sub(since_ns);
+        self.clock.unix_ns().saturating_sub(age_ns)
     }
 
     /// Returns the latencies of all edges. Includes merged nodes.

@@ -19,7 +19,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use http_body_util::BodyExt as _;
 use protocol::api::placement::REPLICAS_MAX;
-use protocol::span::{CallerStages, Stages, Value};
+use protocol::span::{CONNECT_NS, CallerStages, Stages, Value};
 use protocol::{
     CallError, ErrorCode, FunctionPath, HandlerName, SpanKind, SpanStatus, TraceContext, Transport, edge_name,
 };
@@ -78,6 +78,11 @@ impl Router {
     pub fn swap(&self, table: RouteTable) {
         let table = table.inherit_counters(&self.table.load());
         self.table.store(Arc::new(table));
+    }
+
+    /// Returns the counters of this node's calls.
+    pub(crate) fn edges(&self) -> &Edges {
+        &self.edges
     }
 
     /// Returns the injected faults of this node. Call [`apply_faults`](Self::apply_faults) after a change.
@@ -548,8 +553,15 @@ fn close_span(
     let ns = |duration: Duration| duration.as_nanos() as u64;
     let callee = reply.stages.unwrap_or_default();
     // The callee may start to read before the sender sees its write complete. The overlap counts as the callee's.
-    let send_ns = (ns(send) + reply.sent_ns).min(ns(latency).saturating_sub(callee.total));
+    let on_way_ns = ns(latency)
+        .saturating_sub(reply.connect_ns)
+        .saturating_sub(callee.total);
+    let send_ns = (ns(send) + reply.sent_ns).min(on_way_ns);
     let record = span.span_mut();
+    if reply.connect_ns > 0 {
+        let waited = Value::Int(reply.connect_ns as i64);
+        record.attributes.push((CONNECT_NS.into(), waited));
+    }
     let bytes = |count: usize| Value::Int(count as i64);
     record.attributes.extend([
         (fields::ARGS_BYTES.into(), bytes(call.bytes_sent() as usize)),
@@ -561,7 +573,7 @@ fn close_span(
     record.stages = Some(Stages::Caller(CallerStages {
         lift: call.lift_ns,
         send: send_ns,
-        travel: ns(latency).saturating_sub(send_ns).saturating_sub(callee.total),
+        travel: on_way_ns - send_ns,
         // Time since the reply arrived belongs to step 9, which starts here.
         lower: ns(entered.elapsed().saturating_sub(latency)),
         callee,

@@ -18,6 +18,9 @@ pub const LOGS_MAX: usize = 64;
 /// Maximum length of a log line. Longer ones are truncated.
 pub const LOG_BYTES_MAX: usize = 1024;
 
+/// Attribute of a call that waited for its connection to open, with that time in ns. It is part of no other stage.
+pub const CONNECT_NS: &str = "cleave.stage.connect_ns";
+
 /// Span kind of OpenTelemetry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -158,6 +161,12 @@ pub struct Span {
 }
 
 impl Span {
+    /// Returns the time for which a call waited between steps 1 and 2, until its connection was open. It is 0 for most
+    /// calls, and is an attribute because [`CallerStages`] has a fixed encoding between nodes and in the store.
+    pub fn connect_ns(&self) -> u64 {
+        self.int_attribute(CONNECT_NS).map_or(0, |ns| ns.max(0) as u64)
+    }
+
     /// Returns the text of an attribute.
     pub fn text_attribute(&self, key: &str) -> Option<&Arc<str>> {
         self.attributes.iter().find_map(|(name, value)| match value {

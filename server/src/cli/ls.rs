@@ -208,7 +208,7 @@ fn edges(edges: &[Edge]) -> String {
     table.render()
 }
 
-/// Returns the transport of an edge's last call, with its network emulation. Marks configured options without effect.
+/// Returns the transport of an edge, with its network emulation. Marks configured options without effect.
 fn via(transport: Transport, configured: Option<TransportOptions>) -> String {
     let name = transport.as_str();
     let Some(configured) = configured else {

@@ -1,8 +1,8 @@
 //! Cost report: breaks down the latency of each edge's calls and estimates it for other transports. Pure.
 //!
-//! Promises: a sample contains only calls that used the current transport, and states their number. Concurrent calls
-//! count once in a share. An estimate states its source: calls of the edge itself, calls of other edges, or the
-//! benchmark. The caller chooses the stored requests.
+//! Promises: a sample contains only calls of the current placement, and states their number. A call belongs to one edge
+//! only. Concurrent calls count once in a share. An estimate states its source: calls of the edge itself, calls of other
+//! edges, or the benchmark. The caller chooses the stored requests.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -32,7 +32,19 @@ const BENCHMARK_ROUND_TRIP_NS: [(TransportChoice, u64); 5] = [
     (TransportChoice::Quic, 145_000),
 ];
 
+/// A stored request.
+#[derive(Debug, Clone)]
+pub struct Request {
+    pub start_unix_ns: u64,
+    pub duration_ns: u64,
+    /// True for the delivery of a message. Its calls count, but as a part of the request that sent the message.
+    pub is_continuation: bool,
+    /// Client spans.
+    pub calls: Vec<Span>,
+}
+
 /// A stored call along an edge.
+#[derive(Clone)]
 struct StoredCall<'a> {
     request: usize,
     span: &'a Span,
@@ -42,80 +54,101 @@ struct StoredCall<'a> {
 /// Calls of one edge by transport.
 type CallsByTransport<'a> = BTreeMap<Transport, Vec<StoredCall<'a>>>;
 
-/// Creates the report for these edges from stored requests, each given as its duration in ns and its spans.
-pub fn cost_report(edges: Vec<Edge>, requests: &[(u64, Vec<Span>)]) -> EdgeCosts {
-    report(edges, &calls_by_edge(requests), requests)
+/// Creates the report for these edges. Requests before `since_unix_ns` are of earlier placements, and serve only for
+/// estimates.
+pub fn cost_report(edges: Vec<Edge>, requests: &[Request], since_unix_ns: u64) -> EdgeCosts {
+    let mut by_edge = calls_by_edge(&edges, requests);
+    let is_current = |request: &Request| request.start_unix_ns >= since_unix_ns;
+    for (edge, by_transport) in edges.iter().zip(&mut by_edge) {
+        if let Some(calls) = by_transport.get_mut(&edge.transport) {
+            calls.retain(|call| is_current(&requests[call.request]));
+        }
+    }
+    let current = requests.iter().filter(|request| is_current(request));
+    let current = current.filter(|request| !request.is_continuation).count();
+    report(edges, &by_edge, requests, current)
 }
 
 /// Creates the report of a period in the past. Edges may use other transports now, so each edge gets the one that most of
 /// its stored calls used.
-pub fn cost_report_for_period(mut edges: Vec<Edge>, requests: &[(u64, Vec<Span>)]) -> EdgeCosts {
-    let by_edge = calls_by_edge(requests);
-    for edge in &mut edges {
-        let name = edge_name(&edge.caller, &edge.interface);
-        let by_transport = by_edge.get(name.as_str()).into_iter().flatten();
-        if let Some((transport, _)) = by_transport.max_by_key(|(_, calls)| calls.len()) {
+pub fn cost_report_for_period(mut edges: Vec<Edge>, requests: &[Request]) -> EdgeCosts {
+    let by_edge = calls_by_edge(&edges, requests);
+    for (edge, by_transport) in edges.iter_mut().zip(&by_edge) {
+        if let Some((transport, _)) = by_transport.iter().max_by_key(|(_, calls)| calls.len()) {
             edge.transport = *transport;
         }
     }
-    report(edges, &by_edge, requests)
+    let current = requests.iter().filter(|request| !request.is_continuation).count();
+    report(edges, &by_edge, requests, current)
 }
 
-fn calls_by_edge(requests: &[(u64, Vec<Span>)]) -> HashMap<&str, CallsByTransport<'_>> {
-    let mut by_edge: HashMap<&str, CallsByTransport<'_>> = HashMap::new();
-    for (request, (_, spans)) in requests.iter().enumerate() {
-        for span in spans {
-            let (Some(edge), Some(transport), Some(stages)) =
-                (edge_name_of_span(span), span.transport, caller_stages(span))
-            else {
-                continue;
-            };
-            let by_transport = by_edge.entry(edge).or_default();
-            by_transport.entry(transport).or_default().push(StoredCall {
-                request,
-                span,
-                stages,
-            });
+/// Returns the stored calls of each edge, in the order of `edges`.
+fn calls_by_edge<'a>(edges: &[Edge], requests: &'a [Request]) -> Vec<CallsByTransport<'a>> {
+    let names: Vec<String> = edges
+        .iter()
+        .map(|edge| edge_name(&edge.caller, &edge.interface))
+        .collect();
+    // Spans do not have the version of an interface. Of edges that differ only in it, the busiest gets the calls.
+    let mut order: Vec<usize> = (0..edges.len()).collect();
+    order.sort_by(|a, b| edges[*a].rate_per_s.total_cmp(&edges[*b].rate_per_s));
+    let key = |index: usize| ((names[index].as_str(), &edges[index].callee), index);
+    let indexes: HashMap<(&str, &HandlerName), usize> = order.into_iter().map(key).collect();
+    let mut by_edge = vec![CallsByTransport::new(); edges.len()];
+    for (request, stored) in requests.iter().enumerate() {
+        for span in &stored.calls {
+            let key = edge_name_of_span(span).zip(span.peer.as_ref());
+            let index = key.and_then(|key| indexes.get(&key).copied());
+            if let (Some(index), Some(transport), Some(stages)) = (index, span.transport, caller_stages(span))
+            {
+                let calls = by_edge[index].entry(transport).or_default();
+                calls.push(StoredCall {
+                    request,
+                    span,
+                    stages,
+                });
+            }
         }
     }
     by_edge
 }
 
+/// `current` is the number of requests that the samples come from.
 fn report(
     edges: Vec<Edge>,
-    by_edge: &HashMap<&str, CallsByTransport<'_>>,
-    requests: &[(u64, Vec<Span>)],
+    by_edge: &[CallsByTransport<'_>],
+    requests: &[Request],
+    current: usize,
 ) -> EdgeCosts {
     let medians = medians(by_edge);
-    let durations: Vec<u64> = requests.iter().map(|(duration, _)| *duration).collect();
-    let calls = by_edge.values().flat_map(BTreeMap::values).map(Vec::len).sum();
+    let durations: Vec<u64> = requests.iter().map(|request| request.duration_ns).collect();
+    let sampled = edges.iter().zip(by_edge);
+    let sampled: Vec<&[StoredCall<'_>]> = sampled
+        .map(|(edge, by_transport)| calls_over(by_transport, edge.transport))
+        .collect();
+    let handlers = requests_by_handler(&edges, &sampled);
+    let costs = edges.into_iter().enumerate();
     EdgeCosts {
         now_unix_ms: 0,
-        requests: count(requests.len()),
-        calls: count(calls),
-        handlers: requests_by_handler(&edges, by_edge),
-        edges: edges
-            .into_iter()
-            .map(|edge| {
-                let name = edge_name(&edge.caller, &edge.interface);
-                edge_costs(edge, by_edge.get(name.as_str()), (&name, &medians), &durations)
-            })
+        requests: count(current),
+        calls: count(sampled.iter().map(|calls| calls.len()).sum()),
+        handlers,
+        edges: costs
+            .map(|(index, edge)| edge_costs(edge, &by_edge[index], (index, &medians), &durations))
             .collect(),
     }
 }
 
+fn calls_over<'c, 'a>(by_transport: &'c CallsByTransport<'a>, transport: Transport) -> &'c [StoredCall<'a>] {
+    by_transport.get(&transport).map_or(&[], Vec::as_slice)
+}
+
 /// Counts the requests in which each handler called others or was called.
-fn requests_by_handler(
-    edges: &[Edge],
-    by_edge: &HashMap<&str, CallsByTransport<'_>>,
-) -> Vec<HandlerRequests> {
+fn requests_by_handler(edges: &[Edge], sampled: &[&[StoredCall<'_>]]) -> Vec<HandlerRequests> {
     let mut by_handler: BTreeMap<&HandlerName, BTreeSet<usize>> = BTreeMap::new();
-    for edge in edges {
-        let name = edge_name(&edge.caller, &edge.interface);
-        let calls = by_edge.get(name.as_str()).into_iter().flat_map(BTreeMap::values);
-        let requests: BTreeSet<usize> = calls.flatten().map(|call| call.request).collect();
+    for (edge, calls) in edges.iter().zip(sampled) {
         for handler in [&edge.caller, &edge.callee] {
-            by_handler.entry(handler).or_default().extend(&requests);
+            let requests = calls.iter().map(|call| call.request);
+            by_handler.entry(handler).or_default().extend(requests);
         }
     }
     let used = by_handler
@@ -128,19 +161,19 @@ fn requests_by_handler(
     .collect()
 }
 
-/// Median overhead by transport, for each edge with enough calls: (edge, median in ns, number of calls).
-type Medians = BTreeMap<Transport, Vec<(String, u64, usize)>>;
+/// Median overhead by transport, for each edge with enough calls: (index of the edge, median in ns, number of calls).
+type Medians = BTreeMap<Transport, Vec<(usize, u64, usize)>>;
 
-fn medians(by_edge: &HashMap<&str, CallsByTransport<'_>>) -> Medians {
+fn medians(by_edge: &[CallsByTransport<'_>]) -> Medians {
     let mut medians = Medians::new();
-    for (edge, by_transport) in by_edge {
+    for (edge, by_transport) in by_edge.iter().enumerate() {
         for (transport, calls) in by_transport
             .iter()
             .filter(|(_, calls)| calls.len() >= OTHER_CALLS_MIN)
         {
             let overhead_ns = overhead_percentile(calls, 500);
             let edges = medians.entry(*transport).or_default();
-            edges.push(((*edge).to_owned(), overhead_ns, calls.len()));
+            edges.push((edge, overhead_ns, calls.len()));
         }
     }
     medians
@@ -148,13 +181,13 @@ fn medians(by_edge: &HashMap<&str, CallsByTransport<'_>>) -> Medians {
 
 fn edge_costs(
     edge: Edge,
-    by_transport: Option<&CallsByTransport<'_>>,
-    others: (&str, &Medians),
+    by_transport: &CallsByTransport<'_>,
+    others: (usize, &Medians),
     durations: &[u64],
 ) -> EdgeCost {
     let per_call = |bytes: u64| bytes / edge.calls.max(1);
-    let current_calls = by_transport.and_then(|by_transport| by_transport.get(&edge.transport));
-    let sample = current_calls.map(|calls| sample(calls, durations));
+    let current_calls = calls_over(by_transport, edge.transport);
+    let sample = (!current_calls.is_empty()).then(|| sample(current_calls, durations));
     let transport_costs = match edge.transport {
         Transport::Queue => Vec::new(),
         _ => TransportChoice::ALL
@@ -237,17 +270,15 @@ fn busy_and_total_time(calls: &[&StoredCall<'_>]) -> (u64, u64) {
 
 fn transport_cost(
     choice: TransportChoice,
-    by_transport: Option<&CallsByTransport<'_>>,
-    (name, medians): (&str, &Medians),
+    by_transport: &CallsByTransport<'_>,
+    (edge, medians): (usize, &Medians),
     sample: Option<&CostSample>,
 ) -> TransportCost {
     let transport = choice.transport();
-    let own = by_transport
-        .and_then(|by_transport| by_transport.get(&transport))
-        .map_or(&[][..], Vec::as_slice);
+    let own = calls_over(by_transport, transport);
     let (overhead_ns, basis, calls) = if own.len() >= OWN_CALLS_MIN {
         (overhead_percentile(own, 500), EstimateSource::Edge, own.len())
-    } else if let Some((median, calls)) = median_of_other_edges(name, medians.get(&transport)) {
+    } else if let Some((median, calls)) = median_of_other_edges(edge, medians.get(&transport)) {
         (median, EstimateSource::Edges, calls)
     } else {
         (benchmark_estimate(choice, sample), EstimateSource::Benchmark, 0)
@@ -267,8 +298,8 @@ fn transport_cost(
 
 /// Returns the median of the other edges' medians, with the number of calls behind it. Each edge has the same weight,
 /// so that a busy edge with large arguments does not dominate.
-fn median_of_other_edges(name: &str, medians: Option<&Vec<(String, u64, usize)>>) -> Option<(u64, usize)> {
-    let others: Vec<_> = medians?.iter().filter(|(edge, ..)| edge != name).collect();
+fn median_of_other_edges(edge: usize, medians: Option<&Vec<(usize, u64, usize)>>) -> Option<(u64, usize)> {
+    let others: Vec<_> = medians?.iter().filter(|(other, ..)| *other != edge).collect();
     let mut overheads: Vec<u64> = others.iter().map(|(_, overhead, _)| *overhead).collect();
     let calls = others.iter().map(|(_, _, calls)| calls).sum();
     (!others.is_empty()).then(|| (median(&mut overheads), calls))
@@ -317,191 +348,4 @@ fn count(number: usize) -> u32 {
 }
 
 #[cfg(test)]
-mod tests {
-    use protocol::span::Value;
-    use protocol::{CalleeStages, NodeName, SpanId, TraceId};
-
-    use super::*;
-    use crate::clock::Clock;
-    use crate::edges::{CallStatus, CompletedCall, EdgeKey, Edges};
-
-    /// Creates a call that ran for `run` ns with an overhead of `carry` ns.
-    fn call(edge: &str, transport: Transport, (start, run, overhead): (u64, u64, u64)) -> Span {
-        let stages = CallerStages {
-            lift: 10,
-            send: 5,
-            travel: overhead - 30,
-            lower: 10,
-            callee: CalleeStages {
-                total: run + 5,
-                run,
-                decode: 5,
-                ..CalleeStages::default()
-            },
-        };
-        Span {
-            trace_id: TraceId(1),
-            span_id: SpanId(1),
-            parent_id: None,
-            kind: SpanKind::Client,
-            handler: HandlerName::parse("frontend").unwrap(),
-            node: NodeName::home(),
-            name: "shop:cart/cart.get".into(),
-            start_unix_ns: start,
-            duration_ns: run + overhead,
-            status: SpanStatus::Ok,
-            peer: None,
-            transport: Some(transport),
-            cold: None,
-            stages: Some(Stages::Caller(stages)),
-            link: None,
-            attributes: vec![(fields::EDGE.into(), Value::Text(edge.into()))],
-            logs: Vec::new(),
-        }
-    }
-
-    fn edges_with_calls(callees: &[(&str, Transport)]) -> Vec<Edge> {
-        let edges = Edges::new(Clock::test(1_000_000));
-        for (callee, transport) in callees {
-            let key = EdgeKey {
-                caller: HandlerName::parse("frontend").unwrap(),
-                callee: HandlerName::parse(callee).unwrap(),
-                interface: protocol::InterfaceName::parse(&format!("shop:{callee}/{callee}@0.1.0")).unwrap(),
-            };
-            let call = CompletedCall {
-                transport: *transport,
-                outcome: CallStatus::Ok,
-                latency_ns: 500,
-                bytes_in: 30,
-                bytes_out: 70,
-            };
-            edges.counters(&key).record(call);
-        }
-        edges.snapshot()
-    }
-
-    const CART: &str = "frontend -> shop:cart/cart";
-    const CATALOG: &str = "frontend -> shop:catalog/catalog";
-
-    #[test]
-    fn concurrent_calls_count_once_in_share() {
-        let spans = vec![
-            call(CART, Transport::Direct, (1_000, 60, 40)),
-            call(CART, Transport::Direct, (1_050, 60, 40)),
-            call(CART, Transport::Direct, (1_400, 60, 40)),
-        ];
-        let report = cost_report(
-            edges_with_calls(&[("cart", Transport::Direct)]),
-            &[(1_000, spans)],
-        );
-        assert_eq!((report.requests, report.calls), (1, 3));
-        let edge = &report.edges[0];
-        assert_eq!((edge.call_bytes, edge.reply_bytes), (30, 70));
-        let sample = edge.sample.as_ref().unwrap();
-        assert_eq!((sample.calls, sample.requests), (3, 1));
-        // The first two calls cover 150 ns and the third 100 ns, of 1,000 ns. Of 3 × 40 ns overhead, 250/300 count.
-        assert!((sample.share - 0.25).abs() < 1e-9, "{sample:?}");
-        assert!((sample.overhead_share - 0.1).abs() < 1e-9, "{sample:?}");
-        assert_eq!((sample.overhead_p50_ns, sample.p50.callee.run), (40, 60));
-        assert_eq!(sample.request_overhead_ns, 100);
-    }
-
-    #[test]
-    fn cost_prefers_own_calls_then_other_edges_then_benchmark() {
-        let six_calls = |edge, transport, overhead| {
-            (0..6).map(move |at| call(edge, transport, (at * 1_000, 60, overhead)))
-        };
-        let spans: Vec<Span> = six_calls(CART, Transport::Direct, 40)
-            .chain(six_calls(CATALOG, Transport::Direct, 50))
-            .chain(six_calls(CATALOG, Transport::Quic, 9_000))
-            .collect();
-        let edges = edges_with_calls(&[("cart", Transport::Direct), ("catalog", Transport::Quic)]);
-        let report = cost_report(edges, &[(100_000, spans)]);
-        let cost = |edge: usize, transport: TransportChoice| {
-            let result = report.edges[edge]
-                .transport_costs
-                .iter()
-                .find(|cost| cost.transport == transport);
-            result.cloned().unwrap()
-        };
-        let own = cost(0, TransportChoice::Direct);
-        assert_eq!(
-            (own.overhead_ns, own.request_ns, own.basis, own.calls),
-            (40, 0, EstimateSource::Edge, 6)
-        );
-        let others = cost(0, TransportChoice::Quic);
-        assert_eq!(
-            (others.overhead_ns, others.basis, others.calls),
-            (9_000, EstimateSource::Edges, 6)
-        );
-        assert_eq!(others.request_ns, 6 * (9_000 - 40));
-        let benchmark = cost(0, TransportChoice::Uds);
-        assert_eq!(
-            (benchmark.overhead_ns, benchmark.basis, benchmark.calls),
-            (52_720, EstimateSource::Benchmark, 0)
-        );
-        // The second edge has its own calls from the time when it used this transport.
-        let earlier = cost(1, TransportChoice::Direct);
-        assert_eq!((earlier.overhead_ns, earlier.basis), (50, EstimateSource::Edge));
-        assert!(earlier.request_ns < 0);
-    }
-
-    #[test]
-    fn period_uses_the_transport_of_its_calls() {
-        let request = |transport, overhead| (1_000, vec![call(CART, transport, (1, 60, overhead))]);
-        let requests = [
-            request(Transport::Quic, 900),
-            request(Transport::Quic, 900),
-            request(Transport::Direct, 40),
-            (1_000, Vec::new()),
-        ];
-        let edges = || edges_with_calls(&[("cart", Transport::Direct), ("catalog", Transport::Direct)]);
-        let past = cost_report_for_period(edges(), &requests);
-        let sample = past.edges[0].sample.as_ref().unwrap();
-        assert_eq!(past.edges[0].transport, Transport::Quic);
-        assert_eq!((sample.calls, sample.overhead_p50_ns), (2, 900));
-        let now = cost_report(edges(), &requests);
-        assert_eq!(now.edges[0].sample.as_ref().unwrap().overhead_p50_ns, 40);
-        // The catalog was not called.
-        let handlers = past.handlers.iter();
-        let handlers: Vec<_> = handlers
-            .map(|handler| (handler.name.as_str(), handler.requests))
-            .collect();
-        assert_eq!(handlers, [("cart", 3), ("frontend", 3)]);
-    }
-
-    #[test]
-    fn edge_without_calls_uses_benchmark() {
-        let report = cost_report(
-            edges_with_calls(&[("cart", Transport::Queue), ("catalog", Transport::Direct)]),
-            &[],
-        );
-        assert!(report.edges[0].transport_costs.is_empty() && report.edges[0].sample.is_none());
-        assert!(
-            report.edges[1]
-                .transport_costs
-                .iter()
-                .all(|cost| cost.basis == EstimateSource::Benchmark && cost.request_ns == 0)
-        );
-    }
-
-    #[test]
-    fn failed_calls_and_unrelated_spans_are_ignored() {
-        let failed_call = Span {
-            status: SpanStatus::Failed {
-                code: protocol::ErrorCode::Unreachable,
-                message: String::new(),
-            },
-            ..call(CART, Transport::Direct, (1, 60, 40))
-        };
-        let server_span = Span {
-            kind: SpanKind::Server,
-            ..call(CART, Transport::Direct, (1, 60, 40))
-        };
-        let report = cost_report(
-            edges_with_calls(&[("cart", Transport::Direct)]),
-            &[(1_000, vec![failed_call, server_span])],
-        );
-        assert_eq!((report.calls, report.edges[0].sample.clone()), (0, None));
-    }
-}
+mod tests;

@@ -114,6 +114,7 @@ impl LocalNode {
         self.access.apply(&self.quic, routes);
         let table = RouteTable::build(routes, |node, config| self.dispatch_target(routes, node, config));
         self.router.swap(table);
+        self.router.edges().set_routes(routes);
         self.schedule_unload(routes.generation);
     }
 

@@ -27,7 +27,8 @@ pub struct EdgeCosts {
     /// Time of the report on the clock of the home node, to which `since` and `until` refer.
     #[serde(default)]
     pub now_unix_ms: u64,
-    /// Number of stored requests that were analysed.
+    /// Number of stored requests of the active placement, or of the requested period, that were analysed. Deliveries of
+    /// their messages do not count as further requests.
     pub requests: u32,
     /// Number of stored calls with stages in these requests.
     pub calls: u32,
@@ -51,7 +52,7 @@ pub struct EdgeCost {
     pub caller: HandlerName,
     pub callee: HandlerName,
     pub interface: InterfaceName,
-    /// Transport of the last call.
+    /// Transport in the active placement, or in the requested period.
     pub transport: Transport,
     /// Transport settings of the active placement for this edge, if they differ from the defaults.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -77,7 +78,7 @@ pub struct EdgeCost {
     /// Queue of a queued edge.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub queue: Option<EdgeQueue>,
-    /// Statistics of stored calls that used the current transport, absent if there are none.
+    /// Statistics of the stored calls of the active placement, or of the requested period. Absent if there are none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sample: Option<CostSample>,
     /// Measured or estimated overhead on each transport, empty for queued edges.

@@ -55,7 +55,7 @@ pub struct Edge {
     pub caller: HandlerName,
     pub callee: HandlerName,
     pub interface: InterfaceName,
-    /// Transport of the last call.
+    /// Transport in the active placement; that of the last call if caller or callee no longer runs.
     pub transport: Transport,
     /// Transport settings of the active placement for this edge, if they differ from the defaults.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -76,7 +76,7 @@ pub struct Edge {
     pub bytes_in: u64,
     /// Total size of the results since the start.
     pub bytes_out: u64,
-    /// Latency as measured by the caller.
+    /// Latency as measured by the caller, of all calls since the start and so of all placements.
     pub latency_ns: Latency,
     /// Queue of a queued edge.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -1,12 +1,14 @@
 //! `edges/bill`: the cost report of all edges. The report of the newest requests is cached for all clients.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Json;
 use axum::extract::State;
 use protocol::api::edge_costs::{EdgeCosts, EdgeCostsQuery};
-use protocol::{Span, edge_name};
+use protocol::api::edges::Edge;
+use protocol::{HandlerName, edge_name};
 use tokio::time::Instant;
 
 use super::AppState;
@@ -34,9 +36,10 @@ pub(super) async fn show(
     if query != EdgeCostsQuery::default() {
         return Ok(Json(Arc::new(compute_for_period(&shared.context, query).await?)));
     }
+    let placed_ms = shared.context.edges.placed_since_unix_ns().div_ceil(1_000_000);
     let fresh = newest
         .as_ref()
-        .filter(|(computed, _)| computed.elapsed() < CACHE_TTL);
+        .filter(|(computed, report)| computed.elapsed() < CACHE_TTL && report.now_unix_ms > placed_ms);
     if let Some((_, report)) = fresh {
         return Ok(Json(Arc::clone(report)));
     }
@@ -46,14 +49,29 @@ pub(super) async fn show(
 }
 
 async fn compute(context: &Context) -> Result<EdgeCosts, Failure> {
+    // Read first, so that the report is older than a change of the placement that it may have missed.
+    let now_unix_ms = context.recorder.clock().now_ms();
+    let since_unix_ns = context.edges.placed_since_unix_ns();
     let listed = edge_list(context).await?;
-    let names: Vec<String> = listed
-        .iter()
-        .map(|edge| edge_name(&edge.caller, &edge.interface))
-        .collect();
-    let requests = context.traces.request_samples(&names).await?;
-    let costs = run_blocking(move || costs::cost_report(listed, &calls(requests))).await?;
-    Ok(with_time(context, costs))
+    let requests = context.traces.request_samples(search_keys(&listed)).await?;
+    let costs = run_blocking(move || costs::cost_report(listed, &stored(requests), since_unix_ns)).await?;
+    Ok(EdgeCosts { now_unix_ms, ..costs })
+}
+
+/// Returns the name of each edge, with its callee if the name alone also stands for other edges.
+fn search_keys(edges: &[Edge]) -> Vec<(String, Option<HandlerName>)> {
+    let mut callees: BTreeMap<String, Vec<&HandlerName>> = BTreeMap::new();
+    for edge in edges {
+        let name = edge_name(&edge.caller, &edge.interface);
+        callees.entry(name).or_default().push(&edge.callee);
+    }
+    let keys = callees.iter().flat_map(|(name, callees)| {
+        let callees = callees
+            .iter()
+            .map(|callee| (callees.len() > 1).then(|| (*callee).clone()));
+        callees.map(|callee| (name.clone(), callee))
+    });
+    keys.collect()
 }
 
 async fn compute_for_period(context: &Context, query: EdgeCostsQuery) -> Result<EdgeCosts, Failure> {
@@ -62,7 +80,7 @@ async fn compute_for_period(context: &Context, query: EdgeCostsQuery) -> Result<
         .traces
         .requests_of_period(query.since, query.until)
         .await?;
-    let report = run_blocking(move || costs::cost_report_for_period(listed, &calls(requests)));
+    let report = run_blocking(move || costs::cost_report_for_period(listed, &stored(requests)));
     let mut costs = report.await?;
     for edge in &mut costs.edges {
         let key = EdgeKey {
@@ -72,17 +90,16 @@ async fn compute_for_period(context: &Context, query: EdgeCostsQuery) -> Result<
         };
         edge.period_rate_per_s = context.edges.rate_between(&key, query.since, query.until);
     }
-    Ok(with_time(context, costs))
+    costs.now_unix_ms = context.recorder.clock().now_ms();
+    Ok(costs)
 }
 
-fn with_time(context: &Context, costs: EdgeCosts) -> EdgeCosts {
-    EdgeCosts {
-        now_unix_ms: context.recorder.clock().now_ms(),
-        ..costs
-    }
-}
-
-fn calls(requests: Vec<RequestSample>) -> Vec<(u64, Vec<Span>)> {
-    let parts = |request: RequestSample| (request.duration_ns, request.calls);
-    requests.into_iter().map(parts).collect()
+fn stored(requests: Vec<RequestSample>) -> Vec<costs::Request> {
+    let convert = |request: RequestSample| costs::Request {
+        start_unix_ns: request.start_unix_ns,
+        duration_ns: request.duration_ns,
+        is_continuation: request.is_continuation,
+        calls: request.calls,
+    };
+    requests.into_iter().map(convert).collect()
 }

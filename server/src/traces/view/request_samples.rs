@@ -3,10 +3,13 @@
 //! Includes the newest requests of each edge, so that rare edges have calls too. Also includes the newest requests of
 //! each placement, so that other transports remain known after a change. For a given period, it has the newest requests
 //! without preferring any. The number of requests is limited, and an unused edge costs one index lookup.
+//!
+//! A trace that began outside Cleave can have several HTTP requests, and spans around them. Each is a sample of its own.
 
 use std::collections::BTreeSet;
 
-use protocol::{Span, SpanKind};
+use protocol::api::traces::TraceDetail;
+use protocol::{HandlerName, Span, SpanKind};
 
 use crate::traces::store::read;
 use crate::traces::store::read::Filter;
@@ -28,19 +31,25 @@ const SPANS_MAX: usize = 20_000;
 /// A stored request and its calls.
 #[derive(Debug, Clone, PartialEq)]
 pub struct RequestSample {
-    /// Time from the earliest start to the latest end.
+    pub start_unix_ns: u64,
     pub duration_ns: u64,
+    /// True for the delivery of a message. The request that sent the message is another sample.
+    pub is_continuation: bool,
     /// Client spans that have stages.
     pub calls: Vec<Span>,
 }
 
 impl Traces {
-    /// Returns some of the newest requests that used these edges. An edge has the form `checkout -> shop:email/email`.
-    pub async fn request_samples(&self, edges: &[String]) -> Result<Vec<RequestSample>, Error> {
+    /// Returns some of the newest requests that used these edges. An edge has the form `checkout -> shop:email/email`,
+    /// and a callee if another edge has the same name.
+    pub async fn request_samples(
+        &self,
+        edges: Vec<(String, Option<HandlerName>)>,
+    ) -> Result<Vec<RequestSample>, Error> {
         let mut filters: Vec<Filter> = Vec::new();
-        for edge in edges {
+        for (edge, callee) in edges {
             filters.push(Filter {
-                strings: vec![edge.clone()],
+                strings: [edge].into_iter().chain(callee.map(String::from)).collect(),
                 limit: REQUESTS_PER_EDGE_MAX,
                 ..Filter::default()
             });
@@ -101,14 +110,44 @@ impl Traces {
                 let Some(detail) = self.get(stored.summary.trace_id).await? else {
                     continue;
                 };
-                let is_call = |span: &Span| span.kind == SpanKind::Client && span.stages.is_some();
-                let spans = detail.spans.into_iter().map(|row| row.span);
-                requests.push(RequestSample {
-                    duration_ns: stored.summary.duration_ns,
-                    calls: spans.filter(is_call).collect(),
-                });
+                requests.extend(samples(detail));
             }
         }
         Ok(requests)
     }
+}
+
+/// Returns a sample for each HTTP request in a trace, and one for the calls outside of them, if there are any.
+fn samples(trace: TraceDetail) -> Vec<RequestSample> {
+    let mut others = RequestSample {
+        start_unix_ns: trace.summary.start_unix_ns,
+        duration_ns: trace.summary.duration_ns,
+        is_continuation: false,
+        calls: Vec::new(),
+    };
+    let (mut samples, ingress) = (Vec::new(), HandlerName::ingress());
+    // Depth of the request that the current row belongs to. Rows follow their parents.
+    let mut request_depth = None;
+    for row in trace.spans {
+        let span = row.span;
+        request_depth = request_depth.filter(|depth| row.depth > *depth);
+        if request_depth.is_none() && span.kind == SpanKind::Server && span.handler == ingress {
+            request_depth = Some(row.depth);
+            samples.push(RequestSample {
+                start_unix_ns: span.start_unix_ns,
+                duration_ns: span.duration_ns,
+                is_continuation: false,
+                calls: Vec::new(),
+            });
+        }
+        others.is_continuation |= span.kind == SpanKind::Consumer && span.link.is_some();
+        if span.kind == SpanKind::Client && span.stages.is_some() {
+            let request = request_depth.and(samples.last_mut());
+            request.unwrap_or(&mut others).calls.push(span);
+        }
+    }
+    if !others.calls.is_empty() {
+        samples.push(others);
+    }
+    samples
 }
