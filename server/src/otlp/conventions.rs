@@ -27,7 +27,8 @@ mod tests {
     fn document_has_every_key_once() {
         let keys = FIELDS
             .lines()
-            .filter_map(|line| line.strip_prefix("pub const ")?.split('"').nth(1));
+            .filter_map(|line| line.strip_prefix("pub const ")?.split('"').nth(1))
+            .chain([protocol::span::CONNECT_NS]);
         let rows = DOCS
             .lines()
             .filter_map(|line| line.strip_prefix("| `")?.split('`').next());

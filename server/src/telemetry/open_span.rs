@@ -113,7 +113,9 @@ impl OpenSpan {
     /// Drop the span afterwards.
     pub fn finish_lower(&mut self) {
         let elapsed_ns = self.started_at.elapsed().as_nanos() as u64;
-        if let Some(Stages::Caller(stages)) = &mut self.span_mut().stages {
+        let span = self.span_mut();
+        let elapsed_ns = elapsed_ns.saturating_sub(span.connect_ns());
+        if let Some(Stages::Caller(stages)) = &mut span.stages {
             // The callee's total comes from another node.
             let arrived_ns = (stages.lift + stages.send + stages.travel).saturating_add(stages.callee.total);
             stages.lower = elapsed_ns.saturating_sub(arrived_ns);

@@ -8,11 +8,14 @@
 //! flight, `shared_stream` multiplexes the small ones over QUIC.
 
 use std::net::SocketAddr;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::time::Instant;
+use std::task::Poll;
+use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwapOption;
 use bytes::BytesMut;
+use futures_util::poll;
 use protocol::frame::{self, CALL_HEAD_BYTES_MAX, CallHead};
 use protocol::{CallError, ErrorCode, NetworkEmulation, TransportChoice};
 use quinn::ConnectionError;
@@ -40,6 +43,25 @@ pub struct PeerClient {
     connection: ArcSwapOption<PeerConnection>,
     /// The side connection that was used last, with its peer connection.
     side_connection: ArcSwapOption<(Arc<PeerConnection>, Arc<SideConnection>)>,
+}
+
+/// The start of a call, and how long it has waited for its connection since then.
+#[derive(Clone, Copy)]
+pub(super) struct CallStart {
+    pub(super) began: Instant,
+    pub(super) connecting: Duration,
+}
+
+impl CallStart {
+    /// Waits for a connection or a stream. One that is ready at once takes no time.
+    async fn connect<F: Future>(&mut self, mut opening: Pin<&mut F>) -> F::Output {
+        if let Poll::Ready(opened) = poll!(&mut opening) {
+            return opened;
+        }
+        let opened = opening.await;
+        self.connecting = self.began.elapsed();
+        opened
+    }
 }
 
 /// Maximum number of attempts for an unsent call. A side connection may have closed as idle just before the first one.
@@ -87,12 +109,16 @@ impl PeerClient {
         if call.deadline <= began {
             return Err(call.deadline_error());
         }
+        let start = CallStart {
+            began,
+            connecting: Duration::ZERO,
+        };
         let answered = match &call.body {
-            None => timeout_at(call.deadline.into(), self.call_with_retry(&call, began))
+            None => timeout_at(call.deadline.into(), self.call_with_retry(&call, start))
                 .await
                 .ok(),
             // Boxed, so that it does not enlarge the future of other calls.
-            Some(body) => Box::pin(self.call_with_body(&call, body, began)).await,
+            Some(body) => Box::pin(self.call_with_body(&call, body, start)).await,
         };
         answered.unwrap_or_else(|| Err(call.deadline_error()))
     }
@@ -102,11 +128,11 @@ impl PeerClient {
         &self,
         call: &Call,
         body: &BodyStream,
-        began: Instant,
+        start: CallStart,
     ) -> Option<Result<Reply, CallError>> {
         tokio::select! {
             biased;
-            answered = self.send_with_body(call, body, began) => Some(answered),
+            answered = self.send_with_body(call, body, start) => Some(answered),
             () = body.progress().stalled() => None,
         }
     }
@@ -115,20 +141,21 @@ impl PeerClient {
         &self,
         call: &Call,
         body: &BodyStream,
-        began: Instant,
+        mut start: CallStart,
     ) -> Result<Reply, CallError> {
-        let peer_connection = self.peer_connection().await.map_err(CallError::unsent)?;
+        let peer_connection = start.connect(pin!(self.peer_connection())).await;
+        let peer_connection = peer_connection.map_err(CallError::unsent)?;
         if peer_connection.can_stream_bodies() {
-            return self.call_with_retry(call, began).await;
+            return self.call_with_retry(call, start).await;
         }
         let buffered = buffer_call(call, body, &peer_connection).await?;
-        self.call_with_retry(&buffered, began).await
+        self.call_with_retry(&buffered, start).await
     }
 
-    async fn call_with_retry(&self, call: &Call, began: Instant) -> Result<Reply, CallError> {
+    async fn call_with_retry(&self, call: &Call, start: CallStart) -> Result<Reply, CallError> {
         let mut attempts = 1;
         loop {
-            match self.attempt(call, began).await {
+            match self.attempt(call, start).await {
                 Ok(outcome) => return outcome,
                 // The side connection closed before the call was sent.
                 Err(_) if attempts < ATTEMPTS_MAX => attempts += 1,
@@ -138,12 +165,16 @@ impl PeerClient {
     }
 
     /// Sends a call once. The outer error means that a side connection closed before anything was sent.
-    async fn attempt(&self, call: &Call, began: Instant) -> Result<Result<Reply, CallError>, CallError> {
-        let (mut open_call, recv) = match self.open_stream(call).await {
+    async fn attempt(
+        &self,
+        call: &Call,
+        mut start: CallStart,
+    ) -> Result<Result<Reply, CallError>, CallError> {
+        let (mut open_call, recv) = match start.connect(pin!(self.open_stream(call))).await {
             Ok(open) => open,
             Err(error) => return Ok(Err(error)),
         };
-        let answered = open_call.exchange(recv, &self.quic, call, began).await;
+        let answered = open_call.exchange(recv, &self.quic, call, start).await;
         let OpenCall {
             connection,
             side_connection,

@@ -16,6 +16,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::PeerTransport;
 use super::body_frames::{BodyFrames, BodyOrigin, write_body};
 use super::call_connection::{CallConnection, Receiver, Sender};
+use super::client::CallStart;
 use super::frame_io::{FrameIoError, read_body, read_exact, read_head};
 use super::in_flight::InFlightGuard;
 use super::peer_connection::PeerConnection;
@@ -46,13 +47,13 @@ impl OpenCall {
         }
     }
 
-    /// Sends the call and reads the reply. `began` is the start of the call.
+    /// Sends the call and reads the reply.
     pub(super) async fn exchange(
         &mut self,
         mut recv: Receiver,
         quic: &Arc<PeerTransport>,
         call: &Call,
-        began: Instant,
+        CallStart { began, connecting }: CallStart,
     ) -> Result<Result<Reply, CallError>, FrameIoError> {
         let head = std::mem::take(&mut self.head);
         match self.upload.write_call(head, call).await {
@@ -62,7 +63,7 @@ impl OpenCall {
         }
         // The clock is read only if the call is sampled.
         let sent_ns = match call.trace.sampled {
-            true => began.elapsed().as_nanos() as u64,
+            true => began.elapsed().saturating_sub(connecting).as_nanos() as u64,
             false => 0,
         };
         let start = self.read_reply(&mut recv, &quic.tasks, call).await;
@@ -92,6 +93,7 @@ impl OpenCall {
             is_err: head.status == Status::Err,
             stages: head.stages,
             sent_ns,
+            connect_ns: connecting.as_nanos() as u64,
             body,
             ..Reply::new(value)
         }))

@@ -137,11 +137,7 @@ fn steps(span: &Span, stages: &CallerStages) -> String {
         ("4", format!("{peer} writes them into its memory"), callee.decode),
         ("5", "waits for an instance".to_owned(), callee.wait),
         ("6", "runs".to_owned(), callee.run),
-        (
-            "",
-            "  of which waiting for its own calls".to_owned(),
-            callee.outgoing,
-        ),
+        ("", "and waits for its own calls".to_owned(), callee.outgoing),
         ("7", "reads the result from its memory".to_owned(), callee.encode),
         ("8 ≈", "network to the caller".to_owned(), stages.travel - half),
         (
@@ -152,6 +148,10 @@ fn steps(span: &Span, stages: &CallerStages) -> String {
     ];
     let mut table = Table::new(&["STEP", "", "DURATION"], &[2]);
     for (step, what, ns) in rows {
+        if step == "2" && span.connect_ns() > 0 {
+            let what = format!("waits for a new connection to {peer}");
+            table.row([String::new(), what, duration(span.connect_ns())]);
+        }
         table.row([step.to_owned(), what, duration(ns)]);
     }
     format!(
@@ -270,7 +270,21 @@ mod tests {
         };
         let text = render(&detail);
         assert!(text.contains("  checkout shop:cart/cart.get"), "{text}");
-        assert!(text.contains("err · cold"), "{text}");
+        assert!(
+            text.contains("err · cold") && !text.contains("connection"),
+            "{text}"
+        );
+        let mut first_call = detail.spans[0].span.clone();
+        let connect = (protocol::span::CONNECT_NS.into(), protocol::span::Value::Int(70));
+        first_call.attributes.push(connect);
+        let with_handshake = steps(&first_call, &stages);
+        let line = with_handshake
+            .lines()
+            .find(|line| line.contains("waits for a new connection to cart"));
+        assert!(
+            line.is_some_and(|line| line.ends_with("70 ns")),
+            "{with_handshake}"
+        );
         for (step, time) in [("3 ≈", "21 ns"), ("8 ≈", "22 ns"), ("6", "20 ns"), ("9", "4 ns")] {
             let line = text
                 .lines()
