@@ -41,6 +41,7 @@ pub mod load_component;
 mod maintenance;
 mod memory_limiter;
 pub mod message_consumer;
+mod outgoing_time;
 mod pool;
 mod prewarm;
 mod program;

@@ -1,9 +1,11 @@
 //! An HTTP exchange as a call: arguments and result of `cleave:http/exchange.handle`.
 //!
-//! The ingress makes the call, and the runtime passes it to the handler's `wasi:http/incoming-handler`. The message
+//! The ingress or another handler makes the call, and the runtime passes it to the handler's `wasi:http/incoming-handler`. The message
 //! contains the first bytes of its body. The others follow as the streamed body of the call or the reply.
 
 #![deny(clippy::indexing_slicing)]
+
+use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
 
@@ -21,10 +23,19 @@ pub const INTERFACE: &str = "cleave:http/exchange@0.1.0";
 /// Name of its function.
 pub const FUNCTION: &str = "handle";
 
+/// End of the host names by which handlers reach each other: `http://NAME.cleave.internal/`.
+pub const HOST_SUFFIX: &str = ".cleave.internal";
+
 /// Returns the path of the function.
 pub fn function() -> FunctionPath {
     let interface = InterfaceName::parse(INTERFACE).expect("the constant is an interface name");
     FunctionPath::new(interface, FUNCTION)
+}
+
+/// Returns the path of the function for calls, which share it.
+pub fn shared_function() -> &'static Arc<FunctionPath> {
+    static PATH: LazyLock<Arc<FunctionPath>> = LazyLock::new(|| Arc::new(function()));
+    &PATH
 }
 
 /// Headers in their order. Values may be any bytes.

@@ -191,7 +191,7 @@ async fn forward_to_handler(
     let call = Call {
         caller: HandlerName::ingress(),
         handler: Some(handler),
-        function: exchange_function(),
+        function: Arc::clone(http_call::shared_function()),
         type_hash: None,
         args: exchange.encode(),
         deadline,
@@ -239,13 +239,6 @@ async fn dispatch(
         };
         RequestOutcome::Failed(failure, Some(error))
     })
-}
-
-/// Returns the function of all exchanges, created once.
-fn exchange_function() -> Arc<protocol::FunctionPath> {
-    static FUNCTION: std::sync::LazyLock<Arc<protocol::FunctionPath>> =
-        std::sync::LazyLock::new(|| Arc::new(http_call::function()));
-    Arc::clone(&FUNCTION)
 }
 
 fn redirect(status: StatusCode, to: &str) -> Response<ResponseBody> {

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 
 use protocol::control::{NodeRoute, Routes};
-use protocol::{HandlerName, NodeName, builtin};
+use protocol::{HandlerName, NodeName, builtin, http_call};
 
 use crate::runtime::grants::selects_callees;
 use crate::transport::{PeerTransport, Permissions};
@@ -135,7 +135,7 @@ fn grants_equal(one: &Routes, other: &Routes) -> bool {
     let handler_nodes = |routes: &Routes| {
         let handlers = routes.handlers.iter();
         handlers
-            .map(|handler| (handler.name.clone(), handler.node.clone()))
+            .map(|handler| (handler.name.clone(), handler.node.clone(), handler.http))
             .collect::<Vec<_>>()
     };
     one.permissions == other.permissions
@@ -165,6 +165,7 @@ fn update_callers(quic: &PeerTransport, state: &mut AccessState) {
 
 /// Adds the calls that these routes allow, each with its callee: another handler, the queue of the edge, or a built-in
 /// service. A caller that selects its callees by name can call every provider of an interface that it imports.
+/// HTTP requests always name their callee.
 fn add_permissions(routes: &Routes, permissions: &mut Permissions) {
     let (state, queue) = (HandlerName::state(), HandlerName::queue());
     let providers: HashMap<String, &[HandlerName]> = routes
@@ -192,6 +193,9 @@ fn add_permissions(routes: &Routes, permissions: &mut Permissions) {
                 permissions.allow(caller, &state, function);
             } else if interface == builtin::queue::INTERFACE {
                 permissions.allow(caller, &queue, function);
+            } else if interface == http_call::INTERFACE {
+                let web_handlers = routes.handlers.iter().filter(|handler| handler.http);
+                web_handlers.for_each(|callee| permissions.allow(caller, &callee.name, function));
             }
             let candidates = providers.get(&range).copied().unwrap_or_default();
             let key = (caller, range);

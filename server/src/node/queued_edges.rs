@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use protocol::api::handlers::ImportKind;
 use protocol::control::{EdgeTimeout, QueuedEdge};
-use protocol::{FunctionPath, HandlerName, InterfaceName, QueueName};
+use protocol::{FunctionPath, HandlerName, InterfaceName, QueueName, http_call};
 
 use super::handlers::{Handlers, Version};
 use crate::config::{ATTEMPT_TIMEOUT_DEFAULT, EdgeName, Via};
@@ -20,6 +20,8 @@ use crate::transport::ExportEntry;
 
 /// Maximum size of an error value that is stored as JSON.
 const ERROR_JSON_BYTES_MAX: usize = 64 * 1_024;
+
+const HTTP_IS_NOT_QUEUED: &str = "an HTTP request needs its response, which a queue cannot deliver; queue a function that returns nothing instead";
 
 /// Resolved queued edges.
 #[derive(Default)]
@@ -40,6 +42,12 @@ pub(super) fn resolve_queued_edges(handlers: &Handlers) -> QueuedEdges {
     let rules = handlers.edge_rules();
     for (name, rule) in rules.iter().filter(|(_, rule)| rule.via == Via::Queue) {
         let caller = &name.caller;
+        if name.interface.covers(&http_call::shared_function().interface) {
+            queued
+                .problems
+                .push((name.clone(), HTTP_IS_NOT_QUEUED.to_owned()));
+            continue;
+        }
         let Some(version) = handlers.version(caller) else {
             continue;
         };
@@ -107,6 +115,9 @@ fn handler_imports(version: &Version) -> impl Iterator<Item = &ImportedInterface
 /// Checks that the caller of an edge has this import, and that its functions can be queued if `via` says so. Returns the
 /// import with its version.
 pub(super) fn check(handlers: &Handlers, edge: &EdgeName, via: Via) -> Result<InterfaceName, String> {
+    if edge.interface.covers(&http_call::shared_function().interface) {
+        return Err(HTTP_IS_NOT_QUEUED.to_owned());
+    }
     let version = handlers.version(&edge.caller);
     let version = version.ok_or_else(|| format!("there is no handler `{}`", edge.caller))?;
     let import = handler_imports(&version).find(|import| edge.interface.covers(&import.name));
@@ -137,7 +148,13 @@ pub(super) fn edge_timeouts(handlers: &Handlers) -> Vec<EdgeTimeout> {
             timeout_ms: timeout.as_millis() as u64,
         })
     };
-    served_by.keys().filter_map(timeout).collect()
+    // Requests to other handlers are not imports of theirs.
+    let http = &http_call::shared_function().interface;
+    let http_rules = rules.keys().filter(|edge| edge.is_applied(&rules, http));
+    let http_edges: Vec<_> = http_rules
+        .map(|edge| (edge.caller.clone(), http.clone()))
+        .collect();
+    served_by.keys().chain(&http_edges).filter_map(timeout).collect()
 }
 
 /// Returns a function that formats error values as JSON, with the types of the handler's active version.

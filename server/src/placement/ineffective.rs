@@ -1,8 +1,10 @@
 //! Finds transport settings of a placement that have no effect. Examples are a transport between nodes for calls within
 //! a node, and the reverse. Pure.
 
+use std::collections::BTreeSet;
+
 use protocol::api::placement::Placement;
-use protocol::{EdgeName, NodeName, TransportChoice, TransportOptions};
+use protocol::{EdgeName, NodeName, TransportChoice, TransportOptions, http_call};
 
 use super::plan::Plan;
 use super::routes::{Inventory, built_in_interface};
@@ -75,6 +77,12 @@ fn check_edge(
 
 /// Returns the nodes that serve an edge's interface.
 fn callee_nodes(edge: &EdgeName, plan: &Plan, inventory: &Inventory) -> Option<Vec<NodeName>> {
+    if edge.interface.covers(&http_call::shared_function().interface) {
+        let others = inventory.handlers.iter();
+        let others = others.filter(|handler| handler.http && handler.name != edge.caller);
+        let nodes: BTreeSet<&NodeName> = others.flat_map(|handler| plan.nodes_of(&handler.name)).collect();
+        return (!nodes.is_empty()).then(|| nodes.into_iter().cloned().collect());
+    }
     if built_in_interface(&edge.interface).is_some() {
         return Some(vec![NodeName::home()]);
     }

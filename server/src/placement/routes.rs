@@ -7,7 +7,7 @@ use protocol::control::{
     Affinity, EdgeProvider, EdgeTimeout, EdgeTransport, HandlerRoute, InterfaceRoute, Limits, NodeRoute,
     Permission, QueuedEdge, Routes,
 };
-use protocol::{FunctionPath, Grants, HandlerName, InterfaceName, NodeName, builtin};
+use protocol::{FunctionPath, Grants, HandlerName, InterfaceName, NodeName, builtin, http_call};
 
 use super::plan::{LocalEdge, Member, NodeSpec};
 
@@ -157,7 +157,11 @@ fn edge_transports(placement: &Placement, inventory: &Inventory) -> Vec<EdgeTran
 
 /// Returns the built-in interface that a rule matches.
 pub(super) fn built_in_interface(rule: &InterfaceName) -> Option<InterfaceName> {
-    let built_ins = [builtin::state::INTERFACE, builtin::queue::INTERFACE];
+    let built_ins = [
+        builtin::state::INTERFACE,
+        builtin::queue::INTERFACE,
+        http_call::INTERFACE,
+    ];
     let mut built_ins = built_ins
         .map(|name| InterfaceName::parse(name).expect("the constant is an interface name"))
         .into_iter();

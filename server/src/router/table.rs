@@ -12,8 +12,8 @@ use parking_lot::Mutex;
 
 use protocol::control::Routes;
 use protocol::transport::TransportConfig;
-use protocol::{CallError, ErrorCode, HandlerName, InterfaceName, NodeName, Transport, edge_name};
-use rustc_hash::FxHashMap;
+use protocol::{CallError, ErrorCode, HandlerName, InterfaceName, NodeName, Transport, edge_name, http_call};
+use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::replica::{Replicas, Target, lookup_keys};
 use super::unbound_routes::UnboundRoutes;
@@ -81,11 +81,8 @@ struct QueuedRoute {
     replicas: Arc<Replicas>,
 }
 
-/// Replicas for an edge with its own transport settings.
-struct TransportOverride {
-    callee: HandlerName,
-    replicas: Arc<Replicas>,
-}
+/// Replicas of each possible callee, for an edge with its own transport settings.
+type TransportOverride = FxHashMap<HandlerName, Arc<Replicas>>;
 
 /// Values by caller and interface. An interface is stored by its exact name and by its semver range.
 type ByEdge<T> = FxHashMap<HandlerName, FxHashMap<String, T>>;
@@ -100,6 +97,8 @@ pub struct RouteTable {
     handlers: FxHashMap<HandlerName, ServedHandler>,
     /// Providers by exact name of every exported version, and by semver range.
     interfaces: FxHashMap<String, Arc<[HandlerName]>>,
+    /// Handlers that serve HTTP. A request always names one, so none is the provider of its interface.
+    web_handlers: FxHashSet<HandlerName>,
     /// Providers of edges that do not use the interface's first provider.
     edge_providers: ByEdge<HandlerName>,
     queued: ByEdge<Arc<QueuedRoute>>,
@@ -153,6 +152,8 @@ impl RouteTable {
                 table.interfaces.insert(key, Arc::clone(&providers));
             }
         }
+        let web_handlers = routes.handlers.iter().filter(|handler| handler.http);
+        table.web_handlers = web_handlers.map(|handler| handler.name.clone()).collect();
         for edge in &routes.edge_providers {
             let key = (&edge.caller, &edge.interface);
             insert_edge(&mut table.edge_providers, key, &edge.provider);
@@ -199,20 +200,21 @@ impl RouteTable {
             .iter()
             .filter(|edge| edge.transport != routes.transport)
         {
-            let Some(callee) = self.provider(&edge.caller, &edge.interface).cloned() else {
-                continue;
+            // A caller can select any of them by name.
+            let callees: Vec<&HandlerName> = if edge.interface.as_str() == http_call::INTERFACE {
+                self.web_handlers.iter().collect()
+            } else {
+                let own = self.provider(&edge.caller, &edge.interface);
+                self.providers(&edge.interface).iter().chain(own).collect()
             };
-            let Some(served) = self.handlers.get(&callee) else {
-                continue;
+            let over_transport = |callee: &HandlerName| {
+                let replicas = &self.handlers.get(callee)?.replicas;
+                let replicas = replicas.over_transport(|node| target(node, &edge.transport));
+                Some((callee.clone(), Arc::new(replicas)))
             };
-            let replicas = served
-                .replicas
-                .over_transport(|node| target(node, &edge.transport));
+            let transport_override = callees.into_iter().filter_map(over_transport).collect();
             let index = self.transport_overrides.len();
-            self.transport_overrides.push(TransportOverride {
-                callee,
-                replicas: Arc::new(replicas),
-            });
+            self.transport_overrides.push(transport_override);
             insert_edge(&mut self.override_index, (&edge.caller, &edge.interface), &index);
         }
     }
@@ -225,10 +227,9 @@ impl RouteTable {
                 served.replicas_mut().copy_in_flight(&before.replicas);
             }
         }
-        for transport_override in &mut self.transport_overrides {
-            if let Some(served) = self.handlers.get(&transport_override.callee) {
-                let replicas = Arc::get_mut(&mut transport_override.replicas);
-                replicas
+        for (callee, replicas) in self.transport_overrides.iter_mut().flatten() {
+            if let Some(served) = self.handlers.get(callee) {
+                Arc::get_mut(replicas)
                     .expect("a table that is being built is not shared")
                     .copy_in_flight(&served.replicas);
             }
@@ -265,11 +266,13 @@ impl RouteTable {
         if let Some(provider) = find_edge(&self.edge_providers, caller, interface) {
             return Some(provider);
         }
-        let providers = match self.interfaces.get(interface.as_str()) {
-            Some(providers) => providers,
-            None => self.interfaces.get(&interface.semver_range())?,
-        };
-        providers.iter().find(|name| *name != caller)
+        self.providers(interface).iter().find(|name| *name != caller)
+    }
+
+    fn providers(&self, interface: &InterfaceName) -> &[HandlerName] {
+        let exact = self.interfaces.get(interface.as_str());
+        let providers = exact.or_else(|| self.interfaces.get(&interface.semver_range()));
+        providers.map_or(&[], AsRef::as_ref)
     }
 
     pub(super) fn resolve(&self, call: &Call) -> Result<Resolved<'_>, CallError> {
@@ -307,15 +310,11 @@ impl RouteTable {
     ) -> Resolved<'t> {
         let edge = find_edge(&self.timeouts, &call.caller, &call.function.interface).copied();
         let transport_override = find_edge(&self.override_index, &call.caller, &call.function.interface);
-        let transport_override = transport_override.and_then(|index| self.transport_overrides.get(*index));
-        let transport_override =
-            transport_override.filter(|transport_override| transport_override.callee == *callee);
+        let replicas = transport_override.and_then(|index| self.transport_overrides.get(*index)?.get(callee));
         Resolved {
             callee,
             handler: callee,
-            replicas: transport_override.map_or(&served.replicas, |transport_override| {
-                &transport_override.replicas
-            }),
+            replicas: replicas.unwrap_or(&served.replicas),
             timeout: edge.into_iter().chain(served.timeout).min(),
         }
     }

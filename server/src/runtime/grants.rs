@@ -8,7 +8,7 @@
 use protocol::api::handlers::ImportKind;
 use protocol::builtin::{blobs, queue, settings, state};
 use protocol::control::Limits;
-use protocol::{FunctionPath, Grants, HandlerName, InterfaceName};
+use protocol::{FunctionPath, Grants, HandlerName, InterfaceName, http_call};
 
 use super::artifact::Artifact;
 use super::host::{NAMES, SELECT_CALLEE};
@@ -77,10 +77,10 @@ pub fn check_imports(artifact: &Artifact, handler: &HandlerName, grants: &Grants
 /// Returns warnings about imported functions that always fail.
 pub fn import_warnings(artifact: &Artifact, handler: &HandlerName, grants: &Grants) -> Vec<String> {
     let mut warnings = Vec::new();
-    if grants.hosts.is_empty() && OUTGOING_HTTP.iter().any(|name| uses(artifact, name)) {
+    if sends_http(artifact) && grants.hosts.is_empty() && !allows_http_to_handlers(grants) {
         warnings.push(format!(
-            "it imports outgoing HTTP, but may reach no host, so each request is denied; to allow one, write `hosts = \
-             [\"example.org\"]` under [handler.{handler}] in cleave.toml and restart Cleave"
+            "it imports outgoing HTTP, but may reach no host and no handler, so each request is denied; to allow some, \
+             write `hosts = [\"example.org\"]` or add \"cleave:http/exchange\" to `interfaces` under [handler.{handler}] in cleave.toml and restart Cleave"
         ));
     }
     if !grants.allows_messages() && uses(artifact, PRODUCER) {
@@ -98,6 +98,14 @@ pub fn import_warnings(artifact: &Artifact, handler: &HandlerName, grants: &Gran
         );
     }
     warnings
+}
+
+fn sends_http(artifact: &Artifact) -> bool {
+    OUTGOING_HTTP.iter().any(|name| uses(artifact, name))
+}
+
+fn allows_http_to_handlers(grants: &Grants) -> bool {
+    grants.allows_interface(&http_call::shared_function().interface)
 }
 
 /// Returns true if the component imports functions of an interface. `name` ends with `@`.
@@ -157,6 +165,9 @@ pub fn allowed_functions(artifact: &Artifact, grants: &Grants) -> Vec<FunctionPa
     if uses(artifact, PRODUCER) {
         let interface = InterfaceName::parse(queue::INTERFACE).expect("the constant is an interface name");
         functions.push(FunctionPath::new(interface, queue::Function::Send.as_str()));
+    }
+    if sends_http(artifact) && allows_http_to_handlers(grants) {
+        functions.push(http_call::function());
     }
     functions.sort();
     functions.dedup();

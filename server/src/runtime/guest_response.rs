@@ -17,6 +17,7 @@ use wasmtime_wasi_http::WasiBody;
 use super::failure;
 use super::guest_body::{BodyGuard, GuestBody};
 use super::instance::{FinishedCall, stages};
+use super::outgoing_time::OutgoingTime;
 use super::settings::Settings;
 use super::store_state::CallContext;
 use crate::dispatch::{BodyError, BodyStream, Progress};
@@ -54,6 +55,7 @@ pub(super) struct ActiveRequest {
     pub(super) settings: Arc<Settings>,
     /// The moving deadline of the exchange.
     pub(super) progress: Arc<Progress>,
+    pub(super) outgoing_time: OutgoingTime,
     /// The time at which the call got its instance, if it is sampled.
     pub(super) since: Option<Instant>,
 }
@@ -121,9 +123,7 @@ impl ActiveRequest {
         if response.headers.len() > HEADERS_MAX {
             return Err(failure::too_many_headers(handler, name));
         }
-        let outgoing = context
-            .as_ref()
-            .map_or(Duration::ZERO, |context| context.outgoing_time);
+        let outgoing = self.outgoing_time.total();
         let times = self.since.zip(ran);
         Ok(FinishedCall {
             value: response.encode(),

@@ -1,7 +1,7 @@
 //! The host capabilities of every handler, with one file for each WIT interface.
 //!
 //! wasmtime provides `wasi:*` 0.2 with clocks, random numbers, and stdout and stderr as log lines. There is no access
-//! to files or sockets. Outgoing HTTP reaches only the hosts that `cleave.toml` grants to the handler. Cleave
+//! to files or sockets. Outgoing HTTP reaches other handlers, and the hosts that `cleave.toml` grants. Cleave
 //! implements `wasi:logging`, `wasi:config`, `wasi:keyvalue`, `wasi:blobstore`, `wasi:messaging` and `cleave:handler`. All
 //! other imports are interfaces of other handlers and go through the router (`imports.rs`).
 

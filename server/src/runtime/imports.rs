@@ -175,14 +175,12 @@ async fn call<const R: usize>(
     began: Option<Instant>,
 ) -> wasmtime::Result<Lowered<R>> {
     store.data_mut().call.has_called = true;
+    let _waiting = store.data().call.outgoing_time.begin(began);
     let outcome = match outgoing.outgoing_call(store.data_mut(), args, began) {
         Ok((call, None)) => outgoing.route.dispatch(call).await,
         Ok((call, Some(router))) => router.dispatch(call).await,
         Err(error) => Err(error),
     };
-    if let Some(began) = began {
-        store.data_mut().call.outgoing_time += began.elapsed();
-    }
     Ok(outgoing.lower(outcome)?)
 }
 

@@ -220,7 +220,7 @@ impl Instance {
         match outcome {
             Some(Ok(lifted)) => {
                 self.cpu_permit.release();
-                let outgoing = self.store.data().call.outgoing_time;
+                let outgoing = self.store.data().call.outgoing_time.total();
                 let stages = since.zip(end).map(|(since, end)| {
                     let lowered = stopwatch.and_then(|watch| watch.lowered_at()).unwrap_or(since);
                     stages(since, lowered, lifted.started_at.unwrap_or(end), end, outgoing)
@@ -273,6 +273,7 @@ impl Instance {
             name: request.head.name(),
             settings: Arc::clone(&self.store.data().settings),
             progress: Arc::clone(&request.progress),
+            outgoing_time: self.store.data().call.outgoing_time.clone(),
             since,
         };
         let early = |handled: &mut HandledRequest| {

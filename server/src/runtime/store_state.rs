@@ -6,7 +6,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use bytes::Bytes;
 use protocol::builtin::program::ProgramInput;
@@ -23,6 +23,7 @@ use super::host::{OutgoingHttp, Stdio};
 use super::instance_stats::TerminationReason;
 use super::line_recorder::{LineRecorder, SpanLogs};
 use super::memory_limiter::MemoryLimiter;
+use super::outgoing_time::OutgoingTime;
 use super::program;
 use super::scheduling::CpuPermit;
 use super::settings::Settings;
@@ -39,6 +40,8 @@ pub(super) struct StoreState {
     pub(super) router: Dispatcher,
     pub(super) limiter: MemoryLimiter,
     pub(super) call: CallContext,
+    /// Dropped before `table`, so that the requests in it can tell the end of the instance from that of their bodies.
+    outgoing_http: OutgoingHttp,
     pub(super) table: ResourceTable,
     pub(super) settings: Arc<Settings>,
     /// The CPU permit, if the guest runs for long.
@@ -49,7 +52,6 @@ pub(super) struct StoreState {
     is_stdio_current: bool,
     wasi: WasiCtx,
     http: WasiHttpCtx,
-    outgoing_http: OutgoingHttp,
     /// The active calls of a shared store. `call` is then the current one of them.
     pub(super) active_calls: ActiveCalls,
 }
@@ -125,8 +127,7 @@ pub(super) struct CallContext {
     pub(super) progress: Option<Arc<Progress>>,
     pub(super) trace: TraceContext,
     pub(super) hop: u8,
-    /// The time spent in outgoing calls.
-    pub(super) outgoing_time: Duration,
+    pub(super) outgoing_time: OutgoingTime,
     pub(super) logs: SpanLogs,
     /// The last logged error, and the last lines on stderr. They explain a trap.
     pub(super) last_error: Option<String>,
@@ -161,7 +162,7 @@ impl CallContext {
             progress: None,
             trace,
             hop,
-            outgoing_time: Duration::ZERO,
+            outgoing_time: OutgoingTime::new(&trace),
             logs: SpanLogs::default(),
             last_error: None,
             error_lines: VecDeque::new(),
@@ -208,9 +209,15 @@ impl StoreState {
         table.set_max_capacity(HANDLES_MAX);
         Self {
             handler: context.handler.clone(),
-            router,
             limiter: MemoryLimiter::new(&context.policy.limits, Arc::clone(context.stats)),
-            outgoing_http: OutgoingHttp::new(context, Arc::clone(&settings), recorder, &call),
+            outgoing_http: OutgoingHttp::new(
+                context,
+                Arc::clone(&settings),
+                Arc::clone(&router),
+                recorder,
+                &call,
+            ),
+            router,
             call,
             table,
             settings,
@@ -268,8 +275,9 @@ impl StoreState {
     ) -> Result<T, CallError> {
         let began = Instant::now();
         let call = self.built_in_call(interface, function, args, began);
+        let waiting = self.call.outgoing_time.begin(Some(began));
         let outcome = Arc::clone(&self.router).dispatch(call).await;
-        self.call.outgoing_time += began.elapsed();
+        drop(waiting);
         Ok(outcome?.read(decode))
     }
 

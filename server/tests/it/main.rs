@@ -28,6 +28,7 @@ mod handler_control;
 mod home_services;
 mod hostile;
 mod http_bodies;
+mod http_edges;
 mod image;
 mod inputs;
 mod labs;

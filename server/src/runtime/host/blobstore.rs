@@ -144,10 +144,8 @@ fn transfer_call(guest: &mut StoreState, request: &Request) -> Call {
 
 /// Waits for the store. This counts as time in outgoing calls.
 async fn wait<T>(guest: &mut StoreState, result: impl Future<Output = T> + Send) -> T {
-    let began = Instant::now();
-    let result = result.await;
-    guest.call.outgoing_time += began.elapsed();
-    result
+    let _waiting = guest.call.outgoing_time.begin(None);
+    result.await
 }
 
 #[cfg(test)]

@@ -5,11 +5,11 @@
 //! - A request continues the trace of its call.
 //! - Bodies are passed on while they are sent, so they have no size limit.
 //! - Private addresses need a grant that names them, see `connect.rs`.
-//!
-//! Handlers call each other through their interfaces, not through HTTP.
+//! - A request to another handler uses the router instead of a connection, see `to_handler.rs`.
 
 mod connect;
 mod tls;
+mod to_handler;
 
 use std::collections::HashSet;
 use std::fmt;
@@ -21,7 +21,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use futures_util::FutureExt as _;
-use futures_util::future::FusedFuture as _;
+use futures_util::future::{BoxFuture, FusedFuture as _};
 use http::Uri;
 use http::uri::Scheme;
 use http_body_util::BodyExt as _;
@@ -35,17 +35,20 @@ use wasmtime_wasi_http::p2::types::HostOutgoingRequest;
 use wasmtime_wasi_http::{Error, RequestOptions, WasiBody, WasiHttp, WasiHttpHooks, WasiHttpView};
 
 use super::HostCallHook;
-use super::client_span::ClientSpan;
+use super::client_span::{ClientSpan, continue_trace};
+use crate::dispatch::Dispatcher;
 use crate::runtime::deployed::HandlerContext;
 use crate::runtime::grants::HandlerPolicy;
+use crate::runtime::outgoing_time::OutgoingTime;
 use crate::runtime::settings::Settings;
 use crate::runtime::store_state::{CallContext, MovingDeadline, StoreState};
 use crate::telemetry::Recorder;
 
 use connect::{Connection, connect};
 pub(crate) use tls::TlsClient;
+use to_handler::HandlerRequest;
 
-/// The maximum number of concurrent requests of one instance. Each has its own connection.
+/// The maximum number of concurrent requests of one instance. Each one to a host has its own connection.
 const REQUESTS_MAX: usize = 16;
 
 /// The maximum number of log lines about denied requests in one call.
@@ -53,7 +56,7 @@ const DENIAL_LOGS_MAX: usize = 16;
 /// The maximum number of entries of one version in [`DeniedHosts`].
 const LOGGED_HOSTS_MAX: usize = 64;
 
-/// The hosts that a version was denied, and those whose TLS sessions failed. Each is logged only once, because a guest
+/// The hosts that a version was denied, and those that could not be used. Each is logged only once, because a guest
 /// may repeat its requests.
 #[derive(Debug, Default)]
 pub(crate) struct DeniedHosts(Mutex<HashSet<String>>);
@@ -97,33 +100,38 @@ pub(super) fn port(uri: &Uri) -> u16 {
 }
 
 /// The outgoing requests of one instance.
-#[derive(Debug)]
 pub(crate) struct OutgoingHttp {
     handler: HandlerName,
     policy: Arc<HandlerPolicy>,
     settings: Arc<Settings>,
     denials: Arc<DeniedHosts>,
+    router: Dispatcher,
     recorder: Arc<Recorder>,
     /// The log lines for the span of the active call.
     denial_logs: Vec<String>,
     /// The deadline of the active call.
     deadline: MovingDeadline,
-    /// The trace of the active call.
+    /// The trace of the active call, and its depth.
     trace: TraceContext,
+    hop: u8,
+    outgoing_time: OutgoingTime,
     /// True if the active call sent a request.
     has_sent: bool,
     /// The permits for concurrent requests. Created with the first request, because most instances send none.
+    /// Closed when the instance ends.
     requests: Option<Arc<Semaphore>>,
 }
 
 type ConnectionTask = Box<dyn Future<Output = Result<(), Error>> + Send>;
 type ResponseWithIo = (http::Response<WasiBody>, ConnectionTask);
+type Sending = BoxFuture<'static, Result<ResponseWithIo, RequestError>>;
 type Exchange = Box<dyn Future<Output = Result<ResponseWithIo, Error>> + Send>;
 
 impl OutgoingHttp {
     pub(crate) fn new(
         context: HandlerContext<'_>,
         settings: Arc<Settings>,
+        router: Dispatcher,
         recorder: Arc<Recorder>,
         call: &CallContext,
     ) -> Self {
@@ -132,10 +140,13 @@ impl OutgoingHttp {
             policy: Arc::clone(context.policy),
             settings,
             denials: Arc::clone(context.denials),
+            router,
             recorder,
             denial_logs: Vec::new(),
             deadline: call.moving_deadline(),
             trace: call.trace,
+            hop: call.hop,
+            outgoing_time: call.outgoing_time.clone(),
             has_sent: false,
             requests: None,
         }
@@ -155,6 +166,8 @@ impl OutgoingHttp {
     pub(crate) fn select_call(&mut self, call: &CallContext) {
         self.deadline = call.moving_deadline();
         self.trace = call.trace;
+        self.hop = call.hop;
+        self.outgoing_time = call.outgoing_time.clone();
     }
 
     /// Removes and returns the log lines about denied requests.
@@ -162,36 +175,66 @@ impl OutgoingHttp {
         std::mem::take(&mut self.denial_logs)
     }
 
-    /// Checks a request and returns the data for sending it, or the reason why it is denied.
-    fn prepare(
+    /// Checks a request to another host, and returns the future that sends it.
+    fn send_to_host(
         &mut self,
-        request: &http::Request<WasiBody>,
-        options: Option<RequestOptions>,
-    ) -> Result<PreparedRequest, Error> {
+        mut request: http::Request<WasiBody>,
+        options: RequestOptions,
+    ) -> Result<Sending, Error> {
         let authority = request.uri().authority().ok_or(Error::HttpRequestUriInvalid)?;
         let host = authority.host().trim_start_matches('[').trim_end_matches(']');
         let port = port(request.uri());
-        let Some(grant) = self.policy.grants.find_host(host, port) else {
-            let handler = &self.handler;
-            let line = format!(
-                "a request to `{host}:{port}` is denied: `hosts` under [handler.{handler}] in cleave.toml does not name it"
+        let Some(grant) = self.policy.grants.find_host(host, port).cloned() else {
+            let reason = format!(
+                "`hosts` under [handler.{}] in cleave.toml does not name it",
+                self.handler
             );
-            self.record_denial(host, line);
-            return Err(Error::HttpRequestDenied);
+            return Err(self.deny(host, port, &reason));
         };
+        let prepared = HostRequest {
+            grant,
+            host: host.to_owned(),
+            port,
+            settings: is_https(request.uri()).then(|| Arc::clone(&self.settings)),
+            limits: self.admit(options)?,
+        };
+        let span = ClientSpan::begin(&self.recorder, &self.trace, &self.handler, &mut request);
+        Ok(Box::pin(async move {
+            let outcome = Box::pin(prepared.send(request)).await;
+            span.end(outcome.as_ref().map(|(response, _)| response.status()));
+            outcome
+        }))
+    }
+
+    /// Returns the future that sends a request to a handler. The router records its span.
+    fn send_to_handler(
+        &mut self,
+        callee: HandlerName,
+        mut request: http::Request<WasiBody>,
+        options: RequestOptions,
+    ) -> Result<Sending, Error> {
+        continue_trace(request.headers_mut(), self.trace);
+        let prepared = HandlerRequest {
+            router: Arc::clone(&self.router),
+            caller: self.handler.clone(),
+            callee,
+            trace: self.trace,
+            hop: self.hop,
+            limits: self.admit(options)?,
+        };
+        Ok(Box::pin(prepared.send(request)))
+    }
+
+    /// Counts a request, unless the instance has too many.
+    fn admit(&mut self, options: RequestOptions) -> Result<RequestLimits, Error> {
         let requests = self
             .requests
             .get_or_insert_with(|| Arc::new(Semaphore::new(REQUESTS_MAX)));
         let permit = Arc::clone(requests)
             .try_acquire_owned()
             .map_err(|_| Error::ConnectionLimitReached)?;
-        let options = options.unwrap_or_default();
         self.has_sent = true;
-        Ok(PreparedRequest {
-            grant: grant.clone(),
-            host: host.to_owned(),
-            port,
-            settings: is_https(request.uri()).then(|| Arc::clone(&self.settings)),
+        Ok(RequestLimits {
             permit,
             deadline: self.deadline.clone(),
             connect: options.connect_timeout.unwrap_or(Duration::MAX),
@@ -200,13 +243,23 @@ impl OutgoingHttp {
         })
     }
 
-    /// Logs a denied request in the call's span, and once per host in the node's log.
-    fn record_denial(&mut self, host: &str, line: String) {
+    /// Logs a denied request in the call's span, and once per host in the node's log. Returns the error for the guest.
+    fn deny(&mut self, host: &str, port: u16, reason: &str) -> Error {
+        let line = format!("a request to `{host}:{port}` is denied: {reason}");
         if self.denials.insert(host) {
             tracing::warn!(handler = %self.handler, "`{}`: {line} (logged once per host)", self.handler);
         }
         if self.denial_logs.len() < DENIAL_LOGS_MAX {
             self.denial_logs.push(line);
+        }
+        Error::HttpRequestDenied
+    }
+}
+
+impl Drop for OutgoingHttp {
+    fn drop(&mut self) {
+        if let Some(requests) = &self.requests {
+            requests.close();
         }
     }
 }
@@ -218,21 +271,23 @@ impl WasiHttpHooks for OutgoingHttp {
 
     fn send_request(
         &mut self,
-        mut request: http::Request<WasiBody>,
+        request: http::Request<WasiBody>,
         options: Option<RequestOptions>,
         _sent: ConnectionTask,
     ) -> Exchange {
-        let prepared = match self.prepare(&request, options) {
-            Ok(prepared) => prepared,
-            Err(error) => return Box::new(async { Err(error) }),
+        let (uri, options) = (request.uri(), options.unwrap_or_default());
+        let host = uri.host().unwrap_or_default();
+        let problem = format!("{host}, failed");
+        let sending = match to_handler::callee(uri, &self.handler, &self.policy.grants) {
+            None => self.send_to_host(request, options),
+            Some(Ok(callee)) => self.send_to_handler(callee, request, options),
+            Some(Err(reason)) => Err(self.deny(host, port(uri), &reason)),
         };
-        let span = ClientSpan::begin(&self.recorder, &self.trace, &self.handler, &mut request);
         let (handler, denials) = (self.handler.clone(), Arc::clone(&self.denials));
-        let problem = format!("{}, TLS", prepared.host);
+        let outgoing_time = self.outgoing_time.clone();
         Box::new(async move {
-            let outcome = Box::pin(prepared.send(request)).await;
-            span.end(outcome.as_ref().map(|(response, _)| response.status()));
-            outcome.map_err(|failed| {
+            let _waiting = outgoing_time.begin(None);
+            sending?.await.map_err(|failed| {
                 if let Some(reason) = &failed.reason
                     && denials.insert(&problem)
                 {
@@ -244,13 +299,8 @@ impl WasiHttpHooks for OutgoingHttp {
     }
 }
 
-/// A request that passed the checks.
-struct PreparedRequest {
-    grant: HostGrant,
-    host: String,
-    port: u16,
-    /// The settings with the TLS client. `None` for a plain connection.
-    settings: Option<Arc<Settings>>,
+/// The limits of one request.
+struct RequestLimits {
     permit: OwnedSemaphorePermit,
     deadline: MovingDeadline,
     /// The timeouts that the guest set.
@@ -259,7 +309,7 @@ struct PreparedRequest {
     between_bytes: Option<Duration>,
 }
 
-impl PreparedRequest {
+impl RequestLimits {
     /// Waits for a step of the request. Returns `None` after the guest's own timeout or the call's deadline.
     async fn complete_within<F: Future>(&self, timeout: Duration, step: F) -> Option<F::Output> {
         tokio::select! {
@@ -270,10 +320,31 @@ impl PreparedRequest {
         }
     }
 
+    /// Applies the guest's timeout between two frames to the body of a response.
+    fn limit_pauses(&self, body: WasiBody) -> WasiBody {
+        match self.between_bytes {
+            Some(between) => StallTimeoutBody::new(body, between).boxed_unsync(),
+            None => body,
+        }
+    }
+}
+
+/// A request to another host that passed the checks.
+struct HostRequest {
+    grant: HostGrant,
+    host: String,
+    port: u16,
+    /// The settings with the TLS client. `None` for a plain connection.
+    settings: Option<Arc<Settings>>,
+    limits: RequestLimits,
+}
+
+impl HostRequest {
     async fn send(self, request: http::Request<WasiBody>) -> Result<ResponseWithIo, RequestError> {
         let tls = self.settings.as_ref().map(|settings| settings.tls());
         let connecting = connect(&self.grant, (&self.host, self.port), tls);
-        let connected = self.complete_within(self.connect, connecting).await;
+        let limits = self.limits;
+        let connected = limits.complete_within(limits.connect, connecting).await;
         let Connection { sender, driver } = connected.ok_or(Error::ConnectionTimeout)??;
         let answer = sender.send(request);
         let mut driver = driver.fuse();
@@ -289,17 +360,10 @@ impl PreparedRequest {
                 },
             }
         };
-        let answered = self.complete_within(self.first_byte, answered).await;
+        let answered = limits.complete_within(limits.first_byte, answered).await;
         let response = answered.ok_or(Error::HttpResponseTimeout)??;
-        let between = self.between_bytes;
-        let response = response.map(|body| {
-            let body = body.map_err(Error::from).boxed_unsync();
-            match between {
-                Some(between) => StallTimeoutBody::new(body, between).boxed_unsync(),
-                None => body,
-            }
-        });
-        let (deadline, permit) = (self.deadline, self.permit);
+        let response = response.map(|body| limits.limit_pauses(body.map_err(Error::from).boxed_unsync()));
+        let RequestLimits { deadline, permit, .. } = limits;
         let rest = async move {
             let _permit = permit;
             if driver.is_terminated() {

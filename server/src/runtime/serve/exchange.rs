@@ -234,14 +234,13 @@ impl HttpExchange {
         let ended = {
             let (answers, mut answered) = mpsc::channel(1);
             let create = || {
+                let context = self.call_context(&request, &progress);
                 let job = HttpJob {
                     request: self.incoming_request(request.clone(), &progress),
+                    outgoing_time: context.outgoing_time.clone(),
                     answers: answers.clone(),
                 };
-                (
-                    self.call_context(&request, &progress),
-                    JobWork::Http(Box::new(job)),
-                )
+                (context, JobWork::Http(Box::new(job)))
             };
             let mut running = pin!(run_job(pool, create));
             tokio::select! {

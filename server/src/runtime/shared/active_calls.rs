@@ -5,7 +5,7 @@
 //! uses [`enter_current_call`], which selects that call as the store's current one. A task may continue after it has
 //! returned its result; its actions then belong to no call.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use protocol::CallError;
 use rustc_hash::FxHashMap;
@@ -43,9 +43,6 @@ pub(super) struct ActiveCall {
     pub(super) cancelled: CancellationToken,
     /// Fails the call if its guest cannot continue.
     failed: Option<oneshot::Sender<CallError>>,
-    /// The number of active outgoing calls, and the time since which there is at least one.
-    outgoing: u32,
-    outgoing_since: Option<Instant>,
 }
 
 impl ActiveCall {
@@ -61,8 +58,6 @@ impl ActiveCall {
             answer: Some(answer),
             cancelled,
             failed: Some(failed),
-            outgoing: 0,
-            outgoing_since: None,
         }
     }
 }
@@ -86,29 +81,6 @@ impl ActiveCalls {
 
     pub(super) fn get_mut(&mut self, task: GuestTaskId) -> Option<&mut ActiveCall> {
         self.by_task.get_mut(&task)
-    }
-
-    /// Records the start of an outgoing call.
-    pub(super) fn outgoing_begins(&mut self, task: GuestTaskId) {
-        if let Some(active_call) = self.by_task.get_mut(&task) {
-            active_call.outgoing += 1;
-            active_call.outgoing_since.get_or_insert_with(Instant::now);
-        }
-    }
-
-    /// Records the end of an outgoing call. After the last one, returns the time during which at least one was active.
-    pub(super) fn outgoing_ends(&mut self, task: GuestTaskId) -> Duration {
-        let Some(active_call) = self.by_task.get_mut(&task) else {
-            return Duration::ZERO;
-        };
-        active_call.outgoing = active_call.outgoing.saturating_sub(1);
-        if active_call.outgoing > 0 {
-            return Duration::ZERO;
-        }
-        active_call
-            .outgoing_since
-            .take()
-            .map_or(Duration::ZERO, |since| since.elapsed())
     }
 }
 
@@ -163,18 +135,6 @@ pub(super) fn take(guest: &mut StoreState, task: GuestTaskId) -> Option<ActiveCa
 pub(super) fn take_all(guest: &mut StoreState) -> Vec<(GuestTaskId, ActiveCall)> {
     switch_to(guest, None);
     guest.active_calls.by_task.drain().collect()
-}
-
-/// Returns the context of a task's call, whether it is the current call or not.
-pub(super) fn in_progress(guest: &mut StoreState, task: GuestTaskId) -> Option<&mut CallContext> {
-    if guest.active_calls.current == Some(task) {
-        return Some(&mut guest.call);
-    }
-    guest
-        .active_calls
-        .by_task
-        .get_mut(&task)
-        .map(|active_call| &mut active_call.call)
 }
 
 /// Fails a call whose guest cannot report the failure of an outgoing call. The guest's task remains suspended.

@@ -28,11 +28,13 @@ use crate::runtime::guest_body::{BodyGuard, GuestBody};
 use crate::runtime::guest_response::{ActiveRequest, GuestResponse, HandledRequest, guard_body};
 use crate::runtime::incoming_http::{GuestAnswer, GuestRequest, IncomingRequest, http_request, unfinished};
 use crate::runtime::instance::FinishedCall;
+use crate::runtime::outgoing_time::OutgoingTime;
 use crate::runtime::store_state::StoreState;
 
 /// An HTTP request for a shared instance.
 pub(crate) struct HttpJob {
     pub(crate) request: IncomingRequest,
+    pub(crate) outgoing_time: OutgoingTime,
     /// Receives what the guest answers, before the guest has ended.
     pub(crate) answers: mpsc::Sender<HttpAnswer>,
 }
@@ -120,13 +122,18 @@ pub(super) fn start<'a>(
     job: HttpJob,
     since: Option<Instant>,
 ) -> wasmtime::Result<(GuestTaskId, JobFuture<'a>)> {
-    let HttpJob { request, answers } = job;
+    let HttpJob {
+        request,
+        outgoing_time,
+        answers,
+    } = job;
     let IncomingRequest { head, rest, progress } = request;
     let request = Arc::new(ActiveRequest {
         handler: spec.handler.clone(),
         name: head.name(),
         settings: accessor.with(|mut access| Arc::clone(&access.data_mut().settings)),
         progress,
+        outgoing_time,
         since,
     });
     let exchange = Exchange { request, answers };

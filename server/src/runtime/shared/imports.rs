@@ -22,6 +22,7 @@ use crate::dispatch::{Call, Dispatcher, Reply};
 use crate::runtime::artifact::Artifact;
 use crate::runtime::codec::{Lifted, Lowered};
 use crate::runtime::imports::{Import, RemoteImport, define_each};
+use crate::runtime::outgoing_time::OutgoingCall;
 use crate::runtime::store_state::StoreState;
 use crate::runtime::wit_type::FunctionType;
 use crate::shutdown::Tasks;
@@ -84,6 +85,7 @@ struct StartedCall {
     cancelled: CancellationToken,
     call: Call,
     route: Dispatcher,
+    waiting: OutgoingCall,
 }
 
 impl SharedImport {
@@ -108,7 +110,6 @@ impl SharedImport {
             Ok(outgoing) => outgoing,
             Err(error) => return Ok(Err((Some(task), error))),
         };
-        guest.active_calls.outgoing_begins(task);
         let token = guest
             .active_calls
             .get_mut(task)
@@ -118,13 +119,14 @@ impl SharedImport {
             cancelled: token.unwrap_or_default(),
             call,
             route: router.unwrap_or_else(|| Arc::clone(&self.import.route)),
+            waiting: guest.call.outgoing_time.begin(None),
         }))
     }
 
     /// Dispatches a call in a separate task, which is aborted when the caller's own call ends.
     async fn dispatch(&self, started: StartedCall) -> Result<Reply, CallError> {
         let (function, token) = (&self.import.function, started.cancelled);
-        let (call, route) = (started.call, started.route);
+        let (call, route, _waiting) = (started.call, started.route, started.waiting);
         let calling = self
             .tasks
             .spawn("outgoing-call", async move { route.dispatch(call).await });
@@ -148,14 +150,6 @@ impl SharedImport {
     }
 }
 
-/// Records the end of an outgoing call.
-fn end_outgoing_call(guest: &mut StoreState, task: GuestTaskId) {
-    let duration = guest.active_calls.outgoing_ends(task);
-    if let Some(call) = active_calls::in_progress(guest, task) {
-        call.outgoing_time += duration;
-    }
-}
-
 async fn call_concurrently<const R: usize>(
     accessor: &Accessor<StoreState>,
     outgoing: &SharedImport,
@@ -165,12 +159,7 @@ async fn call_concurrently<const R: usize>(
     let started = accessor
         .with(|mut access| outgoing.begin_outgoing_call(&mut access.as_context_mut(), args, began))?;
     let (task, outcome) = match started {
-        Ok(started) => {
-            let task = started.task;
-            let outcome = outgoing.dispatch(started).await;
-            accessor.with(|mut access| end_outgoing_call(access.data_mut(), task));
-            (Some(task), outcome)
-        }
+        Ok(started) => (Some(started.task), outgoing.dispatch(started).await),
         Err((task, error)) => (task, Err(error)),
     };
     match outgoing.import.lower(outcome) {
@@ -192,12 +181,7 @@ async fn call_blocking<const R: usize>(
     began: Option<Instant>,
 ) -> wasmtime::Result<Lowered<R>> {
     let outcome = match outgoing.begin_outgoing_call(&mut store, args, began)? {
-        Ok(started) => {
-            let task = started.task;
-            let outcome = outgoing.dispatch(started).await;
-            end_outgoing_call(store.data_mut(), task);
-            outcome
-        }
+        Ok(started) => outgoing.dispatch(started).await,
         Err((_, error)) => Err(error),
     };
     Ok(outgoing.import.lower(outcome)?)

@@ -311,7 +311,7 @@ fn finish(
                 lowered.unwrap_or(since),
                 began,
                 now,
-                active_call.call.outgoing_time,
+                active_call.call.outgoing_time.total(),
             )
         });
         FinishedCall {

@@ -59,6 +59,8 @@ const STATE: &str = "state";
 pub(crate) struct HomeBuilder {
     rules: String,
     components: Vec<PathBuf>,
+    /// Handlers with other names than their components.
+    copies: Vec<(String, PathBuf)>,
     options: Options,
     ports: Vec<PortForwarder>,
     needs_slot: bool,
@@ -104,6 +106,7 @@ impl Home {
         HomeBuilder {
             rules: if is_shop { RULES } else { RULES_WITHOUT_SHOP }.to_owned(),
             components: components.iter().map(|name| component(name)).collect(),
+            copies: Vec::new(),
             options: Options::default(),
             ports: Vec::new(),
             needs_slot: true,
@@ -358,6 +361,22 @@ impl HomeBuilder {
         self
     }
 
+    /// Adds a component once for each name.
+    pub(crate) fn copies(mut self, of: &str, names: &[&str]) -> Self {
+        let copies = names.iter().map(|name| ((*name).to_owned(), component(of)));
+        self.copies.extend(copies);
+        self
+    }
+
+    /// Returns the names of all handlers, with their components.
+    fn handlers(&self) -> Vec<(String, PathBuf)> {
+        let named = self.components.iter().map(|file| {
+            let name = file.file_stem().and_then(|name| name.to_str());
+            (name.expect("a component has a name").to_owned(), file.clone())
+        });
+        named.chain(self.copies.iter().cloned()).collect()
+    }
+
     /// Replaces the configuration.
     pub(crate) fn rules(mut self, rules: &str) -> Self {
         rules.clone_into(&mut self.rules);
@@ -435,9 +454,8 @@ impl HomeBuilder {
         let directory = tempfile::tempdir().expect("a directory for home");
         let folder = directory.path().join("data/handlers");
         std::fs::create_dir_all(&folder).expect("the handlers' folder");
-        for file in &self.components {
-            let name = file.file_name().expect("a component has a name");
-            std::fs::copy(file, folder.join(name)).expect("the folder takes a file");
+        for (name, file) in self.handlers() {
+            std::fs::copy(file, folder.join(format!("{name}.wasm"))).expect("the folder takes a file");
         }
         std::fs::write(directory.path().join("cleave.toml"), &self.rules).expect("the rules can be written");
         directory
@@ -461,18 +479,19 @@ impl HomeBuilder {
     /// Starts the home node and waits until its handlers are placed.
     pub(crate) fn start(self) -> Home {
         let slot = self.needs_slot.then(Slot::take);
+        let handlers = self.handlers();
         let directory = self.create_directory();
         // Only one home node compiles at a time. Two would take as long as both in sequence, and compile everything
         // twice.
         let mut compiled = CACHED_COMPONENTS.lock();
         copy_code_cache_to(&directory.path().join("data/code"));
-        let (running, api, ingress) = if self.components.iter().all(|file| compiled.contains(file)) {
+        let (running, api, ingress) = if handlers.iter().all(|(_, file)| compiled.contains(file)) {
             drop(compiled);
             start(directory.path(), &self.options)
         } else {
             let started = start(directory.path(), &self.options);
             save_code_cache(&directory.path().join("data/code"));
-            compiled.extend(self.components.iter().cloned());
+            compiled.extend(handlers.iter().map(|(_, file)| file.clone()));
             started
         };
         let home = Home {
@@ -487,11 +506,7 @@ impl HomeBuilder {
         if !self.needs_machines {
             home.wait_placed(1);
         }
-        for file in &self.components {
-            let name = file
-                .file_stem()
-                .and_then(|name| name.to_str())
-                .expect("a component has a name");
+        for (name, _) in &handlers {
             home.wait_handler(name, "read", |handler| handler.state != HandlerState::Loading);
         }
         home

@@ -9,7 +9,7 @@ use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 use protocol::builtin::state::{self, Operation, Request, Response};
 use wasmtime::component::Resource;
 
-use super::{Bucket, Fallible, StoreError, read_reply, to_vec, unexpected};
+use super::{Bucket, Fallible, read_reply, to_vec, unexpected};
 use crate::runtime::host::interface::Interface;
 use crate::runtime::store_state::StoreState;
 
@@ -77,12 +77,11 @@ async fn call_store_for_each(
         let call = guest.built_in_call(state::INTERFACE, function.as_str(), request.encode(), began);
         calls.push((function, call));
     }
+    let _waiting = guest.call.outgoing_time.begin(Some(began));
     let router = Arc::clone(&guest.router);
     let replies = stream::iter(calls).map(|(function, call)| {
         let reply = router.dispatch(call);
         async move { read_reply(function, reply.await) }
     });
-    let replies: Result<_, StoreError> = replies.buffered(CONCURRENCY).try_collect().await;
-    guest.call.outgoing_time += began.elapsed();
-    Ok(replies)
+    Ok(replies.buffered(CONCURRENCY).try_collect().await)
 }

@@ -97,16 +97,18 @@ async fn post(address: SocketAddr, trusted: &Authority) -> Result<String, Reques
         roots,
         ..HandlerSettings::default()
     });
-    let prepared = PreparedRequest {
+    let prepared = HostRequest {
         grant: HostGrant::parse(&address.to_string()).unwrap(),
         host: address.ip().to_string(),
         port: address.port(),
         settings: Some(Arc::new(settings)),
-        permit: Arc::new(Semaphore::new(1)).try_acquire_owned().unwrap(),
-        deadline: (Instant::now() + 2 * WATCHDOG).into(),
-        connect: Duration::MAX,
-        first_byte: Duration::MAX,
-        between_bytes: None,
+        limits: RequestLimits {
+            permit: Arc::new(Semaphore::new(1)).try_acquire_owned().unwrap(),
+            deadline: (Instant::now() + 2 * WATCHDOG).into(),
+            connect: Duration::MAX,
+            first_byte: Duration::MAX,
+            between_bytes: None,
+        },
     };
     let body = Full::from(vec![7; 3_000_000]).map_err(|never| match never {});
     let request = http::Request::post(format!("https://{address}/orders"));

@@ -1,5 +1,5 @@
 //! Returns the body of each HTTP request while it arrives, through the async functions of WASI 0.3. `/trap` stops after
-//! the first chunk.
+//! the first chunk. `/forward` lets the handler `http-echo` answer.
 
 /// Bindings, which exist only inside a component.
 #[cfg(target_arch = "wasm32")]
@@ -17,9 +17,17 @@ mod component {
 
     impl Guest for Echo {
         async fn handle(request: Request) -> Result<Response, ErrorCode> {
-            let traps = request.get_path_with_query().as_deref() == Some("/trap");
+            let path = request.get_path_with_query().unwrap_or_default();
+            let traps = path == "/trap";
             let (_, received) = wit_future::new(|| Ok(()));
             let (mut input, trailers) = Request::consume_body(request, received);
+            if path == "/forward" {
+                let (request, _) = Request::new(Fields::new(), Some(input), trailers, None);
+                let host = request.set_authority(Some("http-echo.cleave.internal"));
+                host.and(request.set_path_with_query(Some("/")))
+                    .expect("the URL is valid");
+                return wasi::http::client::send(request).await;
+            }
             let (mut output, body) = wit_stream::new();
             let (last, sent_trailers) = wit_future::new(|| Ok(None));
             let (response, _) = Response::new(Fields::new(), Some(body), sent_trailers);
