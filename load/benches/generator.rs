@@ -1,9 +1,9 @@
-//! CPU time per request of the load generator, compared with `oha` at the same rate.
+//! CPU time per request of the load generator: JSON with captures compared with a plain GET, and that with `oha`.
 //!
-//! `cargo bench --profile release -p load --bench generator -- [RATE [ROUNDS]]`. The two generators run alternately, each
-//! in its own process, against a small server in another process. Only the generators' CPU time counts. `oha` is
-//! started from `OHA` or from `PATH`; without it, only the own generator is measured. Other activity of the machine
-//! changes absolute values, so compare ratios.
+//! `cargo bench --profile release -p load --bench generator -- [RATE [ROUNDS]]`. The generators run alternately, each in
+//! its own process, against a small server in another process. Only the generators' CPU time counts. `oha` is started
+//! from `OHA` or from `PATH`; without it, only the own generator is measured. Other activity of the machine changes
+//! absolute values, so compare ratios.
 
 #![expect(clippy::print_stdout, reason = "a table is what this program is for")]
 
@@ -31,13 +31,41 @@ const SECONDS: u64 = 4;
 /// Connections of each generator.
 const USERS: usize = run::USERS;
 
-const SCENARIO: &str = r#"
+/// Most CPU time of a request with JSON and captures, relative to a plain GET.
+const JSON_RATIO_MAX: f64 = 1.5;
+
+const PLAIN: &str = r#"
 [[operations]]
 name = "page"
 steps = [{ path = "/page", status = 200 }]
 "#;
 
-const RESPONSE: &[u8] = b"HTTP/1.1 200 OK\r\ncontent-type: text/plain\r\ncontent-length: 5\r\n\r\nhello";
+/// Every request has a token, a JSON body with variables, and a capture.
+const JSON: &str = r#"
+headers = { Authorization = "Bearer {token}" }
+setup = [{ method = "POST", path = "/api/login", capture = { token = { json = "/data/token" } } }]
+variables = { n = { counter = 1 }, count = { random = [1, 9] }, key = { uuid = true } }
+
+[[operations]]
+name = "order"
+
+[[operations.steps]]
+method = "POST"
+path = "/api/orders"
+json = { key = "{key}", note = "order {n}", items = [{ product = "lamp", count = "{count}" }] }
+capture = { id = { json = "/data/id" } }
+
+[[operations.steps]]
+method = "PUT"
+path = "/api/orders/{id}"
+json = { id = "{id}", state = "paid", note = "order {n}" }
+check = { "/data/state" = "paid" }
+capture = { product = { json = "/data/items/1/product" } }
+"#;
+
+const JSON_BODY: &str = r#"{"data":{"id":48213,"state":"paid","created":"2026-03-14T09:26:53Z","note":"order 17",
+"items":[{"product":"lamp","count":2,"price":24.5},{"product":"mug","count":1,"price":9.0}],
+"token":"c2Vzc2lvbi00ODIxMy1vZi1hLWJlbmNobWFyay11c2VyLXdpdGgtYS1sb25nLXRva2Vu"},"errors":[]}"#;
 
 fn main() -> anyhow::Result<()> {
     // `cargo bench` adds `--bench`.
@@ -47,7 +75,8 @@ fn main() -> anyhow::Result<()> {
         .collect();
     match words.iter().map(String::as_str).collect::<Vec<_>>().as_slice() {
         ["serve"] => serve(),
-        ["send", url, rate] => send(url, rate.parse()?),
+        ["plain", url, rate] => send(PLAIN, url, rate.parse()?),
+        ["json", url, rate] => send(JSON, url, rate.parse()?),
         [] => compare(RATE, ROUNDS),
         [rate] => compare(rate.parse()?, ROUNDS),
         [rate, rounds] => compare(rate.parse()?, rounds.parse()?),
@@ -55,7 +84,7 @@ fn main() -> anyhow::Result<()> {
     }
 }
 
-/// Measures both generators alternately and prints a table.
+/// Measures the generators alternately and prints a table.
 fn compare(rate: u64, rounds: usize) -> anyhow::Result<()> {
     ensure!(rounds > 0, "measure at least one round");
     let server = Server::start()?;
@@ -66,36 +95,47 @@ fn compare(rate: u64, rounds: usize) -> anyhow::Result<()> {
         .status()
         .is_ok();
     println!("{rate} requests/s for {SECONDS} s, {USERS} connections; µs of CPU time per request");
-    println!(
-        "{:>8}  {:>8}  {:>8}  state of the own generator",
-        "load", "oha", "ratio"
-    );
-    let (mut own_all, mut oha_all, mut ratios) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut plain, mut json, mut others) = (Vec::new(), Vec::new(), Vec::new());
     for _ in 0..rounds {
-        let (own_us, own) = cpu_us_per_request(&mut own_command(&server.url, rate)?)?;
-        let state = own["state"].as_str().unwrap_or_default();
-        own_all.push(own_us);
+        for (name, all) in [("plain", &mut plain), ("json", &mut json)] {
+            let (us, result) = cpu_us_per_request(&mut own_command(name, &server.url, rate)?)?;
+            println!(
+                "{name:>6} {us:>6.1}  {}",
+                result["state"].as_str().unwrap_or_default()
+            );
+            all.push(us);
+        }
         if has_oha {
-            let (oha_us, _) = cpu_us_per_request(&mut oha_command(&oha, &server.url, rate))?;
-            oha_all.push(oha_us);
-            ratios.push(own_us / oha_us);
-            println!("{own_us:>8.1}  {oha_us:>8.1}  {:>8.2}  {state}", own_us / oha_us);
-        } else {
-            println!("{own_us:>8.1}  {:>8}  {:>8}  {state}", "-", "-");
+            let (us, _) = cpu_us_per_request(&mut oha_command(&oha, &server.url, rate))?;
+            println!("{:>6} {us:>6.1}", "oha");
+            others.push(us);
         }
     }
-    let [_, own_us, _] = quartiles(&mut own_all);
-    if has_oha {
-        let ([_, oha_us, _], [low, ratio, high]) = (quartiles(&mut oha_all), quartiles(&mut ratios));
-        println!(
-            "{own_us:>8.1}  {oha_us:>8.1}  {ratio:>8.2}  medians; quartiles of the ratio: {low:.2} to {high:.2}"
-        );
-    } else {
-        println!(
-            "{own_us:>8.1}  median; `{oha}` is not installed: `cargo install oha`, or set OHA to its path"
-        );
+    match has_oha {
+        true => _ = print_ratio("plain GET, compared with oha", &plain, &others),
+        false => println!("`{oha}` is not installed: `cargo install oha`, or set OHA to its path"),
     }
+    let ratio = print_ratio("JSON with captures, compared with a plain GET", &json, &plain);
+    ensure!(
+        ratio <= JSON_RATIO_MAX,
+        "JSON with captures may need at most {JSON_RATIO_MAX} times the CPU time"
+    );
     Ok(())
+}
+
+/// Prints and returns the median ratio of the rounds.
+fn print_ratio(name: &str, measured: &[f64], base: &[f64]) -> f64 {
+    let mut ratios: Vec<f64> = measured
+        .iter()
+        .zip(base)
+        .map(|(measured, base)| measured / base)
+        .collect();
+    let [low, ratio, high] = quartiles(&mut ratios);
+    let [measured, base] = [measured, base].map(|values| quartiles(&mut values.to_vec())[1]);
+    println!(
+        "{name}: {ratio:.2} (quartiles {low:.2} to {high:.2}); medians {measured:.1} µs and {base:.1} µs"
+    );
+    ratio
 }
 
 /// Returns the quartiles of at least one value.
@@ -104,9 +144,9 @@ fn quartiles(values: &mut [f64]) -> [f64; 3] {
     [1, 2, 3].map(|quarter| values[(values.len() - 1) * quarter / 4])
 }
 
-fn own_command(url: &str, rate: u64) -> anyhow::Result<Command> {
+fn own_command(scenario: &str, url: &str, rate: u64) -> anyhow::Result<Command> {
     let mut command = Command::new(std::env::current_exe()?);
-    command.args(["send", url, &rate.to_string()]);
+    command.args([scenario, url, &rate.to_string()]);
     Ok(command)
 }
 
@@ -138,11 +178,11 @@ fn ended_children_seconds() -> anyhow::Result<f64> {
 }
 
 /// Runs the generator as `cleave load` does, and prints the result with the names that `oha` uses.
-fn send(url: &str, rate: f64) -> anyhow::Result<()> {
+fn send(scenario: &str, url: &str, rate: f64) -> anyhow::Result<()> {
     let options = Options {
         target: url.to_owned(),
         server: url.into(),
-        scenario: Scenario::parse(SCENARIO)?,
+        scenario: Scenario::parse(scenario)?,
         arrivals: Arrivals::Poisson,
         users: USERS,
         seed: 7,
@@ -215,7 +255,7 @@ impl Drop for Server {
     }
 }
 
-/// Answers every request with the same page until standard input is closed. One thread per connection keeps it simple
+/// Answers every request with a page or with JSON until standard input is closed. One thread per connection keeps it simple
 /// and fast enough.
 fn serve() -> anyhow::Result<()> {
     let listener = TcpListener::bind("127.0.0.1:0")?;
@@ -232,6 +272,16 @@ fn serve() -> anyhow::Result<()> {
 
 fn answer(mut stream: TcpStream) -> std::io::Result<()> {
     stream.set_nodelay(true)?;
+    let response = |media_type: &str, body: &str| {
+        format!(
+            "HTTP/1.1 200 OK\r\ncontent-type: {media_type}\r\ncontent-length: {}\r\n\r\n{body}",
+            body.len()
+        )
+    };
+    let (page, json) = (
+        response("text/plain", "hello"),
+        response("application/json", JSON_BODY),
+    );
     let mut buffer = [0; 4096];
     let mut filled = 0;
     loop {
@@ -239,9 +289,10 @@ fn answer(mut stream: TcpStream) -> std::io::Result<()> {
             0 => return Ok(()),
             read => filled += read,
         }
-        // The clients send no bodies and wait for each response.
-        if buffer[..filled].ends_with(b"\r\n\r\n") {
-            stream.write_all(RESPONSE)?;
+        // The clients wait for each response, and their only bodies are JSON objects.
+        let request = &buffer[..filled];
+        if request.ends_with(b"\r\n\r\n") || request.ends_with(b"}") {
+            stream.write_all(if request.starts_with(b"GET") { &page } else { &json }.as_bytes())?;
             filled = 0;
         }
     }

@@ -66,6 +66,9 @@ pub async fn run(
     sink: &Sink,
 ) -> anyhow::Result<CapacityOutcome> {
     let operations = plan.work.scenario.operations.len();
+    plan.work
+        .set_up_threads(plan.users, plan.threads, stop, sink)
+        .await?;
     let window = Window::default();
     let start = Instant::now();
     let measured = start + plan.warmup;

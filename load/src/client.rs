@@ -1,8 +1,9 @@
-//! HTTP/1.1 client: the target, connections to it, and the reasons why a request can fail.
+//! HTTP/1.1 client with optional TLS: the target, connections to it, and the reasons why a request can fail.
 
 mod body;
 mod connection;
 mod response;
+mod tls;
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -18,10 +19,14 @@ use tokio::net::TcpStream;
 pub use connection::Connection;
 pub use response::Response;
 
+use self::tls::Tls;
+
 /// Connect timeout of an address if there are others to try.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// Time limit for the first TLS handshake.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The target's URL, `http://host:port`, resolved once.
+/// The target's URL, `http://host:port` or `https://host:port`, resolved once.
 #[derive(Debug, Clone)]
 pub struct Target {
     url: String,
@@ -30,6 +35,7 @@ pub struct Target {
     /// Index of the address that connected last.
     preferred_address: Arc<AtomicUsize>,
     host: HeaderValue,
+    tls: Option<Tls>,
 }
 
 impl Target {
@@ -38,10 +44,10 @@ impl Target {
         Self::parse(url).map(|_| ())
     }
 
-    /// Parses and resolves a URL.
+    /// Parses and resolves a URL. Fails if a server with HTTPS is not trusted.
     pub async fn resolve(url: &str) -> anyhow::Result<Self> {
-        let authority = Self::parse(url)?;
-        let port = authority.port_u16().unwrap_or(80);
+        let (authority, is_https) = Self::parse(url)?;
+        let port = authority.port_u16().unwrap_or(if is_https { 443 } else { 80 });
         let name = authority.host().trim_start_matches('[').trim_end_matches(']');
         let addresses = tokio::net::lookup_host((name, port)).await;
         let addresses: Arc<[SocketAddr]> = addresses
@@ -51,21 +57,31 @@ impl Target {
             bail!("`{url}` has no address");
         }
         let host = HeaderValue::from_str(authority.as_str()).context("use the host as a header")?;
-        Ok(Self {
+        let target = Self {
             url: url.trim_end_matches('/').to_owned(),
             addresses,
             preferred_address: Arc::default(),
             host,
-        })
+            tls: is_https.then(|| Tls::new(name)).transpose()?,
+        };
+        if let Some(tls) = &target.tls {
+            // Requests only count their failures, so the reason is found here.
+            let checking = async { Some(tls.check(target.connect().await.ok()?).await) };
+            if let Ok(Some(Err(reason))) = tokio::time::timeout(CHECK_TIMEOUT, checking).await {
+                bail!("`{url}`: {reason}");
+            }
+        }
+        Ok(target)
     }
 
-    /// Rejects URLs with a path, because the scenario gives the paths.
-    fn parse(url: &str) -> anyhow::Result<Authority> {
+    /// Returns the authority, and true for HTTPS. Rejects URLs with a path, because the scenario gives the paths.
+    fn parse(url: &str) -> anyhow::Result<(Authority, bool)> {
         let uri: Uri = url
             .parse()
             .with_context(|| format!("read `{url}` as a URL; write as `http://127.0.0.1:8080`"))?;
-        if uri.scheme_str() != Some("http") {
-            bail!("`{url}` does not start with `http://`; other schemes are not supported");
+        let is_https = uri.scheme_str() == Some("https");
+        if !is_https && uri.scheme_str() != Some("http") {
+            bail!("`{url}` does not start with `http://` or `https://`");
         }
         if !matches!(uri.path(), "" | "/") || uri.query().is_some() {
             bail!("`{url}` has a path; give scheme, host and port only");
@@ -75,14 +91,21 @@ impl Target {
             .authority
             .with_context(|| format!("find a host in `{url}`"))?;
         if authority.as_str().contains('@') {
-            bail!("the URL of the target has a user name; HTTP authentication is not supported");
+            bail!(
+                "the URL of the target has a user name; put the header `Authorization` in the scenario instead"
+            );
         }
-        Ok(authority)
+        Ok((authority, is_https))
     }
 
     /// Returns the URL as given.
     pub fn url(&self) -> &str {
         &self.url
+    }
+
+    /// Returns true if connections use TLS.
+    pub fn is_https(&self) -> bool {
+        self.tls.is_some()
     }
 
     /// Returns true if the target is on this machine.
@@ -112,7 +135,7 @@ impl Target {
 }
 
 /// Reason why a request failed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Failure {
     /// No connection could be opened.
     Connect,
@@ -128,11 +151,13 @@ pub enum Failure {
     Address,
     /// All users were busy until the end of the run.
     Unsent,
+    /// A check or a capture failed, or a value did not fit its place. The text names the step, and has no values.
+    Step(Arc<str>),
 }
 
 impl Failure {
     /// Returns the name of this kind of failure in reports.
-    pub fn kind(self) -> &'static str {
+    pub fn kind(&self) -> &str {
         match self {
             Self::Connect => "connect",
             Self::Broken => "broken",
@@ -141,6 +166,7 @@ impl Failure {
             Self::Body => "body",
             Self::Address => "address",
             Self::Unsent => "unsent",
+            Self::Step(text) => text,
         }
     }
 }
@@ -155,6 +181,7 @@ impl fmt::Display for Failure {
             Self::Body => out.write_str("unexpected body"),
             Self::Address => out.write_str("the path is too long"),
             Self::Unsent => out.write_str("not sent in time"),
+            Self::Step(text) => out.write_str(text),
         }
     }
 }
@@ -184,7 +211,7 @@ mod tests {
         assert!(Target::check("http://127.0.0.1:8080").is_ok());
         assert!(Target::check("http://[::1]:8080/").is_ok());
         for (url, reason) in [
-            ("https://127.0.0.1", "http://"),
+            ("ftp://127.0.0.1", "http://"),
             ("127.0.0.1:8080", "http://"),
             ("http://127.0.0.1:8080/shop", "has a path"),
             ("", "as a URL"),

@@ -88,6 +88,7 @@ pub async fn run(plan: &FaultPlan, stop: &Stop, sink: &Sink) -> anyhow::Result<F
         impacts: Vec::new(),
         notes: Vec::new(),
     };
+    run.prepared.work.set_up(options.users, stop, sink).await?;
     if !found.replicas.is_empty() {
         let note = "Every handler ran in one process only, without its replicas.";
         run.notes.push(note.to_owned());

@@ -22,8 +22,9 @@ use crate::progress::{Event, Sink, Window};
 use crate::recorder::{Recorder, Sample};
 use crate::schedule::{Arrival, Arrivals, Peak, Schedule, splitmix64};
 use crate::server_stats::{ServerStats, StatsReader};
+use crate::session::Session;
 use crate::stop::Stop;
-use crate::worker_thread::{self, ThreadUsage, WorkerThread};
+use crate::worker_thread::{self, StartLine, ThreadUsage, WorkerThread};
 use crate::workload::Workload;
 
 use users::{IdleUser, Operation, Records, Users};
@@ -99,27 +100,46 @@ pub async fn run(
     stop: &Stop,
     sink: &Sink,
 ) -> anyhow::Result<OpenLoopOutcome> {
+    plan.work
+        .set_up_threads(plan.users_max, plan.threads, stop, sink)
+        .await?;
     let progress = Window::default();
-    let start = Instant::now() + START_DELAY;
-    let measured = start + plan.warmup;
+    let start_line = Arc::new(StartLine::new(plan.threads + 1, START_DELAY));
     let mut workers = JoinSet::new();
     for index in 0..plan.threads {
-        let window = measured..measured + plan.duration;
-        let recorder = Recorder::new(plan.work.scenario.operations.len()).with_timeline(&window);
-        let sender = Sender {
-            plan: plan.clone(),
-            index,
-            start,
-            stop: stop.clone(),
-            records: Records {
-                recorder: Arc::new(Mutex::new(recorder)),
-                progress: progress.clone(),
+        let (plan, stop, progress) = (plan.clone(), stop.clone(), progress.clone());
+        let start_line = Arc::clone(&start_line);
+        let send = move || async move {
+            let sessions = plan.work.connect(user_numbers(&plan, index), &stop).await;
+            let recorder = Recorder::new(plan.work.scenario.operations.len());
+            let start = start_line.wait().await;
+            let window = start + plan.warmup..start + plan.warmup + plan.duration;
+            let records = Records {
+                recorder: Arc::new(Mutex::new(recorder.with_timeline(&window))),
+                progress,
                 window,
-            },
-            usage: None,
+            };
+            let sender = Sender {
+                plan,
+                index,
+                start,
+                stop,
+                records,
+                usage: None,
+            };
+            sender.run(sessions).await
         };
-        workers.spawn(WorkerThread::spawn(index, move || sender.run())?.join());
+        workers.spawn(WorkerThread::spawn(index, send)?.join());
     }
+    let start = tokio::select! {
+        biased;
+        start = start_line.wait() => start,
+        Some(worker) = workers.join_next() => {
+            worker.context("join a load thread")??;
+            anyhow::bail!("a load thread ended before the start");
+        }
+    };
+    let measured = start + plan.warmup;
     let mut before = None;
     let mut recorder = Recorder::new(plan.work.scenario.operations.len());
     let mut ticks = tokio::time::interval_at((start + Duration::from_secs(1)).into(), Duration::from_secs(1));
@@ -219,11 +239,11 @@ struct Sender {
 }
 
 impl Sender {
-    async fn run(mut self) -> anyhow::Result<Recorder> {
+    async fn run(mut self, sessions: Vec<Session>) -> anyhow::Result<Recorder> {
         let mut stop = self.stop.clone();
         tokio::select! {
             biased;
-            completed = self.send_all() => completed?,
+            completed = self.send_all(sessions) => completed?,
             () = stop.stopped() => self.record_usage(),
         }
         let recorder = self.records.recorder.lock().clone();
@@ -231,13 +251,9 @@ impl Sender {
     }
 
     /// Sends all operations and waits for their responses.
-    async fn send_all(&mut self) -> anyhow::Result<()> {
+    async fn send_all(&mut self, sessions: Vec<Session>) -> anyhow::Result<()> {
         let mut pacer = Pacer::open().context(TIMER)?;
-        let mut users = Users::start(
-            user_numbers(&self.plan, self.index),
-            &self.plan.work,
-            &self.records,
-        );
+        let mut users = Users::start(sessions, &self.plan.work, &self.records);
         let mut ready_since = self.start;
         let window = self.records.window.clone();
         for (arrival, due, is_recorded) in arrivals(&self.plan, self.start, self.index) {

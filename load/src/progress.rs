@@ -90,7 +90,7 @@ impl Window {
         let mut interval = self.0.lock();
         interval.requests += 1;
         interval.errors += u64::from(sample.outcome.is_err());
-        if is_timed(sample.outcome) {
+        if is_timed(&sample.outcome) {
             interval
                 .response
                 .saturating_record(nanos(sample.end.saturating_duration_since(sample.intended)));

@@ -24,7 +24,7 @@ pub fn histogram() -> Histogram<u64> {
 }
 
 /// A completed request.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 pub struct Sample {
     /// Index of its operation.
     pub operation: usize,
@@ -158,7 +158,7 @@ impl Recorder {
             self.record(sample);
         }
         if let (Some(first), Some(last)) = (samples.first(), samples.last())
-            && is_timed(last.outcome)
+            && is_timed(&last.outcome)
         {
             let duration = last.end.saturating_duration_since(first.intended);
             self.operations[first.operation]
@@ -177,20 +177,20 @@ impl Recorder {
             self.queue_delay
                 .saturating_record(nanos(sample.sent.saturating_duration_since(sample.intended)));
         }
-        if let Err(failure) = sample.outcome {
+        if let Err(failure) = &sample.outcome {
             self.errors += 1;
             operation.errors += 1;
-            *self.failures.entry(failure).or_default() += 1;
+            *self.failures.entry(failure.clone()).or_default() += 1;
         }
-        if is_timed(sample.outcome) {
+        if is_timed(&sample.outcome) {
             self.response.saturating_record(response);
             operation.response.saturating_record(response);
         }
         if let Some(timeline) = &mut self.timeline {
-            let timed = is_timed(sample.outcome).then_some(response);
+            let timed = is_timed(&sample.outcome).then_some(response);
             timeline.record(sample.intended, sample.outcome.is_err(), timed);
         }
-        if is_timed(sample.outcome) && sample.outcome != Err(Failure::Unsent) {
+        if is_timed(&sample.outcome) && sample.outcome != Err(Failure::Unsent) {
             self.service
                 .saturating_record(nanos(sample.end.saturating_duration_since(sample.sent)));
         }
@@ -209,7 +209,7 @@ impl Recorder {
         self.window.answered += other.window.answered;
         self.window.operations += other.window.operations;
         for (failure, count) in &other.failures {
-            *self.failures.entry(*failure).or_default() += count;
+            *self.failures.entry(failure.clone()).or_default() += count;
         }
         add(&mut self.response, &other.response);
         add(&mut self.service, &other.service);
@@ -237,7 +237,7 @@ impl Recorder {
 }
 
 /// Returns true if the latency of a request counts.
-pub fn is_timed(outcome: Result<(), Failure>) -> bool {
+pub fn is_timed(outcome: &Result<(), Failure>) -> bool {
     matches!(outcome, Ok(()) | Err(Failure::Timeout | Failure::Unsent))
 }
 
@@ -308,9 +308,9 @@ mod tests {
             ..sample(base, 10, 25, outcome)
         };
         let mut recorder = Recorder::new(1);
-        recorder.record_operation(&[first, last(Ok(()))]);
+        recorder.record_operation(&[first.clone(), last(Ok(()))]);
         // The time of a failed operation says nothing.
-        recorder.record_operation(&[first, last(Err(Failure::Status(500)))]);
+        recorder.record_operation(&[first.clone(), last(Err(Failure::Status(500)))]);
         let operation = &recorder.operations[0];
         assert_eq!((operation.requests, operation.duration.len()), (4, 1));
         close(&operation.duration, 1.0, 25);

@@ -124,7 +124,7 @@ pub(crate) struct Prepared {
     pub(crate) machine: Machine,
 }
 
-/// Describes the idle machine, resolves the target and reads variable values from its pages.
+/// Describes the idle machine, resolves the target, reads variable values from its pages, and tries the setup.
 pub(crate) async fn prepare(options: &Options) -> anyhow::Result<Prepared> {
     let target = Target::resolve(&options.target)
         .await
@@ -137,13 +137,14 @@ pub(crate) async fn prepare(options: &Options) -> anyhow::Result<Prepared> {
         .iter()
         .map(|operation| operation.name.clone())
         .collect();
-    let scenario = Arc::new(options.scenario.clone());
+    let work = Workload {
+        target,
+        scenario: Arc::new(options.scenario.clone()),
+        values: Arc::new(values),
+    };
+    work.set_up_first_user().await?;
     Ok(Prepared {
-        work: Arc::new(Workload {
-            target,
-            scenario,
-            values: Arc::new(values),
-        }),
+        work: Arc::new(work),
         operations,
         machine,
     })

@@ -11,7 +11,7 @@ pub mod diff;
 pub mod junit;
 mod plan;
 mod repeat;
-mod secrets;
+pub(crate) mod secrets;
 mod store;
 mod welch;
 

@@ -266,6 +266,9 @@ impl Run<'_> {
             threads: worker_thread::thread_count(),
             label,
         };
+        plan.work
+            .set_up_threads(plan.users, plan.threads, self.stop, self.sink)
+            .await?;
         let from = Instant::now() + timing.warmup;
         let (outcome, usage) = tokio::join!(
             capacity::run(&plan, &mut self.meter, self.stop, self.sink),

@@ -4,59 +4,105 @@
 //! mix of the demo shop (`load/scenarios/shop.toml`).
 //! Not here: the times of the requests (`schedule`), and sending them (`client`).
 
+mod csv;
 mod parse;
 mod template;
 
 use std::fmt;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use common::toml_document::Problem;
+use http::HeaderName;
 use protocol::suggest;
+use regex::bytes::Regex;
 
-pub use template::{EncodingContext, Template, encode, encode_address};
+pub(crate) use template::{Piece, split};
+pub use template::{Template, Unusable, Value};
+
+use crate::session::SetUpUsers;
 
 /// Text of the default scenario.
 pub const SHOP: &str = include_str!("../scenarios/shop.toml");
 
 /// A valid scenario: it has at least one operation, every operation has a step, and all weights are above zero.
-#[derive(Debug, Clone, PartialEq)]
+///
+/// Its clones share counters and users. So all parts of a command count on, and no user logs in twice.
+#[derive(Debug, Clone)]
 pub struct Scenario {
     /// Name in reports.
     pub name: String,
     /// Timeout of a step.
     pub timeout: Duration,
-    /// Variables, by index.
+    /// Variables, by index. Each column of a CSV file and each captured name is one.
     pub variables: Vec<Variable>,
+    /// Pages with values of variables.
+    pub discoveries: Vec<Discovery>,
+    /// Steps that each user sends once.
+    pub setup: Vec<Step>,
     /// Operations, by index.
     pub operations: Vec<Operation>,
     /// The text from which it was read.
     pub source: String,
+    pub(crate) users: SetUpUsers,
+}
+
+/// The files and environment variables that a scenario may read. An error is the reason, without the name.
+pub trait Inputs {
+    /// Reads a file.
+    fn bytes(&self, file: &str) -> Result<Vec<u8>, String>;
+    /// Reads and decodes a text file.
+    fn text(&self, file: &str) -> Result<String, String>;
+    /// Reads an environment variable.
+    fn environment(&self, name: &str) -> Result<String, String>;
 }
 
 /// A template variable and the source of its values.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone)]
 pub struct Variable {
     /// Name, as in `{name}`.
     pub name: String,
     pub source: Source,
+    /// Position of its definition. It salts the random choice, so the columns of a CSV file select the same row.
+    pub definition: usize,
 }
 
 /// Source of a variable's values.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone)]
 pub enum Source {
-    /// A list in the scenario file.
-    Values(Vec<String>),
-    /// Values of an attribute on a page of the target, read once before the run.
-    Discover {
-        /// Path of the page.
-        path: String,
-        /// Name of the attribute, such as `data-product`.
-        attribute: String,
-    },
+    /// A list in the scenario, a column of a CSV file, or an environment variable. Never empty.
+    Values(Arc<[Value]>),
+    /// A [`Discovery`].
+    Discovered,
+    /// The next number.
+    Counter(Arc<AtomicU64>),
+    Random(RangeInclusive<i64>),
+    Uuid,
+    /// The number of the virtual user.
+    User,
+    /// A [`Capture`].
+    Captured,
+}
+
+/// Values of an attribute on a page of the target, read once before the run.
+#[derive(Debug, Clone)]
+pub struct Discovery {
+    /// Index of the variable.
+    pub variable: usize,
+    /// Name of the attribute, such as `data-product`.
+    pub attribute: String,
+    /// Path of the page, as written.
+    pub path: String,
+    /// Request of the page.
+    pub step: Step,
+    /// True if a user reads the page after its setup.
+    pub is_after_setup: bool,
 }
 
 /// Steps that one virtual user performs in sequence for one arrival.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone)]
 pub struct Operation {
     /// Name in reports.
     pub name: String,
@@ -67,24 +113,51 @@ pub struct Operation {
 }
 
 /// One request.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default)]
 pub struct Step {
+    /// Name in errors, such as "step 2 of `pay` (GET /orders/{id})".
+    pub label: String,
     pub method: http::Method,
     /// Path and query.
     pub path: Template,
-    /// Fields of a form body. Without fields, the request has no body.
-    pub form: Vec<(String, Template)>,
+    /// Its own headers, those of the scenario, and the type of its body.
+    pub headers: Vec<(HeaderName, Template)>,
+    pub body: Template,
+    /// Variables that get a new value, because this is the first step that uses them.
+    pub draws: Vec<usize>,
     /// Expected response.
     pub expect: Expect,
+    pub captures: Vec<Capture>,
+}
+
+/// Takes the value of a variable from a response.
+#[derive(Debug, Clone)]
+pub struct Capture {
+    /// Index of the variable.
+    pub variable: usize,
+    pub part: ResponsePart,
+    /// Selects a piece of the part: the first group, or else the whole match.
+    pub regex: Option<Regex>,
+}
+
+/// A part of a response.
+#[derive(Debug, Clone)]
+pub enum ResponsePart {
+    Body,
+    Header(HeaderName),
+    /// The field of the body at a JSON pointer.
+    Json(String),
 }
 
 /// Conditions for a successful response.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default)]
 pub struct Expect {
     /// Accepted statuses. If empty, every status below 400 is accepted.
     pub statuses: Vec<u16>,
     /// Text that the body must contain.
     pub contains: Option<String>,
+    /// JSON pointers, each with the JSON that the body must have there.
+    pub fields: Vec<(String, Template)>,
 }
 
 impl Expect {
@@ -99,9 +172,14 @@ impl Expect {
 }
 
 impl Scenario {
-    /// Parses a scenario file.
+    /// Parses a scenario that may read no files and no environment variables, such as one from another person.
     pub fn parse(text: &str) -> Result<Self, Problems> {
-        parse::scenario(text)
+        parse::scenario(text, None)
+    }
+
+    /// Parses a scenario, and reads the files and environment variables that it names.
+    pub fn parse_with(text: &str, inputs: &dyn Inputs) -> Result<Self, Problems> {
+        parse::scenario(text, Some(inputs))
     }
 
     /// Returns the scenario of the demo shop.
@@ -209,7 +287,7 @@ mod tests {
         assert!(any.allows(303) && !any.allows(404));
         let listed = Expect {
             statuses: vec![404],
-            contains: None,
+            ..Expect::default()
         };
         assert!(listed.allows(404) && !listed.allows(200));
     }

@@ -1,10 +1,16 @@
-//! One virtual user with its number, cookies and connection. A user performs one operation at a time.
+//! One virtual user with its number, cookies, values and connection. A user performs one operation at a time.
+//!
+//! A session lasts for one block of a run. If the scenario has a setup, the next block continues with its state.
 
 mod request_timeout;
 
+use std::sync::Arc;
+
 use http::header::{COOKIE, HeaderMap, HeaderValue, SET_COOKIE};
+use parking_lot::Mutex;
 
 use crate::client::Connection;
+use crate::scenario::Value;
 
 pub use request_timeout::RequestTimeout;
 
@@ -22,27 +28,85 @@ pub struct Session {
     pub timeout: RequestTimeout,
     /// Body of the last response, kept to reuse its memory.
     pub body: Vec<u8>,
+    pub state: UserState,
+    /// Where the state is kept when the session ends.
+    kept: Option<Arc<Mutex<UserState>>>,
+}
+
+/// What a user has learned from responses, and the current values of its variables.
+#[derive(Debug, Clone, Default)]
+pub struct UserState {
+    /// Values by the index of their variable. Empty before the first request.
+    pub values: Vec<Value>,
     cookies: Vec<(String, String)>,
     header: Option<HeaderValue>,
 }
 
+/// The states of the users that have completed the setup, by number.
+#[derive(Debug, Clone, Default)]
+pub struct SetUpUsers(Arc<Mutex<Vec<Arc<Mutex<UserState>>>>>);
+
+impl SetUpUsers {
+    pub fn count(&self) -> usize {
+        self.0.lock().len()
+    }
+
+    /// Adds the user with the next number.
+    pub fn push(&self, state: UserState) {
+        self.0.lock().push(Arc::new(Mutex::new(state)));
+    }
+
+    /// Lets a session continue with the state of its user, if there are any. Higher numbers share the existing users.
+    pub fn resume(&self, session: &mut Session) {
+        let users = self.0.lock();
+        if let Some(index) = session.id.checked_rem(users.len() as u64) {
+            let kept = &users[index as usize];
+            session.state = kept.lock().clone();
+            session.kept = Some(Arc::clone(kept));
+        }
+    }
+}
+
 impl Session {
-    /// Creates a user without cookies.
+    /// Creates a user that has not sent anything.
     pub fn new(id: u64) -> Self {
         Self {
             id,
             connection: None,
             timeout: RequestTimeout::default(),
             body: Vec::new(),
-            cookies: Vec::new(),
-            header: None,
+            state: UserState::default(),
+            kept: None,
         }
     }
+}
 
-    /// Adds the user's cookies to the headers of a request.
+impl Drop for Session {
+    fn drop(&mut self) {
+        // A server may have replaced the token or the cookies of the login.
+        if let Some(kept) = &self.kept {
+            *kept.lock() = std::mem::take(&mut self.state);
+        }
+    }
+}
+
+impl UserState {
+    /// Adds the user's cookies to the headers of a request. They replace those of the same name that it has.
     pub fn add_cookies(&self, headers: &mut HeaderMap) {
-        if let Some(header) = &self.header {
-            headers.insert(COOKIE, header.clone());
+        let Some(header) = &self.header else { return };
+        let Some(given) = headers.insert(COOKIE, header.clone()) else {
+            return;
+        };
+        let given = String::from_utf8_lossy(given.as_bytes());
+        let is_replaced = |pair: &str| {
+            self.cookies
+                .iter()
+                .any(|(name, _)| pair.split('=').next() == Some(name))
+        };
+        let others = given.split(';').map(str::trim).filter(|pair| !is_replaced(pair));
+        let all: Vec<&str> = others.chain(header.to_str()).collect();
+        if let Ok(all) = HeaderValue::from_str(&all.join("; ")) {
+            headers.insert(COOKIE, all);
         }
     }
 
@@ -107,7 +171,7 @@ mod tests {
             .collect()
     }
 
-    fn sent(session: &Session) -> Option<String> {
+    fn sent(session: &UserState) -> Option<String> {
         let mut headers = HeaderMap::new();
         session.add_cookies(&mut headers);
         headers
@@ -117,7 +181,7 @@ mod tests {
 
     #[test]
     fn stores_updates_and_removes_cookies() {
-        let mut session = Session::new(1);
+        let mut session = UserState::default();
         assert_eq!(sent(&session), None);
         session.store_cookies(&response_headers(&[
             "session=abc; Path=/; HttpOnly",
@@ -135,8 +199,17 @@ mod tests {
     }
 
     #[test]
+    fn cookies_of_the_server_replace_those_of_the_scenario() {
+        let mut state = UserState::default();
+        state.store_cookies(&response_headers(&["b=new"]));
+        let mut headers = HeaderMap::from_iter([(COOKIE, HeaderValue::from_static("a=1; b=old"))]);
+        state.add_cookies(&mut headers);
+        assert_eq!(headers[COOKIE], "a=1; b=new");
+    }
+
+    #[test]
     fn limits_number_of_cookies() {
-        let mut session = Session::new(1);
+        let mut session = UserState::default();
         let many: Vec<String> = (0..100).map(|index| format!("c{index}=1")).collect();
         session.store_cookies(&response_headers(
             &many.iter().map(String::as_str).collect::<Vec<_>>(),

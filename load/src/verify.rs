@@ -63,6 +63,7 @@ pub async fn run(verify: &Verify, stop: &Stop, sink: &Sink) -> anyhow::Result<Ve
     let sampling = api.status().await.context("read the status")?.sampling;
     api.check_target(&options.target).await?;
     let work = prepare(options).await?.work;
+    work.set_up(*visits, stop, sink).await?;
     let mut run = Run {
         api,
         placements: PlacementSwitch::new(sides, found),

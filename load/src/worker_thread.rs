@@ -3,11 +3,12 @@
 //! A run divides its arrivals among a few threads, which share no mutable state except progress stats.
 
 use std::fs;
+use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, anyhow};
 use rustix::time::{ClockId, clock_gettime};
-use tokio::sync::oneshot;
+use tokio::sync::{Barrier, oneshot};
 
 /// Share of time above which a thread that ran or waited for a CPU was the bottleneck.
 pub const BUSY_SHARE: f64 = 0.9;
@@ -44,6 +45,31 @@ impl<T: Send + 'static> WorkerThread<T> {
         self.0
             .await
             .unwrap_or_else(|_| Err(anyhow!("a load thread panicked")))
+    }
+}
+
+/// Lets threads agree on a start time after all of them are ready.
+#[derive(Debug)]
+pub struct StartLine {
+    barrier: Barrier,
+    delay: Duration,
+    start: OnceLock<Instant>,
+}
+
+impl StartLine {
+    /// The start is `delay` after the last of the threads is ready.
+    pub fn new(threads: usize, delay: Duration) -> Self {
+        Self {
+            barrier: Barrier::new(threads),
+            delay,
+            start: OnceLock::new(),
+        }
+    }
+
+    /// Waits for all threads, and returns the start time.
+    pub async fn wait(&self) -> Instant {
+        self.barrier.wait().await;
+        *self.start.get_or_init(|| Instant::now() + self.delay)
     }
 }
 

@@ -1,18 +1,20 @@
 //! Performs an operation as one virtual user: its steps in order, each checked and timed.
 
+mod inspect;
+mod setup;
+
 use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
-use http::Request;
-use http::header::{CONTENT_TYPE, HeaderValue};
+use http::{HeaderValue, Request, Uri};
 
 use crate::client::{Connection, Failure, Response, Target};
 use crate::recorder::Sample;
-use crate::scenario::{EncodingContext, Expect, Scenario, Step, encode};
+use crate::scenario::{Scenario, Step, Template, Value};
 use crate::schedule::Arrival;
 use crate::session::Session;
-use crate::variables::VariableValues;
+use crate::variables::{Draw, VariableValues};
 
 /// The scenario and its target, shared by all threads of a run.
 #[derive(Debug, Clone)]
@@ -40,9 +42,9 @@ impl Workload {
             .enumerate()
         {
             let sent = Instant::now();
-            let outcome = self.request(session, step, arrival.draw).await;
+            let outcome = self.request(session, step, Draw::Arrival(arrival.draw)).await;
             let end = Instant::now();
-            let first = index == 0;
+            let (first, has_failed) = (index == 0, outcome.is_err());
             samples.push(Sample {
                 operation: arrival.operation,
                 first,
@@ -51,70 +53,85 @@ impl Workload {
                 end,
                 outcome,
             });
-            if outcome.is_err() {
+            if has_failed {
                 return;
             }
             intended = end;
         }
     }
 
-    async fn request(&self, session: &mut Session, step: &Step, draw: u64) -> Result<(), Failure> {
-        let response = self.exchange(session, step, draw).await?;
-        check_response(&step.expect, &response, &session.body)
+    /// Sends the request of a step, and checks its response.
+    async fn request(&self, session: &mut Session, step: &Step, draw: Draw) -> Result<(), Failure> {
+        let response = self.send(session, step, draw).await?;
+        if !step.expect.allows(response.status.as_u16()) {
+            return Err(Failure::Status(response.status.as_u16()));
+        }
+        match &step.expect.contains {
+            Some(text) if !contains(&session.body, text.as_bytes()) => Err(Failure::Body),
+            _ => self.inspect(step, &response, session),
+        }
     }
 
-    /// Sends the request of a step and returns any response. Its body is in the session.
+    /// Sends the request of a step and returns its response, whatever its status and text. Its body is in the session.
+    /// A failed check of a field or a failed capture is an error. The steps of an operation must come in order.
     pub async fn exchange(&self, session: &mut Session, step: &Step, draw: u64) -> Result<Response, Failure> {
-        let mut request = self.build(step, session.id, draw)?;
-        session.add_cookies(request.headers_mut());
+        let response = self.send(session, step, Draw::Arrival(draw)).await?;
+        if step.expect.allows(response.status.as_u16()) {
+            self.inspect(step, &response, session)?;
+        }
+        Ok(response)
+    }
+
+    async fn send(&self, session: &mut Session, step: &Step, draw: Draw) -> Result<Response, Failure> {
+        let variables = &self.scenario.variables;
+        if session.state.values.is_empty() {
+            if draw != Draw::Setup {
+                self.scenario.users.resume(session);
+            }
+            session.state.values.resize(variables.len(), Value::default());
+        }
+        for &index in &step.draws {
+            let value = &mut session.state.values[index];
+            self.values
+                .draw((index, &variables[index]), session.id, draw, value);
+        }
+        let mut request = self.build(step, &session.state.values)?;
+        session.state.add_cookies(request.headers_mut());
         let sending = Connection::send(&mut session.connection, &self.target, &request, &mut session.body);
         // Dropping a request closes its connection.
-        match session.timeout.apply(self.scenario.timeout, sending).await {
-            Some(response) => {
-                let response = response?;
-                session.store_cookies(&response.headers);
-                Ok(response)
-            }
-            None => Err(Failure::Timeout),
-        }
+        let response = session.timeout.apply(self.scenario.timeout, sending).await;
+        let response = response.ok_or(Failure::Timeout)??;
+        session.state.store_cookies(&response.headers);
+        Ok(response)
     }
 
-    fn build(&self, step: &Step, session: u64, draw: u64) -> Result<Request<Bytes>, Failure> {
-        let value = |variable| self.values.pick(variable, draw);
-        let mut path = String::with_capacity(64);
-        step.path.render(EncodingContext::Path, session, value, &mut path);
-        let mut form = String::new();
-        for (name, template) in &step.form {
-            if !form.is_empty() {
-                form.push('&');
-            }
-            encode(name, EncodingContext::Form, &mut form);
-            form.push('=');
-            template.render(EncodingContext::Form, session, value, &mut form);
-        }
-        let has_form = !form.is_empty();
-        let mut request = Request::new(Bytes::from(form));
+    fn build(&self, step: &Step, values: &[Value]) -> Result<Request<Bytes>, Failure> {
+        let mut request = Request::new(self.render(step, &step.body, values)?);
         *request.method_mut() = step.method.clone();
         // The path is already encoded, so only its length can be invalid.
-        *request.uri_mut() = path.parse().map_err(|_| Failure::Address)?;
-        if has_form {
-            let form_type = HeaderValue::from_static("application/x-www-form-urlencoded");
-            request.headers_mut().insert(CONTENT_TYPE, form_type);
+        let path = self.render(step, &step.path, values)?;
+        *request.uri_mut() = Uri::from_maybe_shared(path).map_err(|_| Failure::Address)?;
+        for (name, value) in &step.headers {
+            let value = HeaderValue::from_maybe_shared(self.render(step, value, values)?);
+            request.headers_mut().insert(
+                name,
+                value.expect("a template of a header has no control characters"),
+            );
         }
         Ok(request)
     }
-}
 
-fn check_response(expect: &Expect, response: &Response, body: &[u8]) -> Result<(), Failure> {
-    if !expect.allows(response.status.as_u16()) {
-        return Err(Failure::Status(response.status.as_u16()));
-    }
-    match &expect.contains {
-        Some(text) if !contains(body, text.as_bytes()) => Err(Failure::Body),
-        _ => Ok(()),
+    fn render(&self, step: &Step, template: &Template, values: &[Value]) -> Result<Bytes, Failure> {
+        template.render(values).map_err(|unusable| {
+            let name = &self.scenario.variables[unusable.variable].name;
+            Failure::Step(format!("`{name}` in {} {}", step.label, unusable.reason).into())
+        })
     }
 }
 
 fn contains(body: &[u8], text: &[u8]) -> bool {
     text.is_empty() || body.windows(text.len()).any(|window| window == text)
 }
+
+#[cfg(test)]
+mod tests;

@@ -98,7 +98,10 @@ impl LoadTests {
         if current.as_ref().is_some_and(is_running) {
             return Err(Error::Busy);
         }
-        input::prepare(request, &self.input)?;
+        // The scenario of a request can have passwords, so it goes through a pipe and not into a file.
+        let mut stored = request.clone();
+        let piped = stored.scenario.take();
+        input::prepare(&stored, &self.input)?;
         let scenario = (request.scenario.is_none() && self.scenario.is_file())
             .then(|| format!("--scenario={}", self.scenario.display()));
         let mut command = request.command(&self.target.to_string(), &self.api.to_string());
@@ -116,7 +119,8 @@ impl LoadTests {
         *current = Some(started);
         drop(current);
         let mut arguments = vec!["load".to_owned()];
-        arguments.extend(request.options(&format!("{}/", self.input.display())));
+        arguments.extend(stored.options(&format!("{}/", self.input.display())));
+        arguments.extend(piped.is_some().then(|| "--untrusted-scenario".to_owned()));
         let remedy = (request.scenario.is_none() && scenario.is_none()).then(|| {
             let file = std::path::absolute(&self.scenario).unwrap_or_else(|_| self.scenario.clone());
             format!("\nTo use a scenario here, save it as `{}`.", file.display())
@@ -135,7 +139,7 @@ impl LoadTests {
             }
         };
         self.tasks.spawn("load-test", async move {
-            process::run(&arguments, remedy.as_deref(), stop, update).await
+            process::run(&arguments, piped, remedy.as_deref(), stop, update).await
         });
         Ok(test)
     }

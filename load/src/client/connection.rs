@@ -6,13 +6,15 @@
 //! The caller reads and writes the socket itself. General clients have another task for each connection. To wake it for
 //! every request costs CPU time, which a load generator takes from its target.
 
-use std::io::ErrorKind;
+use std::fmt::Debug;
+use std::future::poll_fn;
+use std::pin::{Pin, pin};
+use std::task::{Context, Poll, ready};
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use http::header::{CONTENT_LENGTH, HOST};
 use http::{Method, Request};
-use tokio::io::{AsyncReadExt, Interest};
-use tokio::net::TcpStream;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 
 use super::response::{Head, Malformed, Response};
 use super::{Failure, Target};
@@ -23,11 +25,18 @@ const BODY_BYTES_MAX: u64 = 16 << 20;
 const READ_BYTES_MIN: usize = 8 << 10;
 /// Most free space for a read of a long body, in bytes.
 const READ_BYTES_MAX: usize = 256 << 10;
+/// Longest body that is copied behind the head, so that one system call sends both.
+const COPIED_BYTES_MAX: usize = 64 << 10;
+
+/// A TCP connection, with or without TLS.
+trait Stream: AsyncRead + AsyncWrite + Debug + Send + Sync + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Debug + Send + Sync + Unpin> Stream for T {}
 
 /// An open connection. Dropping it closes it.
 #[derive(Debug)]
 pub struct Connection {
-    stream: TcpStream,
+    stream: Box<dyn Stream>,
     /// Bytes of the request.
     output: Vec<u8>,
     /// Bytes that were received but not yet parsed.
@@ -48,6 +57,15 @@ impl Connection {
     pub async fn open(target: &Target) -> Result<Self, Failure> {
         let stream = target.connect().await?;
         stream.set_nodelay(true).map_err(|_| Failure::Connect)?;
+        let stream: Box<dyn Stream> = match &target.tls {
+            // Boxed, because the state of a handshake would make the future of every request large.
+            Some(tls) => Box::new(
+                Box::pin(tls.connect(stream))
+                    .await
+                    .map_err(|_| Failure::Connect)?,
+            ),
+            None => Box::new(stream),
+        };
         Ok(Self {
             stream,
             output: Vec::new(),
@@ -63,7 +81,9 @@ impl Connection {
         request: &Request<Bytes>,
         body: &mut Vec<u8>,
     ) -> Result<Response, Failure> {
-        let mut connection = match slot.take().filter(Self::is_idle) {
+        let idle =
+            poll_fn(|cx| Poll::Ready(slot.take().and_then(|mut open| open.is_idle(cx).then_some(open))));
+        let mut connection = match idle.await {
             Some(connection) => connection,
             None => Self::open(target).await?,
         };
@@ -81,40 +101,50 @@ impl Connection {
 
     /// Returns true if the server has neither closed the connection nor sent anything. This is a system call only if
     /// something was received.
-    fn is_idle(&self) -> bool {
-        let received = self.stream.try_read(&mut [0]);
-        received.is_err_and(|error| error.kind() == ErrorKind::WouldBlock)
+    fn is_idle(&mut self, cx: &mut Context<'_>) -> bool {
+        let stream = Pin::new(&mut self.stream);
+        stream.poll_read(cx, &mut ReadBuf::new(&mut [0])).is_pending()
     }
 
     /// Sends a request until its end, or until the server answers or closes the connection.
     async fn write(&mut self, target: &Target, request: &Request<Bytes>) -> Sent {
-        self.output.clear();
-        encode(target, request, &mut self.output);
-        let mut written = 0;
-        while written < self.output.len() {
-            match self.stream.try_write(&self.output[written..]) {
-                Ok(bytes) => written += bytes,
-                Err(error) if error.kind() == ErrorKind::WouldBlock => {
-                    let either = Interest::READABLE | Interest::WRITABLE;
-                    let is_open = self.stream.ready(either).await.is_ok();
-                    if !is_open || self.has_answer(request.method()) {
-                        return Sent::Part;
-                    }
-                }
-                Err(_) if written == 0 => return Sent::Nothing,
-                Err(_) => return Sent::Part,
-            }
+        let mut output = std::mem::take(&mut self.output);
+        output.clear();
+        encode_head(target, request, &mut output);
+        let mut body: &[u8] = request.body();
+        if body.len() <= COPIED_BYTES_MAX {
+            output.extend_from_slice(std::mem::take(&mut body));
         }
-        Sent::All
+        let (mut rest, mut sent) = (Buf::chain(output.as_slice(), body), Sent::Nothing);
+        let writing = poll_fn(|cx| {
+            loop {
+                let stream = Pin::new(&mut self.stream);
+                let written = match rest.has_remaining() {
+                    true => stream.poll_write(cx, rest.chunk()).map_ok(Some),
+                    // TLS keeps what the socket has not taken.
+                    false => stream.poll_flush(cx).map_ok(|()| None),
+                };
+                match written {
+                    Poll::Ready(Ok(None)) => return Poll::Ready(Sent::All),
+                    Poll::Ready(Ok(Some(bytes @ 1..))) => rest.advance(bytes),
+                    Poll::Ready(_) => return Poll::Ready(sent),
+                    Poll::Pending => return self.poll_answer(cx, request.method()).map(|()| Sent::Part),
+                }
+                sent = Sent::Part;
+            }
+        });
+        let sent = writing.await;
+        self.output = output;
+        sent
     }
 
-    /// Returns true if the server has answered or closed the connection.
-    fn has_answer(&mut self, method: &Method) -> bool {
-        self.input.reserve(READ_BYTES_MIN);
-        match self.stream.try_read_buf(&mut self.input) {
-            Err(error) if error.kind() == ErrorKind::WouldBlock => false,
-            Ok(1..) => !matches!(self.parse_head(method), Ok(None)),
-            _ => true,
+    /// Is ready when the server has answered or closed the connection.
+    fn poll_answer(&mut self, cx: &mut Context<'_>, method: &Method) -> Poll<()> {
+        loop {
+            let received = ready!(pin!(self.receive(0)).poll(cx));
+            if !matches!(received, Ok(1..)) || !matches!(self.parse_head(method), Ok(None)) {
+                return Poll::Ready(());
+            }
         }
     }
 
@@ -164,8 +194,11 @@ impl Connection {
     async fn receive(&mut self, expected: u64) -> Result<usize, Failure> {
         let expected = usize::try_from(expected).unwrap_or(READ_BYTES_MAX);
         self.input.reserve(expected.clamp(READ_BYTES_MIN, READ_BYTES_MAX));
-        let received = self.stream.read_buf(&mut self.input).await;
-        received.map_err(|_| Failure::Broken)
+        match self.stream.read_buf(&mut self.input).await {
+            // Many servers close a connection without the closing message of TLS.
+            Err(error) if error.kind() == std::io::ErrorKind::UnexpectedEof => Ok(0),
+            received => received.map_err(|_| Failure::Broken),
+        }
     }
 }
 
@@ -175,8 +208,8 @@ impl From<Malformed> for Failure {
     }
 }
 
-/// Appends the bytes of a request.
-fn encode(target: &Target, request: &Request<Bytes>, out: &mut Vec<u8>) {
+/// Appends the head of a request.
+fn encode_head(target: &Target, request: &Request<Bytes>, out: &mut Vec<u8>) {
     let path = request.uri().path_and_query().map_or("/", |path| path.as_str());
     for part in [request.method().as_str(), " ", path, " HTTP/1.1\r\n"] {
         out.extend_from_slice(part.as_bytes());
@@ -186,7 +219,9 @@ fn encode(target: &Target, request: &Request<Bytes>, out: &mut Vec<u8>) {
             out.extend_from_slice(part);
         }
     };
-    header(HOST.as_str(), target.host.as_bytes());
+    if !request.headers().contains_key(HOST) {
+        header(HOST.as_str(), target.host.as_bytes());
+    }
     for (name, value) in request.headers() {
         header(name.as_str(), value.as_bytes());
     }
@@ -197,7 +232,6 @@ fn encode(target: &Target, request: &Request<Bytes>, out: &mut Vec<u8>) {
         header(CONTENT_LENGTH.as_str(), body.len().to_string().as_bytes());
     }
     out.extend_from_slice(b"\r\n");
-    out.extend_from_slice(body);
 }
 
 #[cfg(test)]

@@ -16,7 +16,7 @@ use crate::session::Session;
 use crate::workload::Workload;
 
 /// One operation of a visitor.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Attempt {
     /// Index of the operation.
     pub(super) operation: usize,
@@ -29,7 +29,7 @@ pub(super) struct Attempt {
 impl Attempt {
     /// Returns the reason of its failure.
     pub(super) fn failure(&self) -> Option<Failure> {
-        self.outcome?.err()
+        self.outcome.clone()?.err()
     }
 }
 
@@ -128,7 +128,7 @@ async fn send(work: Arc<Workload>, seed: u64, operations_per_s: f64, log: Log) {
         running.spawn(async move {
             let mut samples = Vec::new();
             work.perform(&mut session, &arrival, due, &mut samples).await;
-            let outcome = samples.iter().try_for_each(|sample| sample.outcome);
+            let outcome = samples.into_iter().try_for_each(|sample| sample.outcome);
             log.lock()[number].outcome = Some(outcome);
             session
         });

@@ -48,18 +48,14 @@ pub struct Records {
 }
 
 impl Users {
-    /// Starts idle users with these numbers, at least one.
-    pub fn start(
-        numbers: impl ExactSizeIterator<Item = u64>,
-        work: &Arc<Workload>,
-        records: &Records,
-    ) -> Self {
-        let (now_idle, idle) = mpsc::channel(numbers.len());
+    /// Starts idle users with these sessions, at least one.
+    pub fn start(sessions: Vec<Session>, work: &Arc<Workload>, records: &Records) -> Self {
+        let (now_idle, idle) = mpsc::channel(sessions.len());
         let mut tasks = JoinSet::new();
-        for number in numbers {
+        for session in sessions {
             let user = User {
                 work: Arc::clone(work),
-                session: Session::new(number),
+                session,
                 records: records.clone(),
                 now_idle: now_idle.clone(),
             };

@@ -76,10 +76,8 @@ fn unknown_operation_has_a_suggestion() {
     let scenario = Scenario::parse(TWO_PAGES).unwrap();
     let sides = plan(&["home", "cart"]).scenarios(&scenario).unwrap();
     assert_eq!(sides[1].operations[0].name, "cart");
-    assert_eq!(
-        plan(&[]).scenarios(&scenario).unwrap(),
-        std::slice::from_ref(&scenario)
-    );
+    let whole = plan(&[]).scenarios(&scenario).unwrap();
+    assert_eq!((whole.len(), whole[0].weights()), (1, scenario.weights()));
     let error = plan(&["home", "card"]).scenarios(&scenario).unwrap_err();
     assert!(
         error.contains("`card`") && error.contains("did you mean `cart`?"),

@@ -98,6 +98,10 @@ impl<'p> Source<'p> {
             threads: worker_thread::thread_count(),
             label: label.to_owned(),
         };
+        prepared
+            .work
+            .set_up_threads(plan.users_max, plan.threads, self.stop, self.sink)
+            .await?;
         let meter = UsageMeter::start(&self.api);
         let start = (self.predict.now_ms)() + load.warmup.as_millis() as u64;
         let mut stats = StatsReader::new(Api::resolve(&options.server).await?);

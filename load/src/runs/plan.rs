@@ -220,9 +220,12 @@ mod tests {
             error.contains("password") && error.contains("--scenario"),
             "{error}"
         );
-        assert!(plan.scenario(Some(file)).is_ok());
-        assert!(plan.scenario(Some(&file.replace("hunter2", "other"))).is_ok());
+        assert!(plan.scenario(Scenario::parse(file).ok()).is_ok());
+        assert!(
+            plan.scenario(Scenario::parse(&file.replace("hunter2", "other")).ok())
+                .is_ok()
+        );
         let other = file.replace("path = \"/\"", "path = \"/x\"");
-        assert!(plan.scenario(Some(&other)).is_err());
+        assert!(plan.scenario(Some(Scenario::parse(&other).unwrap())).is_err());
     }
 }

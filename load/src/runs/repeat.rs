@@ -26,23 +26,24 @@ const ROUNDS_MAX: usize = 1_000;
 const PEAK_NS_MAX: u64 = 30 * 86_400 * 1_000_000_000;
 
 impl RunPlan {
-    /// Returns the scenario to repeat. `file` is the text of the original scenario, which is needed if the plan lacks
-    /// secret values. Fails if it is missing or another one.
-    pub fn scenario(&self, file: Option<&str>) -> anyhow::Result<Scenario> {
+    /// Returns the scenario to repeat. `file` is the original scenario, which is needed if the plan lacks secret values.
+    /// Fails if it is missing or another one.
+    ///
+    /// A plan can come from anyone and names its own target, so its scenario reads no files and no environment.
+    pub fn scenario(&self, file: Option<Scenario>) -> anyhow::Result<Scenario> {
         let Some(file) = file else {
             ensure!(
                 self.secrets.is_empty(),
-                "its scenario has secret values, which are not stored: {}; pass the original file with --scenario",
+                "its scenario has secret values or files, which are not stored: {}; pass the original file with --scenario",
                 self.secrets.join(", ")
             );
             return Scenario::parse(&self.scenario).context("this version cannot read its scenario");
         };
-        // The stored scenario is redacted again, because this version may know more names of secrets.
         ensure!(
-            secrets::redact(file).toml == secrets::redact(&self.scenario).toml,
+            secrets::is_original(&file.source, &self.scenario),
             "the file of --scenario is not the scenario of that run"
         );
-        Ok(Scenario::parse(file)?)
+        Ok(file)
     }
 
     /// Returns the options of the run.

@@ -90,6 +90,15 @@ impl ComparableAnswer {
         }
     }
 
+    /// Changes the text of the headers and of the body.
+    pub(super) fn map_text(self, change: impl Fn(&str) -> String) -> Self {
+        Self {
+            headers: change(&self.headers).into(),
+            body: change(&self.body).into(),
+            ..self
+        }
+    }
+
     /// Returns the status and the start of the body.
     fn summary(&self) -> String {
         let line = self.body.lines().find(|line| !line.trim().is_empty());

@@ -12,10 +12,12 @@ use tokio::time::MissedTickBehavior;
 use super::answer::{AnswerResult, ComparableAnswer};
 use super::calls::CallCounts;
 use crate::client::Response;
-use crate::scenario::{EncodingContext, Scenario};
+use crate::runs::secrets::Secrets;
+use crate::scenario::{Scenario, Source, Value};
 use crate::schedule::splitmix64;
 use crate::session::Session;
 use crate::stop::Stop;
+use crate::variables::Draw;
 use crate::workload::Workload;
 
 /// Results of all requests, in order.
@@ -91,6 +93,7 @@ pub(super) async fn run(
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut replay = Replay::with_capacity(requests.len());
     let mut connection = None;
+    let secrets = Secrets::of(&work.scenario);
     for request in requests {
         ticks.tick().await;
         if stop.is_stopped() {
@@ -104,23 +107,46 @@ pub(super) async fn run(
         let step = &work.scenario.operations[request.operation].steps[request.step];
         let response = work.exchange(session, step, request.draw).await;
         connection = session.connection.take();
+        let hide = |text: &str| secrets.hide(text, &session.state.values);
         replay.push(Exchange {
             trace_id: response.as_ref().ok().and_then(Response::trace_id),
-            outcome: response.map(|response| ComparableAnswer::new(&response, &session.body)),
+            outcome: response.map(|response| ComparableAnswer::new(&response, &session.body).map_text(hide)),
             calls: None,
         });
     }
     Some(replay)
 }
 
-/// Returns the method and the path of a request, such as `GET /product/lamp`.
+/// Returns the method and the path of a request, such as `GET /product/lamp`. Returns the name of its step if the path
+/// has values that are secret or differ between replays.
 pub(super) fn describe_request(work: &Workload, request: &PlannedRequest) -> String {
-    let step = &work.scenario.operations[request.operation].steps[request.step];
-    let mut text = format!("{} ", step.method);
-    let value = |variable| work.values.pick(variable, request.draw);
-    step.path
-        .render(EncodingContext::Path, request.visitor, value, &mut text);
-    text
+    let (steps, variables) = (
+        &work.scenario.operations[request.operation].steps,
+        &work.scenario.variables,
+    );
+    let step = &steps[request.step];
+    let secrets = Secrets::of(&work.scenario);
+    let mut values = vec![Value::default(); variables.len()];
+    for index in step.path.variables() {
+        let is_drawn = steps.iter().any(|step| step.draws.contains(&index));
+        let is_unique = matches!(variables[index].source, Source::Counter(_) | Source::Uuid);
+        if !is_drawn || is_unique || secrets.has_variable(index) {
+            return step.label.clone();
+        }
+        let draw = Draw::Arrival(request.draw);
+        work.values.draw(
+            (index, &variables[index]),
+            request.visitor,
+            draw,
+            &mut values[index],
+        );
+    }
+    let path = step.path.render(&values).unwrap_or_default();
+    format!(
+        "{} {}",
+        step.method,
+        secrets.hide_in_path(&String::from_utf8_lossy(&path))
+    )
 }
 
 #[cfg(test)]

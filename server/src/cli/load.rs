@@ -16,6 +16,7 @@ mod repeat;
 mod runs;
 mod saving;
 mod scale;
+mod scenario_file;
 mod split;
 mod verify;
 mod write_document;
@@ -38,7 +39,7 @@ use load::stop;
 use load::threshold::Threshold;
 
 use self::arg_values::side;
-pub(super) use self::arg_values::{measured_time, rate, read_scenario, time, url};
+pub(super) use self::arg_values::{measured_time, rate, time, url};
 use self::checks::CheckArgs;
 use self::demo_shop::ShopArgs;
 use self::faults::FaultArgs;
@@ -49,6 +50,7 @@ use self::progress::ProgressArgs;
 use self::repeat::RepeatArgs;
 use self::runs::RunsCommand;
 use self::saving::SavingArgs;
+pub(super) use self::scenario_file::read_scenario;
 use self::split::SplitArgs;
 use self::write_document::write_document;
 use super::SERVER;
@@ -102,9 +104,13 @@ pub struct LoadArgs {
     #[arg(long, value_name = "URL", default_value = SERVER, value_parser = client::server)]
     server: String,
 
-    /// Scenario file [default: the example shop's mix]
+    /// File with the requests to send; `cleave load scenario` creates one [default: the demo shop's mix]
     #[arg(long, value_name = "FILE")]
     scenario: Option<PathBuf>,
+
+    /// Read a scenario from standard input that may not read files or the environment; for the API of a node
+    #[arg(long, hide = true, conflicts_with = "scenario")]
+    untrusted_scenario: bool,
 
     /// Requests per second; several only in a comparison [default: 100; with --split, up to 50; with --compare, 25, 50
     /// and 75 % of the smallest capacity]
@@ -206,6 +212,9 @@ enum Spacing {
 /// Runs the command, with a demo shop of its own if requested.
 pub async fn run(mut args: LoadArgs) -> ExitCode {
     let scenario = match args.command.take() {
+        None if args.untrusted_scenario => {
+            scenario_file::read_untrusted().map_err(|message| fail(USAGE, &message))
+        }
         None => scenario(args.scenario.as_deref()),
         Some(LoadCommand::Repeat(repeat)) => {
             repeat.apply(&mut args).map_err(|message| fail(FAILED, &message))

@@ -3,18 +3,21 @@
 use std::fs;
 use std::path::Path;
 
-use protocol::api::load_tests::{DURATION_MAX_S, LoadTestRequest, NAME_BYTES_MAX, PLACEMENTS_MAX, RATE_MAX};
+use protocol::api::load_tests::{
+    DURATION_MAX_S, LoadTestRequest, NAME_BYTES_MAX, PLACEMENTS_MAX, RATE_MAX, SCENARIO_FILE,
+};
 
 use super::Error;
 use crate::atomic_file;
 
-/// Checks a request, and writes its scenario and placements into `folder`.
+/// Checks a request, and writes its placements into `folder`.
 pub(super) fn prepare(request: &LoadTestRequest, folder: &Path) -> Result<(), Error> {
     check(request)?;
+    // Data directories of earlier versions can have a scenario with passwords. Usually there is none.
+    let _ = fs::remove_file(folder.join(SCENARIO_FILE));
     for (name, text) in request.files() {
         let file = folder.join(name);
         fs::create_dir_all(folder)
-            // A scenario can have passwords.
             .and_then(|()| atomic_file::write_private(&file, text.as_bytes()))
             .map_err(|error| Error::Io(format!("cannot write `{}`: {error}", file.display())))?;
     }

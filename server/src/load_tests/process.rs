@@ -4,7 +4,7 @@ use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
 use protocol::api::load_tests::{LoadProgress, LoadTest, LoadTestState, SECONDS_MAX};
-use tokio::io::{AsyncBufReadExt, BufReader};
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::process::{Child, Command};
 use tokio_util::sync::CancellationToken;
 
@@ -15,16 +15,26 @@ const STOP_MAX: Duration = Duration::from_secs(30);
 /// Longest message of a failed test, in bytes.
 const ERROR_BYTES_MAX: usize = 4_000;
 
-/// Runs `cleave` with these arguments, and passes each change of its state to `update`. `scenario_remedy` is added to
-/// an error that asks for a scenario.
+/// Runs `cleave` with these arguments and this standard input, and passes each change of its state to `update`.
+/// `scenario_remedy` is added to an error that asks for a scenario.
 pub(super) async fn run(
     arguments: &[String],
+    input: Option<String>,
     scenario_remedy: Option<&str>,
     stop: CancellationToken,
     update: impl Fn(&dyn Fn(&mut LoadTest)),
 ) {
     let outcome = match spawn(arguments) {
-        Ok(child) => follow(child, stop, STOP_MAX, &update).await,
+        Ok(mut child) => {
+            let pipe = child.stdin.take();
+            let writing = async {
+                if let (Some(mut pipe), Some(input)) = (pipe, input) {
+                    // Fails only if the process has ended, and its output says why.
+                    let _ = pipe.write_all(input.as_bytes()).await;
+                }
+            };
+            tokio::join!(writing, follow(child, stop, STOP_MAX, &update)).1
+        }
         Err(error) => Err(format!("cannot start `cleave load`: {error}")),
     };
     update(&|test| match &outcome {
@@ -55,7 +65,7 @@ fn spawn(arguments: &[String]) -> std::io::Result<Child> {
     let program = NodeCommand::current_binary()?;
     Command::new(program.path)
         .args(arguments)
-        .stdin(Stdio::null())
+        .stdin(Stdio::piped())
         .stdout(Stdio::null())
         .stderr(Stdio::piped())
         .kill_on_drop(true)

@@ -68,7 +68,9 @@ pub(super) fn place(scene: &Scene, input: &LayoutInput, curves: &[Curve]) -> Vec
             .filter(|(_, rect)| rect.x >= 0.0 && rect.x + rect.w <= scene.width)
             .filter(|(_, rect)| rect.y >= 0.0 && rect.y + rect.h <= scene.height)
             .filter(|(_, rect)| !occupied.iter().any(|other| intersects(rect, other)))
-            .min_by_key(|(from_middle, rect)| (covered_lines(rect) + 2 * covered_lines(&core(rect)), *from_middle));
+            .min_by_key(|(from_middle, rect)| {
+                (covered_lines(rect) + 2 * covered_lines(&core(rect)), *from_middle)
+            });
         if let Some((_, rect)) = best {
             labels[at] = Some((rect.x + rect.w / 2.0, rect.y + rect.h / 2.0));
             occupied.push(rect);

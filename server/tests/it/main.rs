@@ -49,6 +49,7 @@ mod queue_commands;
 mod queue_faults;
 mod queue_moves;
 mod scale;
+mod scenarios;
 mod split;
 mod split_safety;
 mod start;

@@ -57,10 +57,17 @@ impl Scripted {
         self.send(Method::GET, "").await
     }
 
-    /// Waits until the client knows that the idle connection has received something.
-    async fn wait_until_unusable(&self) {
-        let connection = self.slot.as_ref().unwrap();
-        connection.stream.readable().await.unwrap();
+    /// Waits until the client knows that the idle connection has ended, which it can see any number of times.
+    async fn wait_until_unusable(&mut self) {
+        let connection = self.slot.as_mut().unwrap();
+        poll_fn(|cx| {
+            if connection.is_idle(cx) {
+                Poll::Pending
+            } else {
+                Poll::Ready(())
+            }
+        })
+        .await;
     }
 
     /// Returns what each connection received.

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use load::client::Target;
 use load::placement::Side;
-use load::scenario::Scenario;
 
 use crate::config::CONFIG_BYTES_MAX;
 use crate::text;
@@ -15,24 +14,6 @@ use crate::text;
 const RATE_MAX: f64 = 1_000_000.0;
 /// Longest time for which requests are sent. The clock has a limit too.
 const TIME_MAX: Duration = Duration::from_secs(30 * 86_400);
-
-/// Reads a scenario file. Without a path, returns the mix of the demo shop.
-pub(in crate::cli) fn read_scenario(path: Option<&Path>) -> Result<Scenario, String> {
-    let Some(path) = path else {
-        return Ok(Scenario::shop());
-    };
-    let text =
-        read(path).map_err(|error| format!("cannot read the scenario `{}`: {error}", path.display()))?;
-    Scenario::parse(&text).map_err(|mut problems| {
-        for problem in &mut problems.0 {
-            let line = text.lines().nth(problem.line.saturating_sub(1));
-            if let Some(hint) = line.and_then(text::lookalike) {
-                problem.reason.push_str(&format!("; {hint}"));
-            }
-        }
-        format!("`{}`:\n{problems}", path.display())
-    })
-}
 
 /// Reads a text file of at most [`CONFIG_BYTES_MAX`] bytes.
 pub(super) fn read(path: &Path) -> Result<String, text::Error> {

@@ -6,11 +6,11 @@ use clap::Args;
 use load::scenario::Scenario;
 use load::threshold::Threshold;
 
-use super::LoadArgs;
-use super::arg_values::{read, url};
+use super::arg_values::url;
 use super::checks::CheckArgs;
 use super::demo_shop::ShopArgs;
 use super::saving::SavingArgs;
+use super::{LoadArgs, read_scenario};
 use crate::cli::client;
 
 /// Arguments of `cleave load repeat`.
@@ -39,7 +39,7 @@ pub(super) struct RepeatArgs {
     #[command(flatten)]
     shop: ShopArgs,
 
-    /// Original scenario file, needed only if it has secret values such as passwords, which are not stored
+    /// Original scenario file, needed only if it has secret values or reads files, which are not stored
     #[arg(long, value_name = "FILE")]
     scenario: Option<PathBuf>,
 
@@ -74,10 +74,8 @@ impl RepeatArgs {
         let plan = report
             .plan
             .ok_or_else(|| fail("its report has no `plan`".to_owned()))?;
-        let file = self.scenario.as_deref().map(|path| {
-            read(path).map_err(|error| format!("cannot read the scenario `{}`: {error}", path.display()))
-        });
-        let scenario = plan.scenario(file.transpose()?.as_deref());
+        let file = self.scenario.as_deref().map(|path| read_scenario(Some(path)));
+        let scenario = plan.scenario(file.transpose()?);
         let scenario = scenario.map_err(|error| fail(format!("{error:#}")))?;
         args.shop.demo = self.shop.demo || (plan.demo && self.target.is_none() && self.server.is_none());
         // The addresses of a demo shop are gone, so the usual defaults remain.

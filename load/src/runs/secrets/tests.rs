@@ -1,0 +1,115 @@
+//! Secrets in every place of a scenario.
+
+use super::*;
+
+const SCENARIO: &str = r#"
+headers = { Authorization = "Bearer {token}", X-Tenant = "SECRET-1", Accept = "text/html" }
+[[setup]]
+method = "POST"
+path = "/login?code=SECRET-2"
+json = { u = "SECRET-3", p = "{word}", n = 777001 }
+capture = { token = { json = "/data/token" } }
+[variables]
+word = { values = ["SECRET-4"] }
+accessToken = { values = ["SECRET-5"] }
+in_form = { values = ["SECRET-6"] }
+in_query = { values = ["SECRET-7"] }
+in_header = { values = ["SECRET-8"] }
+in_text = { values = ["SECRET-9"] }
+typed = { values = [777002] }
+marked = { values = ["SECRET-10"], secret = true }
+colour = { values = ["green"] }
+[[operations]]
+name = "pay"
+steps = [
+  { method = "POST", path = "/a?page=2&api_key=SECRET-11&token={in_query}", form = { user = "ann", password = "x{in_form}" } },
+  { path = "/{marked}", headers = { Cookie = "a={in_header}" }, json = { c = "{colour}", a = [{ pin = "{typed:number}" }] } },
+  { path = "/b", json = '{"password": "SECRET-12"}', check = { "/user/password" = "SECRET-13" } },
+  { path = "/b", json = '{"a": {"password": "{in_text}"}}' },
+  { path = "/c", json = { query = 'login(password: "SECRET-14")' } },
+  { path = "/d", body = "<p>SECRET-15</p>" },
+  { method = "POST", path = "/e", multipart = { secret = ["SECRET-16"] } },
+]
+"#;
+
+#[test]
+fn shop_has_no_secrets() {
+    let redacted = redact(scenario::SHOP);
+    assert_eq!(redacted.names, Vec::<String>::new());
+    assert!(redacted.toml.contains("data-product"));
+    assert_eq!(redact(&redacted.toml), redacted);
+}
+
+#[test]
+fn secrets_are_replaced_wherever_they_are() {
+    Scenario::parse(SCENARIO).unwrap();
+    let text = redact(SCENARIO).toml;
+    assert!(!text.contains("SECRET") && !text.contains("77700"), "{text}");
+    for kept in [
+        "text/html",
+        "Bearer {token}",
+        "/data/token",
+        "page=2",
+        "token={in_query}",
+        "ann",
+        "green",
+    ] {
+        assert!(text.contains(kept), "{kept}: {text}");
+    }
+}
+
+#[test]
+fn files_and_environment_need_the_original() {
+    let scenario = r#"
+        variables = { row = { csv = "a.csv" }, host = "env:HOST" }
+        [[operations]]
+        steps = [{ path = "/{env:ID}", body = { file = "b.bin" } }, { multipart = { c = { file = "c.png" } } }]
+    "#;
+    assert_eq!(
+        redact(scenario).names,
+        ["a.csv", "b.bin", "c.png", "env:HOST", "env:ID"]
+    );
+}
+
+#[test]
+fn original_may_differ_only_in_replaced_values() {
+    let stored = redact(SCENARIO).toml;
+    assert!(is_original(&SCENARIO.replace("SECRET", "other"), &stored));
+    // An earlier version has replaced fewer values.
+    assert!(is_original(SCENARIO, &SCENARIO.replace("SECRET-11", REDACTED)));
+    for (old, new) in [("page=2", "page=3"), ("green", "red"), ("SECRET-11", "1&more=2")] {
+        assert!(!is_original(&SCENARIO.replace(old, new), &stored), "{new}");
+    }
+}
+
+#[test]
+fn responses_hide_what_they_repeat() {
+    let scenario = Scenario::parse(SCENARIO).unwrap();
+    let value = |variable: &scenario::Variable| scenario::Value::text(format!("<{}/\">", variable.name));
+    let values: Vec<_> = scenario.variables.iter().map(value).collect();
+    let secrets = Secrets::of(&scenario);
+    let hidden = secrets.hide(
+        r#"<token/"> <word/\"> %3Cmarked%2F%22%3E SECRET-3 <colour/">"#,
+        &values,
+    );
+    assert_eq!(
+        hidden,
+        r#"[redacted] [redacted] [redacted] [redacted] <colour/">"#
+    );
+    let [a, b] = ["a", "b"].map(|end| secrets.hide(&format!("set-cookie: id=0123456789abcde{end}"), &[]));
+    assert!(a != b && !a.contains("01234"), "{a}");
+    assert_eq!(
+        secrets.hide_in_path("/a?key=1&page=2"),
+        "/a?key=[redacted]&page=2"
+    );
+}
+
+#[test]
+fn names_are_read_word_by_word() {
+    for name in ["Set-Cookie", "api_key", "csrfToken", "PASSWORD", "x-auth"] {
+        assert!(is_secret_name(name), "{name}");
+    }
+    for name in ["author", "monkey", "tokenize", "card_number", ""] {
+        assert!(!is_secret_name(name), "{name}");
+    }
+}

@@ -1,0 +1,81 @@
+//! Reads a scenario, with the files and environment variables that it names.
+
+use std::fs::File;
+use std::io::Read;
+use std::path::Path;
+
+use load::scenario::{Inputs, Problems, Scenario};
+
+use super::arg_values::read;
+use crate::config::CONFIG_BYTES_MAX;
+use crate::text;
+
+/// Largest CSV file or body of a scenario.
+const INPUT_BYTES_MAX: u64 = 16 << 20;
+
+/// Reads a scenario file. Without a path, returns the mix of the demo shop.
+pub(in crate::cli) fn read_scenario(path: Option<&Path>) -> Result<Scenario, String> {
+    let Some(path) = path else {
+        return Ok(Scenario::shop());
+    };
+    let text =
+        read(path).map_err(|error| format!("cannot read the scenario `{}`: {error}", path.display()))?;
+    let folder = Folder(path.parent().unwrap_or(path));
+    Scenario::parse_with(&text, &folder)
+        .map_err(|problems| describe(&format!("`{}`", path.display()), &text, problems))
+}
+
+/// Reads a scenario from standard input. It is from another person, so it gets no files and no environment.
+pub(super) fn read_untrusted() -> Result<Scenario, String> {
+    let text = text::read(std::io::stdin().lock(), CONFIG_BYTES_MAX);
+    let text = text.map_err(|error| format!("cannot read the scenario: {error}"))?;
+    Scenario::parse(&text).map_err(|problems| describe("the scenario", &text, problems))
+}
+
+fn describe(name: &str, text: &str, mut problems: Problems) -> String {
+    let lines: Vec<&str> = text.lines().collect();
+    for problem in &mut problems.0 {
+        let line = lines.get(problem.line.saturating_sub(1));
+        if let Some(hint) = line.and_then(|line| text::lookalike(line)) {
+            problem.reason.push_str(&format!("; {hint}"));
+        }
+    }
+    format!("{name}:\n{problems}")
+}
+
+/// The folder of a scenario, to which its names of files are relative.
+struct Folder<'p>(&'p Path);
+
+impl Inputs for Folder<'_> {
+    fn bytes(&self, file: &str) -> Result<Vec<u8>, String> {
+        let mut bytes = Vec::new();
+        File::open(self.0.join(file))
+            .and_then(|file| file.take(INPUT_BYTES_MAX + 1).read_to_end(&mut bytes))
+            .map_err(|error| format!("{error}; the name is relative to the folder of the scenario"))?;
+        match bytes.len() as u64 <= INPUT_BYTES_MAX {
+            true => Ok(bytes),
+            false => Err(format!(
+                "it has more than {} MiB; use a smaller file",
+                INPUT_BYTES_MAX >> 20
+            )),
+        }
+    }
+
+    fn text(&self, file: &str) -> Result<String, String> {
+        let bytes = self.bytes(file)?;
+        if bytes.starts_with(b"PK\x03\x04") {
+            return Err("it is a workbook or an archive; save the sheet as CSV".to_owned());
+        }
+        text::decode(&bytes)
+            .map(Into::into)
+            .map_err(|error| error.to_string())
+    }
+
+    fn environment(&self, name: &str) -> Result<String, String> {
+        let value =
+            std::env::var_os(name).ok_or_else(|| format!("it is not set; run `export {name}=…` first"))?;
+        value
+            .into_string()
+            .map_err(|_| "it is not UTF-8; set it again".to_owned())
+    }
+}

@@ -1,0 +1,157 @@
+//! Scenarios with a setup, captures, files and secrets, sent by the command line and through the API.
+
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+use http::Method;
+use protocol::api::load_tests::{LoadTest, LoadTestState, LoadTestStatus};
+use serde_json::{Value, json};
+
+use crate::support::{CommandOutput, Home, Req, finish, wait_for};
+
+const SECRET: &str = "pelican-7714";
+const SHORT: &str = "--rate 40 --duration 1s --warmup 0s --users 3";
+
+/// The operation succeeds only with the cookie and the captured product of the user's setup.
+const SCENARIO: &str = r#"
+headers = { X-Api-Key = "{env:SHOP_KEY}" }
+setup = [
+  { path = "/", capture = { product = { regex = 'data-product="([^"]+)"' } } },
+  { method = "POST", path = "/cart", form = { product_id = "{product}", quantity = "{row.count}", password = "{pass}" } },
+]
+variables = { row = { csv = "rows.csv" }, pass = { values = ["pelican-7714"] } }
+[[operations]]
+name = "cart"
+steps = [
+  { path = "/cart?token={pass}", capture = { mine = { regex = '<tr data-product="([^"]+)"' } } },
+  { path = "/product/{mine}", status = 200 },
+]
+"#;
+
+/// Runs `cleave` in a folder, with the secret in its environment and trust in the folder's certificate.
+fn cleave(folder: &Path, arguments: &str) -> CommandOutput {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_cleave"));
+    command
+        .args(arguments.split(' '))
+        .current_dir(folder)
+        .stdin(Stdio::null());
+    command
+        .env("SHOP_KEY", SECRET)
+        .env("XDG_STATE_HOME", folder)
+        .env("SSL_CERT_FILE", folder.join("trusted.pem"));
+    finish(&mut command)
+}
+
+#[track_caller]
+fn assert_all_succeeded(output: &CommandOutput) {
+    assert!(output.stdout.starts_with('{'), "{}", output.stderr);
+    let placement = &output.json()["placements"]["together"];
+    assert!(placement["requests"].as_u64() > Some(0), "{placement}");
+    assert_eq!(placement["errors_by_kind"], json!({}));
+    assert!(!output.stdout.contains(SECRET), "{}", output.stdout);
+}
+
+#[test]
+fn modes_use_the_setup_over_https_and_store_no_secret() {
+    let directory = tempfile::tempdir().unwrap();
+    let folder = directory.path();
+    let write = |name: &str, content: &[u8]| std::fs::write(folder.join(name), content).unwrap();
+    let identity = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+    write("tls.crt", identity.cert.pem().as_bytes());
+    write("tls.key", identity.signing_key.serialize_pem().as_bytes());
+    write("scenario.toml", SCENARIO.as_bytes());
+    let rows = "\u{feff}name;count\r\nann;2\r\nbo;3\r\n".encode_utf16();
+    write("rows.csv", &rows.flat_map(u16::to_le_bytes).collect::<Vec<u8>>());
+    let files = format!(
+        "certificate = {:?}\nkey = {:?}",
+        folder.join("tls.crt"),
+        folder.join("tls.key")
+    );
+    let home = Home::shop()
+        .rules(&format!("[ingress]\nroot = \"frontend\"\n{files}\n"))
+        .start();
+    let target = format!(
+        "--scenario scenario.toml --target https://{} --server {}",
+        home.ingress.address(),
+        home.url()
+    );
+
+    let untrusted = cleave(folder, &format!("load {target} {SHORT}")).failed(1);
+    assert!(untrusted.stderr.contains("SSL_CERT_FILE"), "{}", untrusted.stderr);
+    write("trusted.pem", identity.cert.pem().as_bytes());
+    assert_all_succeeded(&cleave(folder, &format!("load {target} {SHORT} --json -")));
+
+    let refused = cleave(folder, "load repeat last").failed(1).stderr;
+    assert!(
+        refused.contains("rows.csv") && refused.contains("--scenario"),
+        "{refused}"
+    );
+    assert_all_succeeded(&cleave(
+        folder,
+        "load repeat last --scenario scenario.toml --json -",
+    ));
+    let stored = cleave(folder, "load show last --json").ok().stdout;
+    assert!(
+        stored.contains("[redacted]") && !stored.contains(SECRET),
+        "{stored}"
+    );
+
+    let verified = cleave(
+        folder,
+        &format!("load {target} --verify together,together+codec --visits 2 --json -"),
+    )
+    .ok();
+    assert!(
+        !verified.json()["notes"].to_string().contains("requests fail"),
+        "{}",
+        verified.stdout
+    );
+}
+
+/// Starts a load test through the API and waits for its end.
+fn run_through_api(home: &Home, scenario: Option<&str>) -> LoadTest {
+    let request = json!({ "scenario": scenario, "rate_per_s": 20, "duration_s": 1 });
+    home.api
+        .send(Req::new(Method::POST, "/api/v1/load-tests").json(&request))
+        .expect::<Value>();
+    wait_for("the load test to end", || {
+        match home.api.get::<LoadTestStatus>("/api/v1/load-tests").test {
+            Some(test) if test.state != LoadTestState::Running => Ok(test),
+            other => Err(format!("{other:?}")),
+        }
+    })
+}
+
+#[test]
+fn scenario_from_the_api_reads_nothing_and_is_not_stored() {
+    let home = Home::with(&[]).start();
+    let step =
+        |step: &str| format!("[[operations]]\nname = \"x\"\nsteps = [{{ status = [404, 503], {step} }}]");
+    let reading = step("path = \"/{env:PATH}\", body = { file = \"cleave.toml\" }");
+    let error = run_through_api(&home, Some(&reading)).error.unwrap();
+    assert!(
+        error.contains("cannot read the environment variable `PATH`"),
+        "{error}"
+    );
+    assert!(error.contains("line 3: cannot read `cleave.toml`"), "{error}");
+
+    let test = run_through_api(
+        &home,
+        Some(&step(&format!(
+            "path = \"/\", json = {{ password = \"{SECRET}\" }}"
+        ))),
+    );
+    assert_eq!(test.state, LoadTestState::Finished, "{test:?}");
+    for folder in [home.data().join("load-test"), home.load_runs()] {
+        for file in std::fs::read_dir(folder).into_iter().flatten() {
+            let text = std::fs::read_to_string(file.unwrap().path()).unwrap();
+            assert!(!text.contains(SECRET), "{text}");
+        }
+    }
+
+    let error = run_through_api(&home, None).error.unwrap();
+    assert!(
+        error.contains("--scenario FILE") && error.contains("cleave load scenario --from"),
+        "{error}"
+    );
+}
