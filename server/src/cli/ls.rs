@@ -206,6 +206,7 @@ fn edges(edges: &[Edge]) -> String {
         ]);
     }
     table.render()
+        + "VIA is that of the active placement. Counts and times cover all placements since the start.\n"
 }
 
 /// Returns the transport of an edge, with its network emulation. Marks configured options without effect.

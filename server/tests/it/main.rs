@@ -13,6 +13,7 @@ mod apart;
 mod api;
 mod async_functions;
 mod browser;
+mod call_graphs;
 mod calls;
 mod cli;
 mod cluster;
