@@ -2,8 +2,10 @@
 //!
 //! The format is TOML. `Scenario::parse` reports all problems of a file at once, with line numbers. The default is the
 //! mix of the demo shop (`load/scenarios/shop.toml`).
+//! `convert` writes one from recorded requests.
 //! Not here: the times of the requests (`schedule`), and sending them (`client`).
 
+pub mod convert;
 mod csv;
 mod parse;
 mod template;

@@ -67,15 +67,15 @@ const HARMLESS_HEADERS: [&str; 10] = [
 
 /// A scenario without secret values.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct RedactedScenario {
+pub(crate) struct RedactedScenario {
     /// The scenario, without comments.
     pub(super) toml: String,
     /// Names of the replaced values, and of the files and environment variables that it reads.
-    pub(super) names: Vec<String>,
+    pub(crate) names: Vec<String>,
 }
 
 /// Replaces the secret values of a scenario. Text that is not TOML becomes empty.
-pub(super) fn redact(scenario: &str) -> RedactedScenario {
+pub(crate) fn redact(scenario: &str) -> RedactedScenario {
     let (table, found) = Found::search(scenario);
     RedactedScenario {
         toml: toml::to_string(&table).unwrap_or_default(),

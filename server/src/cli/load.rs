@@ -16,6 +16,7 @@ mod repeat;
 mod runs;
 mod saving;
 mod scale;
+mod scenario;
 mod scenario_file;
 mod split;
 mod verify;
@@ -81,6 +82,7 @@ EXAMPLES:
   cleave load --verify together,apart                        find code that breaks when it is split
   cleave load --faults                                       see which pages fail when a handler does
   cleave load --peak 3                                       see how the target stands three times the load
+  cleave load scenario --from session.har -o scenario.toml   write the requests of your own application
   cleave load repeat last                                    send the identical requests again
   cleave load --baseline main.json --junit load.xml          fail if the target became slower
   cleave load --server https://HOST:7070 --target http://HOST:8080    measure a node on another machine
@@ -197,6 +199,8 @@ pub struct LoadArgs {
 enum LoadCommand {
     /// Send the identical requests of an earlier run again
     Repeat(Box<RepeatArgs>),
+    /// Write a scenario from a HAR file of a browser, or from `curl` commands
+    Scenario(scenario::ScenarioArgs),
     #[command(flatten)]
     Runs(RunsCommand),
 }
@@ -219,10 +223,8 @@ pub async fn run(mut args: LoadArgs) -> ExitCode {
         Some(LoadCommand::Repeat(repeat)) => {
             repeat.apply(&mut args).map_err(|message| fail(FAILED, &message))
         }
-        Some(LoadCommand::Runs(command)) => match command.run() {
-            Ok(()) => return ExitCode::SUCCESS,
-            Err(error) => return fail(error.exit_code(), &error.to_string()),
-        },
+        Some(LoadCommand::Scenario(command)) => return exit_code(command.run()),
+        Some(LoadCommand::Runs(command)) => return exit_code(command.run()),
     };
     let scenario = match scenario {
         Ok(scenario) => scenario,
@@ -422,6 +424,13 @@ fn write(args: &LoadArgs, report: &Report) -> anyhow::Result<()> {
 
 fn scenario(path: Option<&Path>) -> Result<Scenario, ExitCode> {
     read_scenario(path).map_err(|message| fail(USAGE, &message))
+}
+
+fn exit_code(result: Result<(), Error>) -> ExitCode {
+    result.map_or_else(
+        |error| fail(error.exit_code(), &error.to_string()),
+        |()| ExitCode::SUCCESS,
+    )
 }
 
 fn fail(code: u8, message: &str) -> ExitCode {

@@ -108,6 +108,34 @@ fn modes_use_the_setup_over_https_and_store_no_secret() {
     );
 }
 
+#[test]
+fn converted_commands_run_against_the_shop() {
+    let (home, directory) = (Home::shop().start(), tempfile::tempdir().unwrap());
+    let (folder, shop) = (directory.path(), format!("http://{}", home.ingress.address()));
+    let commands = format!(
+        "curl {shop}/\r\ncurl {shop}/shop.css\r\ncurl {shop}/currency \\\r\n -d currency=JPY -H \"X-Key: $SHOP_KEY\""
+    );
+    std::fs::write(folder.join("visit.sh"), format!("\u{feff}{commands}")).unwrap();
+    let notes = cleave(folder, "load scenario --from visit.sh -o visit.toml")
+        .ok()
+        .stderr;
+    let command = format!("load --scenario visit.toml --target {shop}");
+    assert!(
+        notes.contains("static files: 1") && notes.contains(&format!("SHOP_KEY=… cleave {command}")),
+        "{notes}"
+    );
+    assert_all_succeeded(&cleave(
+        folder,
+        &format!("{command} --server {} {SHORT} --json -", home.url()),
+    ));
+    let refused = cleave(folder, "load scenario --from visit.sh -o visit.toml")
+        .failed(2)
+        .stderr;
+    assert!(refused.contains("`visit.toml` exists"), "{refused}");
+    let wrong = cleave(folder, "load scenario --from visit.toml").failed(2).stderr;
+    assert!(wrong.contains("`visit.toml`: line "), "{wrong}");
+}
+
 /// Starts a load test through the API and waits for its end.
 fn run_through_api(home: &Home, scenario: Option<&str>) -> LoadTest {
     let request = json!({ "scenario": scenario, "rate_per_s": 20, "duration_s": 1 });

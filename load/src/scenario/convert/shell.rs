@@ -1,0 +1,194 @@
+//! Splits shell commands into words, as written by hand or by "Copy as cURL" of a browser. Runs nothing.
+//!
+//! It knows quotes, `$'…'`, continued lines, comments and `NAME=value`. Other variables stay marked in their word.
+
+use std::collections::BTreeMap;
+use std::iter::Peekable;
+use std::str::Chars;
+
+use common::toml_document::Problem;
+
+use super::VARIABLE_MARK;
+
+/// Longest value of a variable, in bytes. Assignments can double it with each line.
+const VALUE_BYTES_MAX: usize = 16 << 10;
+
+/// The words of a command, each with its line.
+pub(super) type Command = Vec<(usize, String)>;
+
+/// Returns the commands of a script. Only the first command of a pipeline counts.
+pub(super) fn commands(text: &str) -> Result<Vec<Command>, Problem> {
+    let mut text = text.replace("\r\n", "\n");
+    if text.contains("curl ^\"") || text.contains("curl.exe ^\"") || text.contains(" ^\n") {
+        text = from_windows(&text);
+    }
+    let mut shell = Shell {
+        chars: text.chars().peekable(),
+        line: 1,
+        variables: BTreeMap::new(),
+    };
+    let mut commands = Vec::new();
+    while shell.chars.peek().is_some() {
+        let mut command = shell.command()?;
+        if command
+            .first()
+            .is_some_and(|(_, word)| ["export", "$"].contains(&word.as_str()))
+        {
+            command.remove(0);
+        }
+        match command.as_slice() {
+            [] => {}
+            [(line, word)] if word.contains('=') => shell.assign(word, *line)?,
+            _ => commands.push(command),
+        }
+    }
+    Ok(commands)
+}
+
+/// Translates the escapes of `cmd.exe`.
+fn from_windows(text: &str) -> String {
+    let (mut out, mut chars) = (String::new(), text.chars());
+    while let Some(char) = chars.next() {
+        match if char == '^' {
+            (true, chars.next())
+        } else {
+            (false, Some(char))
+        } {
+            (true, Some('\n')) => out.push_str("\\\n"),
+            (_, Some('$')) => out.push_str("\\$"),
+            (_, char) => out.extend(char),
+        }
+    }
+    out
+}
+
+struct Shell<'t> {
+    chars: Peekable<Chars<'t>>,
+    line: usize,
+    variables: BTreeMap<String, String>,
+}
+
+impl Shell<'_> {
+    fn next(&mut self) -> Option<char> {
+        let char = self.chars.next();
+        self.line += usize::from(char == Some('\n'));
+        char
+    }
+
+    fn assign(&mut self, word: &str, line: usize) -> Result<(), Problem> {
+        let (name, value) = word.split_once('=').unwrap_or_default();
+        if value.len() > VALUE_BYTES_MAX {
+            let reason =
+                format!("the variable has more than {VALUE_BYTES_MAX} bytes; write its value in the command");
+            return Err(Problem::new(line, reason));
+        }
+        self.variables.insert(name.to_owned(), value.to_owned());
+        Ok(())
+    }
+
+    fn command(&mut self) -> Result<Command, Problem> {
+        let (mut words, mut word, mut is_piped) = (Command::new(), None::<(usize, String)>, false);
+        loop {
+            let line = self.line;
+            let char = self.next().unwrap_or('\n');
+            match char {
+                '\\' if self.chars.peek() == Some(&'\n') => drop(self.next()),
+                '#' if word.is_none() => while self.chars.next_if(|char| *char != '\n').is_some() {},
+                ' ' | '\t' | '\n' | ';' | '&' | '|' | '>' => {
+                    // The `2` of `2>` is no argument.
+                    words.extend(
+                        word.take()
+                            .filter(|(_, text)| !is_piped && (char != '>' || text != "2")),
+                    );
+                    is_piped |= matches!(char, '|' | '>');
+                    if matches!(char, '\n' | ';') || (char == '&' && self.chars.next_if_eq(&'&').is_some()) {
+                        return Ok(words);
+                    }
+                    if char == '&' && !is_piped && self.chars.peek().is_some_and(|next| !next.is_whitespace())
+                    {
+                        return Err(Problem::new(
+                            line,
+                            "`&` ends a command; put the URL in quotes".to_owned(),
+                        ));
+                    }
+                }
+                _ => self.word_part(char, &mut word.get_or_insert_with(|| (line, String::new())).1)?,
+            }
+        }
+    }
+
+    /// Reads the part of a word that begins with `first`.
+    fn word_part(&mut self, first: char, word: &mut String) -> Result<(), Problem> {
+        let has_escapes = first == '$' && self.chars.next_if_eq(&'\'').is_some();
+        let quote = match first {
+            '\'' | '"' => first,
+            _ if has_escapes => '\'',
+            _ => return self.unquoted(first, word, |_| true),
+        };
+        let line = self.line;
+        loop {
+            match self.next() {
+                None => {
+                    return Err(Problem::new(
+                        line,
+                        format!("the quote {quote} is not closed; add the second one"),
+                    ));
+                }
+                Some(char) if char == quote => return Ok(()),
+                Some('\\') if has_escapes => word.extend(self.escape()),
+                Some(char) if quote == '"' => self.unquoted(char, word, |next| "$`\"\\\n".contains(next))?,
+                Some(char) => word.push(char),
+            }
+        }
+    }
+
+    /// Reads a character outside of single quotes. A backslash escapes the characters for which `is_escaped` is true.
+    fn unquoted(
+        &mut self,
+        char: char,
+        word: &mut String,
+        is_escaped: fn(char) -> bool,
+    ) -> Result<(), Problem> {
+        match (char, self.chars.peek().copied()) {
+            ('\\', Some(next)) if is_escaped(next) => word.extend(self.next().filter(|next| *next != '\n')),
+            ('`', _) | ('$', Some('(')) => {
+                let reason = "the output of a command is not known here; write the `curl` command alone, use `$NAME` for \
+                              the value, and then replace that by a `capture` in the scenario";
+                return Err(Problem::new(self.line, reason.to_owned()));
+            }
+            ('$', Some(next)) if next == '{' || next == '_' || next.is_ascii_alphabetic() => {
+                let has_braces = self.chars.next_if_eq(&'{').is_some();
+                let is_in_name = |char: &char| *char == '_' || char.is_ascii_alphanumeric();
+                let name: String = std::iter::from_fn(|| self.chars.next_if(is_in_name)).collect();
+                if has_braces && (name.is_empty() || self.next() != Some('}')) {
+                    return Err(Problem::new(
+                        self.line,
+                        "only plain variables are known here; write `${NAME}`".to_owned(),
+                    ));
+                }
+                match self.variables.get(&name) {
+                    Some(value) => word.push_str(value),
+                    None => word.push_str(&format!("{VARIABLE_MARK}{name}{VARIABLE_MARK}")),
+                }
+            }
+            _ => word.push(char),
+        }
+        Ok(())
+    }
+
+    /// Reads what follows a backslash in `$'…'`.
+    fn escape(&mut self) -> Option<char> {
+        let (digits, radix, first) = match self.next()? {
+            'n' => return Some('\n'),
+            'r' => return Some('\r'),
+            't' => return Some('\t'),
+            'x' => (2, 16, 0),
+            'u' => (4, 16, 0),
+            digit @ '0'..='7' => (2, 8, digit.to_digit(8)?),
+            other => return Some(other),
+        };
+        let digits = std::iter::from_fn(|| self.chars.next_if(|char| char.is_digit(radix))?.to_digit(radix))
+            .take(digits);
+        char::from_u32(digits.fold(first, |code, digit| code * radix + digit))
+    }
+}

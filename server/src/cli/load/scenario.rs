@@ -1,0 +1,103 @@
+//! `cleave load scenario`: converts a recording of requests into a scenario.
+
+use std::fs::File;
+use std::io::{ErrorKind, Write};
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use load::scenario::convert::{Converted, convert};
+use protocol::format::shell_word;
+
+use crate::cli::error::Error;
+use crate::cli::output::{self, eprint_line};
+use crate::text;
+
+/// Largest recording. A HAR file has the content of all pictures and scripts.
+const RECORDING_BYTES_MAX: u64 = 256 << 20;
+
+/// Arguments of `cleave load scenario`.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+EXAMPLES:
+  cleave load scenario --from session.har --output scenario.toml
+  cleave load scenario --from requests.sh > scenario.toml
+
+To record a HAR file, open the network tab of the browser's developer tools, use the application, and export the
+requests, in Chrome with sensitive data. Static files and other hosts are left out. A value that an earlier response
+contained becomes a capture, a login becomes the setup, and secrets are read from environment variables.")]
+pub(super) struct ScenarioArgs {
+    /// HAR file of Chrome, Firefox or Safari, or a file of `curl` commands; `-` is standard input
+    #[arg(long, value_name = "FILE")]
+    from: PathBuf,
+
+    /// Host of the application, with or without its port [default: the one with the most requests]
+    #[arg(long, value_name = "HOST")]
+    host: Option<String>,
+
+    /// New file for the scenario [default: standard output]
+    #[arg(long, short, value_name = "FILE")]
+    output: Option<PathBuf>,
+}
+
+impl ScenarioArgs {
+    pub(super) fn run(&self) -> Result<(), Error> {
+        let (file, is_piped) = (self.from.display(), self.from == Path::new("-"));
+        let text = match is_piped {
+            true => text::read(std::io::stdin().lock(), RECORDING_BYTES_MAX),
+            false => File::open(&self.from)
+                .map_err(text::Error::Read)
+                .and_then(|file| text::read(file, RECORDING_BYTES_MAX)),
+        };
+        let text =
+            text.map_err(|error| Error::Usage(format!("cannot read the recording `{file}`: {error}")))?;
+        let name = self
+            .from
+            .file_stem()
+            .filter(|_| !is_piped)
+            .map_or("recorded".into(), |stem| stem.to_string_lossy());
+        let converted = convert(&text, &name, self.host.as_deref());
+        let converted = converted.map_err(|problem| Error::Usage(format!("`{file}`: {problem}")))?;
+        match &self.output {
+            Some(path) => write_new(path, &converted.toml)?,
+            None => output::print(&converted.toml)?,
+        }
+        self.describe(&converted);
+        Ok(())
+    }
+
+    /// Prints what was left out, and the command that runs the scenario.
+    fn describe(&self, converted: &Converted) {
+        converted.notes.iter().for_each(|note| eprint_line(note));
+        let file = self
+            .output
+            .as_ref()
+            .map_or("FILE".into(), |path| path.to_string_lossy());
+        let variables: String = converted
+            .environment
+            .iter()
+            .map(|name| format!("{name}=… "))
+            .collect();
+        let target = if converted.origin.contains('$') {
+            "URL"
+        } else {
+            &converted.origin
+        };
+        eprint_line(&format!(
+            "read the scenario, then run it:\n  {variables}cleave load --scenario {} --target {}",
+            shell_word(&file),
+            shell_word(target)
+        ));
+    }
+}
+
+/// Writes a file that does not exist yet, because a user edits a scenario after its conversion.
+fn write_new(path: &Path, text: &str) -> Result<(), Error> {
+    let written = File::create_new(path).and_then(|mut file| file.write_all(text.as_bytes()));
+    written.map_err(|error| match error.kind() {
+        ErrorKind::AlreadyExists => Error::Usage(format!(
+            "`{}` exists; delete it, or choose another name",
+            path.display()
+        )),
+        _ => Error::Failed(format!("cannot write `{}`: {error}", path.display())),
+    })
+}
