@@ -414,6 +414,7 @@ impl Harness {
             traces,
             load_tests: LoadTests::new(
                 folder.path(),
+                folder.path(),
                 ingress.local_addr().unwrap(),
                 ui.local_addr().unwrap(),
                 clock.clone(),
