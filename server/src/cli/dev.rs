@@ -8,6 +8,7 @@ mod activity;
 mod build;
 mod session;
 mod sources;
+mod together;
 mod tools;
 mod watcher;
 
@@ -171,7 +172,7 @@ async fn serve(args: &DevArgs, project: &Project) -> Result<Option<Project>, Err
     }
     let target = if args.shop { Target::WithShop } else { Target::Own };
     let node = DevNode {
-        data: project.data().join(if args.shop { "shop" } else { "node" }),
+        data: target.data(project),
         config: project.config.clone(),
         placement: args.node.placement.clone(),
         handlers: project.builds.iter().map(|build| build.handler.clone()).collect(),

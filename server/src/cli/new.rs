@@ -3,7 +3,7 @@
 //! A project consists of plain files: code, a test, WIT and a `cleave.toml` for `cleave dev`. It needs no file of this
 //! repository. Existing files are never overwritten.
 
-mod add;
+mod addition;
 mod language;
 mod names;
 mod scaffold;
@@ -23,7 +23,7 @@ use super::error::Error;
 use super::output::{Table, print, print_json};
 use super::project::wit_packages::{self, WitPackages};
 use super::project::{CONFIG, Project};
-use add::Addition;
+use addition::Addition;
 use language::Language;
 use scaffold::{Kind, Place, Scaffold};
 
@@ -78,7 +78,7 @@ pub(super) async fn run(args: &NewArgs) -> Result<(), Error> {
         return list(args.remote.json);
     };
     let project = match args.add {
-        true => add::open_project(name)?,
+        true => addition::open_project(name)?,
         false => None,
     };
     let packages = find_imports(args, project.as_ref()).await?;

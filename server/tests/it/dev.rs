@@ -9,7 +9,7 @@ use wit_parser::abi::{AbiVariant, WasmType};
 use wit_parser::{Resolve, WorldItem};
 
 use crate::demo::DemoProcess;
-use crate::support::{Client, ClosedPort, Slot, cleave_in, read_component};
+use crate::support::{Client, ClosedPort, Slot, cleave_in, read_component, wait_for};
 
 const PROJECT: &str = r#"
 [dev]
@@ -334,6 +334,61 @@ fn module_with_all_imports(wit: &Path, package: &str) -> Vec<u8> {
     wat::parse_str(text).expect("a valid module")
 }
 
+/// Returns a build of a handler from `cleave new` that needs no tools, and has the types of the current WIT.
+fn module_build(project: &Path, name: &str) -> String {
+    let module = module_with_all_imports(&project.join(name).join("wit"), name);
+    write(&project.join(name).join("module.wasm"), module);
+    format!("[dev.{name}]\nbuild = [\"true\"]\ncomponent = \"module.wasm\"\nworld = \"handler\"\n")
+}
+
+#[test]
+fn changed_interface_reaches_its_provider_and_its_callers() {
+    let _slot = Slot::take();
+    let project = tempfile::tempdir().unwrap();
+    let root = project.path();
+    let closed = ClosedPort::reserve();
+    let mut config = String::new();
+    for (name, import) in [
+        ("provider", "wasi:random/random"),
+        ("caller", "local:provider/greeter"),
+    ] {
+        cleave_in(
+            root,
+            &[
+                "new",
+                "--add",
+                name,
+                "--lang",
+                "c",
+                "--import",
+                import,
+                "--server",
+                &closed.url,
+            ],
+        )
+        .ok();
+        config += &module_build(root, name);
+    }
+    write(&root.join("cleave.toml"), config);
+    let mut dev = start_dev(root, &FREE_PORTS);
+    let api = Client::new(&api_address(&mut dev, "provider"));
+    let world = root.join("provider/wit/world.wit");
+    write(
+        &world,
+        read(&world).replace("variant fault {", "variant fault { unknown-name,"),
+    );
+    wait_for("the second version of the provider", || {
+        let output = dev.output();
+        assert!(!output.contains("waiting for a change"), "{output}");
+        (output.matches("provider serves version").count() == 2)
+            .then_some(())
+            .ok_or(output)
+    });
+    let caller: serde_json::Value = api.get("/api/v1/handlers/caller");
+    assert!(caller["wit"].to_string().contains("unknown-name"), "{caller}");
+    assert!(caller["missing"].is_null(), "{caller}");
+}
+
 #[test]
 fn every_provided_interface_can_be_imported_and_links() {
     let _slot = Slot::take();
@@ -355,10 +410,7 @@ fn every_provided_interface_can_be_imported_and_links() {
                 .flat_map(|interface| ["--import", interface]),
         );
         cleave_in(root, &arguments).ok();
-        let module = module_with_all_imports(&root.join(name).join("wit"), name);
-        write(&root.join(name).join("module.wasm"), module);
-        config +=
-            &format!("[dev.{name}]\nbuild = [\"true\"]\ncomponent = \"module.wasm\"\nworld = \"handler\"\n");
+        config += &module_build(root, name);
     }
     let grants = "queues = [\"jobs\"]\nhosts = [\"example.org\"]\n";
     config += &format!("[handler.stable]\n{grants}[handler.newer]\n{grants}");

@@ -3,6 +3,7 @@
 //! Builds run one after the other, because they share the terminal. A failed one does not hold up the others.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use std::time::Instant;
 
 use protocol::HandlerName;
@@ -12,7 +13,7 @@ use protocol::api::{Page, Status};
 use super::activity::Activity;
 use super::sources::Sources;
 use super::watcher::{Change, Watcher};
-use super::{DevArgs, build, load};
+use super::{DevArgs, build, load, together};
 use crate::cli::SERVER;
 use crate::cli::client::Client;
 use crate::cli::error::Error;
@@ -30,6 +31,15 @@ pub(super) enum Target {
     Own,
     /// A node that also runs the demo shop, which has the page at `/`.
     WithShop,
+}
+
+impl Target {
+    /// Returns the data directory of a node that `cleave dev` starts.
+    pub(super) fn data(self, project: &Project) -> PathBuf {
+        project
+            .data()
+            .join(if self == Self::WithShop { "shop" } else { "node" })
+    }
 }
 
 pub(super) struct Session<'p> {
@@ -124,7 +134,7 @@ impl<'p> Session<'p> {
 
     /// Builds and deploys the changed handlers. Returns true if one has failed.
     async fn update(&self, changes: &BTreeSet<Change>, deployments: &mut Deployments) -> Result<bool, Error> {
-        let mut has_failed = false;
+        let (mut has_failed, mut has_deployed) = (false, false);
         let is_changed = |build: &&Build| changes.contains(&Change::Sources(build.handler.clone()));
         for build in self.project.chosen().filter(is_changed) {
             let (name, began) = (&build.handler, Instant::now());
@@ -138,35 +148,53 @@ impl<'p> Session<'p> {
                     continue;
                 }
                 sources.set_built();
-            } else if deployments.served.contains(name) {
-                continue;
             } else {
                 print(&format!("{name} has not changed since its last build\n"))?;
+                if deployments.served.contains(name) {
+                    continue;
+                }
             }
-            self.deploy(build, began, deployments).await?;
+            has_deployed |= self.deploy(build, began, deployments).await?;
         }
-        // After a change of an interface, the node accepts the new provider only when its callers are new too.
-        let mut refused_before = usize::MAX;
-        while deployments.served.len() > 1 && deployments.refused.len() < refused_before {
-            refused_before = deployments.refused.len();
+        // A caller of a new function fits only after its provider, and a provider without an old one after its callers.
+        while std::mem::take(&mut has_deployed) {
             for build in self.project.chosen() {
                 if deployments.refused.contains_key(&build.handler) {
-                    self.deploy(build, Instant::now(), deployments).await?;
+                    has_deployed |= self.deploy(build, Instant::now(), deployments).await?;
                 }
             }
         }
+        self.deploy_together(deployments).await?;
         for (name, error) in &deployments.refused {
             eprint_line(&format!("{name}: {error}"));
         }
         Ok(has_failed || !deployments.refused.is_empty())
     }
 
+    /// Deploys the refused handlers in one step, if there are several and the node's directory is known.
+    async fn deploy_together(&self, deployments: &mut Deployments) -> Result<(), Error> {
+        let is_refused =
+            |build: &&Build| matches!(deployments.refused.get(&build.handler), Some(Error::Refused(_)));
+        let builds: Vec<_> = self.project.chosen().filter(is_refused).collect();
+        if builds.len() < 2 || self.target == Target::Running {
+            return Ok(());
+        }
+        let folder = self.target.data(self.project).join("handlers");
+        for Handler { name, version, .. } in together::deploy(&self.client, &folder, &builds).await? {
+            print(&format!("{name} serves version {version}\n"))?;
+            deployments.refused.remove(&name);
+            deployments.served.insert(name);
+        }
+        Ok(())
+    }
+
+    /// Returns true if the node serves the new version.
     async fn deploy(
         &self,
         build: &Build,
         began: Instant,
         deployments: &mut Deployments,
-    ) -> Result<(), Error> {
+    ) -> Result<bool, Error> {
         let name = &build.handler;
         let deployed = match build::component(build) {
             Ok(component) => self.client.deploy(name, component.into()).await,
@@ -177,11 +205,12 @@ impl<'p> Session<'p> {
                 deployments.refused.remove(name);
                 deployments.served.insert(name.clone());
                 let seconds = began.elapsed().as_secs_f64();
-                print(&format!("{name} serves version {version} after {seconds:.1} s\n"))
+                print(&format!("{name} serves version {version} after {seconds:.1} s\n"))?;
+                Ok(true)
             }
             Err(error) => {
                 deployments.refused.insert(name.clone(), error);
-                Ok(())
+                Ok(false)
             }
         }
     }
