@@ -12,7 +12,7 @@ use crate::project::Project;
 /// A program and the package that contains it.
 pub struct PythonTool {
     pub program: &'static str,
-    /// Name and version, as `pip install` expects them.
+    /// Name and version, as `pip install` expects them. Further packages can follow, separated by spaces.
     pub package: &'static str,
 }
 
@@ -22,6 +22,12 @@ impl PythonTool {
         if let Some(present) = command::on_path(self.program) {
             return Ok(Some(present));
         }
+        let installed = self.find_installed(project);
+        installed.with_context(|| format!("there is no `{}` on PATH", self.program))
+    }
+
+    /// Like [`find`](Self::find), but ignores `PATH`.
+    pub fn find_installed(&self, project: &Project) -> Result<Option<PathBuf>> {
         let environment = project.target.join(self.program);
         let program = environment.join("bin").join(self.program);
         if program.is_file() {
@@ -35,12 +41,8 @@ impl PythonTool {
             self.package,
             project.relative(&environment)
         ));
-        self.install(&python, &environment).with_context(|| {
-            format!(
-                "install {0}; with a `{0}` on PATH, that one is used",
-                self.program
-            )
-        })?;
+        self.install(&python, &environment)
+            .with_context(|| format!("install {}", self.package))?;
         Ok(Some(program))
     }
 
@@ -56,13 +58,7 @@ impl PythonTool {
             command::run(&mut make)?;
         }
         let mut pip = command::program(environment.join("bin/python"));
-        command::run(pip.args([
-            "-m",
-            "pip",
-            "install",
-            "--quiet",
-            "--disable-pip-version-check",
-            self.package,
-        ]))
+        pip.args(["-m", "pip", "install", "--quiet", "--disable-pip-version-check"]);
+        command::run(pip.args(self.package.split(' ')))
     }
 }

@@ -1,0 +1,100 @@
+//! Checks the Python and JavaScript of the templates and of the example `notes`.
+//!
+//! The tools have fixed versions, because each new one has new rules. They are installed below the target directory.
+//! Their settings are in `xtask/lint`.
+
+use std::fs;
+use std::path::Path;
+
+use anyhow::{Context, Result};
+
+use crate::command;
+use crate::progress::print_detail;
+use crate::project::Project;
+use crate::python_tool::PythonTool;
+
+const FOLDERS: [&str; 2] = ["examples/notes", "server/templates"];
+
+/// mypy needs the types of Flask, and those that `componentize-py` generates from WIT.
+const PYTHON_TOOLS: PythonTool = PythonTool {
+    program: "mypy",
+    package: "mypy==2.5.0 ruff==0.17.8 componentize-py==0.25.1 Flask==3.1.3",
+};
+
+/// Handlers of the example in Python. `render` links to the files of the template for web services.
+const PYTHON_HANDLERS: [&str; 2] = ["accounts", "render"];
+
+const ESLINT: [&str; 3] = ["eslint@10.17.0", "@eslint/js@10.0.1", "globals@17.15.1"];
+const ESLINT_CONFIG: &str = "eslint.config.mjs";
+
+pub(super) fn python(project: &Project) -> Result<()> {
+    let Some(mypy) = PYTHON_TOOLS.find_installed(project)? else {
+        print_detail("not checked: there is no python3");
+        return Ok(());
+    };
+    let tool = |name: &str| {
+        let mut command = command::program(mypy.with_file_name(name));
+        command.current_dir(&project.root);
+        command
+    };
+    let mut ruff = tool("ruff");
+    ruff.args([
+        "check",
+        "--quiet",
+        "--no-cache",
+        "--config",
+        "xtask/lint/ruff.toml",
+    ]);
+    command::run(ruff.args(FOLDERS))?;
+    for handler in PYTHON_HANDLERS {
+        let folder = Path::new("examples/notes").join(handler);
+        let generated = project.target.join("python-types").join(handler);
+        let bindings = generated.join("bindings");
+        if bindings.exists() {
+            fs::remove_dir_all(&bindings).with_context(|| format!("remove {}", bindings.display()))?;
+        }
+        let mut generate = tool("componentize-py");
+        generate.args(["--quiet", "--wit-path", "handlers/wit", "--wit-path"]);
+        generate.arg(folder.join("wit/world.wit"));
+        generate.args(["--world", &format!("local:{handler}/handler")]);
+        generate.args(["--import-interface-name", "wasi:http/types@0.2.12=http_types"]);
+        command::run(generate.arg("bindings").arg(&bindings))?;
+        let mut mypy = tool("mypy");
+        mypy.env("MYPYPATH", &bindings);
+        mypy.args(["--config-file", "xtask/lint/mypy.ini", "--cache-dir"]);
+        command::run(mypy.arg(generated.join("cache")).arg(folder.join("src")))?;
+    }
+    Ok(())
+}
+
+pub(super) fn javascript(project: &Project) -> Result<()> {
+    let Some(npm) = command::on_path("npm") else {
+        print_detail("not checked: there is no npm");
+        return Ok(());
+    };
+    let folder = project.target.join("eslint");
+    let eslint = folder.join("node_modules/.bin/eslint");
+    if !eslint.is_file() {
+        print_detail(&format!(
+            "installing {} from npm into {}",
+            ESLINT[0],
+            project.relative(&folder)
+        ));
+        let mut install = command::program(npm);
+        install.args([
+            "install",
+            "--silent",
+            "--no-audit",
+            "--ignore-scripts",
+            "--prefix",
+        ]);
+        command::run(install.arg(&folder).args(ESLINT))?;
+    }
+    // The settings import packages, which are found only beside them.
+    let config = folder.join(ESLINT_CONFIG);
+    fs::copy(project.root.join("xtask/lint").join(ESLINT_CONFIG), &config)
+        .context("copy the settings of ESLint")?;
+    let mut eslint = command::program(eslint);
+    eslint.current_dir(&project.root).arg("--config").arg(config);
+    command::run(eslint.args(FOLDERS))
+}
