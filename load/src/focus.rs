@@ -181,6 +181,12 @@ async fn try_operations(api: &mut Api, options: &Options) -> anyhow::Result<Vec<
         sent.extend(traces.map(|traces| (index, traces)));
         tokio::time::sleep(PAUSE * operation.steps.len() as u32).await;
     }
+    if sent.is_empty() {
+        bail!(
+            "every operation of the scenario `{}` failed; `cleave load --duration 5s` with the same scenario shows the errors",
+            options.scenario.name
+        );
+    }
     let deadline = Instant::now() + WAIT_MAX;
     for (index, ids) in sent {
         let (mut requests, mut messages) = (Vec::new(), Vec::new());

@@ -44,6 +44,16 @@ pub struct MachineTime {
     pub total_seconds: f64,
 }
 
+impl MachineTime {
+    /// Returns the busy share of several periods, from 0 to 1. `None` if they have no length.
+    pub fn busy_share(periods: impl IntoIterator<Item = Self>) -> Option<f64> {
+        let (busy, total) = periods.into_iter().fold((0.0, 0.0), |(busy, total), time| {
+            (busy + time.busy_seconds, total + time.total_seconds)
+        });
+        (total > 0.0).then(|| f64::clamp(busy / total, 0.0, 1.0))
+    }
+}
+
 /// Returns the CPU time of the machine.
 pub fn machine_time() -> Option<MachineTime> {
     const IDLE: std::ops::RangeInclusive<usize> = 3..=4;

@@ -18,7 +18,7 @@ mod placements;
 mod quality;
 mod summary;
 mod terms;
-mod warnings;
+pub(crate) mod warnings;
 
 use std::collections::BTreeMap;
 

@@ -23,6 +23,7 @@ pub use report::{CpuShare, ScaleComparison, ScaleReport, ThroughputRatio, Varian
 use crate::api::Api;
 use crate::capacity::{self, CapacityPlan};
 use crate::placement::{PlacementSwitch, Side, with_restore_error};
+use crate::process::MachineTime;
 use crate::progress::{Event, Sink};
 use crate::rounds;
 use crate::run::{Options, Prepared, prepare};
@@ -103,6 +104,8 @@ struct Block {
     seconds: f64,
     usage: CpuUsage,
     memory_bytes: Option<u64>,
+    /// CPU time of other processes.
+    others: Option<MachineTime>,
 }
 
 /// Measures all variants, restores the placement and returns the report.
@@ -288,6 +291,7 @@ impl Run<'_> {
             seconds: timing.block.as_secs_f64(),
             usage: usage.with_context(|| format!("read the CPU time of {name}"))?,
             memory_bytes: outcome.after.memory.map(|memory| memory.bytes),
+            others: outcome.after.other_processes_since(&outcome.before),
         }))
     }
 }

@@ -121,9 +121,12 @@ impl LoadTests {
         let mut arguments = vec!["load".to_owned()];
         arguments.extend(stored.options(&format!("{}/", self.input.display())));
         arguments.extend(piped.is_some().then(|| "--untrusted-scenario".to_owned()));
-        let remedy = (request.scenario.is_none() && scenario.is_none()).then(|| {
+        let remedy = request.scenario.is_none().then(|| {
             let file = std::path::absolute(&self.scenario).unwrap_or_else(|_| self.scenario.clone());
-            format!("\nTo use a scenario here, save it as `{}`.", file.display())
+            format!(
+                "\nTests that the web UI starts without a scenario use the file `{}`.",
+                file.display()
+            )
         });
         arguments.extend(scenario);
         arguments.extend([

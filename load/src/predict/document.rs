@@ -4,6 +4,7 @@ use super::costs::Basis;
 use super::report::{EdgeRow, Measured, Report, Row};
 use crate::document::{Cell, Document, Section, Table, Tone};
 use crate::format::{count, duration, duration_f64, significant};
+use crate::report::warnings::headline;
 
 /// Largest errors of a median and a 99th percentile that count as accurate.
 const ERRORS_MAX: (f64, f64) = (0.15, 0.30);
@@ -45,13 +46,14 @@ pub fn describe(report: &Report) -> Document {
     if !notes.is_empty() {
         sections.push(Section::with_paragraphs("Accuracy", notes));
     }
+    let result = format!(
+        "{}: a request takes {} instead of {} (p50, predicted)",
+        report.to,
+        duration(total.predicted.p50),
+        duration(total.current.p50)
+    );
     Document {
-        title: format!(
-            "{}: a request takes {} instead of {} (p50, predicted)",
-            report.to,
-            duration(total.predicted.p50),
-            duration(total.current.p50)
-        ),
+        title: headline(result, &report.warnings),
         warnings: report
             .warnings
             .iter()

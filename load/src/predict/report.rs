@@ -25,7 +25,7 @@ pub struct Report {
     pub from: String,
     /// The predicted placement.
     pub to: String,
-    /// Reasons to distrust the requests that were sent.
+    /// Overload, and what disturbed the requests that were sent.
     pub warnings: Vec<LoadWarning>,
     /// Number of requests in the traces behind the prediction.
     pub requests: usize,

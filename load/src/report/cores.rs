@@ -6,6 +6,7 @@ use super::Report;
 use crate::document::{Cell, Section, Table, Tone};
 use crate::format;
 use crate::levels::LevelResult;
+use crate::process::MachineTime;
 use crate::totals::PlacementTotals;
 
 /// Share of the available cores from which on requests often wait for a CPU.
@@ -26,11 +27,8 @@ pub struct Cores {
 
 impl Cores {
     pub(crate) fn from_totals(totals: &PlacementTotals) -> Self {
-        let blocks = || totals.other_processes.iter();
-        let busy: f64 = blocks().map(|time| time.busy_seconds).sum();
-        let total: f64 = blocks().map(|time| time.total_seconds).sum();
         Self {
-            other_processes_share: (total > 0.0).then(|| (busy / total).clamp(0.0, 1.0)),
+            other_processes_share: MachineTime::busy_share(totals.other_processes.iter().copied()),
             server: totals.cores(totals.local_cpu_seconds),
             load_generator: totals.cores(totals.generator_cpu_seconds),
         }

@@ -2,6 +2,7 @@
 
 use protocol::api::load_tests::LoadSummary;
 
+use super::warnings::headline;
 use super::{
     Comparison, PlacementResult, Report, answers, cores, distribution, edges, loads, operations, over_time,
     peak, placements, quality, summary, terms,
@@ -14,13 +15,10 @@ impl Report {
     /// Returns the result in a few sentences, with which every format begins.
     pub fn summary(&self) -> LoadSummary {
         let mut sentences = summary::sentences(self).into_iter();
-        let mut title = sentences.next().unwrap_or_default();
-        if self.is_spoiled() {
-            title.push_str(" This run is not reliable.");
-        }
+        let warnings = self.warnings();
         LoadSummary {
-            title,
-            warnings: self.warnings(),
+            title: headline(sentences.next().unwrap_or_default(), &warnings),
+            warnings,
             answers: answers::all(self),
             sentences: sentences
                 .chain(self.baseline.iter().map(RunDiff::summary))

@@ -1,6 +1,6 @@
 //! Cost of the calls between handlers, from the traces of the run.
 
-use super::{PlacementResult, Report};
+use super::{PlacementResult, Report, placements};
 use crate::document::{Cell, Section, Table, Tone};
 use crate::edges::EdgeStats;
 use crate::format;
@@ -68,8 +68,8 @@ fn comparison_section(
     let mut table = Table::new(&[
         "calls",
         "#per request",
-        &format!("#overhead {}", base.name),
-        &format!("#overhead {}", other.name),
+        &format!("#overhead {}", placements::truncated(&base.name)),
+        &format!("#overhead {}", placements::truncated(&other.name)),
         "#added per request",
         "#share",
     ]);

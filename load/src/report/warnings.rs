@@ -6,6 +6,7 @@ use protocol::api::load_tests::{LoadWarning, LoadWarningKind as Kind};
 
 use super::{PlacementResult, Report, cores};
 use crate::format;
+use crate::machine::Machine;
 
 /// Share of the machine's CPU time from which on other processes disturb a run.
 const OTHERS_MAX: f64 = 0.4;
@@ -21,11 +22,10 @@ impl Report {
 
     /// Returns the warnings. `needs_headroom` is true if the times are of use only while the target keeps up.
     pub(crate) fn warnings_for(&self, needs_headroom: bool) -> Vec<LoadWarning> {
-        let mut warnings = Vec::new();
+        let shares = self.placements.iter();
+        let shares = shares.filter_map(|placement| placement.cores.other_processes_share);
+        let mut warnings = Vec::from_iter(busy_machine(&self.machine, shares.reduce(f64::max)));
         let mut warn = |kind, spoils, text| warnings.push(LoadWarning { kind, spoils, text });
-        if let Some(text) = busy_machine(self) {
-            warn(Kind::BusyMachine, true, text);
-        }
         if self.generator.limited {
             let reason = self.generator.reason.as_deref().unwrap_or("reason unknown");
             let text = format!(
@@ -58,21 +58,37 @@ impl Report {
     }
 }
 
-fn busy_machine(report: &Report) -> Option<String> {
-    const REMEDY: &str = "Repeat the run on a quiet machine.";
-    let machine = Some(&report.machine).filter(|machine| machine.same_host)?;
-    let shares = report.placements.iter();
-    let shares = shares.filter_map(|placement| placement.cores.other_processes_share);
-    if let Some(share) = shares.reduce(f64::max) {
-        let percent = format::percent(share);
-        return (share >= OTHERS_MAX)
-            .then(|| format!("Other processes used {percent} of the machine's CPU time. {REMEDY}"));
+/// Warns if other processes disturbed a run. `others_share` is their share of the machine's CPU time, if it is known.
+pub(crate) fn busy_machine(machine: &Machine, others_share: Option<f64>) -> Option<LoadWarning> {
+    let finding = match (others_share, machine.load_average_before) {
+        _ if !machine.same_host => return None,
+        (Some(share), _) if share >= OTHERS_MAX => {
+            format!(
+                "Other processes used {} of the machine's CPU time",
+                format::percent(share)
+            )
+        }
+        (None, Some(load)) if load > machine.cores as f64 => {
+            format!(
+                "The load average was {load:.1} on {} before the run",
+                machine.cores_text()
+            )
+        }
+        _ => return None,
+    };
+    Some(LoadWarning {
+        kind: Kind::BusyMachine,
+        spoils: true,
+        text: format!("{finding}. Repeat the run on a quiet machine."),
+    })
+}
+
+/// Returns the headline of a report, which says so if a warning spoils the run.
+pub(crate) fn headline(result: String, warnings: &[LoadWarning]) -> String {
+    match warnings.iter().any(|warning| warning.spoils) {
+        true => format!("{}. This run is not reliable.", result.trim_end_matches('.')),
+        false => result,
     }
-    // The CPU time of the target is unknown, and so is that of others.
-    let load = machine.load_average_before?;
-    let cores = machine.cores_text();
-    (load > machine.cores as f64)
-        .then(|| format!("The load average was {load:.1} on {cores} before the run. {REMEDY}"))
 }
 
 fn overload(report: &Report, placement: &PlacementResult) -> Option<String> {

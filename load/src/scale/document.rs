@@ -4,6 +4,7 @@ use super::cpu_usage::HOME;
 use super::{DedicatedCores, ScaleComparison, ScaleReport, VARIANTS, Variant, VariantResult};
 use crate::document::{Cell, Document, Section, Table, Tone};
 use crate::format::{percent, plural, significant, size};
+use crate::report::warnings::headline;
 
 /// Largest number of rows in the table of CPU time.
 const SHARES_MAX: usize = 12;
@@ -19,7 +20,12 @@ pub(super) fn describe(report: &ScaleReport) -> Document {
         sections.push(Section::with_paragraphs("Remarks", report.notes.clone()));
     }
     Document {
-        title: title(report),
+        title: headline(title(report), &report.warnings),
+        warnings: report
+            .warnings
+            .iter()
+            .map(|warning| warning.text.clone())
+            .collect(),
         details: details(report),
         summary: summary(report),
         sections,
@@ -97,6 +103,7 @@ fn summary(report: &ScaleReport) -> Vec<String> {
     let bottlenecks = one_of_each
         .and_then(|one| one.bottleneck.as_ref())
         .zip(scaled.and_then(|scaled| scaled.bottleneck.as_ref()));
+    let bottlenecks = bottlenecks.filter(|_| !report.warnings.iter().any(|warning| warning.spoils));
     sentences.extend(bottlenecks.and_then(|(before, after)| advice(report, before, after)));
     sentences
 }

@@ -2,6 +2,7 @@
 //!
 //! The JSON is stable: fields are added, never renamed. A value that was not measured is `null`, never 0.
 
+use protocol::api::load_tests::{LoadWarning, LoadWarningKind};
 use serde::Serialize;
 
 use super::dedicated::{self, DedicatedCores};
@@ -10,7 +11,9 @@ use crate::document::Document;
 use crate::jackknife;
 use crate::machine::Machine;
 use crate::placement::Side;
+use crate::process::MachineTime;
 use crate::report::indented_json;
+use crate::report::warnings::busy_machine;
 use crate::verdict::{Difference, Verdict};
 
 /// Version of the JSON schema.
@@ -25,6 +28,8 @@ const ERRORS_MAX: f64 = 0.01;
 pub struct ScaleReport {
     /// Version of the JSON schema.
     pub schema: u32,
+    /// Reasons to distrust the run.
+    pub warnings: Vec<LoadWarning>,
     /// Handler that got replicas.
     pub handler: String,
     /// Its number of replicas.
@@ -153,8 +158,16 @@ impl Run<'_> {
                 self.rounds.len()
             ));
         }
+        let others = MachineTime::busy_share(blocks.iter().flatten().filter_map(|block| block.others));
+        let errors = variants.iter().filter_map(VariantResult::error_note);
+        let errors = errors.map(|note| LoadWarning {
+            kind: LoadWarningKind::Errors,
+            spoils: true,
+            text: format!("{note}."),
+        });
         ScaleReport {
             schema: SCHEMA,
+            warnings: busy_machine(&machine, others).into_iter().chain(errors).collect(),
             handler: self.scale.handler.as_str().to_owned(),
             replicas: self.scale.replicas,
             scenario: options.scenario.name.clone(),
@@ -314,6 +327,7 @@ mod tests {
             processes.extend((0..cart).map(|_| process("cart", 2.0 / cart as f64)));
             processes.extend((0..mail).map(|_| process("mail", 1.0 / mail as f64)));
             Block {
+                others: None,
                 answered: requests,
                 errors: 0,
                 seconds: 2.0,

@@ -1,9 +1,11 @@
 //! `--split` of `cleave place` and `cleave load` with a running shop.
 
-use protocol::api::load_tests::{LoadSummary, OperationChange};
+use http::Method;
+use protocol::api::load_tests::{LoadSummary, LoadTestRequest, LoadTestStatus, OperationChange};
+use protocol::api::placement::Placement;
 use serde_json::json;
 
-use crate::support::{Home, cleave_in};
+use crate::support::{Home, Req, cleave_in, wait_for};
 
 /// Scenario: a user moves `payment`, which only a checkout calls, and asks what that costs over a slow network.
 #[test]
@@ -20,12 +22,7 @@ fn known_delay_lies_in_the_interval_of_the_one_operation_that_has_it() {
     let placed = run("place --split payment --delay 50ms --json").ok().json();
     assert_eq!(placed["actual"]["groups"], json!([["payment"]]));
 
-    let scenario = "[[operations]]\nname = \"cart\"\nsteps = [{ path = \"/cart\" }]\n";
-    std::fs::write(folder.path().join("cart.toml"), scenario).expect("the folder is writable");
     let load = format!("load --split payment --target {target} --no-save");
-    let ran = run(&format!("{load} --scenario cart.toml")).failed(1);
-    assert!(ran.stderr.contains("uses `payment`"), "{}", ran.stderr);
-
     let report = run(&format!("{load} --rate 30 --duration 1s --warmup 300ms --json -")).json();
     let summary: LoadSummary = serde_json::from_value(report["summary"].clone()).expect("it has a summary");
     let [answer] = summary.answers.as_slice() else {
@@ -59,4 +56,30 @@ fn known_delay_lies_in_the_interval_of_the_one_operation_that_has_it() {
         "{operations:?}"
     );
     assert_eq!(json!(home.placement().desired), placed["desired"]);
+}
+
+/// Scenario: the button of the map, for an application with a scenario of its own.
+#[test]
+fn load_tests_of_the_api_use_the_scenario_beside_the_configuration() {
+    let home = Home::shop().start();
+    let scenario = "name = \"mine\"\n[[operations]]\nname = \"cart\"\nsteps = [{ path = \"/cart\" }]\n";
+    std::fs::write(home.rules_file().with_file_name("scenario.toml"), scenario)
+        .expect("the folder is writable");
+    let payment = json!({ "mode": "groups", "groups": [["payment"]] });
+    let payment = serde_json::from_value(payment).expect("it is a placement");
+    let request = LoadTestRequest::for_change(&payment, &Placement::default());
+    let started = home
+        .api
+        .send(Req::new(Method::POST, "/api/v1/load-tests").json(&json!(request)));
+    assert_eq!(started.status, 202);
+    let error = wait_for("the end of the load test", || {
+        let status: LoadTestStatus = home.api.get("/api/v1/load-tests");
+        let test = status.test.expect("a test was started");
+        test.error.ok_or(test.phase)
+    });
+    assert!(
+        error.starts_with("no operation of the scenario `mine` uses `payment`"),
+        "{error}"
+    );
+    assert!(error.contains("scenario.toml"), "{error}");
 }
