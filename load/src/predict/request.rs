@@ -76,7 +76,7 @@ pub enum Unusable {
     Failed,
     /// Some of its spans are not stored.
     Incomplete,
-    /// It waited for a new instance, as only the first calls after a start do.
+    /// It waited for a new instance or connection, as only the first calls after a start do.
     ColdStart,
 }
 
@@ -86,7 +86,7 @@ impl fmt::Display for Unusable {
             Self::NotARequest => "not HTTP requests",
             Self::Failed => "failed",
             Self::Incomplete => "incomplete",
-            Self::ColdStart => "waited for a new instance",
+            Self::ColdStart => "waited for a new instance or connection",
         })
     }
 }
@@ -119,7 +119,7 @@ impl Request {
                 Err(Unusable::Failed)
             } else if is_incomplete || lacks_callee(rows) {
                 Err(Unusable::Incomplete)
-            } else if has(|span| span.cold == Some(true)) {
+            } else if has(|span| span.cold == Some(true) || span.connect_ns() > 0) {
                 Err(Unusable::ColdStart)
             } else {
                 Self::from_tree(rows).ok_or(Unusable::NotARequest)

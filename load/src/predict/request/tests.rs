@@ -132,12 +132,16 @@ fn unusable_traces_have_a_reason() {
     incomplete.summary.missing = 1;
     let mut cold = good();
     cold.spans[2].span.cold = Some(true);
+    let mut connecting = good();
+    let connect = (protocol::span::CONNECT_NS.into(), Value::Int(5_000));
+    connecting.spans[1].span.attributes.push(connect);
     let mut message = good();
     message.spans[0].span.kind = SpanKind::Consumer;
     for (trace, reason) in [
         (failed, Unusable::Failed),
         (incomplete, Unusable::Incomplete),
         (cold, Unusable::ColdStart),
+        (connecting, Unusable::ColdStart),
         (message, Unusable::NotARequest),
     ] {
         assert_eq!(Request::all_of(&trace), [Err(reason)]);
