@@ -185,12 +185,8 @@ fn check_verdict(reader: &Reader) {
         answer.change == OperationChange::Longer || (is_spoiled && is_unclear),
         "{summary:#?}"
     );
-    // The real cost of the call adds to the delay, and depends on the machine. It is far from a second round trip.
     let (low, high) = answer.added_ns.expect("a verdict has an interval");
-    assert!(
-        ROUND_TRIP_NS <= high && low < ROUND_TRIP_NS * 3 / 2,
-        "{summary:#?}"
-    );
+    assert!((low..=high).contains(&ROUND_TRIP_NS), "{summary:#?}");
     let placements = report["placements"]
         .as_object()
         .expect("placements were compared");
