@@ -13,7 +13,7 @@ mod layout_cache;
 mod layout_input;
 mod narrow;
 mod ordering;
-mod stack;
+mod parts;
 mod wide;
 
 use std::collections::BTreeMap;

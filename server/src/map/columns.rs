@@ -5,6 +5,8 @@
 //!
 //! Promises: all functions take linear time.
 
+use super::LayoutInput;
+
 /// Minimum number of handlers in a block. Smaller groups have room for a column each.
 const MEMBERS_MIN: usize = 8;
 /// Minimum number of callees within the block that its handlers have on average.
@@ -12,14 +14,10 @@ const CALLEES_MIN: usize = 3;
 /// Minimum number of columns of a block. Lines within one column need the gap to another one.
 const BLOCK_COLUMNS_MIN: usize = 2;
 
-/// Returns the column of each handler. `blocks` is the result of [`find_blocks`]. Blocks end before the column `fitting`
-/// if they can, and are filled in the order of `handlers`, which has every index once.
-pub(super) fn assign(
-    handlers: &[usize],
-    edges: &[(usize, usize)],
-    blocks: &[Option<usize>],
-    fitting: usize,
-) -> Vec<usize> {
+/// Returns the column of each handler. Blocks end before the column `fitting` if they can, and are filled in the order of
+/// `handlers`, which has every index once.
+pub(super) fn assign(input: &LayoutInput, handlers: &[usize], fitting: usize) -> Vec<usize> {
+    let LayoutInput { edges, blocks, .. } = input;
     let count = handlers.len();
     // A block is one vertex.
     let vertex = |handler: usize| blocks[handler].unwrap_or(handler);
@@ -29,7 +27,11 @@ pub(super) fn assign(
         is_called[vertex(to)] = true;
     }
     let (mut finished, mut is_visited) = (Vec::with_capacity(count), vec![false; count]);
-    for start in (0..count).filter(|at| !is_called[*at]).chain(0..count) {
+    let entries = (0..count).filter(|at| input.handlers[*at].is_entry).map(vertex);
+    for start in entries
+        .chain((0..count).filter(|at| !is_called[*at]))
+        .chain(0..count)
+    {
         visit(start, &callees, &mut is_visited, &mut finished);
     }
     let mut sizes = vec![0; count];

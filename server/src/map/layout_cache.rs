@@ -54,6 +54,7 @@ mod tests {
         let handler = PlacedHandler {
             handler: HandlerName::parse("cart").unwrap(),
             node: NodeName::home(),
+            is_entry: false,
         };
         LayoutInput::new(vec![handler], &BTreeMap::new(), width)
     }

@@ -20,6 +20,8 @@ const EDGES_MAX: usize = 2_000;
 pub struct PlacedHandler {
     pub handler: HandlerName,
     pub node: NodeName,
+    /// True if it has served requests of the ingress. A cycle of calls begins at such a handler.
+    pub is_entry: bool,
 }
 
 /// Input of the layout.

@@ -52,7 +52,7 @@ pub(super) fn scene(input: &LayoutInput) -> Scene {
 /// Returns the boxes with their tops and heights.
 fn stack_boxes(input: &LayoutInput) -> Scene {
     let count = input.handlers.len();
-    let columns = columns::assign(&Vec::from_iter(0..count), &input.edges, &input.blocks, count);
+    let columns = columns::assign(input, &Vec::from_iter(0..count), count);
     let sections = columns::find_sections(&input.edges, &input.blocks);
     let order = |handler: &usize| (sections[*handler], columns[*handler]);
     let mut scene = Scene {

@@ -6,7 +6,7 @@
 
 use common::splitmix64;
 
-use super::stack::{Kind, Part};
+use super::parts::{Kind, Part};
 
 /// Work after which no further attempt starts, in compared pairs of segments and moved leaves.
 const WORK_MAX: usize = 2_000_000;

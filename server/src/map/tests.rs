@@ -29,6 +29,7 @@ fn place(handler: &str, node: &str) -> PlacedHandler {
     PlacedHandler {
         handler: HandlerName::parse(handler).unwrap(),
         node: NodeName::parse(node).unwrap(),
+        is_entry: handler == "frontend",
     }
 }
 
@@ -266,6 +267,18 @@ fn one_line_of_a_ring_and_half_of_those_between_peers_run_backwards() {
             "the layout is repeatable"
         );
     }
+}
+
+#[test]
+fn cycle_begins_where_requests_enter() {
+    let handlers = ["auth", "frontend"].map(|name| place(name, "home"));
+    let calls = BTreeMap::from([((0, 1), 1), ((1, 0), 1)]);
+    let map = layout(&LayoutInput::new(handlers.into(), &calls, 1_000));
+    let backward: Vec<&str> = backward_lines(&map)
+        .iter()
+        .map(|line| line.caller.as_str())
+        .collect();
+    assert_eq!(backward, ["auth"]);
 }
 
 #[test]

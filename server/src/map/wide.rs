@@ -12,7 +12,7 @@ use protocol::api::map::Rect;
 use super::curves::{Route, STRAIGHT, TURN_MIN};
 use super::layout_input::Machine;
 use super::ordering::{self, Graph, Segment};
-use super::stack::{Kind, Part};
+use super::parts::{Kind, Part};
 use super::{HANDLER_HEIGHT, HANDLER_WIDTH, LayoutInput, PADDING, ROW_GAP, Scene, columns};
 
 /// Smallest and largest gap between two columns.
@@ -95,7 +95,7 @@ impl<'a> Plan<'a> {
                 handlers.push(member);
             }
         }
-        let columns = columns::assign(&handlers, &input.edges, &input.blocks, fitting);
+        let columns = columns::assign(input, &handlers, fitting);
         let mut leaves = handlers.len()..;
         let track = |&(from, to): &(usize, usize)| {
             let (first, last) = (columns[from].min(columns[to]), columns[from].max(columns[to]));

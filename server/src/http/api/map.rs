@@ -99,6 +99,7 @@ fn placed_handlers(context: &Context, query: &MapQuery, handlers: &[Handler]) ->
                     .or_else(|| handler.nodes.first().cloned())
                     .unwrap_or_else(unplaced),
                 handler: handler.name.clone(),
+                is_entry: false,
             }
         })
         .collect();
@@ -111,9 +112,15 @@ fn placed_handlers(context: &Context, query: &MapQuery, handlers: &[Handler]) ->
 fn layout_input(
     context: &Context,
     handlers: &[Handler],
-    places: Vec<PlacedHandler>,
+    mut places: Vec<PlacedHandler>,
     width: u32,
 ) -> LayoutInput {
+    let edges = context.edges.snapshot();
+    let from_ingress = edges.iter().filter(|edge| edge.caller == HandlerName::ingress());
+    let entries: BTreeSet<&HandlerName> = from_ingress.map(|edge| &edge.callee).collect();
+    for place in &mut places {
+        place.is_entry = entries.contains(&place.handler);
+    }
     let at = |name: &HandlerName| places.binary_search_by(|place| place.handler.cmp(name)).ok();
     let mut calls: BTreeMap<(usize, usize), u64> = BTreeMap::new();
     let mut add = |caller: &HandlerName, callee: &HandlerName, count: u64| {
@@ -123,7 +130,7 @@ fn layout_input(
             *calls.entry((from, to)).or_default() += count;
         }
     };
-    for edge in context.edges.snapshot() {
+    for edge in &edges {
         add(&edge.caller, &edge.callee, edge.calls);
     }
     for handler in handlers {
