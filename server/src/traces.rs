@@ -368,8 +368,7 @@ impl Traces {
         let inner = &self.0;
         let fault = |error| inner.db.error(error);
         let mut connection = inner.db.readers().acquire().await.map_err(fault)?;
-        let call = (query.caller.as_str(), edge.as_str(), query.function.as_str());
-        let samples = sample::call_samples(&mut connection, &inner.strings, call)
+        let samples = sample::call_samples(&mut connection, &inner.strings, query, &edge)
             .await
             .map_err(fault)?;
         Ok(store::typical_stages::median_by_transport(samples))

@@ -56,7 +56,7 @@ impl Subject {
         }
     }
 
-    fn includes(&self, edge: &EdgeHistory) -> bool {
+    pub fn includes(&self, edge: &EdgeHistory) -> bool {
         match self {
             Self::Handler(name) => edge.callee == *name,
             Self::Edge(caller, callee) => edge.caller == *caller && edge.callee == *callee,
@@ -74,7 +74,8 @@ pub struct Activity {
 }
 
 impl Activity {
-    pub fn new(subject: &Subject, history: &History) -> Self {
+    /// Sums the edges that `includes` selects.
+    pub fn new(history: &History, includes: impl Fn(&EdgeHistory) -> bool) -> Self {
         let buckets = history.buckets as usize;
         let seconds = history.bucket_ms.max(1) as f64 / 1e3;
         let mut activity = Self {
@@ -82,7 +83,7 @@ impl Activity {
             errors_per_s: vec![0.0; buckets],
             p99_ns: vec![0.0; buckets],
         };
-        for edge in history.edges.iter().filter(|edge| subject.includes(edge)) {
+        for edge in history.edges.iter().filter(|edge| includes(edge)) {
             let add = |to: &mut [f64], counts: &[u32]| {
                 for (sum, count) in to.iter_mut().zip(counts) {
                     *sum += f64::from(*count) / seconds;
@@ -175,9 +176,11 @@ mod tests {
             ],
             ..History::default()
         };
-        let all = Activity::new(&Subject::Handler(name("cart")), &history);
+        let all = Activity::new(&history, |edge| Subject::Handler(name("cart")).includes(edge));
         assert_eq!((all.calls_per_s, all.p99_ns), (vec![1.0, 5.0], vec![9.0, 9.0]));
-        let one = Activity::new(&Subject::Edge(name("frontend"), name("cart")), &history);
+        let one = Activity::new(&history, |edge| {
+            Subject::Edge(name("frontend"), name("cart")).includes(edge)
+        });
         assert_eq!(
             (one.calls_per_s, one.errors_per_s),
             (vec![1.0, 2.0], vec![0.0, 0.0])

@@ -88,7 +88,8 @@ pub fn sorted(costs: &EdgeCosts, sort: Sort, period: Period) -> Vec<&EdgeCost> {
             Sort::P99 => sample.map_or(-1.0, |sample| sample.duration_p99_ns as f64),
             Sort::Overhead => sample.map_or(-1.0, |sample| sample.overhead_p50_ns as f64),
             Sort::Share => sample.map_or(-1.0, |sample| sample.overhead_share),
-            Sort::Change => suggested_change(edge)
+            Sort::Change => sample
+                .and_then(|_| suggested_change(edge))
                 .map_or(-1.0, |change| change.predicted.request_ns.unsigned_abs() as f64),
         }
     };
@@ -109,7 +110,7 @@ pub fn headline(costs: &EdgeCosts) -> String {
     });
     match savings.max_by_key(|(_, saved_ns)| *saved_ns) {
         Some((edge, saved_ns)) => format!(
-            "Merging {} and {} would save {} per request",
+            "Merging {} and {} would save about {} in a request that uses both",
             edge.caller,
             edge.callee,
             format::duration(saved_ns.unsigned_abs())
@@ -123,8 +124,13 @@ pub fn coverage(costs: &EdgeCosts, period: Period) -> String {
     let calls = format::plural(costs.calls.into(), "call", "calls");
     let requests = format::plural(costs.requests.into(), "request", "requests");
     match period {
+        Period::Newest if costs.calls == 0 => {
+            "Rates: last 10 s. Latencies, steps and shares are unknown until a request is recorded in this placement."
+                .to_owned()
+        }
         Period::Newest => format!(
-            "Rates: last 10 s. Latencies, steps and shares: the newest {calls} in {requests}, with the current transport."
+            "Rates: last 10 s. Latencies, steps and shares: the newest {calls} in {requests} of this placement. \
+             Calls and sizes: since the start."
         ),
         Period::Last(_) | Period::Between(..) => format!(
             "Latencies, steps and shares: {calls} in {requests} of this period, with the transport of that time. \
@@ -153,7 +159,7 @@ pub fn stack(stages: &CallerStages) -> Vec<StackSegment> {
         (StepKind::Run, "running"),
         (StepKind::Outgoing, "waiting for calls it made"),
     ];
-    let steps = steps(stages, "");
+    let steps = steps(stages, 0, "");
     LABELS
         .into_iter()
         .map(|(colour, name)| StackSegment {
@@ -215,8 +221,8 @@ pub fn suggested_change(edge: &EdgeCost) -> Option<SuggestedChange> {
 pub fn prediction_basis(cost: &TransportCost) -> String {
     match cost.basis {
         EstimateSource::Edge => format!(
-            "measured on {} of this edge",
-            format::plural(cost.calls.into(), "call", "calls")
+            "estimated from {} of this edge",
+            format::plural(cost.calls.into(), "earlier call", "earlier calls")
         ),
         EstimateSource::Edges => format!(
             "estimated from {} on other edges",
@@ -288,7 +294,7 @@ pub(crate) mod tests {
         }
     }
 
-    fn costs(edges: Vec<EdgeCost>) -> EdgeCosts {
+    pub(crate) fn costs(edges: Vec<EdgeCost>) -> EdgeCosts {
         EdgeCosts {
             now_unix_ms: 0,
             requests: 50,
@@ -306,7 +312,7 @@ pub(crate) mod tests {
         ]);
         assert_eq!(
             headline(&sampled),
-            "Merging frontend and currency would save 308 µs per request"
+            "Merging frontend and currency would save about 308 µs in a request that uses both"
         );
         let together = costs(vec![edge("frontend", "cart", Transport::Direct, 100_000)]);
         assert_eq!(headline(&together), "1 edge");
@@ -355,7 +361,7 @@ pub(crate) mod tests {
         assert!(join.joins && join.target.unwrap().as_str() == "frontend");
         assert_eq!(
             prediction_basis(&join.predicted),
-            "measured on 9 calls of this edge"
+            "estimated from 9 earlier calls of this edge"
         );
         assert_eq!(signed(join.predicted.request_ns), "−148 µs");
         // Built-in handlers cannot move, so their caller moves.

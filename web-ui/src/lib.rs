@@ -14,6 +14,7 @@ pub mod before_after;
 pub mod comparison;
 pub mod completion;
 pub mod edge_costs;
+pub mod edge_id;
 pub mod fault_form;
 pub mod filters;
 pub mod form;

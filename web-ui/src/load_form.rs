@@ -1,7 +1,10 @@
 //! `LoadForm`: the fields of the load-test page, and the request that they describe.
 
+use protocol::HandlerName;
 use protocol::api::load_tests::{ComparedPlacement, DURATION_MAX_S, LoadTestRequest, RATE_MAX};
 use protocol::api::placement::{Mode, Placement};
+
+use crate::headlines::sentence_case;
 
 /// What a load test measures.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -9,6 +12,8 @@ pub enum Subject {
     /// The cost of a split.
     #[default]
     TogetherAndApart,
+    /// The cost of a process of their own for some handlers.
+    Split,
     /// The current placement only.
     Current,
     /// The current placement against all handlers in one process.
@@ -17,11 +22,16 @@ pub enum Subject {
 
 impl Subject {
     /// All subjects with their values in the form and their labels.
-    pub const ALL: [(Self, &'static str, &'static str); 3] = [
+    pub const ALL: [(Self, &'static str, &'static str); 4] = [
         (
             Self::TogetherAndApart,
             "together-apart",
             "Together and apart: what does a split cost?",
+        ),
+        (
+            Self::Split,
+            "split",
+            "The split of some handlers: which operations take longer?",
         ),
         (Self::Current, "current", "The current placement"),
         (
@@ -41,6 +51,8 @@ impl Subject {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct LoadForm {
     pub subject: Subject,
+    /// Handlers to split off, separated by commas.
+    pub handlers: String,
     pub rate: String,
     pub seconds: String,
     /// Conditions, separated by commas.
@@ -56,10 +68,15 @@ impl LoadForm {
         let rate_per_s = number(&self.rate, RATE_MAX).map_err(|error| ("rate", error))?;
         let seconds = number(&self.seconds, f64::from(DURATION_MAX_S)).map_err(|error| ("seconds", error))?;
         let text = |text: &str| Some(text.trim().to_owned()).filter(|text| !text.is_empty());
+        let split = match self.subject {
+            Subject::Split => handlers(&self.handlers).map_err(|error| ("handlers", error))?,
+            _ => Vec::new(),
+        };
         Ok(LoadTestRequest {
             name: text(&self.name),
             scenario: text(&self.scenario),
             compare: compared(self.subject, current),
+            split,
             rate_per_s,
             duration_s: seconds.map(|seconds| seconds.ceil() as u32),
             thresholds: self.thresholds.split(',').filter_map(text).collect(),
@@ -68,51 +85,28 @@ impl LoadForm {
     }
 }
 
-/// Returns the request that measures the effect of a placement change with 20 s of traffic.
-pub fn measure_change(before: &Placement, after: &Placement) -> LoadTestRequest {
-    const DURATION_S: u32 = 20;
-    const RATE_PER_S: f64 = 50.0;
-    let side = |name, placement: &Placement| match is_plain(placement) {
-        true => plain(placement.mode),
-        false => ComparedPlacement {
-            name: String::from(name),
-            placement: placement.clone(),
-        },
-    };
-    LoadTestRequest {
-        compare: vec![side("before", before), side("after", after)],
-        rate_per_s: Some(RATE_PER_S),
-        duration_s: Some(DURATION_S),
-        ..LoadTestRequest::default()
-    }
-}
-
 fn compared(subject: Subject, current: &Placement) -> Vec<ComparedPlacement> {
+    let plain = |mode| Placement {
+        mode,
+        ..Placement::default()
+    };
+    let together = plain(Mode::Together);
     match subject {
-        Subject::Current => Vec::new(),
-        Subject::TogetherAndApart => vec![plain(Mode::Together), plain(Mode::Apart)],
-        Subject::CurrentAndTogether => {
-            let current = ComparedPlacement {
-                name: "current".to_owned(),
-                placement: current.clone(),
-            };
-            vec![plain(Mode::Together), current]
-        }
+        Subject::Current | Subject::Split => Vec::new(),
+        Subject::TogetherAndApart => ComparedPlacement::pair(&together, &plain(Mode::Apart)).into(),
+        Subject::CurrentAndTogether => ComparedPlacement::pair(&together, current).into(),
     }
 }
 
-fn is_plain(placement: &Placement) -> bool {
-    placement.mode != Mode::Groups && *placement == plain(placement.mode).placement
-}
-
-fn plain(mode: Mode) -> ComparedPlacement {
-    ComparedPlacement {
-        name: mode.as_str().to_owned(),
-        placement: Placement {
-            mode,
-            ..Placement::default()
-        },
+/// Parses one or more names of handlers.
+fn handlers(text: &str) -> Result<Vec<HandlerName>, String> {
+    let names: Vec<&str> = text.split([',', ' ']).filter(|name| !name.is_empty()).collect();
+    if names.is_empty() {
+        return Err("Enter the name of a handler.".to_owned());
     }
+    let parse =
+        |name| HandlerName::parse(name).map_err(|error| format!("{}.", sentence_case(&error.to_string())));
+    names.into_iter().map(parse).collect()
 }
 
 /// Parses an optional number above 0.
@@ -167,15 +161,21 @@ mod tests {
     }
 
     #[test]
-    fn change_is_measured_against_the_previous_placement() {
-        let groups = Placement {
-            mode: Mode::Groups,
-            groups: vec![vec!["cart".parse().unwrap()]],
-            ..Placement::default()
+    fn split_needs_handlers_and_replaces_the_comparison() {
+        let request = |handlers: &str| {
+            let form = LoadForm {
+                subject: Subject::parse("split"),
+                handlers: handlers.to_owned(),
+                ..LoadForm::default()
+            };
+            form.request(&Placement::default())
         };
-        let request = measure_change(&Placement::default(), &groups);
-        let names: Vec<&str> = request.compare.iter().map(|side| side.name.as_str()).collect();
-        assert_eq!(names, ["together", "after"]);
-        assert_eq!(request.compare[1].placement, groups);
+        assert_eq!(
+            request(" cart, ad").unwrap().options(""),
+            ["--split=cart", "--split=ad"]
+        );
+        for invalid in [" , ", "cart/ad"] {
+            assert_eq!(request(invalid).unwrap_err().0, "handlers");
+        }
     }
 }

@@ -1,21 +1,17 @@
-//! Placement changes on the map: the target of a drop, the resulting placement and the predicted cost.
+//! Placement changes on the map: the target of a drop and the resulting placement.
 //!
-//! A move changes only the node of one handler. The forecast lists, for each affected edge, the current and the
-//! predicted overhead and the basis of the prediction.
-//! Not here: the layout, which the server computes, the history (`map/history.rs`) and hidden handlers (`map/find.rs`).
+//! A move changes only the node of one handler. Not here: its cost (`map/forecast.rs`), the layout, which the server
+//! computes, the history (`map/history.rs`) and hidden handlers (`map/find.rs`).
 
 pub mod find;
+pub mod forecast;
 pub mod history;
 
 use std::collections::BTreeMap;
 
-use protocol::api::edge_costs::{EdgeCost, EdgeCosts, TransportCost};
 use protocol::api::map::MapLayout;
 use protocol::api::placement::{Mode, Placement, PlacementStatus};
-use protocol::{HandlerName, NodeName, Transport, TransportOptions, TransportSetting};
-
-use crate::edge_costs::{prediction_basis, signed};
-use crate::format;
+use protocol::{HandlerName, NodeName};
 
 /// Move of a handler to another node.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -107,86 +103,6 @@ pub fn to_placement(places: &Places, before: &Placement) -> Placement {
     .with_transport_options(before.transport_options())
 }
 
-/// Effect of a move on one edge.
-#[derive(Debug, Clone, PartialEq)]
-pub struct Effect {
-    pub caller: HandlerName,
-    pub callee: HandlerName,
-    pub rate_per_s: f64,
-    /// Current overhead per call, in ns. `None` if no call was sampled.
-    pub current_ns: Option<u64>,
-    /// Predicted overhead per call.
-    pub predicted: TransportCost,
-}
-
-impl Effect {
-    /// Returns the change of the overhead per call, in ns.
-    pub fn difference(&self) -> i64 {
-        self.current_ns
-            .map_or(0, |now| self.predicted.overhead_ns as i64 - now as i64)
-    }
-}
-
-/// Returns the effects of a move on all edges that change, busiest first.
-pub fn effects(
-    costs: &EdgeCosts,
-    before: &Places,
-    after: &Places,
-    transport: Option<TransportSetting>,
-) -> Vec<Effect> {
-    let mut effects: Vec<Effect> = costs
-        .edges
-        .iter()
-        .filter_map(|edge| effect(edge, before, after, transport))
-        .collect();
-    effects.sort_by(|a, b| b.rate_per_s.total_cmp(&a.rate_per_s));
-    effects
-}
-
-fn effect(
-    edge: &EdgeCost,
-    before: &Places,
-    after: &Places,
-    transport: Option<TransportSetting>,
-) -> Option<Effect> {
-    if edge.transport == Transport::Queue {
-        return None;
-    }
-    let home = NodeName::home();
-    let crosses = |places: &Places| {
-        let node = |name: &HandlerName| places.get(name).unwrap_or(&home).clone();
-        node(&edge.caller) != node(&edge.callee)
-    };
-    let (was, is) = (crosses(before), crosses(after));
-    if was == is {
-        return None;
-    }
-    let defaults = TransportOptions {
-        transport,
-        ..TransportOptions::default()
-    };
-    let config = edge
-        .configured_transport
-        .unwrap_or_default()
-        .or(defaults)
-        .resolve();
-    let target_transport = match is {
-        true => config.between_nodes,
-        false => config.in_process,
-    };
-    Some(Effect {
-        caller: edge.caller.clone(),
-        callee: edge.callee.clone(),
-        rate_per_s: edge.rate_per_s,
-        current_ns: edge.sample.as_ref().map(|sample| sample.overhead_p50_ns),
-        predicted: edge
-            .transport_costs
-            .iter()
-            .find(|cost| cost.transport == target_transport)?
-            .clone(),
-    })
-}
-
 /// Describes a move: `currency on its own`, `cart with frontend`.
 pub fn describe_move(change: &Move) -> String {
     match &change.target {
@@ -196,55 +112,12 @@ pub fn describe_move(change: &Move) -> String {
     }
 }
 
-/// Returns the forecast as a sentence.
-pub fn forecast(effects: &[Effect]) -> String {
-    let Some(busiest) = effects.first() else {
-        return "No active call path would change.".to_owned();
-    };
-    let more = match effects.len() - 1 {
-        0 => String::new(),
-        more => format!(
-            ", plus {}",
-            format::plural(more as u64, "more edge", "more edges")
-        ),
-    };
-    let what = match busiest.current_ns {
-        Some(_) => format!("{} per call", signed(busiest.difference())),
-        None => format!("{} per call", format::duration(busiest.predicted.overhead_ns)),
-    };
-    format!(
-        "{} → {} would use {}: {what}, {}{more} ({}).",
-        busiest.caller,
-        busiest.callee,
-        busiest.predicted.transport.as_str(),
-        format::rate(busiest.rate_per_s).replace("/s", " calls/s"),
-        prediction_basis(&busiest.predicted)
-    )
-}
-
-/// Returns the measured overhead after a move: the index of the effect, the overhead in ns and the number of calls.
-/// Edges without samples on the predicted transport are omitted.
-pub fn measured(costs: &EdgeCosts, effects: &[Effect]) -> Vec<(usize, u64, u32)> {
-    effects
-        .iter()
-        .enumerate()
-        .filter_map(|(at, effect)| {
-            let same = |edge: &&EdgeCost| edge.caller == effect.caller && edge.callee == effect.callee;
-            let mut edges = costs.edges.iter().filter(same);
-            let edge = edges.find(|edge| edge.transport == effect.predicted.transport.transport())?;
-            let sample = edge.sample.as_ref()?;
-            Some((at, sample.overhead_p50_ns, sample.calls))
-        })
-        .collect()
-}
-
 #[cfg(test)]
 mod tests {
     use protocol::TransportChoice;
     use protocol::api::map::{HandlerBox, NodeBox, Rect};
 
     use super::*;
-    use crate::edge_costs::tests::edge;
 
     fn handler(name: &str) -> HandlerName {
         HandlerName::parse(name).unwrap()
@@ -341,49 +214,5 @@ mod tests {
         assert_eq!(drop("ad", 500.0), Some(go("ad", None)));
         assert_eq!(drop("cart", 500.0), None, "it is alone already");
         assert_eq!(drop("cart", 50.0), Some(go("cart", Some("frontend"))));
-    }
-
-    #[test]
-    fn predicts_only_edges_that_change_transport() {
-        let costs = EdgeCosts {
-            now_unix_ms: 0,
-            requests: 1,
-            calls: 1,
-            edges: vec![
-                edge("frontend", "cart", Transport::Direct, 2_000),
-                edge("checkout", "cart", Transport::Direct, 3_000),
-                edge("frontend", "catalog", Transport::Direct, 9_000),
-            ],
-            handlers: Vec::new(),
-        };
-        let before = at(&[
-            ("cart", "home"),
-            ("catalog", "home"),
-            ("checkout", "home"),
-            ("frontend", "home"),
-        ]);
-        let split = apply_move(&before, &go("cart", None)).unwrap();
-        let found = effects(&costs, &before, &split, None);
-        assert_eq!(found.len(), 2);
-        assert_eq!(found[0].caller.as_str(), "checkout", "the busiest first");
-        assert_eq!(found[0].difference(), 147_000);
-        assert_eq!(
-            forecast(&found),
-            "checkout → cart would use quic: +147 µs per call, 3,000 calls/s, plus 1 more edge (estimated from 412 \
-             calls on other edges)."
-        );
-        assert_eq!(
-            effects(&costs, &before, &split, Some(TransportSetting::Fastest))[0]
-                .predicted
-                .transport,
-            TransportChoice::Uds
-        );
-        assert_eq!(forecast(&[]), "No active call path would change.");
-        assert_eq!(measured(&costs, &found), []);
-        let then = EdgeCosts {
-            edges: vec![edge("checkout", "cart", Transport::Quic, 151_000)],
-            ..costs
-        };
-        assert_eq!(measured(&then, &found), [(0, 151_000, 100)]);
     }
 }

@@ -80,7 +80,7 @@ pub struct MapUrl {
 pub struct EdgesUrl {
     pub period: Period,
     pub sort: Sort,
-    /// Expanded edge: `frontend -> shop:cart/cart`.
+    /// Expanded edge, in a form that `EdgeId::is_named` accepts.
     pub open: Option<String>,
 }
 

@@ -12,6 +12,8 @@ use crate::format;
 pub enum StepKind {
     /// Copying values from or to a module's memory.
     Lower,
+    /// Waiting for a connection to open.
+    Connect,
     /// Encoding or decoding of values.
     Codec,
     /// Transfer of the encoded bytes.
@@ -25,10 +27,16 @@ pub enum StepKind {
 }
 
 impl StepKind {
+    /// Returns false for the waits that only some calls have. They are not among the nine steps.
+    pub fn is_numbered(self) -> bool {
+        !matches!(self, Self::Connect | Self::Outgoing)
+    }
+
     /// Returns the CSS class that sets `--stage`.
     pub fn class(self) -> &'static str {
         match self {
             Self::Lower => "stage-lower",
+            Self::Connect => "stage-connect",
             Self::Codec => "stage-codec",
             Self::Travel => "stage-travel",
             Self::Wait => "stage-wait",
@@ -41,8 +49,7 @@ impl StepKind {
 /// One step of a call.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CallStep {
-    /// Number from 1 to 9. Nested calls are not one of the nine steps; they have the number of the run that they
-    /// interrupt.
+    /// Number from 1 to 9. A step that is not among the nine has the number of the one before it.
     pub number: u8,
     pub title: String,
     /// Kind, which determines the colour.
@@ -55,9 +62,9 @@ pub struct CallStep {
     pub at_callee: bool,
 }
 
-/// Returns the nine steps in order, and the nested calls if there are any.
-pub fn steps(stages: &CallerStages, callee: &str) -> Vec<CallStep> {
-    let mut steps = Vec::with_capacity(10);
+/// Returns the nine steps in order, and the waits for a new connection and for nested calls if there are any.
+pub fn steps(stages: &CallerStages, connect_ns: u64, callee: &str) -> Vec<CallStep> {
+    let mut steps = Vec::with_capacity(11);
     let mut add = |number, text: &str, colour, ns, at_callee| {
         steps.push(CallStep {
             number,
@@ -73,38 +80,27 @@ pub fn steps(stages: &CallerStages, callee: &str) -> Vec<CallStep> {
     let parts = inside.decode + inside.wait + inside.run + inside.outgoing + inside.encode;
     let between = inside.total.saturating_sub(parts);
     let there = stages.travel / 2;
-    add(
-        1,
-        "read arguments from caller's memory",
-        StepKind::Lower,
-        stages.lift,
-        false,
-    );
-    add(
-        2,
-        "client: encode, route and send",
-        StepKind::Codec,
-        stages.send,
-        false,
-    );
+    let read = "read arguments from caller's memory";
+    add(1, read, StepKind::Lower, stages.lift, false);
+    if connect_ns > 0 {
+        add(
+            1,
+            "wait for a new connection",
+            StepKind::Connect,
+            connect_ns,
+            false,
+        );
+    }
+    let send = "client: encode, route and send";
+    add(2, send, StepKind::Codec, stages.send, false);
     add(3, "request in transit", StepKind::Travel, there, false);
-    add(
-        4,
-        "server: decode into callee's memory",
-        StepKind::Codec,
-        inside.decode + between,
-        true,
-    );
+    let decode = "server: decode into callee's memory";
+    add(4, decode, StepKind::Codec, inside.decode + between, true);
     add(5, "wait for a free instance", StepKind::Wait, inside.wait, true);
     add(6, &format!("{callee} runs"), StepKind::Run, inside.run, true);
     if inside.outgoing > 0 {
-        add(
-            6,
-            &format!("{callee} waits for calls it made"),
-            StepKind::Outgoing,
-            inside.outgoing,
-            true,
-        );
+        let nested = format!("{callee} waits for calls it made");
+        add(6, &nested, StepKind::Outgoing, inside.outgoing, true);
     }
     add(
         7,
@@ -120,13 +116,8 @@ pub fn steps(stages: &CallerStages, callee: &str) -> Vec<CallStep> {
         stages.travel - there,
         false,
     );
-    add(
-        9,
-        "write result to caller's memory",
-        StepKind::Lower,
-        stages.lower,
-        false,
-    );
+    let write = "write result to caller's memory";
+    add(9, write, StepKind::Lower, stages.lower, false);
     steps
 }
 
@@ -136,8 +127,14 @@ pub fn total(steps: &[CallStep]) -> u64 {
 }
 
 /// Describes in a sentence how the time of the call was spent.
-pub fn sentence(stages: &CallerStages, caller: &str, callee: &str, transport: Transport) -> String {
-    let steps = steps(stages, callee);
+pub fn sentence(
+    stages: &CallerStages,
+    connect_ns: u64,
+    caller: &str,
+    callee: &str,
+    transport: Transport,
+) -> String {
+    let steps = steps(stages, connect_ns, callee);
     let total = total(&steps) as f64;
     let work = stages.callee.run + stages.callee.outgoing;
     let share = format::percent(work as f64, total);
@@ -165,6 +162,13 @@ pub fn sentence(stages: &CallerStages, caller: &str, callee: &str, transport: Tr
             format::duration(stubs)
         ),
     };
+    if connect_ns > 0 {
+        let waited = format::duration(connect_ns);
+        text.insert_str(
+            0,
+            &format!("This call waited {waited} for a new connection, which later calls reuse. "),
+        );
+    }
     text.push_str(&format!(" {callee} itself accounts for {share} of the call"));
     if stages.callee.outgoing > stages.callee.run {
         text.push_str(", most of it waiting for calls it made");
@@ -231,7 +235,7 @@ mod tests {
 
     #[test]
     fn nine_steps_sum_to_the_call() {
-        let steps = steps(&APART, "payment");
+        let steps = steps(&APART, 0, "payment");
         assert_eq!(
             steps.iter().map(|step| step.number).collect::<Vec<_>>(),
             [1, 2, 3, 4, 5, 6, 7, 8, 9]
@@ -248,7 +252,7 @@ mod tests {
         let mut stages = APART;
         stages.callee.outgoing = 500_000;
         stages.callee.total += 500_000 + 300;
-        let steps = steps(&stages, "checkout");
+        let steps = steps(&stages, 0, "checkout");
         assert_eq!(steps.len(), 10);
         assert_eq!(steps[6].title, "checkout waits for calls it made");
         assert_eq!(
@@ -258,27 +262,37 @@ mod tests {
     }
 
     #[test]
+    fn opening_a_connection_is_a_step_of_its_own() {
+        let (first, later) = (steps(&APART, 60_000_000, "payment"), steps(&APART, 0, "payment"));
+        assert_eq!((first[1].kind, first[1].ns), (StepKind::Connect, 60_000_000));
+        assert_eq!(first[2..], later[1..]);
+        let text = sentence(&APART, 60_000_000, "checkout", "payment", Transport::Quic);
+        assert!(text.starts_with("This call waited 60"), "{text}");
+        assert!(text.contains("decoding took 11.8 µs"), "{text}");
+    }
+
+    #[test]
     fn local_call_has_no_network_steps() {
         let stages = CallerStages { travel: 0, ..APART };
         assert!(
-            steps(&stages, "cart")
+            steps(&stages, 0, "cart")
                 .iter()
                 .all(|step| !step.is_half_of_measured)
         );
-        let text = sentence(&stages, "frontend", "cart", Transport::Direct);
+        let text = sentence(&stages, 0, "frontend", "cart", Transport::Direct);
         assert!(
             text.starts_with("frontend and cart run in the same process"),
             "{text}"
         );
-        let text = sentence(&stages, "frontend", "cart", Transport::Codec);
+        let text = sentence(&stages, 0, "frontend", "cart", Transport::Codec);
         assert!(text.contains("encoding and decoding the values"), "{text}");
     }
 
     #[test]
     fn sentence_names_network_time_and_long_waits() {
-        let text = sentence(&APART, "checkout", "payment", Transport::Uds);
+        let text = sentence(&APART, 0, "checkout", "payment", Transport::Uds);
         assert!(text.starts_with("A Unix socket took"), "{text}");
-        let text = sentence(&APART, "checkout", "payment", Transport::Quic);
+        let text = sentence(&APART, 0, "checkout", "payment", Transport::Quic);
         assert!(
             text.contains("took 119 µs") && text.contains("1.24 ms was spent waiting"),
             "{text}"
@@ -288,7 +302,7 @@ mod tests {
 
     #[test]
     fn lanes_show_every_step_and_fill_the_width() {
-        let lanes = lanes(&steps(&APART, "payment"));
+        let lanes = lanes(&steps(&APART, 0, "payment"));
         assert!(lanes.iter().all(|(_, width)| *width > 0.01));
         let (left, width) = lanes[8];
         assert!((left + width - 1.0).abs() < 1e-9);

@@ -21,6 +21,7 @@ mod learn;
 mod load_runs;
 mod malformed_trace;
 mod map;
+mod own_application;
 mod queues;
 mod resilience;
 mod screenshots;
@@ -489,6 +490,7 @@ impl Tour {
         map::drag_out(cleave, "currency").await;
         shop::generate_traffic(shop, &self.shop_url).await;
         map::wait_measurement(cleave).await;
+        map::check_lines(cleave).await;
         self.gallery.take(cleave, "map-moved").await;
         map::undo(cleave, "currency").await;
         self.assert_no_console_errors("dragging").await;
@@ -520,7 +522,8 @@ impl Tour {
     }
 
     async fn read_edge_costs(&mut self) {
-        let cleave = &mut self.cleave;
+        let (shop, cleave) = (&mut self.shop, &mut self.cleave);
+        shop::generate_traffic(shop, &self.shop_url).await;
         cleave::visit(cleave, "edges").await;
         map::open_edge(cleave, "frontend-currency").await;
         edges::read_activity(cleave).await;

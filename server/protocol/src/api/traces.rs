@@ -258,6 +258,9 @@ pub struct Imported {
 #[serde(deny_unknown_fields)]
 pub struct StepsQuery {
     pub caller: HandlerName,
+    /// Only calls of this handler. Several handlers can export the function.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub callee: Option<HandlerName>,
     /// Full name of the function as in its spans, such as `shop:payment/payment.charge`.
     pub function: String,
 }

@@ -5,6 +5,7 @@
 //! without results takes only some milliseconds.
 
 use protocol::SpanKind;
+use protocol::api::traces::StepsQuery;
 use protocol::span::Stages;
 use sqlx::sqlite::SqliteConnection;
 
@@ -22,13 +23,16 @@ const TRACES_OPENED_MAX: i64 = 40;
 /// Maximum number of spans read for each trace, rounded up to whole blocks.
 const SPANS_READ_MAX: u32 = 20_000;
 
-/// Returns successful calls of `function` by `caller` along `edge` that have stages, for each placement.
+/// Returns the successful calls of the query along `edge` that have stages, for each placement.
 pub(crate) async fn call_samples(
     connection: &mut SqliteConnection,
     strings: &StringTable,
-    (caller, edge, function): (&str, &str, &str),
+    query: &StepsQuery,
+    edge: &str,
 ) -> Result<Vec<Sample>, sqlx::Error> {
-    let (Some(caller), Some(edge)) = (strings.id(caller), strings.id(edge)) else {
+    let callee = query.callee.as_ref().map(|callee| strings.id(callee.as_str()));
+    let ids = (strings.id(query.caller.as_str()), callee, strings.id(edge));
+    let (Some(caller), None | Some(Some(_)), Some(edge)) = ids else {
         return Ok(Vec::new());
     };
     let mut samples = Vec::new();
@@ -58,7 +62,12 @@ pub(crate) async fn call_samples(
                 numbers.push(number);
             }
             blocks::read_blocks(&mut *connection, (trace, &numbers), |_, head, details| {
-                add_samples(head, details, (caller, function), &mut samples)?;
+                add_samples(
+                    head,
+                    details,
+                    (caller, callee.flatten(), &query.function),
+                    &mut samples,
+                )?;
                 Ok(samples.len() - before < SAMPLES_MAX)
             })
             .await?;
@@ -73,7 +82,7 @@ pub(crate) async fn call_samples(
 fn add_samples(
     head: &Head<'_>,
     details: &Details<'_>,
-    (caller, function): (u32, &str),
+    (caller, callee, function): (u32, Option<u32>, &str),
     samples: &mut Vec<Sample>,
 ) -> Result<(), crate::traces::store::block::CorruptBlock> {
     let Some(name) = head.names.iter().position(|name| *name == function) else {
@@ -83,7 +92,8 @@ fn add_samples(
     for at in 0..head.len() {
         let is_call =
             head.handler[at] == caller && head.name[at] as usize == name && head.kind(at) == SpanKind::Client;
-        if !is_call || head.has_failed(at) || head.flags[at] & flag::CALLER == 0 {
+        let is_other_callee = callee.is_some_and(|callee| head.peer[at] != callee);
+        if !is_call || is_other_callee || head.has_failed(at) || head.flags[at] & flag::CALLER == 0 {
             continue;
         }
         details.read_record(head, at, &mut record)?;

@@ -24,7 +24,38 @@ fn call(trace: u128, placement: &str, transport: Transport, travel: u64) -> Span
 fn query(caller: &str, function: &str) -> StepsQuery {
     StepsQuery {
         caller: handler(caller),
+        callee: None,
         function: function.to_owned(),
+    }
+}
+
+#[tokio::test]
+async fn callee_selects_among_handlers_of_one_interface() {
+    let harness = Harness::new().await;
+    let call_of = |trace, callee, travel| Span {
+        peer: Some(handler(callee)),
+        ..call(trace, "apart", Transport::Quic, travel)
+    };
+    let calls = vec![
+        call_of(1, "cart", 100),
+        call_of(2, "basket", 900),
+        call_of(3, "basket", 900),
+    ];
+    harness.store(calls).await;
+    for (callee, expected) in [
+        ("cart", vec![(1, 100)]),
+        ("basket", vec![(2, 900)]),
+        ("nobody", vec![]),
+    ] {
+        let query = StepsQuery {
+            callee: Some(handler(callee)),
+            ..query("frontend", "shop:cart/cart.get")
+        };
+        let found = harness.traces.typical_stages(&query).await.unwrap();
+        let found = found
+            .iter()
+            .map(|typical| (typical.samples, typical.stages.travel));
+        assert_eq!(found.collect::<Vec<_>>(), expected, "{callee}");
     }
 }
 

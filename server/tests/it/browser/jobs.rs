@@ -53,7 +53,7 @@ pub(super) async fn measure_split(page: &mut Page, gallery: &Gallery) {
     page.select_option("[name='subject']", "current-together").await;
     page.wait_until(
         "a command that writes the current placement",
-        "document.querySelector('[data-command]')?.innerText.includes('cat > load-test/current.toml')",
+        "document.querySelector('[data-command]')?.innerText.includes('cat > load-test/together-variant.toml')",
     )
     .await;
     page.select_option("[name='subject']", "together-apart").await;

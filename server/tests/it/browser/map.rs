@@ -44,8 +44,36 @@ pub(super) async fn wait_measurement(page: &mut Page) {
     page.wait_for(".compared tr[data-measured='true']").await;
 }
 
+/// Checks the lines as the browser draws them: each one joins its caller and its callee, and meets no handler.
+pub(super) async fn check_lines(page: &mut Page) {
+    page.wait_until_idle().await;
+    let faults = "(() => {
+        const origin = document.querySelector('.map-lines').getBoundingClientRect();
+        const boxes = Array.from(document.querySelectorAll('.map-handler'),
+            handler => [handler.dataset.handler, handler.getBoundingClientRect()]);
+        return Array.from(document.querySelectorAll('.map-line'), line => {
+            const handlerAt = (length, shift) => {
+                const point = line.getPointAtLength(length);
+                const [x, y] = [origin.left + point.x + shift, origin.top + point.y];
+                return boxes.find(([, box]) => x > box.left && x < box.right && y > box.top && y < box.bottom)?.[0];
+            };
+            const end = line.getTotalLength();
+            for (let length = 1; length < end - 1; length += 4)
+                if (handlerAt(length, 0)) return `${line.dataset.edge} runs behind ${handlerAt(length, 0)}`;
+            const beside = length => handlerAt(length, -1) ?? handlerAt(length, 1);
+            const ends = `${beside(0)}-${beside(end)}`;
+            return ends === line.dataset.edge ? '' : `${line.dataset.edge} joins ${ends}`;
+        });
+    })()";
+    let faults: Vec<String> = serde_json::from_value(page.evaluate(faults).await).unwrap();
+    assert!(
+        !faults.is_empty() && faults.iter().all(String::is_empty),
+        "{faults:?}"
+    );
+}
+
 /// Waits until the page shows the next report of edge costs.
-async fn wait_new_costs(page: &mut Page) {
+pub(super) async fn wait_new_costs(page: &mut Page) {
     page.evaluate("performance.clearResourceTimings()").await;
     // The page has handled a response by the second frame after it.
     page.wait_until(

@@ -42,7 +42,7 @@ const DELAY_FIRST_RESPONSE: &str = "(() => {
 })()";
 
 /// Runs code that waits for the home node on another thread, so that it does not block the browser's.
-fn run_off_thread<T: Send>(act: impl FnOnce() -> T + Send) -> T {
+pub(super) fn run_off_thread<T: Send>(act: impl FnOnce() -> T + Send) -> T {
     std::thread::scope(|scope| scope.spawn(act).join().expect("it says itself what failed"))
 }
 

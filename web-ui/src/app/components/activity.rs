@@ -4,13 +4,14 @@ use std::time::Duration;
 
 use leptos::prelude::*;
 use leptos::task::spawn_local;
-use protocol::api::history::History;
+use protocol::api::history::{EdgeHistory, History};
 use protocol::api::traces::{TracePage, TraceQuery, TraceSummary};
 
 use super::hold::Hold;
 use crate::activity::{Activity, Subject, response_codes, typical_traces};
 use crate::app::api;
 use crate::app::live::{FetchState, fetch_repeatedly, store_result};
+use crate::edge_id::EdgeId;
 use crate::format;
 use crate::map::history::curve;
 use crate::route::{Route, trace_parameters, with_query};
@@ -21,18 +22,25 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Returns the charts and lists.
 pub fn activity(subject: Subject) -> AnyView {
-    activity_of_period(subject, (None, None))
+    charts_and_lists(subject.trace_query(), move |edge| subject.includes(edge))
 }
 
 /// Returns the charts of the last hour, and lists of traces that started between two times, in ms since the Unix epoch.
-pub fn activity_of_period(subject: Subject, (from, to): (Option<u64>, Option<u64>)) -> AnyView {
-    let history: RwSignal<FetchState<History>> = RwSignal::new(FetchState::Loading);
-    let traces: RwSignal<Vec<TraceSummary>> = RwSignal::new(Vec::new());
-    let mut query = TraceQuery {
+pub fn activity_of_edge(id: EdgeId, (from, to): (Option<u64>, Option<u64>)) -> AnyView {
+    let query = TraceQuery {
         from,
         to,
-        ..subject.trace_query()
+        ..id.trace_query()
     };
+    charts_and_lists(query, move |edge| EdgeId::from(edge) == id)
+}
+
+fn charts_and_lists(
+    mut query: TraceQuery,
+    includes: impl Fn(&EdgeHistory) -> bool + Send + Sync + 'static,
+) -> AnyView {
+    let history: RwSignal<FetchState<History>> = RwSignal::new(FetchState::Loading);
+    let traces: RwSignal<Vec<TraceSummary>> = RwSignal::new(Vec::new());
     let all_traces = Route::Traces(query.clone()).path();
     query.limit = Some(TRACES);
     let path = StoredValue::new(with_query("traces", &trace_parameters(&query)));
@@ -52,7 +60,7 @@ pub fn activity_of_period(subject: Subject, (from, to): (Option<u64>, Option<u64
     fetch_repeatedly(read, REFRESH_INTERVAL);
     let charts = move || {
         let activity =
-            history.with(|history| history.ready().map(|history| Activity::new(&subject, history)));
+            history.with(|history| history.ready().map(|history| Activity::new(history, &includes)));
         let activity = activity.unwrap_or_default();
         view! {
             {chart("calls", &activity.calls_per_s, "", format::rate)}

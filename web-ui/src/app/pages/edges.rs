@@ -4,6 +4,7 @@
 //! automatically, and an expanded edge stays expanded.
 
 mod detail;
+mod suggestion;
 
 use std::time::Duration;
 
@@ -14,14 +15,14 @@ use protocol::api::edge_costs::{CostSample, EdgeCost, EdgeCosts};
 use protocol::api::problem::Problem;
 
 use crate::app::components::{async_state, badges, period_fields};
-use crate::app::live::{FetchState, live, store_result};
+use crate::app::live::{FetchState, follow, live, store_result};
 use crate::app::navigation::{Navigation, navigation};
 use crate::app::{api, shell};
 use crate::edge_costs::{self, Sort};
+use crate::edge_id::EdgeId;
 use crate::format;
-use crate::map::Move;
 use crate::period::Period;
-use crate::route::{EdgesUrl, MapUrl, Route, with_query};
+use crate::route::{EdgesUrl, Route, with_query};
 
 /// Interval between requests for the cost report. The server computes it at most every two seconds.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(3);
@@ -46,7 +47,13 @@ pub fn poll_costs() -> RwSignal<FetchState<EdgeCosts>> {
 fn poll_period(period: Memo<Period>) -> RwSignal<FetchState<EdgeCosts>> {
     let costs: RwSignal<FetchState<EdgeCosts>> = RwSignal::new(FetchState::Loading);
     let live = live();
+    let generation = Memo::new(move |_| {
+        live.placement
+            .with(|placement| placement.ready().map(|status| status.actual_generation))
+    });
     Effect::new(move |previous: Option<Period>| {
+        // The figures of the last placement are no measurement of the next one.
+        follow(generation);
         live.reconnects.track();
         let current = period.get();
         if previous.is_some_and(|previous| previous != current) {
@@ -123,7 +130,7 @@ pub fn page() -> AnyView {
         (move || match is_empty.get() {
             true => async_state::empty(
                 "No calls yet",
-                "Edges appear as soon as one handler calls another. Open the shop or run a load test.",
+                "Edges appear as soon as one handler calls another. Send your application a request, or run a load test.",
                 "cleave load --duration 10s",
             ),
             false => table(edges),
@@ -158,11 +165,6 @@ fn legend() -> AnyView {
     view! { <ul class="legend small soft" aria-label="Colours of the call steps">{entries}</ul> }.into_any()
 }
 
-/// Returns the name of an edge, as in `cleave.toml` and in trace queries.
-fn name(edge: &EdgeCost) -> String {
-    format!("{} -> {}", edge.caller, edge.interface.unversioned())
-}
-
 fn table(edges: EdgesState) -> AnyView {
     let keys = move || {
         let sort = edges.address.with(|address| address.sort);
@@ -171,7 +173,7 @@ fn table(edges: EdgesState) -> AnyView {
             all.map(|all| {
                 edge_costs::sorted(all, sort, edges.period.get())
                     .into_iter()
-                    .map(name)
+                    .map(EdgeId::from)
                     .collect::<Vec<_>>()
             })
             .unwrap_or_default()
@@ -199,7 +201,7 @@ fn table(edges: EdgesState) -> AnyView {
                     {edges.sort_header(Sort::P99, "p99", "num wide")}
                     {edges.sort_header(Sort::Overhead, "overhead", "num")}
                     {edges.sort_header(Sort::Share, "share of request", "num")}
-                    {edges.sort_header(Sort::Change, "if moved", "num wide")}
+                    {edges.sort_header(Sort::Change, "predicted if moved", "num wide")}
                 </tr>
             </thead>
             <For each=keys key=Clone::clone children=move |wanted| edges.row(wanted, longest) />
@@ -239,12 +241,12 @@ impl EdgesState {
         .into_any()
     }
 
-    fn row(self, wanted: String, longest: Memo<u64>) -> AnyView {
+    fn row(self, wanted: EdgeId, longest: Memo<u64>) -> AnyView {
         let key = wanted.clone();
         let edge = Memo::new(move |_| {
             self.costs.with(|costs| {
                 let edges = &costs.ready()?.edges;
-                edges.iter().find(|edge| name(edge) == key).cloned()
+                edges.iter().find(|edge| EdgeId::from(*edge) == key).cloned()
             })
         });
         let Some(first) = edge.get_untracked() else {
@@ -259,9 +261,17 @@ impl EdgesState {
         };
         let failing = move || edge.with(|edge| edge.as_ref().is_some_and(|edge| edge.errors > 0));
         let key = wanted.clone();
-        let is_open = Memo::new(move |_| self.address.with(|address| address.open.as_ref() == Some(&key)));
+        let is_open = Memo::new(move |_| {
+            self.address
+                .with(|address| address.open.as_ref().is_some_and(|open| key.is_named(open)))
+        });
+        let key = wanted.clone();
+        let interface = move || {
+            self.costs
+                .with(|costs| key.distinction(costs.ready()?.edges.iter().map(EdgeId::from)))
+        };
         let toggle = move |_| {
-            let open = (!is_open.get_untracked()).then(|| wanted.clone());
+            let open = (!is_open.get_untracked()).then(|| wanted.to_parameter());
             self.edit_address(&|address| address.open.clone_from(&open));
         };
         view! {
@@ -271,6 +281,7 @@ impl EdgesState {
                         <button class="row-link edge-name" data-row="" aria-expanded=move || is_open.get().to_string() on:click=toggle>
                             {badges::handler_label(&first.caller)}<span class="faint">" → "</span>{badges::handler_label(&first.callee)}
                         </button>
+                        <span class="small soft edge-interface">{interface}</span>
                         {transport_cell(edge)}
                         <span class="small bad" hidden=move || !failing()>{text(|edge| format!(" {} failed", format::count(edge.errors)))}</span>
                     </td>
@@ -282,7 +293,7 @@ impl EdgesState {
                     <td class="num wide">{text(|edge| duration(edge, |sample| sample.duration_p99_ns))}</td>
                     <td class="num">{text(overhead)}</td>
                     <td class="num strong">{text(request_share)}</td>
-                    <td class="num wide">{suggestion(edge, self.period)}</td>
+                    <td class="num wide">{suggestion::cell(edge, self.period)}</td>
                 </tr>
                 {move || is_open.get().then(|| detail::row(edge, self.period))}
             </tbody>
@@ -329,7 +340,7 @@ fn request_share(edge: &EdgeCost) -> String {
 /// visible.
 fn bar(edge: &EdgeCost, longest: u64) -> AnyView {
     let Some(sample) = &edge.sample else {
-        return view! { <span class="small faint">{if edge.transport == Transport::Queue { "queued" } else { "no sampled calls" }}</span> }.into_any();
+        return view! { <span class="small faint">{if edge.transport == Transport::Queue { "queued" } else { "not measured" }}</span> }.into_any();
     };
     let parts = edge_costs::stack(&sample.p50);
     let total: u64 = parts.iter().map(|part| part.ns).sum();
@@ -349,61 +360,4 @@ fn bar(edge: &EdgeCost, longest: u64) -> AnyView {
         <span class="stack-bar" role="img" aria-label=labels.join(", ") title=labels.join(", ") style:width=format!("{length:.1}%")>{pieces}</span>
     }
     .into_any()
-}
-
-/// Returns a link to the map that proposes the split or merge. The placement may have changed since a chosen period, so
-/// there is only the text then.
-fn suggestion(edge: Memo<Option<EdgeCost>>, period: Memo<Period>) -> AnyView {
-    let change = Memo::new(move |_| {
-        edge.with(|edge| {
-            let change = edge_costs::suggested_change(edge.as_ref()?)?;
-            Some((change.joins, map_link(&change)))
-        })
-    });
-    let effect = move || edge.with(|edge| edge.as_ref().and_then(suggested_effect));
-    let text = move || effect().map(|(text, _)| text);
-    let title = move || effect().map(|(_, title)| title);
-    (move || match (change.get(), period.get()) {
-        (None, _) => view! { <span class="faint">"–"</span> }.into_any(),
-        (Some((joins, href)), Period::Newest) => {
-            let (kind, verb) = if joins {
-                ("join", "merge")
-            } else {
-                ("cut", "split")
-            };
-            view! { <a class="instead" data-change=kind href=href title=title>{verb} ": " {text}</a> }
-                .into_any()
-        }
-        (Some((joins, _)), _) => {
-            let verb = if joins { "merge" } else { "split" };
-            view! { <span title=title>{verb} ": " {text}</span> }.into_any()
-        }
-    })
-    .into_any()
-}
-
-/// Returns the effect of the suggested change on a request, and the same with its transport and basis.
-fn suggested_effect(edge: &EdgeCost) -> Option<(String, String)> {
-    let predicted = edge_costs::suggested_change(edge)?.predicted;
-    let text = match edge.sample {
-        Some(_) => edge_costs::signed(predicted.request_ns),
-        None => format::duration(predicted.overhead_ns),
-    };
-    let title = format!(
-        "{}: {text} per request, {}",
-        predicted.transport.as_str(),
-        edge_costs::prediction_basis(&predicted)
-    );
-    Some((text, title))
-}
-
-fn map_link(change: &edge_costs::SuggestedChange) -> String {
-    Route::Map(MapUrl {
-        change: Some(Move {
-            handler: change.handler.clone(),
-            target: change.target.clone(),
-        }),
-        ..MapUrl::default()
-    })
-    .path()
 }

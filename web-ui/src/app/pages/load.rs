@@ -5,6 +5,7 @@ mod form;
 pub mod progress;
 mod report;
 mod runs;
+pub mod summary;
 
 use leptos::prelude::*;
 

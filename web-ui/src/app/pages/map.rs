@@ -100,9 +100,8 @@ pub fn page() -> AnyView {
             </div>
             {side_panel::panel(view)}
         </div>
-        {placement_change::panel(view)}
+        <div class="map-dock">{placement_change::panel(view)} {traffic::card(live)}</div>
         {faults::card(view)}
-        {traffic::card(live)}
         {history_slider::card(view)}
         <div class="columns map-foot">
             {footer::recent_traces(live)}

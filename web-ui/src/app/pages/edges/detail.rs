@@ -5,10 +5,10 @@ use leptos::prelude::*;
 use protocol::api::edge_costs::{CostSample, EdgeCost};
 use protocol::api::traces::TraceQuery;
 
-use super::{map_link, name};
-use crate::activity::Subject;
-use crate::app::components::activity::activity_of_period;
+use super::suggestion::map_link;
+use crate::app::components::activity::activity_of_edge;
 use crate::edge_costs::{self, SuggestedChange};
+use crate::edge_id::EdgeId;
 use crate::format;
 use crate::period::Period;
 use crate::route::Route;
@@ -35,20 +35,21 @@ pub fn row(edge: Memo<Option<EdgeCost>>, period: Memo<Period>) -> AnyView {
 
 /// Returns rate, errors and latency of the last hour, and typical traces of the period.
 fn activity(edge: &EdgeCost, period: Period) -> AnyView {
-    let subject = Subject::Edge(edge.caller.clone(), edge.callee.clone());
+    let subject = format!("{} → {}", edge.caller, edge.callee);
     let title = match period {
         Period::Newest => format!("{subject}: last hour"),
         Period::Last(_) | Period::Between(..) => format!("{subject}: last hour, and traces of the period"),
     };
     let range = period.range(js_sys::Date::now() as u64);
-    view! { <div class="bill-activity"><h2>{title}</h2>{activity_of_period(subject, range)}</div> }.into_any()
+    view! { <div class="bill-activity"><h2>{title}</h2>{activity_of_edge(edge.into(), range)}</div> }
+        .into_any()
 }
 
 fn stages(edge: &EdgeCost) -> AnyView {
     let Some(sample) = &edge.sample else {
         return view! {
             <p class="soft small">
-                "There are no sampled calls with this transport. Steps come from sampled requests; "
+                "No call was sampled in this placement or period. Steps come from sampled requests; "
                 <code>"sampling = \"all\""</code> " records all of them."
             </p>
         }
@@ -56,14 +57,14 @@ fn stages(edge: &EdgeCost) -> AnyView {
     };
     let CostSample { p50, p99, .. } = sample;
     let callee = edge.callee.to_string();
-    let rows = steps(p50, &callee)
+    let rows = steps(p50, 0, &callee)
         .into_iter()
         .map(|step| {
-            let same = steps(p99, &callee).into_iter().find(|other| other.number == step.number && other.kind == step.kind);
+            let same = steps(p99, 0, &callee).into_iter().find(|other| other.number == step.number && other.kind == step.kind);
             let slow = same.map_or_else(|| "–".to_owned(), |other| format::duration(other.ns));
             view! {
                 <tr>
-                    <td class="num faint">{step.number}</td>
+                    <td class="num faint">{step.kind.is_numbered().then_some(step.number)}</td>
                     <td><i class=format!("stage-dot {}", step.kind.class()) aria-hidden="true"></i>{step.title}</td>
                     <td class="num">{format::duration(step.ns)}</td>
                     <td class="num">{slow}</td>
@@ -97,15 +98,22 @@ fn transport_costs(edge: &EdgeCost) -> AnyView {
             let now = cost.transport.transport() == edge.transport;
             let request = match (&edge.sample, now) {
                 (_, true) => "now".to_owned(),
-                (Some(_), false) => edge_costs::signed(cost.request_ns),
+                (Some(_), false) => format!("≈ {}", edge_costs::signed(cost.request_ns)),
                 (None, false) => "–".to_owned(),
+            };
+            let (overhead, basis) = match edge.sample.as_ref().filter(|_| now) {
+                Some(sample) => (
+                    format::duration(sample.overhead_p50_ns),
+                    format!("measured on {}", format::plural(sample.calls.into(), "call", "calls")),
+                ),
+                None => (format!("≈ {}", format::duration(cost.overhead_ns)), edge_costs::prediction_basis(cost)),
             };
             view! {
                 <tr class:now=now>
                     <td><span class=format!("way way-{}", cost.transport.as_str())>{cost.transport.as_str()}</span></td>
-                    <td class="num">{format::duration(cost.overhead_ns)}</td>
+                    <td class="num">{overhead}</td>
                     <td class="num">{request}</td>
-                    <td class="small soft">{edge_costs::prediction_basis(cost)}</td>
+                    <td class="small soft">{basis}</td>
                 </tr>
             }
         })
@@ -140,12 +148,12 @@ fn links(edge: Memo<Option<EdgeCost>>, period: Memo<Period>) -> AnyView {
         move || {
             // A period that ends now moves on with the figures.
             let (from, to) = period.get().range(js_sys::Date::now() as u64);
+            let own = edge.with(|edge| edge.as_ref().map(|edge| EdgeId::from(edge).trace_query()));
             let query = TraceQuery {
-                edge: edge.with(|edge| edge.as_ref().map(name)),
                 status: status.map(str::to_owned),
                 from,
                 to,
-                ..TraceQuery::default()
+                ..own.unwrap_or_default()
             };
             Route::Traces(query).path()
         }

@@ -1,13 +1,13 @@
 //! Callers and callees of a handler with live rates, and the providers of its imports.
 
 use leptos::prelude::*;
+use protocol::HandlerName;
 use protocol::api::edges::Edge;
 use protocol::api::handlers::{Import, ImportKind};
-use protocol::api::traces::TraceQuery;
-use protocol::{HandlerName, InterfaceName};
 
 use crate::app::components::badges;
 use crate::app::live::live;
+use crate::edge_id::EdgeId;
 use crate::format;
 use crate::route::Route;
 
@@ -48,7 +48,7 @@ fn table(
     });
     let is_empty = Memo::new(move |_| edges.with(Vec::is_empty));
     let rows = move || {
-        view! { <For each=move || edges.get() key=key children=move |edge| row(edges, &edge, other(&edge)) /> }
+        view! { <For each=move || edges.get() key=|edge| EdgeId::from(edge) children=move |edge| row(edges, &edge, other(&edge)) /> }
     };
     (move || match is_empty.get() {
         true => view! { <p class="small soft">{none}</p> }.into_any(),
@@ -56,37 +56,33 @@ fn table(
             <table class="rows">
                 <thead><tr>
                     <th scope="col">"handler"</th><th scope="col">"transport"</th><th scope="col" class="num">"rate"</th>
-                    <th scope="col" class="num">"p50"</th><th scope="col" class="num">"p99"</th><th scope="col" class="num">"failed"</th>
+                    <th scope="col" class="num wide">"p50"</th><th scope="col" class="num">"p99"</th><th scope="col" class="num">"failed"</th>
                 </tr></thead>
                 <tbody>{rows()}</tbody>
             </table>
+            <p class="small soft">"Latencies and failures cover all placements since startup. "<a href="/edges">"Edges"</a>" has those of this one."</p>
         }
         .into_any(),
     })
     .into_any()
 }
 
-fn key(edge: &Edge) -> (HandlerName, HandlerName, InterfaceName) {
-    (edge.caller.clone(), edge.callee.clone(), edge.interface.clone())
-}
-
 /// Returns the row of an edge. Its figures are updated in place.
 fn row(edges: Memo<Vec<Edge>>, first: &Edge, other: &HandlerName) -> AnyView {
-    let query = TraceQuery {
-        edge: Some(format!("{} -> {}", first.caller, first.interface.unversioned())),
-        ..TraceQuery::default()
-    };
-    let own = key(first);
-    let edge = Memo::new(move |_| edges.with(|edges| edges.iter().find(|edge| key(edge) == own).cloned()));
+    let own = EdgeId::from(first);
+    let (query, id) = (own.trace_query(), own.clone());
+    let interface = move || edges.with(|edges| id.distinction(edges.iter().map(EdgeId::from)));
+    let edge =
+        Memo::new(move |_| edges.with(|edges| edges.iter().find(|edge| EdgeId::from(*edge) == own).cloned()));
     let text = move |cell: fn(&Edge) -> String| move || edge.with(|edge| edge.as_ref().map(cell));
     let transport = move || edge.with(|edge| edge.as_ref().map_or("", |edge| edge.transport.as_str()));
     let is_failing = move || edge.with(|edge| edge.as_ref().is_some_and(|edge| edge.error_rate_per_s > 0.0));
     view! {
         <tr class:failing=is_failing>
-            <td>{badges::handler_link(other)}</td>
+            <td>{badges::handler_link(other)}<span class="small soft edge-interface">{interface}</span></td>
             <td><span class=move || format!("way way-{}", transport())>{transport}</span></td>
             <td class="num"><a href=Route::Traces(query).path() title="Traces with this edge">{text(|edge| format::rate(edge.rate_per_s))}</a></td>
-            <td class="num">{text(|edge| format::duration(edge.latency_ns.p50))}</td>
+            <td class="num wide">{text(|edge| format::duration(edge.latency_ns.p50))}</td>
             <td class="num">{text(|edge| format::duration(edge.latency_ns.p99))}</td>
             <td class="num" class:bad=is_failing>{text(|edge| format::count(edge.errors))}</td>
         </tr>

@@ -2,12 +2,10 @@
 //!
 //! All actions use the public API. `settings` changes the placement and restores it.
 
-use protocol::NodeName;
 use protocol::api::Page;
 use protocol::api::nodes::{Node, NodeState};
 use protocol::api::queues::Message;
-use protocol::api::traces::TypicalSteps;
-use protocol::url::encode;
+use protocol::{CallerStages, NodeName, TraceId, Transport};
 use serde_json::json;
 
 use super::result::StepResult;
@@ -68,31 +66,40 @@ async fn nine_steps(report: OnProgress<'_>) -> Result<StepResult, String> {
         format::duration(span.duration_ns)
     );
     let mut result = StepResult::new(finding).trace(reply.trace_id, "The trace");
-    result.steps = steps::steps(&stages, "catalog");
+    result.steps = steps::steps(&stages, span.connect_ns(), "catalog");
     Ok(result)
 }
 
-/// Makes several calls. Returns the trace of the last one, and the typical steps of calls with the same transport.
-async fn measure_calls(
-    report: OnProgress<'_>,
-    label: &str,
-) -> Result<(protocol::TraceId, TypicalSteps), String> {
-    for number in 1..SAMPLE_CALLS {
+/// A call of the catalog.
+struct MeasuredCall {
+    transport: Transport,
+    duration_ns: u64,
+    connect_ns: u64,
+    stages: CallerStages,
+}
+
+/// Makes several calls, and returns the one with the median duration and its trace. Stored calls of earlier steps had
+/// other placements, so they do not count.
+async fn measure_calls(report: OnProgress<'_>, label: &str) -> Result<(TraceId, MeasuredCall), String> {
+    let mut traces = Vec::new();
+    for number in 1..=SAMPLE_CALLS {
         report(format!("{label}: call {number} of {SAMPLE_CALLS} …"));
-        shop::recommend().await?;
+        traces.push(shop::recommend().await?.trace_id);
     }
-    let last = shop::recommend().await?.trace_id;
-    let (_, (span, _)) =
-        shop::wait_for_trace(last, |detail| shop::find_client_span(detail, "recommendation")).await?;
-    let transport = span.transport.ok_or_else(|| "No call was recorded.".to_owned())?;
-    let path = format!("steps?caller=recommendation&function={}", encode(&span.name));
-    let typical: Page<TypicalSteps> = get(&path).await?;
-    let found = typical
-        .items
-        .into_iter()
-        .find(|typical| typical.transport == transport);
-    let found = found.ok_or_else(|| "No matching call recorded yet.".to_owned())?;
-    Ok((last, found))
+    let mut calls = Vec::new();
+    for trace in traces {
+        let (_, (span, stages)) =
+            shop::wait_for_trace(trace, |detail| shop::find_client_span(detail, "recommendation")).await?;
+        let call = MeasuredCall {
+            transport: span.transport.ok_or_else(|| "No call was recorded.".to_owned())?,
+            duration_ns: span.duration_ns,
+            connect_ns: span.connect_ns(),
+            stages,
+        };
+        calls.push((trace, call));
+    }
+    calls.sort_by_key(|(_, call)| call.duration_ns);
+    Ok(calls.swap_remove(SAMPLE_CALLS / 2))
 }
 
 async fn compare_placements(report: OnProgress<'_>) -> Result<StepResult, String> {
@@ -104,7 +111,7 @@ async fn compare_placements(report: OnProgress<'_>) -> Result<StepResult, String
     let (second, apart) = measure_calls(report, "Apart").await?;
     let times = apart.duration_ns as f64 / together.duration_ns.max(1) as f64;
     let finding = format!("Apart, the same call takes {}× as long.", format::ratio(times));
-    let run = |typical: &TypicalSteps| format::duration(typical.stages.callee.run);
+    let run = |call: &MeasuredCall| format::duration(call.stages.callee.run);
     Ok(StepResult::new(finding)
         .number("together, median", format::duration(together.duration_ns))
         .number("apart, median", format::duration(apart.duration_ns))
@@ -275,6 +282,6 @@ async fn add_network_delay(report: OnProgress<'_>) -> Result<StepResult, String>
         .trace(near_trace, "A call near")
         .trace(far_trace, "A call far")
         .link("/edges", "The edges");
-    result.steps = steps::steps(&far.stages, "catalog");
+    result.steps = steps::steps(&far.stages, far.connect_ns, "catalog");
     Ok(result)
 }

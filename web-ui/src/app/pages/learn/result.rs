@@ -83,7 +83,7 @@ fn row(step: CallStep, longest: u64) -> AnyView {
     let stage = format!("stage-bar {}", step.kind.class());
     view! {
         <tr>
-            <td class="step-number num-left">{step.number}</td>
+            <td class="step-number num-left">{step.kind.is_numbered().then_some(step.number)}</td>
             <td>{step.title}</td>
             <td class="step-bar"><i class=stage style:width=move || width.clone()></i></td>
             <td class="num">{format!("{half}{}", crate::format::nanoseconds(step.ns))}</td>

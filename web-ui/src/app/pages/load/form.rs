@@ -46,6 +46,7 @@ pub fn card(test: CurrentTest) -> AnyView {
                 .is_some_and(|test| test.state == LoadTestState::Running)
         })
     };
+    let is_split = Memo::new(move |_| state.form.with(|form| form.subject == Subject::Split));
     let subjects = Subject::ALL
         .into_iter()
         .map(|(_, value, label)| view! { <option value=value>{label}</option> })
@@ -60,13 +61,16 @@ pub fn card(test: CurrentTest) -> AnyView {
                         {subjects}
                     </select>
                 </label>
+                {move || is_split.get().then(|| view! {
+                    <div class="load-wide">{text_field(state.form, state.error, "handlers", "Handlers to split off", "names, separated by commas", |form| &mut form.handlers)}</div>
+                })}
                 {text_field(state.form, state.error, "rate", "Requests per second", "automatic", |form| &mut form.rate)}
                 {text_field(state.form, state.error, "seconds", "Duration in seconds", "automatic", |form| &mut form.seconds)}
                 {text_field(state.form, state.error, "thresholds", "Thresholds", "p99<50ms, errors<1%", |form| &mut form.thresholds)}
                 {text_field(state.form, state.error, "name", "Name of the run", "optional", |form| &mut form.name)}
                 <details class="load-wide">
                     <summary>"Scenario"</summary>
-                    <p class="small soft">"Requests in TOML. Without one, the mix of the demo shop is used."</p>
+                    <p class="small soft">"Requests in TOML. The default is "<code>"scenario.toml"</code>" beside "<code>"cleave.toml"</code>", or else the mix of the demo shop."</p>
                     <textarea
                         name="scenario"
                         rows="8"

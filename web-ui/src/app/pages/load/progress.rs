@@ -6,6 +6,7 @@ use leptos::prelude::*;
 use leptos::task::spawn_local;
 use protocol::api::load_tests::{LoadTest, LoadTestRequest, LoadTestSecond, LoadTestState, LoadTestStatus};
 
+use super::summary;
 use crate::app::api;
 use crate::app::live::live;
 use crate::format;
@@ -66,25 +67,31 @@ pub async fn start(test: CurrentTest, request: &LoadTestRequest) -> Result<u64, 
     }
 }
 
-/// Returns the card with the progress, or nothing if no test was started.
-pub fn card(test: CurrentTest) -> AnyView {
+/// Returns the button that ends the running test.
+pub fn stop_button() -> AnyView {
     let stop = move |_| {
         spawn_local(async move {
             // Fails only if the test has just ended.
             let _ = api::delete("load-tests").await;
         });
     };
+    view! { <button class="btn small" data-action="stop-load" on:click=stop>"Stop"</button> }.into_any()
+}
+
+/// Returns the card with the progress or the result, or nothing if no test was started.
+pub fn card(test: CurrentTest) -> AnyView {
     let shown = Memo::new(move |_| test.with(|test| test.as_ref().map(|test| test.state)));
+    let ending =
+        Memo::new(move |_| test.with(|test| test.as_ref().map(|test| (test.run, test.error.clone()))));
     (move || {
         let state = shown.get()?;
-        let stop_button = (state == LoadTestState::Running)
-            .then(|| view! { <button class="btn small" data-action="stop-load" on:click=stop>"Stop"</button> });
+        let stop_button = (state == LoadTestState::Running).then(stop_button);
         Some(view! {
             <section class="card" aria-label="Current load test" data-load=format!("{state:?}").to_lowercase()>
                 <div class="card-head"><h2>{heading(state)}</h2>{stop_button}</div>
+                {move || ending.get().map(outcome)}
                 <p class="soft small" role="status">{move || test.with(|test| test.as_ref().map(phase))}</p>
                 <div class="activity-charts">{move || test.with(|test| test.as_ref().map(|test| charts(&test.seconds)))}</div>
-                {move || test.with(|test| test.as_ref().map(outcome))}
             </section>
         })
     })
@@ -99,7 +106,8 @@ fn heading(state: LoadTestState) -> &'static str {
     }
 }
 
-fn phase(test: &LoadTest) -> String {
+/// Describes what the test does, or how to repeat it.
+pub fn phase(test: &LoadTest) -> String {
     let label = test.seconds.last().map(|second| {
         let warmup = if second.is_warmup { ", warm-up" } else { "" };
         format!("{}{warmup}", second.label)
@@ -129,29 +137,27 @@ fn charts(seconds: &[LoadTestSecond]) -> AnyView {
             </figure>
         }
     };
+    // A second without responses has no latency.
+    let latency = |ns: f64| match ns > 0.0 {
+        true => format::duration(ns as u64),
+        false => "–".to_owned(),
+    };
     view! {
         {chart("requests", |second| second.requests as f64, format::rate)}
         {chart("failed", |second| second.errors as f64, format::rate)}
-        {chart("p99", |second| second.p99_ns.unwrap_or_default() as f64, |ns| format::duration(ns as u64))}
+        {chart("p99", |second| second.p99_ns.unwrap_or_default() as f64, latency)}
     }
     .into_any()
 }
 
-/// Returns the error, or the link to the report.
-fn outcome(test: &LoadTest) -> AnyView {
-    let link = test.run.map(|run| {
-        view! { <p><a class="btn" data-action="open-report" href=Route::Load(Some(run)).path()>"Open the report"</a></p> }
-    });
-    let verdict = match test.exit_code {
-        Some(3) => Some("A threshold was missed."),
-        Some(4) => {
-            Some("The load generator was the bottleneck, so the result says little about the handlers.")
+/// Returns the error, or the result with the link to the report.
+fn outcome((run, error): (Option<u32>, Option<String>)) -> AnyView {
+    let result = run.map(|run| {
+        view! {
+            {summary::of_run(run)}
+            <p class="buttons"><a class="btn" data-action="open-report" href=Route::Load(Some(run)).path()>"Open the report"</a></p>
         }
-        _ => None,
-    };
-    let error = test
-        .error
-        .clone()
-        .map(|error| view! { <pre class="bad small load-error" role="alert">{error}</pre> });
-    view! { {error} {verdict.map(|text| view! { <p class="warn">{text}</p> })} {link} }.into_any()
+    });
+    let error = error.map(|error| view! { <pre class="bad small load-error" role="alert">{error}</pre> });
+    view! { {error} {result} }.into_any()
 }

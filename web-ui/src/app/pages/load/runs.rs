@@ -5,6 +5,7 @@ use leptos::prelude::*;
 use leptos::task::spawn_local;
 use protocol::api::Page;
 use protocol::api::load_runs::{LoadRun, LoadRunPlacement};
+use protocol::api::load_tests::LoadWarning;
 
 use super::progress::CurrentTest;
 use crate::app::components::async_state;
@@ -124,7 +125,10 @@ fn row(run: &LoadRun, selected: SelectedRuns) -> AnyView {
         Some(name) => format!("{name} ({})", run.scenario),
         None => run.scenario.clone(),
     };
-    let verdict = (run.exit_code == 3).then(|| view! { <span class="state bad">" threshold missed"</span> });
+    let warning = |warning: &LoadWarning| {
+        view! { " " <span class="state bad" title=warning.text.clone()>{warning.kind.label()}</span> }
+    };
+    let verdict = run.warnings.iter().map(warning).collect_view();
     let is_selected = move || selected.with(|selected| selected.contains(&id));
     let choose = move |_| selected.update(|selected| toggle(selected, id));
     view! {

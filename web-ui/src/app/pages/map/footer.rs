@@ -170,7 +170,7 @@ pub fn recent_traces(live: Live) -> AnyView {
     let empty = || {
         async_state::empty(
             "No traces yet",
-            "Open the shop: every request becomes a trace.",
+            "Open the app: every request becomes a trace.",
             "",
         )
     };

@@ -33,8 +33,10 @@ pub fn handler_caption(handler: &Handler, waiting: Option<&HealthIssue>, then: O
 pub struct MapLink {
     pub from: HandlerName,
     pub to: HandlerName,
+    /// `Queue` only if all edges are queued.
     pub transport: Transport,
     pub rate: f64,
+    /// Latencies of the slowest edge, in ns; 0 if unknown.
     pub p50: u64,
     pub p99: u64,
     pub failing: bool,
@@ -76,17 +78,16 @@ impl MapLink {
         let waiting = self
             .depth
             .map_or_else(String::new, |depth| format!(", {} waiting", format::count(depth)));
-        format!(
-            "{from} → {to} by {}: {}, p50 {}, p99 {}{failing}{waiting}",
-            transport.as_str(),
-            format::rate(*rate),
-            format::duration(*p50),
-            format::duration(*p99),
-        )
+        let latency = match p99 {
+            0 => String::new(),
+            _ => format!(", p50 {}, p99 {}", format::duration(*p50), format::duration(*p99)),
+        };
+        let (transport, rate) = (transport.as_str(), format::rate(*rate));
+        format!("{from} → {to} by {transport}: {rate}{latency}{failing}{waiting}")
     }
 
     pub fn label(&self) -> String {
-        match self.depth {
+        match self.depth.filter(|_| self.transport == Transport::Queue) {
             _ if self.is_unused => "–".to_owned(),
             Some(0) => "queue · empty".to_owned(),
             Some(depth) => format!("queue · {} waiting", format::count(depth)),
@@ -154,6 +155,12 @@ pub fn links(live: Live, edges: &[Edge], imports: &BTreeSet<(HandlerName, Handle
                 link.p50 = link.p50.max(edge.latency_ns.p50);
                 link.p99 = link.p99.max(edge.latency_ns.p99);
                 link.failing |= failing;
+                if link.transport == Transport::Queue {
+                    link.transport = edge.transport;
+                }
+                if let Some(queue) = &edge.queue {
+                    *link.depth.get_or_insert(0) += queue.depth;
+                }
             })
             .or_insert_with(|| MapLink {
                 from: edge.caller.clone(),

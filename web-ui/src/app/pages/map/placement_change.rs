@@ -3,13 +3,14 @@
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 use protocol::HandlerName;
-use protocol::api::placement::{Accepted, Mode, Placement};
+use protocol::api::placement::{Accepted, Mode, Placement, PlacementStatus};
 
 use super::MapState;
 use crate::app::api;
 use crate::format;
 use crate::headlines::sentence_case;
-use crate::map::{self, Effect, Move};
+use crate::map::forecast::{Forecast, Outcome};
+use crate::map::{self, Move};
 
 /// Handler that is being dragged.
 #[derive(Debug, Clone, PartialEq)]
@@ -29,9 +30,20 @@ pub struct DragState {
 #[derive(Debug, Clone, PartialEq)]
 struct PendingChange {
     change: Move,
-    effects: Vec<Effect>,
+    forecast: Forecast,
     before: Placement,
+    wanted: Placement,
     generation: u64,
+}
+
+impl PendingChange {
+    /// Returns true if another placement was requested later. Its calls say nothing about this change.
+    fn is_replaced(&self, status: &PlacementStatus) -> bool {
+        let (wanted, desired) = (&self.wanted, &status.desired);
+        let is_same = (wanted.mode, &wanted.groups, wanted.transport_options())
+            == (desired.mode, &desired.groups, desired.transport_options());
+        status.generation > self.generation && !is_same
+    }
 }
 
 /// State of the proposed and the submitted change.
@@ -55,23 +67,16 @@ impl ChangeState {
     }
 }
 
-/// Returns the effects of a move on the edges.
-pub fn effects(view: MapState, change: &Move) -> Vec<Effect> {
-    view.live.placement.with(|placement| {
-        let Some(status) = placement.ready() else {
-            return Vec::new();
-        };
-        let before = map::places(status);
-        let Some(after) = map::apply_move(&before, change) else {
-            return Vec::new();
-        };
-        view.costs.with(|costs| {
-            costs
-                .ready()
-                .map(|costs| map::effects(costs, &before, &after, status.desired.transport))
-                .unwrap_or_default()
-        })
-    })
+/// Returns the effects of a move, and the placement after it. Returns `None` if it names an unknown handler.
+fn plan(view: MapState, status: &PlacementStatus, change: &Move) -> Option<(Forecast, Placement)> {
+    let before = map::places(status);
+    let after = map::apply_move(&before, change)?;
+    let wanted = map::to_placement(&after, &status.desired);
+    let forecast = view.costs.with(|costs| {
+        let edges = costs.ready().map_or(&[][..], |costs| &costs.edges);
+        Forecast::new(edges, before, after, status.desired.transport_options())
+    });
+    Some((forecast, wanted))
 }
 
 /// Returns the forecast as a sentence, or that it is not available yet.
@@ -79,41 +84,40 @@ pub fn forecast(view: MapState, change: &Move) -> String {
     if view.costs.with(|costs| costs.ready().is_none()) {
         return "Estimating the cost …".to_owned();
     }
-    map::forecast(&effects(view, change))
+    let planned = view
+        .live
+        .placement
+        .with(|placement| plan(view, placement.ready()?, change));
+    planned.map_or_else(String::new, |(forecast, _)| forecast.sentence())
 }
 
 /// Submits the move to the server.
 pub fn apply_move(view: MapState, change: Move) {
-    let wanted = view.live.placement.with_untracked(|placement| {
+    let planned = view.live.placement.with_untracked(|placement| {
         let status = placement.ready()?;
-        let after = map::apply_move(&map::places(status), &change)?;
-        Some((map::to_placement(&after, &status.desired), status.desired.clone()))
+        Some((untrack(|| plan(view, status, &change))?, status.desired.clone()))
     });
-    let Some((wanted, before)) = wanted else {
+    let Some(((forecast, wanted), before)) = planned else {
         let text = format!("{} no longer exists", map::describe_move(&change));
         view.change.error.set(Some(text));
         return;
     };
-    let effects = untrack(|| effects(view, &change));
     // The change applies to the present, so its effect is visible only there.
     view.edit_address(|address| {
         address.change = None;
         address.at_unix_ms = None;
     });
-    submit_placement(view, wanted, move |generation| PendingChange {
-        change,
-        effects,
-        before,
-        generation,
-    });
-}
-
-fn submit_placement(view: MapState, wanted: Placement, then: impl FnOnce(u64) -> PendingChange + 'static) {
     view.change.error.set(None);
     spawn_local(async move {
         match api::send::<Accepted>("PUT", "placement", &wanted).await {
             Ok(accepted) => {
-                view.change.pending.set(Some(then(accepted.generation)));
+                view.change.pending.set(Some(PendingChange {
+                    change,
+                    forecast,
+                    before,
+                    wanted,
+                    generation: accepted.generation,
+                }));
                 view.live.fetch_placement();
             }
             Err(problem) => view
@@ -129,18 +133,18 @@ fn submit_placement(view: MapState, wanted: Placement, then: impl FnOnce(u64) ->
 enum PanelContent {
     Failed(String),
     Dragging(HandlerName, Option<Move>),
-    Submitted(PendingChange),
+    Submitted(Box<PendingChange>),
     Proposed(Move),
 }
 
-/// Returns the panel below the map. It sticks to the bottom of the window if the map is taller.
+/// Returns the panel below the map.
 pub fn panel(view: MapState) -> AnyView {
     let content = Memo::new(move |_| panel_content(view));
     let body = move || {
         content.get().map(|content| match content {
             PanelContent::Failed(error) => failed(view.change, &error),
             PanelContent::Dragging(handler, change) => dragging(view, &handler, change),
-            PanelContent::Submitted(pending) => outcome(view, pending),
+            PanelContent::Submitted(pending) => outcome(view, *pending),
             PanelContent::Proposed(change) => proposal(view, change),
         })
     };
@@ -157,7 +161,15 @@ fn panel_content(view: MapState) -> Option<PanelContent> {
         let drag = drag.as_ref().filter(|drag| drag.is_past_threshold)?;
         Some(PanelContent::Dragging(drag.handler.clone(), drag.change.clone()))
     });
-    let submitted = || state.pending.get().map(PanelContent::Submitted);
+    let submitted = || {
+        let pending = state.pending.get()?;
+        let is_replaced = view.live.placement.with(|placement| {
+            placement
+                .ready()
+                .is_some_and(|status| pending.is_replaced(status))
+        });
+        (!is_replaced).then(|| PanelContent::Submitted(Box::new(pending)))
+    };
     let proposed = || {
         let change = view.address.with(|address| address.change.clone());
         change.map(PanelContent::Proposed)
@@ -208,9 +220,10 @@ fn proposal(view: MapState, change: Move) -> AnyView {
 fn outcome(view: MapState, pending: PendingChange) -> AnyView {
     let PendingChange {
         change,
-        effects,
+        forecast,
         before,
         generation,
+        ..
     } = pending;
     let is_settled = Memo::new(move |_| {
         view.live.placement.with(|placement| {
@@ -221,9 +234,14 @@ fn outcome(view: MapState, pending: PendingChange) -> AnyView {
     });
     let key = move || if is_settled.get() { "done" } else { "under-way" };
     let label = move || if is_settled.get() { "done" } else { "in progress" };
-    let costs = move || match is_settled.get() && !effects.is_empty() {
-        true => comparison_table(view, &effects),
-        false => view! { <p class="small soft">{map::forecast(&effects)}</p> }.into_any(),
+    let costs = move || {
+        let outcomes = view
+            .costs
+            .with(|costs| costs.ready().map(|costs| forecast.outcomes(costs)));
+        match outcomes.filter(|outcomes| !outcomes.is_empty()) {
+            Some(outcomes) => comparison_table(&outcomes),
+            None => view! { <p class="small soft">{forecast.sentence()}</p> }.into_any(),
+        }
     };
     let back = match before.mode {
         Mode::Together => "Undo: together",
@@ -232,12 +250,14 @@ fn outcome(view: MapState, pending: PendingChange) -> AnyView {
     };
     let state = view.change;
     view! {
-        <h2 data-plan=key>{sentence_case(&map::describe_move(&change))} ", " {label}</h2>
-        {costs}
-        <p class="buttons">
-            <button class="btn small" data-action="undo" disabled=move || !is_settled.get() on:click=move |_| undo(state, before.clone())>{back}</button>
-            <button class="btn small" data-action="close-plan" on:click=move |_| state.pending.set(None)>"Close"</button>
-        </p>
+        <div class="card-head">
+            <h2 data-plan=key>{sentence_case(&map::describe_move(&change))} ", " {label}</h2>
+            <p class="buttons">
+                <button class="btn small" data-action="undo" disabled=move || !is_settled.get() on:click=move |_| undo(state, before.clone())>{back}</button>
+                <button class="btn small" data-action="close-plan" on:click=move |_| state.pending.set(None)>"Close"</button>
+            </p>
+        </div>
+        <div class="map-outcomes" tabindex="0" role="group" aria-label="Overhead of the edges">{costs}</div>
     }
     .into_any()
 }
@@ -255,38 +275,39 @@ fn undo(state: ChangeState, before: Placement) {
 }
 
 /// Returns a table of predicted and measured overhead for each edge.
-fn comparison_table(view: MapState, effects: &[Effect]) -> AnyView {
-    let measured = view.costs.with(|costs| {
-        costs
-            .ready()
-            .map(|costs| map::measured(costs, effects))
-            .unwrap_or_default()
-    });
-    let rows = effects
-        .iter()
-        .enumerate()
-        .map(|(at, effect)| {
-            let found = measured.iter().find(|(known, ..)| *known == at);
-            let before = effect.current_ns.map_or_else(|| "–".to_owned(), format::duration);
-            let after = found.map_or_else(|| "no calls yet".to_owned(), |(_, ns, _)| format::duration(*ns));
-            let calls = found.map_or_else(String::new, |(.., calls)| {
-                format!("n = {}", format::count((*calls).into()))
-            });
-            view! {
-                <tr data-measured=found.is_some().to_string()>
-                    <td>{effect.caller.to_string()} " → " {effect.callee.to_string()}</td>
-                    <td class="num">{before}</td>
-                    <td class="num">{format::duration(effect.predicted.overhead_ns)}</td>
-                    <td class="num strong">{after}</td>
-                    <td class="num faint wide">{calls}</td>
-                </tr>
-            }
-        })
-        .collect_view();
+fn comparison_table(outcomes: &[Outcome]) -> AnyView {
+    let row = |outcome: &Outcome| {
+        let (caller, callee) = (&outcome.edge.caller, &outcome.edge.callee);
+        let interface = outcome
+            .edge
+            .distinction(outcomes.iter().map(|other| other.edge.clone()));
+        let before = outcome
+            .before_ns
+            .map_or_else(|| "unknown".to_owned(), format::duration);
+        let predicted = outcome
+            .predicted_ns
+            .map_or_else(|| "–".to_owned(), |ns| format!("≈ {}", format::duration(ns)));
+        let (measured, calls) = match outcome.measured {
+            Some((ns, calls)) => (
+                format::duration(ns),
+                format::plural(calls.into(), "call", "calls"),
+            ),
+            None => ("not yet".to_owned(), String::new()),
+        };
+        view! {
+            <tr data-outcome=format!("{caller}..{callee}") data-measured=outcome.measured.is_some().to_string()>
+                <td>{format!("{caller} → {callee}")}<span class="soft edge-interface">{interface}</span></td>
+                <td class="num">{before}</td>
+                <td class="num">{predicted}</td>
+                <td class="num" class:strong=outcome.measured.is_some()>{measured}</td>
+                <td class="num faint wide">{calls}</td>
+            </tr>
+        }
+    };
     view! {
         <table class="compared small">
-            <thead><tr><th>"overhead per call"</th><th class="num">"before"</th><th class="num">"predicted"</th><th class="num">"measured"</th><th class="wide"></th></tr></thead>
-            <tbody>{rows}</tbody>
+            <thead><tr><th>"overhead per call"</th><th class="num">"before"</th><th class="num">"predicted"</th><th class="num">"measured"</th><th class="num wide">"sample"</th></tr></thead>
+            <tbody>{outcomes.iter().map(row).collect_view()}</tbody>
         </table>
     }
     .into_any()

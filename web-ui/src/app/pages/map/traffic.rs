@@ -1,4 +1,4 @@
-//! Offer to measure a placement change with some seconds of traffic, and the result in one sentence.
+//! Offer to measure a placement change in the same way as `cleave load --split`, and the result.
 //!
 //! The offer outlives the page. It stays until the user closes it or the placement changes again.
 
@@ -6,13 +6,13 @@ use std::cmp::Ordering;
 
 use leptos::prelude::*;
 use leptos::task::spawn_local;
-use protocol::api::load_tests::{LoadSummary, LoadTestState, LoadTestStatus};
+use protocol::api::load_tests::{ComparedPlacement, LoadTestRequest, LoadTestState, LoadTestStatus};
 use protocol::api::placement::Placement;
 
 use crate::app::api;
-use crate::app::live::{FetchState, Live, store_result};
+use crate::app::live::Live;
 use crate::app::pages::load::progress::{self, CurrentTest, is_running};
-use crate::load_form::measure_change;
+use crate::app::pages::load::summary;
 use crate::route::Route;
 
 /// Measurement of a placement change.
@@ -43,7 +43,6 @@ pub struct LastChange {
 struct Traffic {
     change: LastChange,
     test: CurrentTest,
-    summary: RwSignal<FetchState<LoadSummary>>,
 }
 
 impl LastChange {
@@ -80,7 +79,6 @@ pub fn card(live: Live) -> AnyView {
     let traffic = Traffic {
         change: expect_context(),
         test: progress::poll(),
-        summary: RwSignal::new(FetchState::Loading),
     };
     let settled = Memo::new(move |_| {
         live.placement.with(|placement| {
@@ -94,12 +92,16 @@ pub fn card(live: Live) -> AnyView {
         }
     });
     traffic.follow_test();
-    traffic.fetch_summary();
     let is_offered = Memo::new(move |_| traffic.change.placements.with(Option::is_some));
+    let state = move || match traffic.change.measurement.get() {
+        Measurement::Offered | Measurement::Failed(_) => "offered",
+        Measurement::Requested | Measurement::Running(_) => "running",
+        Measurement::Finished(_) => "finished",
+    };
     (move || {
         is_offered.get().then(|| {
             view! {
-                <section class="card traffic" role="status" data-traffic="" aria-label="Effect of the change">{move || traffic.body()}</section>
+                <section class="traffic" role="status" data-traffic=state aria-label="Effect of the change">{move || traffic.body()}</section>
             }
         })
     })
@@ -131,50 +133,46 @@ impl Traffic {
         });
     }
 
-    fn fetch_summary(self) {
-        Effect::new(move |_| {
-            let Measurement::Finished(run) = self.change.measurement.get() else {
-                return;
-            };
-            self.summary.set(FetchState::Loading);
-            spawn_local(async move {
-                let summary = api::get::<LoadSummary>(&format!("load-runs/{run}/summary")).await;
-                store_result(self.summary, summary);
-            });
-        });
-    }
-
     fn body(self) -> AnyView {
-        match self.change.measurement.get() {
-            Measurement::Offered => view! {
-                <p>"What did this change cost? "<span class="soft">"Send the same traffic to both placements and compare them."</span></p>
-                <p class="buttons">{self.start_button("Send 20 s of traffic")} {self.close_button()}</p>
+        let names = self.change.placements.with(|placements| {
+            let (before, after) = placements.as_ref()?;
+            let [before, after] = ComparedPlacement::pair(before, after);
+            Some(format!("“{}” and “{}”", before.name, after.name))
+        });
+        let names = names.unwrap_or_default();
+        let (text, action) = match self.change.measurement.get() {
+            Measurement::Offered => {
+                let how = format!(
+                    "A load test switches between {names}, with the operations that the change affects."
+                );
+                let text = view! { <p class="small"><b>"What does this change cost? "</b><span class="soft">{how}</span></p> };
+                (text.into_any(), self.start_button("Measure it"))
             }
-            .into_any(),
             Measurement::Requested | Measurement::Running(_) => {
-                let label = move || {
-                    self.test.with(|test| {
-                        let second = test.as_ref()?.seconds.last()?;
-                        Some(format!(" ({})", second.label))
-                    })
+                let phase = move || {
+                    self.test
+                        .with(|test| test.as_ref().filter(|_| is_running(test)).map(progress::phase))
                 };
-                view! {
-                    <p class="soft"><span class="pulse" aria-hidden="true"></span>" Sending the same traffic before and after the change"{label}" …"</p>
-                    <p class="buttons">{self.close_button()}</p>
-                }
-                .into_any()
+                let text = view! {
+                    <p class="small"><span class="pulse" aria-hidden="true"></span>{format!(" Comparing {names}. ")}<span class="soft">{phase}</span></p>
+                };
+                (text.into_any(), progress::stop_button())
             }
-            Measurement::Finished(run) => view! {
-                {move || self.summary.with(summary_view)}
-                <p class="buttons"><a class="btn small" href=Route::Load(Some(run)).path()>"Open the report"</a> {self.close_button()}</p>
+            Measurement::Finished(run) => {
+                let link =
+                    view! { <a class="btn small" href=Route::Load(Some(run)).path()>"Open the report"</a> };
+                (summary::of_run(run), link.into_any())
             }
-            .into_any(),
-            Measurement::Failed(error) => view! {
-                <p class="bad" role="alert">{error}</p>
-                <p class="buttons">{self.start_button("Try again")} {self.close_button()}</p>
+            Measurement::Failed(error) => {
+                let text = view! { <p class="small bad traffic-error" role="alert">{summary::with_code(&error)}</p> };
+                (text.into_any(), self.start_button("Try again"))
             }
-            .into_any(),
+        };
+        view! {
+            <div class="traffic-text" tabindex="0" role="group" aria-label="Measurement">{text}</div>
+            <p class="buttons">{action} {self.close_button()}</p>
         }
+        .into_any()
     }
 
     fn start_button(self, label: &'static str) -> AnyView {
@@ -185,7 +183,7 @@ impl Traffic {
             let measurement = self.change.measurement;
             measurement.set(Measurement::Requested);
             spawn_local(async move {
-                let started = progress::start(self.test, &measure_change(&before, &after)).await;
+                let started = progress::start(self.test, &LoadTestRequest::for_change(&before, &after)).await;
                 // Another change may have replaced this one.
                 if measurement.get_untracked() == Measurement::Requested {
                     measurement.set(started.map_or_else(Measurement::Failed, Measurement::Running));
@@ -199,23 +197,7 @@ impl Traffic {
     /// Returns the button that removes the offer. A measurement continues; the load page shows it.
     fn close_button(self) -> AnyView {
         let close = move |_| self.change.placements.set(None);
-        view! { <button class="btn small" on:click=close>"Close"</button> }.into_any()
-    }
-}
-
-fn summary_view(summary: &FetchState<LoadSummary>) -> AnyView {
-    match summary {
-        FetchState::Loading => view! { <p class="soft">"Reading the result …"</p> }.into_any(),
-        FetchState::Failed(problem) => {
-            view! { <p class="bad" role="alert">{problem.detail.clone()}</p> }.into_any()
-        }
-        FetchState::Ready(summary) => {
-            let sentence = |text: &String| view! { <p class="small soft">{text.clone()}</p> };
-            view! {
-                <p data-result=""><b>{summary.title.clone()}</b></p>
-                {summary.sentences.iter().map(sentence).collect_view()}
-            }
+        view! { <button class="btn small" data-action="close-traffic" on:click=close>"Close"</button> }
             .into_any()
-        }
     }
 }

@@ -67,6 +67,7 @@ fn steps_query(detail: &CallDetail) -> Option<StepsQuery> {
     let span = &detail.own.span;
     matches!(span.stages, Some(Stages::Caller(_))).then(|| StepsQuery {
         caller: span.handler.clone(),
+        callee: span.peer.clone(),
         function: span.name.to_string(),
     })
 }
@@ -156,7 +157,7 @@ fn stages(own: &SpanRow, server: Option<&SpanRow>, typical: TypicalByTransport) 
     );
     match recorded_stages(span, server) {
         Some(Ok(stages)) => {
-            let steps = steps(&stages, callee.as_str());
+            let steps = steps(&stages, span.connect_ns(), callee.as_str());
             let other = TypicalTimes::for_span(span, &callee, total(&steps), typical);
             let table = table_card(&steps, other.as_ref());
             (nine_steps_card(span, server, &stages, &callee), table)
@@ -166,7 +167,7 @@ fn stages(own: &SpanRow, server: Option<&SpanRow>, typical: TypicalByTransport) 
                 callee: inside,
                 ..CallerStages::default()
             };
-            let mut steps: Vec<CallStep> = steps(&stages, callee.as_str());
+            let mut steps: Vec<CallStep> = steps(&stages, 0, callee.as_str());
             steps.retain(|step| step.at_callee);
             let title = format!("{callee}: {}, callee side only", short_name(&span.name));
             let text =
@@ -187,7 +188,7 @@ fn nine_steps_card(
     stages: &CallerStages,
     callee: &HandlerName,
 ) -> AnyView {
-    let steps = steps(stages, callee.as_str());
+    let steps = steps(stages, span.connect_ns(), callee.as_str());
     let title = format!(
         "{} → {callee}.{}, in nine steps",
         span.handler,
@@ -203,7 +204,7 @@ fn nine_steps_card(
         <section class="card" data-stages="nine">
             {card_head(title, total(&steps))}
             {nine_steps::diagram(&steps, &caller_node, &callee_node)}
-            <p class="small soft">{sentence(stages, span.handler.as_str(), callee.as_str(), transport)}</p>
+            <p class="small soft">{sentence(stages, span.connect_ns(), span.handler.as_str(), callee.as_str(), transport)}</p>
             <p class="small faint">"Diagram not to scale; see the table for exact times."</p>
         </section>
     }

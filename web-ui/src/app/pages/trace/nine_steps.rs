@@ -73,7 +73,7 @@ fn shape(step: &CallStep, left: f64, width: f64) -> AnyView {
         format!("{:.1}", left + 0.75),
         format!("{:.1}", (width - 1.5).max(2.0)),
     );
-    let number = (step.kind != crate::steps::StepKind::Outgoing).then_some(number);
+    let number = step.kind.is_numbered().then_some(number);
     view! {
         <g class=class>
             <title>{title}</title>
@@ -167,7 +167,7 @@ impl TypicalTimes {
 
 /// Returns the median time of the same step.
 fn matching_step_ns(step: &CallStep, typical: &TypicalSteps, callee: &str) -> Option<u64> {
-    let others = steps(&typical.stages, callee);
+    let others = steps(&typical.stages, 0, callee);
     let found = others
         .iter()
         .find(|other| other.number == step.number && other.kind == step.kind);
@@ -191,14 +191,8 @@ fn ratio(here: u64, there: u64) -> String {
 pub fn table(steps: &[CallStep], other: Option<&TypicalTimes>) -> AnyView {
     let longest = steps.iter().map(|step| step.ns).max().unwrap_or(1).max(1);
     let whole = total(steps);
-    let mut last = 0;
-    let rows: Vec<_> = steps
-        .iter()
-        .map(|step| {
-            let is_new = std::mem::replace(&mut last, step.number) != step.number;
-            row(step, is_new, (longest, whole), other)
-        })
-        .collect();
+    let rows = steps.iter().map(|step| row(step, (longest, whole), other));
+    let rows: Vec<_> = rows.collect();
     let head = other.map(|other| view! { <th class="num">{other.mode}</th> });
     let footer = other
         .cloned()
@@ -228,8 +222,8 @@ pub fn table(steps: &[CallStep], other: Option<&TypicalTimes>) -> AnyView {
     .into_any()
 }
 
-fn row(step: &CallStep, is_new: bool, (longest, total): (u64, u64), other: Option<&TypicalTimes>) -> AnyView {
-    let number = is_new.then(|| step.number.to_string());
+fn row(step: &CallStep, (longest, total): (u64, u64), other: Option<&TypicalTimes>) -> AnyView {
+    let number = step.kind.is_numbered().then(|| step.number.to_string());
     let least = if step.ns > 0 { 0.8 } else { 0.0 };
     let width = format!("{:.2}%", (step.ns as f64 / longest as f64 * 100.0).max(least));
     let about = if step.is_half_of_measured { "≈ " } else { "" };

@@ -24,10 +24,16 @@ impl TypicalByTransport {
             response.set(FetchState::Loading);
             let Some(requested) = query.get() else { return };
             spawn_local(async move {
-                let parameters = [
+                let mut parameters = vec![
                     ("caller", requested.caller.to_string()),
                     ("function", requested.function.clone()),
                 ];
+                parameters.extend(
+                    requested
+                        .callee
+                        .iter()
+                        .map(|callee| ("callee", callee.to_string())),
+                );
                 let page = api::get::<Page<TypicalSteps>>(&with_query("steps", &parameters)).await;
                 // Another function may have been selected, or the page closed.
                 if query.try_get_untracked().flatten().as_ref() == Some(&requested) {

@@ -32,10 +32,11 @@ const TIPS: [&str; 13] = [
     "failing", "queued",
 ];
 
+/// Returns an arrowhead with a short shaft, which joins it to a dashed line. The layout keeps this length straight.
 fn tip(class: &'static str) -> AnyView {
     view! {
-        <marker id=format!("tip-{class}") class=format!("map-tip {class}") markerUnits="userSpaceOnUse" markerWidth="9" markerHeight="9" refX="8" refY="4.5" orient="auto">
-            <path d="M0 .5 9 4.5 0 8.5z"></path>
+        <marker id=format!("tip-{class}") class=format!("map-tip {class}") markerUnits="userSpaceOnUse" markerWidth="14" markerHeight="9" refX="14" refY="4.5" orient="auto">
+            <path d="M0 3.8H5V.5L14 4.5 5 8.5V5.2H0z"></path>
         </marker>
     }
     .into_any()
@@ -193,7 +194,20 @@ impl EdgeLayer {
         let subject = Subject::Edge(key.0.clone(), key.1.clone());
         let fault = faults::mark(self.view, subject.clone());
         let href = side_panel::address(self.view, subject);
+        // The colour tells which line a label belongs to where lines cross.
+        let hue = self.view.live.hue_class(key.0.clone());
         let (link, drawn) = (self.link(key.clone()), self.line_layout(key));
+        let class = move || {
+            let states = [
+                ("failing", is_failing(link)),
+                ("queued", is_queued(link)),
+                ("faulty", fault.with(Option::is_some)),
+            ];
+            let states = states
+                .into_iter()
+                .filter_map(|(name, is_set)| is_set.then_some(name));
+            format!("map-label {} {}", hue(), states.collect::<Vec<_>>().join(" "))
+        };
         let place = Memo::new(move |_| drawn.with(|line| line.as_ref().and_then(|line| line.label)));
         let text = move || {
             let label = || link.with(|link| link.as_ref().map(MapLink::label).unwrap_or_default());
@@ -212,10 +226,7 @@ impl EdgeLayer {
         };
         view! {
             <a
-                class="map-label"
-                class:failing=move || is_failing(link)
-                class:queued=move || is_queued(link)
-                class:faulty=move || fault.with(Option::is_some)
+                class=class
                 hidden=hidden
                 tabindex="-1"
                 data-row=""

@@ -1,0 +1,75 @@
+//! The split or merge that would change the transport of an edge, with its predicted effect.
+
+use leptos::prelude::*;
+use protocol::api::edge_costs::EdgeCost;
+
+use crate::map::Move;
+use crate::period::Period;
+use crate::route::{MapUrl, Route};
+use crate::{edge_costs, format};
+
+/// Returns a link to the map that proposes the split or merge. The placement may have changed since a chosen period, so
+/// there is only the text then.
+pub fn cell(edge: Memo<Option<EdgeCost>>, period: Memo<Period>) -> AnyView {
+    let change = Memo::new(move |_| {
+        edge.with(|edge| {
+            let change = edge_costs::suggested_change(edge.as_ref()?)?;
+            Some((change.joins, map_link(&change)))
+        })
+    });
+    let effect = move || edge.with(|edge| edge.as_ref().and_then(suggested_effect));
+    let text = move || effect().map(|(text, _)| text);
+    let title = move || effect().map(|(_, title)| title);
+    (move || match (change.get(), period.get()) {
+        (None, _) => view! { <span class="faint">"–"</span> }.into_any(),
+        (Some((joins, href)), Period::Newest) => {
+            let (kind, verb) = if joins {
+                ("join", "merge")
+            } else {
+                ("cut", "split")
+            };
+            view! { <a class="instead" data-change=kind href=href title=title>{verb} ": " {text}</a> }
+                .into_any()
+        }
+        (Some((joins, _)), _) => {
+            let verb = if joins { "if merged" } else { "if split" };
+            view! { <span title=title>{verb} ": " {text}</span> }.into_any()
+        }
+    })
+    .into_any()
+}
+
+/// Returns the effect of the suggested change on a request, and the same with its transport and basis.
+fn suggested_effect(edge: &EdgeCost) -> Option<(String, String)> {
+    let predicted = edge_costs::suggested_change(edge)?.predicted;
+    let (transport, basis) = (
+        predicted.transport.as_str(),
+        edge_costs::prediction_basis(&predicted),
+    );
+    Some(match edge.sample {
+        Some(_) => {
+            let text = format!("≈ {}", edge_costs::signed(predicted.request_ns));
+            let title = format!("{transport}: {text} per request, {basis}");
+            (text, title)
+        }
+        None => {
+            let overhead = format::duration(predicted.overhead_ns);
+            let title = format!(
+                "{transport}: {overhead} of overhead per call, {basis}. The present one is not measured."
+            );
+            ("unknown".to_owned(), title)
+        }
+    })
+}
+
+/// Returns the address of the map that proposes the change.
+pub fn map_link(change: &edge_costs::SuggestedChange) -> String {
+    Route::Map(MapUrl {
+        change: Some(Move {
+            handler: change.handler.clone(),
+            target: change.target.clone(),
+        }),
+        ..MapUrl::default()
+    })
+    .path()
+}

@@ -1,0 +1,102 @@
+//! `EdgeId`: the identity of an edge. Caller and interface are not enough, because several handlers can export one
+//! interface, as all web handlers do.
+
+use protocol::api::edge_costs::EdgeCost;
+use protocol::api::edges::Edge;
+use protocol::api::history::EdgeHistory;
+use protocol::api::traces::TraceQuery;
+use protocol::{HandlerName, InterfaceName, edge_name, http_call};
+
+/// Calls from one handler to one interface of another.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub struct EdgeId {
+    pub caller: HandlerName,
+    pub callee: HandlerName,
+    pub interface: InterfaceName,
+}
+
+macro_rules! impl_from {
+    ($($edge:ty),*) => {$(
+        impl From<&$edge> for EdgeId {
+            fn from(edge: &$edge) -> Self {
+                Self {
+                    caller: edge.caller.clone(),
+                    callee: edge.callee.clone(),
+                    interface: edge.interface.clone(),
+                }
+            }
+        }
+    )*};
+}
+
+impl_from!(Edge, EdgeCost, EdgeHistory);
+
+impl EdgeId {
+    /// Returns the address parameter: `frontend -> cart@shop:cart/cart@0.1.0`.
+    pub fn to_parameter(&self) -> String {
+        format!("{} -> {}@{}", self.caller, self.callee, self.interface)
+    }
+
+    /// Returns true for its parameter, and for its name in `cleave.toml`, which has no callee.
+    pub fn is_named(&self, text: &str) -> bool {
+        text == self.to_parameter() || text == self.name()
+    }
+
+    fn name(&self) -> String {
+        edge_name(&self.caller, &self.interface)
+    }
+
+    /// Returns the search for traces with a call along this edge.
+    pub fn trace_query(&self) -> TraceQuery {
+        let (name, callee) = (self.name(), &self.callee);
+        TraceQuery {
+            q: Some(format!("{{ edge = \"{name}\" && peer = \"{callee}\" }}")),
+            edge: Some(name),
+            ..TraceQuery::default()
+        }
+    }
+
+    /// Returns the interface if one of `all` is another edge between the same handlers.
+    pub fn distinction(&self, all: impl IntoIterator<Item = Self>) -> Option<String> {
+        let is_twin = |other: &Self| {
+            other.caller == self.caller && other.callee == self.callee && other.interface != self.interface
+        };
+        let twin = all.into_iter().find(is_twin)?;
+        let (full, short) = (self.interface.to_string(), self.interface.unversioned());
+        Some(match full.as_str() {
+            http_call::INTERFACE => "HTTP".to_owned(),
+            _ if twin.interface.unversioned() == short => full,
+            _ => short.to_owned(),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn id(callee: &str, interface: &str) -> EdgeId {
+        EdgeId {
+            caller: "api".parse().unwrap(),
+            callee: callee.parse().unwrap(),
+            interface: InterfaceName::parse(interface).unwrap(),
+        }
+    }
+
+    #[test]
+    fn edges_differ_by_callee_and_by_interface() {
+        let all = [
+            id("notes", http_call::INTERFACE),
+            id("users", http_call::INTERFACE),
+            id("users", "app:users/login@1.0.0"),
+        ];
+        assert!(all[0].is_named(&all[0].to_parameter()) && !all[1].is_named(&all[0].to_parameter()));
+        assert!(all[2].is_named("api -> app:users/login"));
+        assert_ne!(all[0].trace_query(), all[1].trace_query());
+        let distinctions = all.each_ref().map(|edge| edge.distinction(all.clone()));
+        assert_eq!(
+            distinctions,
+            [None, Some("HTTP".into()), Some("app:users/login".into())]
+        );
+    }
+}
