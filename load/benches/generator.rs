@@ -40,27 +40,26 @@ name = "page"
 steps = [{ path = "/page", status = 200 }]
 "#;
 
-/// Every request has a token, a JSON body with variables, and a capture.
+/// Every request has a token, a JSON body with variables, a check and captures. It is an operation of its own, like the
+/// plain one, because each operation costs a wake-up by the timer.
 const JSON: &str = r#"
 headers = { Authorization = "Bearer {token}" }
-setup = [{ method = "POST", path = "/api/login", capture = { token = { json = "/data/token" } } }]
 variables = { n = { counter = 1 }, count = { random = [1, 9] }, key = { uuid = true } }
+
+[[setup]]
+method = "POST"
+path = "/api/login"
+capture = { token = { json = "/data/token" }, id = { json = "/data/id" } }
 
 [[operations]]
 name = "order"
 
 [[operations.steps]]
-method = "POST"
-path = "/api/orders"
-json = { key = "{key}", note = "order {n}", items = [{ product = "lamp", count = "{count}" }] }
-capture = { id = { json = "/data/id" } }
-
-[[operations.steps]]
 method = "PUT"
 path = "/api/orders/{id}"
-json = { id = "{id}", state = "paid", note = "order {n}" }
+json = { id = "{id}", key = "{key}", note = "order {n}", items = [{ product = "lamp", count = "{count}" }] }
 check = { "/data/state" = "paid" }
-capture = { product = { json = "/data/items/1/product" } }
+capture = { id = { json = "/data/id" }, product = { json = "/data/items/1/product" } }
 "#;
 
 const JSON_BODY: &str = r#"{"data":{"id":48213,"state":"paid","created":"2026-03-14T09:26:53Z","note":"order 17",
