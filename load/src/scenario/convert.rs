@@ -1,9 +1,10 @@
 //! Converts recorded requests into the text of a scenario: a HAR file of a browser, or `curl` commands.
 //!
 //! `har` and `curl` read the requests. `select` keeps those of the application. `links` finds the values that came from
-//! earlier responses, and `write` makes operations of the steps that `step` builds. The text has no secret values.
+//! earlier responses, and `group` forms operations. `write` writes their `step`s. The text has no secret values.
 
 mod curl;
+mod group;
 mod har;
 mod links;
 mod select;

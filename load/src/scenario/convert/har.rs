@@ -143,6 +143,10 @@ fn body(content: Content, media_type: &str) -> Body {
         .map(|(_, boundary)| boundary.trim_matches('"'));
     match (text.is_empty(), boundary) {
         (false, Some(boundary)) if is_multipart => Body::Multipart(parts(&text, boundary)),
+        // Browsers do not record binary bodies exactly, and no secret can be found in them.
+        (false, _) if text.contains(|char: char| char < ' ' && !char.is_whitespace()) => {
+            Body::File("body.bin".to_owned())
+        }
         (false, _) => Body::Text(text),
         (true, _) if params.is_empty() => Body::None,
         (true, _) if is_multipart => {

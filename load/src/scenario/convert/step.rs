@@ -13,9 +13,9 @@ use crate::runs::secrets::{has_secret, is_secret_name};
 
 /// Headers that belong to the connection, the browser, its cache or one trace. A `-` at the end matches all names with
 /// that beginning.
-const DROPPED_HEADERS: &str = "accept-encoding accept-language baggage cache-control connection content-length dnt expect \
-     host if-modified-since if-none-match keep-alive origin pragma priority proxy- referer sec- sentry-trace te \
-     traceparent tracestate transfer-encoding upgrade- user-agent x-b3- x-request-id";
+const DROPPED_HEADERS: &str = "accept-encoding accept-language alt-used baggage cache-control connection content-length \
+     dnt expect host if-modified-since if-none-match keep-alive origin pragma priority proxy- referer sec- \
+     sentry-trace te traceparent tracestate transfer-encoding upgrade- user-agent x-b3- x-request-id";
 /// Deepest JSON that is written as TOML, which is hard to read when it is nested.
 const TOML_DEPTH_MAX: usize = 6;
 

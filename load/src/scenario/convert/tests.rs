@@ -293,6 +293,23 @@ fn recorded_server_cannot_name_environment_variables() {
 }
 
 #[test]
+fn text_of_a_scenario_has_only_visible_characters() {
+    let body = json!({ "a b\u{202e}": ["\u{9b}2J\u{7f}\0\r\n\t", "'\"\\", "\"\\", "é👩‍🔬"], "": {} });
+    let binary = json!({ "mimeType": "application/x-protobuf", "text": "\u{8}\u{1}SECRET-1" });
+    let requests = [json_body(body.clone()), binary].map(|body| entry("POST http://h/", &[], body, 200, ""));
+    let (converted, scenario) = converted(&har(&requests));
+    let steps = &scenario["operations"][0]["steps"];
+    assert_eq!(
+        (&steps[0]["json"], &steps[1]["body"]),
+        (&body, &json!({ "file": "body.bin" }))
+    );
+    assert!(
+        !converted.toml.contains(['\u{202e}', '\u{9b}', '\r']),
+        "{converted:?}"
+    );
+}
+
+#[test]
 fn long_recording_stays_within_the_limits_of_a_scenario() {
     let command = |index| format!("curl h/{index}?key=k{index}\ncurl -X PUT h/{index}\n");
     let (converted, scenario) = converted(&(0..100).map(command).collect::<String>());

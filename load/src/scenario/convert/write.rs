@@ -1,17 +1,15 @@
-//! Groups recorded requests into a setup and operations, and writes them as a scenario.
-//!
-//! The login and the requests whose values it needs are the setup. Requests that change something stay in one operation
-//! and in order, because they may depend on each other through the server's state. So do requests that pass on a value.
+//! Writes the text of a scenario: names its captures, secrets and operations, and says what the user still has to do.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use toml::{Table, Value};
 
+use super::group::{is_login, is_logout, keep_needed_cookies, operations, setup};
 use super::links::{self, Links, Origin};
 use super::step::{self, StepText, Usage};
 use super::{Body, Converted, Field, Recorded};
-use crate::runs::secrets::{is_secret_name, redact};
-use crate::scenario::parse::{ENTRIES_MAX, STEPS_MAX};
+use crate::runs::secrets::redact;
+use crate::scenario::parse::ENTRIES_MAX;
 
 /// Shortest secret value that is recognised under other names. Shorter ones occur there by chance.
 const SECRET_BYTES_MIN: usize = 8;
@@ -55,10 +53,10 @@ pub(super) fn scenario(mut requests: Vec<Recorded>, name: &str, mut notes: Vec<S
             ),
         );
     }
-    let headers = (!headers.is_empty()).then(|| format!("headers = {}\n", Value::from(headers)));
+    let headers = (!headers.is_empty()).then(|| format!("headers = {}\n", inline(&headers.into())));
     blocks.insert(
         0,
-        format!("name = {}\n{}", Value::from(name), headers.unwrap_or_default()),
+        format!("name = {}\n{}", quoted(name), headers.unwrap_or_default()),
     );
     let toml = blocks.join("\n");
     let inputs = redact(&toml).names;
@@ -88,110 +86,6 @@ fn secret_values(requests: &[Recorded]) -> BTreeSet<String> {
         });
     }
     values
-}
-
-/// Returns true if a request sends a password.
-fn is_login(request: &Recorded) -> bool {
-    let mut has_password = false;
-    step::build(request, &mut |usage| {
-        let name = usage.name.to_ascii_lowercase();
-        has_password |= usage.is_secret && ["pass", "pw", "secret"].iter().any(|word| name.contains(word));
-        None
-    });
-    let route = request.route().to_ascii_lowercase().replace(['-', '_'], "");
-    let is_named = ["/login", "/signin"].iter().any(|end| route.ends_with(end));
-    !request.is_read() && (has_password || is_named)
-}
-
-fn is_logout(request: &Recorded) -> bool {
-    let route = request.route().to_ascii_lowercase().replace(['-', '_'], "");
-    (route.contains("/logout") || route.contains("/signout")) && !is_login(request)
-}
-
-/// Users get their own cookies. Of those of a browser, only a session that began before the recording has to be sent.
-fn keep_needed_cookies(requests: &mut [Recorded], has_login: bool) {
-    let is_session = |pair: &str| {
-        let name = pair
-            .split('=')
-            .next()
-            .unwrap_or_default()
-            .trim()
-            .to_ascii_lowercase();
-        is_secret_name(&name) || name.contains("sess") || name.ends_with("sid")
-    };
-    let first = requests
-        .iter()
-        .position(|request| request.headers.get("cookie").is_some());
-    let cookies = first.and_then(|first| requests[first].headers.get("cookie"));
-    let needed =
-        cookies.filter(|cookies| !has_login && first == Some(0) && cookies.split(';').any(is_session));
-    let needed = needed.map(str::to_owned);
-    for request in requests.iter_mut().filter(|request| request.response.is_some()) {
-        request
-            .headers
-            .0
-            .retain(|(name, _)| !name.eq_ignore_ascii_case("cookie"));
-        request
-            .headers
-            .0
-            .extend(needed.clone().map(|cookies| ("Cookie".to_owned(), cookies)));
-    }
-}
-
-/// Returns the indexes of the login, of the requests that return tokens, and of those whose values they need.
-fn setup(links: &[Links], login: Option<usize>) -> BTreeSet<usize> {
-    let all = links.iter().flatten();
-    let tokens = all
-        .filter(|((name, _), _)| name == "token")
-        .map(|(_, origin)| origin.request);
-    let mut setup: BTreeSet<usize> = tokens.chain(login).collect();
-    for (index, links) in links.iter().enumerate().rev() {
-        if setup.contains(&index) {
-            setup.extend(links.values().map(|origin| origin.request));
-        }
-    }
-    // A scenario needs an operation.
-    if setup.len() == links.len() || setup.len() > STEPS_MAX {
-        setup.clear();
-    }
-    setup
-}
-
-/// Returns the indexes of the requests of each operation.
-fn operations(requests: &[Recorded], links: &[Links], setup: &BTreeSet<usize>) -> Vec<Vec<usize>> {
-    // Each request points to an earlier one of its operation, and the first one to itself.
-    let mut earlier: Vec<usize> = (0..requests.len()).collect();
-    let first = |earlier: &[usize], mut index: usize| {
-        while earlier[index] != index {
-            index = earlier[index];
-        }
-        index
-    };
-    let others = || (0..requests.len()).filter(|index| !setup.contains(index));
-    let first_write = others().find(|index| !requests[*index].is_read());
-    for index in others() {
-        let is_redirect = |before: &usize| {
-            requests[*before]
-                .response
-                .as_ref()
-                .is_some_and(|it| it.headers.get("location").is_some())
-        };
-        let sources = links[index].values().map(|origin| origin.request);
-        let sources = sources.chain(first_write.filter(|_| !requests[index].is_read()));
-        for source in sources.chain(index.checked_sub(1).filter(is_redirect)) {
-            let [a, b] = [source, index].map(|index| first(&earlier, index));
-            if !setup.contains(&source) {
-                earlier[a.max(b)] = a.min(b);
-            }
-        }
-    }
-    let mut groups: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
-    others().for_each(|index| groups.entry(first(&earlier, index)).or_default().push(index));
-    groups
-        .values()
-        .flat_map(|group| group.chunks(STEPS_MAX))
-        .map(<[usize]>::to_vec)
-        .collect()
 }
 
 /// Returns what the user has to do before the scenario works.
@@ -361,7 +255,7 @@ impl Writer<'_> {
     fn blocks(&self, setup: &[Step], operations: &[Vec<Step>], notes: &mut Vec<String>) -> Vec<String> {
         let mut blocks: Vec<String> = setup.iter().map(|step| self.step("setup", step)).collect();
         let mut merged: Vec<(String, usize, String)> = Vec::new();
-        let mut left_out = 0;
+        let (mut left_out, mut routes) = (0, BTreeMap::new());
         for steps in operations {
             let texts: Vec<String> = steps
                 .iter()
@@ -382,10 +276,11 @@ impl Writer<'_> {
                     self.requests[*index].method,
                     step.path.split('?').next().unwrap_or_default()
                 );
-                let is_taken = merged.iter().any(|(name, ..)| *name == route);
+                let count = routes.entry(route.clone()).or_insert(0);
+                *count += 1;
                 merged.push((
-                    if is_taken {
-                        format!("{route} ({})", merged.len() + 1)
+                    if *count > 1 {
+                        format!("{route} ({count})")
                     } else {
                         route
                     },
@@ -402,7 +297,7 @@ impl Writer<'_> {
         for (name, weight, steps) in merged {
             blocks.push(format!(
                 "[[operations]]\nname = {}\nweight = {weight}\n\n{steps}",
-                Value::from(name)
+                quoted(&name)
             ));
         }
         blocks
@@ -436,7 +331,47 @@ impl Writer<'_> {
         let lines = keys
             .into_iter()
             .flatten()
-            .map(|(key, value): (&str, Value)| format!("{key} = {value}\n"));
+            .map(|(key, value): (&str, Value)| format!("{key} = {}\n", inline(&value)));
         format!("[[{table}]]\n{}", lines.collect::<String>())
     }
+}
+
+/// Returns a value as TOML in one line.
+fn inline(value: &Value) -> String {
+    let field = |(key, value): (&String, &Value)| {
+        let is_bare = !key.is_empty()
+            && key
+                .chars()
+                .all(|char| char.is_ascii_alphanumeric() || "_-".contains(char));
+        format!(
+            "{} = {}",
+            if is_bare { key.clone() } else { quoted(key) },
+            inline(value)
+        )
+    };
+    match value {
+        Value::String(text) => quoted(text),
+        Value::Array(items) => format!("[{}]", items.iter().map(inline).collect::<Vec<_>>().join(", ")),
+        Value::Table(fields) if !fields.is_empty() => {
+            format!(
+                "{{ {} }}",
+                fields.iter().map(field).collect::<Vec<_>>().join(", ")
+            )
+        }
+        other => other.to_string(),
+    }
+}
+
+/// Returns a TOML string with only visible characters, so that it can be read, and printed in a terminal unchanged.
+fn quoted(text: &str) -> String {
+    let is_invisible = |char: char| char.is_control() || char.escape_debug().len() > 2;
+    if text.contains(['"', '\\']) && !text.contains(|char| char == '\'' || is_invisible(char)) {
+        return format!("'{text}'");
+    }
+    let escaped = |char: char| match char {
+        '"' | '\\' | '\n' | '\r' | '\t' => char.escape_default().to_string(),
+        _ if is_invisible(char) => format!("\\U{:08X}", u32::from(char)),
+        _ => char.to_string(),
+    };
+    format!("\"{}\"", text.chars().map(escaped).collect::<String>())
 }
