@@ -115,7 +115,13 @@ pub async fn run(compare: &Compare, stop: &Stop, sink: &Sink) -> anyhow::Result<
         totals: Vec::new(),
         notes: Vec::new(),
     };
-    let measured = run.measure(began).await;
+    // The setup of many users could use up the time limit.
+    let preparation = began.elapsed();
+    run.prepared
+        .work
+        .set_up_threads(compare.options.users, run.threads, stop, sink)
+        .await?;
+    let measured = run.measure(Instant::now() - preparation).await;
     let api = run.meter.api().expect("a comparison has an API");
     let restored = run.placements.restore(api, sink).await;
     let layout = with_restore_error(measured, &restored)?;

@@ -77,6 +77,12 @@ pub async fn run(plan: &FaultPlan, stop: &Stop, sink: &Sink) -> anyhow::Result<F
         bail!("`{handler}` already has an injected fault ({fault}); end it with `cleave fault clear`");
     }
     let mut options = plan.options.clone();
+    // A login may take longer than a visitor waits during a fault.
+    prepare(&options)
+        .await?
+        .work
+        .set_up(options.users, stop, sink)
+        .await?;
     options.scenario.timeout = options.scenario.timeout.min(plan.visitor_timeout);
     let mut run = Run {
         plan,
@@ -88,7 +94,6 @@ pub async fn run(plan: &FaultPlan, stop: &Stop, sink: &Sink) -> anyhow::Result<F
         impacts: Vec::new(),
         notes: Vec::new(),
     };
-    run.prepared.work.set_up(options.users, stop, sink).await?;
     if !found.replicas.is_empty() {
         let note = "Every handler ran in one process only, without its replicas.";
         run.notes.push(note.to_owned());

@@ -109,26 +109,7 @@ pub async fn run(
     for index in 0..plan.threads {
         let (plan, stop, progress) = (plan.clone(), stop.clone(), progress.clone());
         let start_line = Arc::clone(&start_line);
-        let send = move || async move {
-            let sessions = plan.work.connect(user_numbers(&plan, index), &stop).await;
-            let recorder = Recorder::new(plan.work.scenario.operations.len());
-            let start = start_line.wait().await;
-            let window = start + plan.warmup..start + plan.warmup + plan.duration;
-            let records = Records {
-                recorder: Arc::new(Mutex::new(recorder.with_timeline(&window))),
-                progress,
-                window,
-            };
-            let sender = Sender {
-                plan,
-                index,
-                start,
-                stop,
-                records,
-                usage: None,
-            };
-            sender.run(sessions).await
-        };
+        let send = move || run_thread(plan, index, start_line, stop, progress);
         workers.spawn(WorkerThread::spawn(index, send)?.join());
     }
     let start = tokio::select! {
@@ -177,6 +158,34 @@ pub async fn run(
         due: due(plan, recorded),
         interrupted,
     })
+}
+
+/// Connects the users of one thread, waits for the other threads, and sends its arrivals.
+async fn run_thread(
+    plan: OpenLoopPlan,
+    index: usize,
+    start_line: Arc<StartLine>,
+    stop: Stop,
+    progress: Window,
+) -> anyhow::Result<Recorder> {
+    let sessions = plan.work.connect(user_numbers(&plan, index), &stop).await;
+    let recorder = Recorder::new(plan.work.scenario.operations.len());
+    let start = start_line.wait().await;
+    let window = start + plan.warmup..start + plan.warmup + plan.duration;
+    let records = Records {
+        recorder: Arc::new(Mutex::new(recorder.with_timeline(&window))),
+        progress,
+        window,
+    };
+    let sender = Sender {
+        plan,
+        index,
+        start,
+        stop,
+        records,
+        usage: None,
+    };
+    sender.run(sessions).await
 }
 
 /// Returns the arrivals of one thread, each with its due time and true if it is recorded. The warm-up has its own

@@ -134,6 +134,8 @@ async fn json_has_the_types_of_its_variables() {
         { path = "/", json = '{"n": "{n}", "none": null, "env": "{env:X}"}' }"#;
     let api = Api::start(&format!("{variables}{}", operation(steps))).await;
     let (mut ids, mut randoms, mut rows) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+    let uuid =
+        regex::Regex::new("^[0-9a-f]{8}-[0-9a-f]{4}-4[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}$").unwrap();
     for n in 5..45 {
         api.perform(n / 2 * 100).await.unwrap();
         let requests = api.take();
@@ -148,8 +150,6 @@ async fn json_has_the_types_of_its_variables() {
             body(&requests[1]),
             json!({ "n": n, "none": null, "env": "value of X" })
         );
-        let uuid = regex::Regex::new("^[0-9a-f]{8}-[0-9a-f]{4}-4[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}$")
-            .unwrap();
         assert!(
             uuid.is_match(id.as_str().unwrap()) && ids.insert(id.to_string()),
             "{id}"

@@ -284,7 +284,7 @@ async fn send(args: &LoadArgs, scenario: Scenario, baseline: Option<Baseline>) -
     if let Err(error) = write(args, &report) {
         return fail(FAILED, &format!("{error:#}"));
     }
-    let is_saved = describe_saving(args, saved);
+    let is_saved = describe_saving(args, &report, saved);
     // The traces of a demo shop end with it.
     let has_traces = report.has_traces() && !args.shop.demo;
     if !args.is_json_shown() && !args.progress.is_json() && has_traces {
@@ -308,11 +308,13 @@ async fn send(args: &LoadArgs, scenario: Scenario, baseline: Option<Baseline>) -
 }
 
 /// Prints if the run was stored. Returns false if it was not although the user asked for it.
-fn describe_saving(args: &LoadArgs, saved: Result<Option<u32>, Error>) -> bool {
+fn describe_saving(args: &LoadArgs, report: &Report, saved: Result<Option<u32>, Error>) -> bool {
+    let needs_file = report.plan.as_ref().is_some_and(|plan| !plan.secrets.is_empty());
+    let option = if needs_file { " --scenario FILE" } else { "" };
     match saved {
         Ok(Some(id)) if args.progress.report_stored(id) => {}
         Ok(Some(id)) if !args.is_json_shown() => eprint_line(&format!(
-            "stored as run {id}; `cleave load repeat {id}` repeats it"
+            "stored as run {id}; `cleave load repeat {id}{option}` repeats it"
         )),
         Ok(_) => {}
         Err(error) => {

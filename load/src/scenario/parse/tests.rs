@@ -84,86 +84,89 @@ name = "two"
     assert_eq!(found.len(), expected.len(), "{found:#?}");
 }
 
+/// A variable, keys of a step, and the line and a part of the problem.
+const MISTAKES: &[(&str, &str, usize, &str)] = &[
+    (
+        "a = { csv = 'bad.csv' }",
+        "json = '{a.b}'",
+        2,
+        "`bad.csv`, line 2: the row has 1 of the 2 columns",
+    ),
+    (
+        "a = { csv = 'a.csv' }",
+        "json = ['{a.n:number}']",
+        7,
+        "`a.csv`, line 3: a value of `a.n` is not a number",
+    ),
+    (
+        "a = { csv = 'a.csv' }",
+        "body = '{a.usr}'",
+        7,
+        "did you mean `a.user`?",
+    ),
+    (
+        "a = 'env:A'",
+        "body = '{a}'",
+        2,
+        "cannot read the environment variable `A`: it is not set",
+    ),
+    ("a = 'hunter2'", "", 2, "must be \"env:NAME\", or a table"),
+    ("a = { random = [5, 1] }", "", 2, "such as `[1, 10]`"),
+    ("a = { counter = -1 }", "", 2, "the first number"),
+    ("a = { uuid = true, counter = 1 }", "", 2, "exactly one of"),
+    (
+        "a = { uuid = true }",
+        "capture = { a = { regex = 'x' } }",
+        7,
+        "choose another name",
+    ),
+    (
+        "a = { uuid = true }",
+        "body = '{a:number}'",
+        7,
+        "whole string in `json`",
+    ),
+    ("", "body = { file = 'x' }", 7, "cannot read `x`: no such file"),
+    ("", "body = '{\"password\": \"hunter2\"}'", 7, "use `json`"),
+    ("", "body = 'hunter2{'", 7, "write `{{`"),
+    ("", "json = '{\"a\": {n}}'", 7, "put variables in quotes"),
+    ("", "json = { a = inf }", 7, "write it as a string"),
+    ("", "json = {}\nbody = ''", 7, "both `json` and `body`"),
+    ("", "method = 'post'", 7, "did you mean `POST`?"),
+    ("", "headers = { 'a b' = '1' }", 7, "letters, digits and hyphens"),
+    ("", "headers = { a = \"hunter2\\n\" }", 7, "line break"),
+    ("", "headers = { Content-Length = 3 }", 7, "follows from the body"),
+    (
+        "",
+        "check = { '$.data.items[0]' = 1 }",
+        7,
+        "write `\"/data/items/0\"`",
+    ),
+    ("", "capture = { a = '/token' }", 7, "{ json = "),
+    ("", "capture = { a = { regex = '(' } }", 7, "unclosed group"),
+    (
+        "",
+        "contains = 'a'\nheaders = { Accept-Encoding = 'gzip' }",
+        5,
+        "compressed",
+    ),
+    (
+        "",
+        "capture = { a = { regex = 'x' } }\n[[operations]]\nname = 'y'\nsteps = [{ path = '/{a}' }]",
+        10,
+        "capture it in `setup`",
+    ),
+    (
+        "",
+        "capture = { token = { regex = 'x' } }\n[headers]\na = '{tokn}'",
+        9,
+        "did you mean `token`?",
+    ),
+];
+
 #[test]
 fn each_mistake_gives_one_problem_with_line_and_remedy() {
-    for (variables, step, line, expected) in [
-        (
-            "a = { csv = 'bad.csv' }",
-            "json = '{a.b}'",
-            2,
-            "`bad.csv`, line 2: the row has 1 of the 2 columns",
-        ),
-        (
-            "a = { csv = 'a.csv' }",
-            "json = ['{a.n:number}']",
-            7,
-            "`a.csv`, line 3: a value of `a.n` is not a number",
-        ),
-        (
-            "a = { csv = 'a.csv' }",
-            "body = '{a.usr}'",
-            7,
-            "did you mean `a.user`?",
-        ),
-        (
-            "a = 'env:A'",
-            "body = '{a}'",
-            2,
-            "cannot read the environment variable `A`: it is not set",
-        ),
-        ("a = 'hunter2'", "", 2, "must be \"env:NAME\", or a table"),
-        ("a = { random = [5, 1] }", "", 2, "such as `[1, 10]`"),
-        ("a = { counter = -1 }", "", 2, "the first number"),
-        ("a = { uuid = true, counter = 1 }", "", 2, "exactly one of"),
-        (
-            "a = { uuid = true }",
-            "capture = { a = { regex = 'x' } }",
-            7,
-            "choose another name",
-        ),
-        (
-            "a = { uuid = true }",
-            "body = '{a:number}'",
-            7,
-            "whole string in `json`",
-        ),
-        ("", "body = { file = 'x' }", 7, "cannot read `x`: no such file"),
-        ("", "body = '{\"password\": \"hunter2\"}'", 7, "use `json`"),
-        ("", "body = 'hunter2{'", 7, "write `{{`"),
-        ("", "json = '{\"a\": {n}}'", 7, "put variables in quotes"),
-        ("", "json = { a = inf }", 7, "write it as a string"),
-        ("", "json = {}\nbody = ''", 7, "both `json` and `body`"),
-        ("", "method = 'post'", 7, "did you mean `POST`?"),
-        ("", "headers = { 'a b' = '1' }", 7, "letters, digits and hyphens"),
-        ("", "headers = { a = \"hunter2\\n\" }", 7, "line break"),
-        ("", "headers = { Content-Length = 3 }", 7, "follows from the body"),
-        (
-            "",
-            "check = { '$.data.items[0]' = 1 }",
-            7,
-            "write `\"/data/items/0\"`",
-        ),
-        ("", "capture = { a = '/token' }", 7, "{ json = "),
-        ("", "capture = { a = { regex = '(' } }", 7, "unclosed group"),
-        (
-            "",
-            "contains = 'a'\nheaders = { Accept-Encoding = 'gzip' }",
-            5,
-            "compressed",
-        ),
-        (
-            "",
-            "capture = { a = { regex = 'x' } }\n[[operations]]\nname = 'y'\nsteps = [{ path = '/{a}' }]",
-            10,
-            "capture it in `setup`",
-        ),
-        (
-            "",
-            "capture = { token = { regex = 'x' } }\n[headers]\na = '{tokn}'",
-            9,
-            "did you mean `token`?",
-        ),
-    ] {
+    for &(variables, step, line, expected) in MISTAKES {
         let text = format!(
             "[variables]\n{variables}\n[[operations]]\nname = 'x'\n[[operations.steps]]\npath = '/'\n{step}\n"
         );
