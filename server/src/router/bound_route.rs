@@ -9,8 +9,9 @@ use std::time::Instant;
 use arc_swap::ArcSwapOption;
 use protocol::{FunctionPath, HandlerName, SpanStatus};
 
+use super::spans::{SpanFields, failed_status};
 use super::table::{Route, RouteTable};
-use super::{Router, SpanFields, edge_record, failed_status, validate};
+use super::{Router, edge_record, validate};
 use crate::dispatch::{Call, Dispatch, ReplyFuture, boxed_in_place};
 
 /// Dispatches the calls of one caller to one function.

@@ -12,8 +12,9 @@ use protocol::span::Value;
 use protocol::{CallError, ErrorCode};
 
 use super::bound_route::BoundRoute;
+use super::spans::failed_status;
 use super::table::Route;
-use super::{Attempt, AttemptResult, Router, failed_status};
+use super::{Attempt, AttemptResult, Router};
 use crate::dispatch::{Call, Reply};
 use crate::faults::{ActiveFault, Place};
 use crate::telemetry::fields;

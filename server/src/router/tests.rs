@@ -7,12 +7,14 @@ use parking_lot::Mutex;
 use bytes::Bytes;
 use protocol::api::faults::{Fault, HandlerFault};
 use protocol::control::{EdgeTimeout, HandlerRoute, InterfaceRoute, Limits, Routes};
-use protocol::{CalleeStages, FunctionPath, InterfaceName, NodeName, Span, TraceContext, TraceId};
+use protocol::span::{Stages, Value};
+use protocol::{CalleeStages, FunctionPath, InterfaceName, NodeName, Span, SpanKind, TraceContext, TraceId};
 use tokio::sync::mpsc;
 
 use super::*;
 use crate::clock::Clock;
 use crate::dispatch::Dispatcher;
+use crate::telemetry::fields;
 
 const WATCHDOG: Duration = Duration::from_secs(60);
 const EMAIL: &str = "shop:email/email@0.1.0";

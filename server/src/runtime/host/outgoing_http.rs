@@ -1,4 +1,4 @@
-//! `wasi:http/outgoing-handler`: requests to the hosts that the handler was granted, over HTTP and HTTPS.
+//! `wasi:http/outgoing-handler`: requests to other handlers, and over HTTP and HTTPS to the hosts that were granted.
 //!
 //! - A request and its connection end at the deadline of the call that sent it, which moves while the call streams a
 //!   body. There is one connection per request.
@@ -8,25 +8,23 @@
 //! - A request to another handler uses the router instead of a connection, see `to_handler.rs`.
 
 mod connect;
+mod limits;
 mod tls;
 mod to_handler;
+mod to_host;
 
 use std::collections::HashSet;
 use std::fmt;
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use futures_util::FutureExt as _;
-use futures_util::future::{BoxFuture, FusedFuture as _};
+use futures_util::future::BoxFuture;
 use http::Uri;
 use http::uri::Scheme;
-use http_body_util::BodyExt as _;
-use protocol::{HandlerName, HostGrant, TraceContext};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use protocol::{HandlerName, TraceContext};
+use tokio::sync::Semaphore;
 use wasmtime::StoreContextMut;
 use wasmtime::component::{Linker, Resource};
 use wasmtime_wasi_http::p2::bindings::LinkOptions;
@@ -44,9 +42,10 @@ use crate::runtime::settings::Settings;
 use crate::runtime::store_state::{CallContext, MovingDeadline, StoreState};
 use crate::telemetry::Recorder;
 
-use connect::{Connection, connect};
+use limits::RequestLimits;
 pub(crate) use tls::TlsClient;
 use to_handler::HandlerRequest;
+use to_host::HostRequest;
 
 /// The maximum number of concurrent requests of one instance. Each one to a host has its own connection.
 const REQUESTS_MAX: usize = 16;
@@ -299,87 +298,6 @@ impl WasiHttpHooks for OutgoingHttp {
     }
 }
 
-/// The limits of one request.
-struct RequestLimits {
-    permit: OwnedSemaphorePermit,
-    deadline: MovingDeadline,
-    /// The timeouts that the guest set.
-    connect: Duration,
-    first_byte: Duration,
-    between_bytes: Option<Duration>,
-}
-
-impl RequestLimits {
-    /// Waits for a step of the request. Returns `None` after the guest's own timeout or the call's deadline.
-    async fn complete_within<F: Future>(&self, timeout: Duration, step: F) -> Option<F::Output> {
-        tokio::select! {
-            biased;
-            output = step => Some(output),
-            () = self.deadline.passed() => None,
-            () = tokio::time::sleep(timeout) => None,
-        }
-    }
-
-    /// Applies the guest's timeout between two frames to the body of a response.
-    fn limit_pauses(&self, body: WasiBody) -> WasiBody {
-        match self.between_bytes {
-            Some(between) => StallTimeoutBody::new(body, between).boxed_unsync(),
-            None => body,
-        }
-    }
-}
-
-/// A request to another host that passed the checks.
-struct HostRequest {
-    grant: HostGrant,
-    host: String,
-    port: u16,
-    /// The settings with the TLS client. `None` for a plain connection.
-    settings: Option<Arc<Settings>>,
-    limits: RequestLimits,
-}
-
-impl HostRequest {
-    async fn send(self, request: http::Request<WasiBody>) -> Result<ResponseWithIo, RequestError> {
-        let tls = self.settings.as_ref().map(|settings| settings.tls());
-        let connecting = connect(&self.grant, (&self.host, self.port), tls);
-        let limits = self.limits;
-        let connected = limits.complete_within(limits.connect, connecting).await;
-        let Connection { sender, driver } = connected.ok_or(Error::ConnectionTimeout)??;
-        let answer = sender.send(request);
-        let mut driver = driver.fuse();
-        let answered = async {
-            tokio::pin!(answer);
-            // The response arrives through the connection, so the first of the two to end determines the result.
-            tokio::select! {
-                biased;
-                answer = &mut answer => answer,
-                ended = &mut driver => match ended {
-                    Ok(()) => answer.await,
-                    Err(error) => Err(error.into()),
-                },
-            }
-        };
-        let answered = limits.complete_within(limits.first_byte, answered).await;
-        let response = answered.ok_or(Error::HttpResponseTimeout)??;
-        let response = response.map(|body| limits.limit_pauses(body.map_err(Error::from).boxed_unsync()));
-        let RequestLimits { deadline, permit, .. } = limits;
-        let rest = async move {
-            let _permit = permit;
-            if driver.is_terminated() {
-                return Ok(());
-            }
-            tokio::select! {
-                biased;
-                ended = driver => ended.map_err(Error::from),
-                // The call has ended, so nothing reads the rest of the response.
-                () = deadline.passed() => Ok(()),
-            }
-        };
-        Ok((response, Box::new(rest)))
-    }
-}
-
 /// A failed request: the error for the guest, and the reason for people, if that says more.
 #[derive(Debug)]
 pub(super) struct RequestError {
@@ -415,56 +333,3 @@ impl From<hyper::Error> for RequestError {
         Error::Hyper(error).into()
     }
 }
-
-/// The body of a response, with the guest's timeout between two frames.
-struct StallTimeoutBody {
-    body: WasiBody,
-    between: Duration,
-    /// Set while the body waits for the next frame.
-    timer: Option<Pin<Box<tokio::time::Sleep>>>,
-}
-
-impl StallTimeoutBody {
-    fn new(body: WasiBody, between: Duration) -> Self {
-        Self {
-            body,
-            between,
-            timer: None,
-        }
-    }
-}
-
-impl http_body::Body for StallTimeoutBody {
-    type Data = bytes::Bytes;
-    type Error = Error;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-    ) -> Poll<Option<Result<http_body::Frame<bytes::Bytes>, Error>>> {
-        let polled = Pin::new(&mut self.body).poll_frame(context);
-        if polled.is_ready() {
-            self.timer = None;
-            return polled;
-        }
-        let between = self.between;
-        let timer = self
-            .timer
-            .get_or_insert_with(|| Box::pin(tokio::time::sleep(between)));
-        timer
-            .as_mut()
-            .poll(context)
-            .map(|()| Some(Err(Error::ConnectionReadTimeout)))
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
-    }
-
-    fn size_hint(&self) -> http_body::SizeHint {
-        self.body.size_hint()
-    }
-}
-
-#[cfg(test)]
-mod tests;

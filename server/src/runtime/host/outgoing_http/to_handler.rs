@@ -17,7 +17,8 @@ use protocol::{CallError, ErrorCode, Grants, HandlerName, TraceContext};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use wasmtime_wasi_http::{Error, WasiBody};
 
-use super::{RequestError, RequestLimits, ResponseWithIo, is_https, port};
+use super::limits::RequestLimits;
+use super::{RequestError, ResponseWithIo, is_https, port};
 use crate::dispatch::{BodyError, BodyStream, Call, Dispatcher, Progress, Reply};
 use crate::runtime::request_body::request_body;
 use crate::telemetry::OpenSpan;

@@ -1,7 +1,7 @@
 //! Tests of single requests, with servers on this machine.
 
 use std::net::SocketAddr;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use http_body_util::Full;
@@ -16,10 +16,11 @@ use rcgen::{
 use rustls::ServerConfig;
 use rustls::pki_types::PrivateKeyDer;
 use tokio::net::TcpListener;
+use tokio::sync::Semaphore;
 use tokio_rustls::TlsAcceptor;
 
-use super::tls::{HTTP_1_1, HTTP_2};
 use super::*;
+use crate::runtime::host::outgoing_http::tls::{HTTP_1_1, HTTP_2};
 use crate::shutdown::Tasks;
 
 const WATCHDOG: Duration = Duration::from_secs(60);
@@ -152,25 +153,4 @@ async fn invalid_certificates_are_refused_with_a_reason() {
         assert!(refused.to_string().contains(reason), "{refused}");
     }
     tasks.cancel();
-}
-
-#[tokio::test(start_paused = true)]
-async fn stalled_body_times_out() {
-    let (sender, receiver) = tokio::sync::mpsc::channel::<Result<http_body::Frame<Bytes>, Error>>(1);
-    let frames = futures_util::stream::unfold(receiver, async |mut receiver| {
-        receiver.recv().await.map(|frame| (frame, receiver))
-    });
-    let body = http_body_util::StreamBody::new(Box::pin(frames)).boxed_unsync();
-    let mut body = StallTimeoutBody::new(body, Duration::from_secs(2));
-    for _ in 0..3 {
-        let sending = async {
-            tokio::time::sleep(Duration::from_secs(1)).await;
-            let frame = http_body::Frame::data(Bytes::from_static(b"x"));
-            sender.send(Ok(frame)).await.unwrap();
-        };
-        let (frame, ()) = tokio::join!(body.frame(), sending);
-        assert!(frame.unwrap().is_ok());
-    }
-    let stalled = body.frame().await.unwrap();
-    assert!(matches!(stalled, Err(Error::ConnectionReadTimeout)));
 }
