@@ -114,7 +114,7 @@ async fn count_calls(api: &mut Api, traces: &[TraceId], deadline: Instant) -> Op
     for id in traces {
         let trace = api.complete_trace(*id, deadline).await?;
         for span in trace.spans.iter().map(|row| &row.span) {
-            if matches!(span.kind, SpanKind::Client | SpanKind::Producer)
+            if span.kind == SpanKind::Client
                 && let Some(callee) = &span.peer
             {
                 *edges.entry((span.handler.clone(), callee.clone())).or_default() += 1;

@@ -6,6 +6,7 @@
 
 mod description;
 
+use protocol::HandlerName;
 use serde::{Deserialize, Serialize};
 
 use super::calls::OperationCalls;
@@ -319,6 +320,8 @@ fn calls(earlier: &[OperationCalls], run: &[OperationCalls]) -> (Vec<CallsDiff>,
             .iter()
             .chain(&now.edges)
             .map(|edge| (edge.caller.as_str(), edge.callee.as_str()))
+            // Some stored runs count each message once more, as a call from `queue` to its sender.
+            .filter(|(caller, _)| *caller != HandlerName::queue().as_str())
             .collect();
         edges.sort_unstable();
         edges.dedup();
