@@ -23,6 +23,7 @@ use crate::api::Api;
 use crate::format::plural;
 use crate::placement::{PlacementSwitch, with_restore_error};
 use crate::progress::{Event, Sink};
+use crate::report::warnings::busy_machine;
 use crate::run::{Options, Prepared, prepare};
 use crate::scenario::Scenario;
 use crate::stop::Stop;
@@ -305,6 +306,8 @@ impl Run<'_> {
         let options = &self.plan.options;
         FaultReport {
             schema: crate::report::SCHEMA,
+            // The CPU time of killed processes is lost, so that of other processes is unknown.
+            warnings: Vec::from_iter(busy_machine(&self.prepared.machine, None)),
             scenario: options.scenario.name.clone(),
             target: options.target.clone(),
             rate_per_s: self.plan.rate_per_s,

@@ -10,6 +10,7 @@ use super::report::FaultReport;
 use super::{FaultKind, MODES};
 use crate::document::{Cell, Document, Section, Table, Tone};
 use crate::format;
+use crate::report::warnings::{headline, texts};
 
 pub(super) fn describe(report: &FaultReport) -> Document {
     let kinds: Vec<FaultKind> = FaultKind::ALL
@@ -24,7 +25,8 @@ pub(super) fn describe(report: &FaultReport) -> Document {
         .iter()
         .flat_map(|kind| MODES.map(|mode| sentence(*kind, mode, &impacts(report, *kind, mode))));
     Document {
-        title: title(report, &kinds),
+        title: headline(title(report, &kinds), &report.warnings),
+        warnings: texts(&report.warnings),
         details: details(report),
         summary: sentences.flatten().collect(),
         sections,
@@ -187,6 +189,7 @@ mod tests {
 
     fn report(impacts: Vec<Impact>) -> FaultReport {
         FaultReport {
+            warnings: Vec::new(),
             schema: crate::report::SCHEMA,
             scenario: "shop".to_owned(),
             target: "http://127.0.0.1:8080".to_owned(),
@@ -234,5 +237,30 @@ mod tests {
         let is_row = |line: &str| line.split_whitespace().eq(["cart", "nothing", "—"]);
         assert!(text.lines().any(is_row), "{text}");
         assert!(report.to_json().contains("\"fault\": \"slow\""));
+    }
+
+    #[test]
+    fn busy_machine_stands_below_the_headline() {
+        let mut report = report(Vec::new());
+        let machine = crate::machine::Machine {
+            cores: 2,
+            load_average_before: Some(18.9),
+            same_host: true,
+            ..Default::default()
+        };
+        report
+            .warnings
+            .extend(crate::report::warnings::busy_machine(&machine, None));
+        let document = describe(&report);
+        assert!(
+            document.title.ends_with("This run is not reliable."),
+            "{}",
+            document.title
+        );
+        assert!(
+            document.warnings[0].contains("18.9 on 2 cores"),
+            "{:?}",
+            document.warnings
+        );
     }
 }

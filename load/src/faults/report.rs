@@ -1,5 +1,6 @@
 //! The result of a comparison of placements under faults, as JSON (schema 1) or as a document.
 
+use protocol::api::load_tests::LoadWarning;
 use serde::Serialize;
 
 use super::description::describe;
@@ -13,6 +14,8 @@ use crate::report::indented_json;
 pub struct FaultReport {
     /// Version of the JSON schema, [`crate::report::SCHEMA`].
     pub schema: u32,
+    /// Reasons to distrust the run.
+    pub warnings: Vec<LoadWarning>,
     /// Name of the scenario.
     pub scenario: String,
     /// URL of the target.

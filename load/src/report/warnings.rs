@@ -91,6 +91,11 @@ pub(crate) fn headline(result: String, warnings: &[LoadWarning]) -> String {
     }
 }
 
+/// Returns the sentences that stand below a headline.
+pub(crate) fn texts(warnings: &[LoadWarning]) -> Vec<String> {
+    warnings.iter().map(|warning| warning.text.clone()).collect()
+}
+
 fn overload(report: &Report, placement: &PlacementResult) -> Option<String> {
     let saturated = || {
         cores::is_saturated(report, placement.cores)

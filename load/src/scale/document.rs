@@ -4,7 +4,7 @@ use super::cpu_usage::HOME;
 use super::{DedicatedCores, ScaleComparison, ScaleReport, VARIANTS, Variant, VariantResult};
 use crate::document::{Cell, Document, Section, Table, Tone};
 use crate::format::{percent, plural, significant, size};
-use crate::report::warnings::headline;
+use crate::report::warnings::{headline, texts};
 
 /// Largest number of rows in the table of CPU time.
 const SHARES_MAX: usize = 12;
@@ -21,11 +21,7 @@ pub(super) fn describe(report: &ScaleReport) -> Document {
     }
     Document {
         title: headline(title(report), &report.warnings),
-        warnings: report
-            .warnings
-            .iter()
-            .map(|warning| warning.text.clone())
-            .collect(),
+        warnings: texts(&report.warnings),
         details: details(report),
         summary: summary(report),
         sections,
