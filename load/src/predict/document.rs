@@ -1,10 +1,12 @@
 //! Describes a prediction for people.
 
+use std::cmp::Reverse;
+
 use super::costs::Basis;
 use super::report::{EdgeRow, Measured, Report, Row};
 use crate::document::{Cell, Document, Section, Table, Tone};
 use crate::format::{count, duration, duration_f64, significant};
-use crate::report::warnings::headline;
+use crate::report::warnings::{headline, texts};
 
 /// Largest errors of a median and a 99th percentile that count as accurate.
 const ERRORS_MAX: (f64, f64) = (0.15, 0.30);
@@ -17,19 +19,35 @@ const UNKNOWN: &str = "unknown";
 pub fn describe(report: &Report) -> Document {
     let total = &report.total;
     let is_measured = total.measured.is_some();
+    let mut affected: Vec<&Row> = report.operations.iter().filter(|row| row.is_affected).collect();
+    affected.sort_by_key(|row| Reverse(row.predicted.p50.abs_diff(row.current.p50)));
+    // The median of all requests hides a change that only some of them have.
+    let is_partial = affected.len() < report.operations.len();
+    let (subject, lead) = match affected.first() {
+        Some(row) if is_partial => (row.name.as_str(), *row),
+        _ => ("a request", total),
+    };
     let mut summary = vec![format!(
-        "The predicted p99 is {}; {} was measured in the current placement.",
-        duration(total.predicted.p99),
-        duration(total.current.p99)
+        "Its predicted p99 is {}; {} was measured in the current placement.",
+        duration(lead.predicted.p99),
+        duration(lead.current.p99)
     )];
-    summary.push(match &total.measured {
+    summary.extend(is_partial.then(|| affected_sentence(&affected, total)));
+    summary.push(match &lead.measured {
         Some(measured) => measured_sentence(measured),
+        None if is_measured => "No such request was measured in the predicted placement.".to_owned(),
         None if report.interrupted => {
             "The run was stopped, so the predicted placement was not measured completely.".to_owned()
         }
         None => "The predicted placement was not measured; `--run` does that.".to_owned(),
     });
-    let operations = report.operations.iter().take(ROWS_MAX).chain([total]);
+    let others = report.operations.iter().filter(|row| !row.is_affected);
+    let operations = affected
+        .iter()
+        .copied()
+        .chain(others)
+        .take(ROWS_MAX)
+        .chain([total]);
     let mut requests = requests_table(is_measured);
     operations.for_each(|row| requests.row(cells(row, is_measured)));
     let mut sections = vec![Section::with_table("Requests", requests)];
@@ -47,23 +65,28 @@ pub fn describe(report: &Report) -> Document {
         sections.push(Section::with_paragraphs("Accuracy", notes));
     }
     let result = format!(
-        "{}: a request takes {} instead of {} (p50, predicted)",
+        "{}: {subject} takes {} instead of {} (p50, predicted)",
         report.to,
-        duration(total.predicted.p50),
-        duration(total.current.p50)
+        duration(lead.predicted.p50),
+        duration(lead.current.p50)
     );
     Document {
         title: headline(result, &report.warnings),
-        warnings: report
-            .warnings
-            .iter()
-            .map(|warning| warning.text.clone())
-            .collect(),
+        warnings: texts(&report.warnings),
         details: details(report),
         summary,
         sections,
         ..Document::default()
     }
+}
+
+fn affected_sentence(affected: &[&Row], total: &Row) -> String {
+    let requests: usize = affected.iter().map(|row| row.count).sum();
+    format!(
+        "The placement affects the calls of {} of the {} stored requests.",
+        count(requests as u64),
+        count(total.count as u64)
+    )
 }
 
 fn details(report: &Report) -> String {
@@ -222,6 +245,7 @@ mod tests {
         let row = |name: &str| Row {
             name: name.to_owned(),
             count: 1_000,
+            is_affected: true,
             current: quantiles(4, 10),
             predicted: quantiles(5, 12),
             measured,
@@ -247,6 +271,23 @@ mod tests {
             notes: vec!["1,000 requests".to_owned()],
             interrupted: false,
         }
+    }
+
+    #[test]
+    fn headline_is_about_the_requests_that_change() {
+        let mut report = report(None);
+        let mut rare = report.operations[0].clone();
+        (rare.name, rare.count, rare.predicted.p50) = ("POST /checkout".to_owned(), 50, 9_000_000);
+        report.operations[0].is_affected = false;
+        report.operations.push(rare);
+        let document = describe(&report);
+        let title = "groups [checkout]: POST /checkout takes 9.00 ms instead of 4.00 ms (p50, predicted)";
+        assert_eq!(document.title, title);
+        assert!(
+            document.summary[1].contains("50 of the 1,000"),
+            "{:?}",
+            document.summary
+        );
     }
 
     #[test]

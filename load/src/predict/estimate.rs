@@ -62,6 +62,7 @@ pub struct Estimate {
 struct Durations {
     current: Vec<f64>,
     predicted: Vec<f64>,
+    is_affected: bool,
 }
 
 /// Durations of calls, and their current and predicted route. Several handlers can serve one interface, so an edge is
@@ -100,6 +101,8 @@ impl<'i> Input<'i> {
             let operation = operations.entry(names.operation(&request.name)).or_default();
             operation.current.push(duration);
             total.current.push(duration);
+            operation.is_affected |= changes.iter().any(Change::has_other_route);
+            total.is_affected |= operation.is_affected;
             let mut replay = |request: &Request, changes: &[Change<'i>]| {
                 let replays: Vec<Replay> = self.replays(request, index, changes, usage).collect();
                 for (at, change) in changes.iter().enumerate() {
@@ -108,6 +111,7 @@ impl<'i> Input<'i> {
                         .entry((&call.edge, &call.callee))
                         .or_insert_with(|| (Durations::default(), from, to));
                     durations.current.push(call.duration_ns as f64);
+                    durations.is_affected |= change.has_other_route();
                     durations
                         .predicted
                         .extend(replays.iter().map(|replay| replay.calls[at]));
@@ -205,6 +209,10 @@ impl Change<'_> {
         (costs.draw(self.idle, draw, index) as f64 - old as f64) * slowdown + emulated
     }
 
+    fn has_other_route(&self) -> bool {
+        self.from != self.to
+    }
+
     /// Returns true if no stored call went to a process that had been idle for as long.
     fn is_uncertain(&self) -> bool {
         let stored = self.costs.filter(|costs| costs.basis == Basis::Calls);
@@ -217,6 +225,7 @@ impl Durations {
         Row {
             name: name.to_owned(),
             count: self.current.len(),
+            is_affected: self.is_affected,
             current: Quantiles::from_durations(&mut self.current),
             predicted: Quantiles::from_durations(&mut self.predicted),
             measured: None,

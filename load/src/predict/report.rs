@@ -52,6 +52,9 @@ pub struct Row {
     pub name: String,
     /// Number of requests or calls behind the prediction.
     pub count: usize,
+    /// True if some of them have a call whose transport or delay would change.
+    #[serde(rename = "affected")]
+    pub is_affected: bool,
     /// Measured latency in the current placement.
     #[serde(rename = "current_ns")]
     pub current: Quantiles,

@@ -72,6 +72,8 @@ fn only_calls_between_processes_get_the_cost_of_their_transport() {
     assert_eq!(estimate.total.current.p50, 1_000_000);
     assert_eq!(estimate.total.predicted.p50, 1_000_000 + QUIC_NS - 10_000);
     let edges = &estimate.edges;
+    let affected = [&estimate.operations[0], &edges[0].row, &edges[1].row].map(|row| row.is_affected);
+    assert_eq!(affected, [true, true, false]);
     assert_eq!(
         (edges[0].transport, edges[0].predicted_transport),
         ("direct", "quic")
