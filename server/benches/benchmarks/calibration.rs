@@ -134,6 +134,7 @@ fn compare(executor: &Runtime, shop: &Process, block: Duration, seed: u64) -> Re
         }],
         rate_limits: vec![None; SIDES.len()],
         slo: None,
+        focus: None,
         rounds: ROUNDS,
         block_ns: block.as_nanos() as u64,
         switch_warmup_ns: timing.switch_warmup.as_nanos() as u64,

@@ -32,10 +32,12 @@ pub(super) enum Route {
 #[derive(Debug, Clone, Default)]
 pub(super) struct Curve(Vec<[Point; 4]>);
 
+/// The lines at one side of a handler: their order, the edge, and the end of it.
+type LinesOfSide = Vec<(f64, usize, usize)>;
+
 /// Draws the edges along the routes of the scene.
 pub(super) fn draw(scene: &Scene, edges: &[(usize, usize)]) -> Vec<Curve> {
-    // The lines at each side of a handler: their order, the edge, and the end of it.
-    let mut sides: BTreeMap<(usize, bool), Vec<(f64, usize, usize)>> = BTreeMap::new();
+    let mut sides: BTreeMap<(usize, bool), LinesOfSide> = BTreeMap::new();
     for (at, (&(from, to), route)) in edges.iter().zip(&scene.routes).enumerate() {
         for (end, (own, other)) in [(from, to), (to, from)].into_iter().enumerate() {
             let (is_right, order) = route.direction(scene.handlers[own], scene.handlers[other]);

@@ -194,11 +194,10 @@ impl<'a> Plan<'a> {
 
     /// Returns the route of each edge. `left` returns the left side of a column.
     fn routes(&self, centers: &[f64], left: impl Fn(usize) -> f64) -> Vec<Route> {
-        let edges = self.input.edges.iter().zip(&self.tracks).enumerate();
-        let route = |(at, (&(from, to), track)): (usize, (_, &Option<(usize, RangeInclusive<usize>)>))| {
+        let route = |(at, &(from, to)): (usize, &(usize, usize))| {
             let column = self.columns[from];
             let distance = TURN_MIN + (at % TURNS.0) as f64 * TURNS.1;
-            match track {
+            match &self.tracks[at] {
                 Some((leaf, passed)) => Route::Track {
                     left: left(*passed.start()) - STRAIGHT,
                     right: left(*passed.end()) + HANDLER_WIDTH + STRAIGHT,
@@ -209,6 +208,6 @@ impl<'a> Plan<'a> {
                 None => Route::Turn(left(column) + HANDLER_WIDTH + distance),
             }
         };
-        edges.map(route).collect()
+        self.input.edges.iter().enumerate().map(route).collect()
     }
 }

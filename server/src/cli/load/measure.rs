@@ -69,7 +69,7 @@ async fn send_load(args: &LoadArgs, options: Options, stop: &Stop) -> anyhow::Re
         slo: args.slo.clone(),
         budget: args
             .duration
-            .unwrap_or(match (args.find_knee, args.split.has_focus()) {
+            .unwrap_or_else(|| match (args.find_knee, args.split.has_focus()) {
                 (true, _) => KNEE_DURATION,
                 (false, true) => FOCUS_DURATION,
                 (false, false) => COMPARE_DURATION,

@@ -54,7 +54,7 @@ impl ScenarioArgs {
             .from
             .file_stem()
             .filter(|_| !is_piped)
-            .map_or("recorded".into(), |stem| stem.to_string_lossy());
+            .map_or_else(|| "recorded".into(), |stem| stem.to_string_lossy());
         let converted = convert(&text, &name, self.host.as_deref());
         let converted = converted.map_err(|problem| Error::Usage(format!("`{file}`: {problem}")))?;
         match &self.output {
@@ -71,7 +71,7 @@ impl ScenarioArgs {
         let file = self
             .output
             .as_ref()
-            .map_or("FILE".into(), |path| path.to_string_lossy());
+            .map_or_else(|| "FILE".into(), |path| path.to_string_lossy());
         let variables: String = converted
             .environment
             .iter()

@@ -142,7 +142,7 @@ fn samples(trace: TraceDetail) -> Vec<RequestSample> {
         }
         others.is_continuation |= span.kind == SpanKind::Consumer && span.link.is_some();
         if span.kind == SpanKind::Client && span.stages.is_some() {
-            let request = request_depth.and(samples.last_mut());
+            let request = samples.last_mut().filter(|_| request_depth.is_some());
             request.unwrap_or(&mut others).calls.push(span);
         }
     }
