@@ -305,13 +305,18 @@ fn median_of_other_edges(edge: usize, medians: Option<&Vec<(usize, u64, usize)>>
     (!others.is_empty()).then(|| (median(&mut overheads), calls))
 }
 
-/// Returns the benchmark's round trip plus the time to lift and lower this edge's values, which is the same on any
-/// transport.
+/// Returns the benchmark's round trip plus the time to copy this edge's values out of and into both handlers, which is
+/// the same on any transport.
 fn benchmark_estimate(choice: TransportChoice, sample: Option<&CostSample>) -> u64 {
     let benchmark = BENCHMARK_ROUND_TRIP_NS
         .iter()
         .find(|(transport, _)| *transport == choice);
-    let codec_ns = sample.map_or(0, |sample| sample.p50.lift + sample.p50.lower);
+    let codec_ns = sample.map_or(0, |sample| {
+        let CallerStages {
+            lift, lower, callee, ..
+        } = sample.p50;
+        lift + callee.decode + callee.encode + lower
+    });
     benchmark.map_or(0, |(_, ns)| *ns) + codec_ns
 }
 

@@ -131,7 +131,7 @@ fn cost_prefers_own_calls_then_other_edges_then_benchmark() {
     let benchmark = cost(0, TransportChoice::Uds);
     assert_eq!(
         (benchmark.overhead_ns, benchmark.basis, benchmark.calls),
-        (52_720, EstimateSource::Benchmark, 0)
+        (52_725, EstimateSource::Benchmark, 0)
     );
     // The second edge has its own calls from the time when it used this transport.
     let earlier = cost(1, TransportChoice::Direct);
