@@ -242,7 +242,7 @@ mod tests {
     #[test]
     fn busy_machine_stands_below_the_headline() {
         let mut report = report(Vec::new());
-        let machine = crate::machine::Machine {
+        let machine = Machine {
             cores: 2,
             load_average_before: Some(18.9),
             same_host: true,
