@@ -289,18 +289,17 @@ async fn rejects_ungranted_imports_with_remedy() {
         ..Grants::default()
     };
     assert_eq!(grants::check_imports(&queue, &till, &orders), Ok(()));
-    // Toolchains link this import even if it is unused. It causes a warning, and each request is denied.
-    assert_eq!(grants::check_imports(&web, &till, &Grants::default()), Ok(()));
-    let warnings = grants::import_warnings(&web, &till, &Grants::default());
+    // Toolchains link this import even if it is unused. It causes a warning only if each request would be denied.
+    assert!(grants::import_warnings(&web, &till, &Grants::default()).is_empty());
+    let none = listing(&[]);
+    assert_eq!(grants::check_imports(&web, &till, &none), Ok(()));
+    let warnings = grants::import_warnings(&web, &till, &none);
     assert!(warnings[0].contains("hosts = [\"example.org\"]"), "{warnings:?}");
     let web_async = artifact("wasi:http/client@0.3.0", "send");
-    assert_eq!(
-        grants::import_warnings(&web_async, &till, &Grants::default()),
-        warnings
-    );
+    assert_eq!(grants::import_warnings(&web_async, &till, &none), warnings);
     let some = Grants {
         hosts: vec![HostGrant::parse("example.org").unwrap()],
-        ..Grants::default()
+        ..listing(&[])
     };
     assert!(grants::import_warnings(&web, &till, &some).is_empty());
     // `wasi:messaging` also causes only a warning, and home checks each message.
@@ -320,4 +319,5 @@ async fn rejects_ungranted_imports_with_remedy() {
     );
     assert_eq!((may(&queue, &Grants::default()), may(&queue, &orders)), (0, 1));
     assert_eq!(may(&producer, &Grants::default()), 1);
+    assert_eq!((may(&web, &Grants::default()), may(&web, &none)), (1, 0));
 }
