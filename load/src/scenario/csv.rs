@@ -1,6 +1,7 @@
 //! Reads a table from CSV as spreadsheets save it: with commas, semicolons or tabs, quoted fields and empty rows.
 //!
 //! A row that does not fit the first one is an error, because a guess would send wrong values. Errors quote no values.
+//! The crate `csv` is not used, because it accepts any quoting: an unclosed quote would swallow the following rows.
 
 use common::toml_document::Problem;
 

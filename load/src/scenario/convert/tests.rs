@@ -318,6 +318,11 @@ fn long_recording_stays_within_the_limits_of_a_scenario() {
         converted.notes[0].contains("after the first 64 operations"),
         "{converted:?}"
     );
+    assert!(
+        converted.notes[1].contains("share one variable"),
+        "{:?}",
+        converted.notes
+    );
 }
 
 #[test]

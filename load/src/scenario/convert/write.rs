@@ -40,6 +40,11 @@ pub(super) fn scenario(mut requests: Vec<Recorded>, name: &str, mut notes: Vec<S
         .collect();
     let headers = writer.take_common_headers(&mut operations);
     let mut blocks = writer.blocks(&setup, &operations, &mut notes);
+    if writer.secrets.len() > ENTRIES_MAX {
+        notes.push(format!(
+            "the secret values after the first {ENTRIES_MAX} share one variable; replace it by captures or a CSV file"
+        ));
+    }
     if !writer.secrets.is_empty() {
         let lines = writer
             .secrets
