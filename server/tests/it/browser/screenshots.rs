@@ -46,9 +46,11 @@ const PAGES: [(&str, &str, &str); 15] = [
 const RECORD: &str = "(() => {
     window.kept = {};
     window.underWay = 0;
+    window.lastNew = Date.now();
     const real = window.fetch;
     window.fetch = async (url, init) => {
         window.underWay++;
+        if (!(String(url) in window.kept)) window.lastNew = Date.now();
         try {
             const answer = await real(url, init);
             const path = String(url);
@@ -126,7 +128,9 @@ pub(super) async fn record(page: &mut Page, url: &str, a: &str, b: &str) {
     };
     for (_, address, ready) in PAGES {
         open(page, url, &frozen, address, ready).await;
-        page.wait_until("every answer", "window.underWay === 0").await;
+        // A page can ask for more when it has got an answer.
+        let is_quiet = "window.underWay === 0 && Date.now() - window.lastNew > 700";
+        page.wait_until("every answer", is_quiet).await;
         frozen.now = page.evaluate("Date.now()").await.as_u64().expect("a time");
         let recorded = page.evaluate("window.kept").await;
         let recorded: BTreeMap<String, String> = serde_json::from_value(recorded).expect("texts");
