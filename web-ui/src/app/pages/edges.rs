@@ -47,13 +47,18 @@ pub fn poll_costs() -> RwSignal<FetchState<EdgeCosts>> {
 fn poll_period(period: Memo<Period>) -> RwSignal<FetchState<EdgeCosts>> {
     let costs: RwSignal<FetchState<EdgeCosts>> = RwSignal::new(FetchState::Loading);
     let live = live();
-    let generation = Memo::new(move |_| {
-        live.placement
-            .with(|placement| placement.ready().map(|status| status.actual_generation))
+    // The first placement that the page learns of is no change.
+    let first = StoredValue::new(None::<u64>);
+    let later_generation = Memo::new(move |_| {
+        let generation = live
+            .placement
+            .with(|placement| Some(placement.ready()?.actual_generation))?;
+        first.update_value(|first| *first = first.or(Some(generation)));
+        (first.get_value() != Some(generation)).then_some(generation)
     });
     Effect::new(move |previous: Option<Period>| {
         // The figures of the last placement are no measurement of the next one.
-        follow(generation);
+        follow(later_generation);
         live.reconnects.track();
         let current = period.get();
         if previous.is_some_and(|previous| previous != current) {
