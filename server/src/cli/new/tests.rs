@@ -1,6 +1,6 @@
 //! Tests of all templates, for both kinds of projects: WIT, README and placeholders.
 
-use wit_parser::Resolve;
+use wit_parser::{Resolve, Type, TypeDefKind};
 
 use super::*;
 
@@ -57,6 +57,31 @@ fn every_template_is_complete() {
                 assert!(is_rendered, "{language:?}: {path}:\n{text}");
                 assert!(!path.contains("template"), "{path}");
             }
+        }
+    }
+}
+
+/// `cleave load --verify` reports a function without this case as soon as another process calls it.
+#[test]
+fn functions_of_templates_can_report_failed_calls() {
+    for language in Language::ALL {
+        let directory = tempfile::tempdir().unwrap();
+        write(directory.path(), &project(language, false, &[])).unwrap();
+        let mut resolve = Resolve::new();
+        let (package, _) = resolve.push_dir(directory.path().join("wit")).unwrap();
+        let kind = |ty: Option<Type>| match ty {
+            Some(Type::Id(id)) => &resolve.types[id].kind,
+            other => panic!("{language:?}: {other:?} is no error type"),
+        };
+        let greeter = &resolve.interfaces[resolve.packages[package].interfaces["greeter"]];
+        assert!(!greeter.functions.is_empty());
+        for function in greeter.functions.values() {
+            let TypeDefKind::Result(result) = kind(function.result) else {
+                panic!("{language:?}: `{}` returns no result", function.name);
+            };
+            let reports = matches!(kind(result.err), TypeDefKind::Variant(fault)
+                if fault.cases.iter().any(|case| case.name == "call-failed"));
+            assert!(reports, "{language:?}: {}", function.name);
         }
     }
 }
