@@ -5,10 +5,10 @@
 //! version before keeps serving. A change of `cleave.toml` restarts the node, because it reads its settings only once.
 
 mod activity;
+mod batch;
 mod build;
 mod session;
 mod sources;
-mod together;
 mod tools;
 mod watcher;
 

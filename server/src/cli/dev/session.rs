@@ -13,7 +13,7 @@ use protocol::api::{Page, Status};
 use super::activity::Activity;
 use super::sources::Sources;
 use super::watcher::{Change, Watcher};
-use super::{DevArgs, build, load, together};
+use super::{DevArgs, batch, build, load};
 use crate::cli::SERVER;
 use crate::cli::client::Client;
 use crate::cli::error::Error;
@@ -164,7 +164,7 @@ impl<'p> Session<'p> {
                 }
             }
         }
-        self.deploy_together(deployments).await?;
+        self.deploy_batch(deployments).await?;
         for (name, error) in &deployments.refused {
             eprint_line(&format!("{name}: {error}"));
         }
@@ -172,7 +172,7 @@ impl<'p> Session<'p> {
     }
 
     /// Deploys the refused handlers in one step, if there are several and the node's directory is known.
-    async fn deploy_together(&self, deployments: &mut Deployments) -> Result<(), Error> {
+    async fn deploy_batch(&self, deployments: &mut Deployments) -> Result<(), Error> {
         let is_refused =
             |build: &&Build| matches!(deployments.refused.get(&build.handler), Some(Error::Refused(_)));
         let builds: Vec<_> = self.project.chosen().filter(is_refused).collect();
@@ -180,7 +180,7 @@ impl<'p> Session<'p> {
             return Ok(());
         }
         let folder = self.target.data(self.project).join("handlers");
-        for Handler { name, version, .. } in together::deploy(&self.client, &folder, &builds).await? {
+        for Handler { name, version, .. } in batch::deploy(&self.client, &folder, &builds).await? {
             print(&format!("{name} serves version {version}\n"))?;
             deployments.refused.remove(&name);
             deployments.served.insert(name);
