@@ -22,7 +22,6 @@ use crate::stop::Stop;
 
 pub use ingress::serves;
 use plain_http::PlainHttp;
-pub use traces::is_request;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 const POLL: Duration = Duration::from_millis(50);

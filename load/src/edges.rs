@@ -14,7 +14,7 @@ use protocol::SpanKind;
 use protocol::api::edge_costs::EdgeCosts;
 use serde::{Deserialize, Serialize};
 
-use crate::api::{Api, is_request};
+use crate::api::Api;
 
 /// Largest number of requests of a placement whose calls are counted. Each is one request to the API.
 const COUNTED_MAX: usize = 1_000;
@@ -101,7 +101,7 @@ async fn count(api: &mut Api, periods: &[Range<u64>]) -> anyhow::Result<Counted>
             let messages = api.message_traces(&trace, deadline).await;
             for span in messages.iter().chain([&trace]).flat_map(|trace| &trace.spans) {
                 let span = &span.span;
-                counted.requests += usize::from(is_request(span));
+                counted.requests += usize::from(span.is_request());
                 if let Some(callee) = span.peer.as_ref().filter(|_| span.kind == SpanKind::Client) {
                     let edge = (span.handler.to_string(), callee.to_string());
                     *counted.calls.entry(edge).or_default() += 1;

@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use anyhow::Context;
 use protocol::api::traces::{TraceDetail, TracePage};
-use protocol::{HandlerName, Span, SpanKind, TraceId, url};
+use protocol::{HandlerName, SpanKind, TraceId, url};
 
 use super::{Api, POLL};
 
@@ -42,7 +42,7 @@ impl Api {
     pub async fn complete_trace(&mut self, id: TraceId, deadline: Instant) -> Option<TraceDetail> {
         // A trace that was not sampled can have single spans of slow or failed calls, but none of its request.
         let is_ready =
-            |trace: &TraceDetail| is_complete(trace) && trace.spans.iter().any(|row| is_request(&row.span));
+            |trace: &TraceDetail| is_complete(trace) && trace.spans.iter().any(|row| row.span.is_request());
         self.wait_for_trace(id, deadline, is_ready).await.filter(is_ready)
     }
 
@@ -82,11 +82,6 @@ impl Api {
             tokio::time::sleep(POLL).await;
         }
     }
-}
-
-/// Returns true for the first span of an HTTP request. It has a parent if the client sent a `traceparent`.
-pub fn is_request(span: &Span) -> bool {
-    span.kind == SpanKind::Server && span.handler == HandlerName::ingress()
 }
 
 fn is_complete(trace: &TraceDetail) -> bool {

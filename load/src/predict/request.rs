@@ -14,8 +14,6 @@ use protocol::api::traces::{SpanRow, TraceDetail};
 use protocol::span::Stages;
 use protocol::{EdgeName, HandlerName, NodeName, Span, SpanId, SpanKind, SpanStatus, Transport};
 
-use crate::api::is_request;
-
 /// Attribute with the edge of a call.
 const EDGE: &str = "cleave.edge";
 
@@ -97,7 +95,7 @@ impl Request {
         let (mut trees, mut outside) = (Vec::new(), Vec::new());
         let mut rest = trace.spans.as_slice();
         while let Some((first, others)) = rest.split_first() {
-            if is_request(&first.span) {
+            if first.span.is_request() {
                 let below = others.iter().take_while(|row| row.depth > first.depth).count();
                 trees.push(&rest[..=below]);
                 rest = &others[below..];

@@ -6,6 +6,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
+use crate::http_call;
 use crate::name::{HandlerName, InterfaceName};
 
 /// Caller and interface of an edge.
@@ -21,6 +22,11 @@ impl EdgeName {
     /// Returns true if a call from `caller` to this exported interface goes along the edge.
     pub fn matches(&self, caller: &HandlerName, exported: &InterfaceName) -> bool {
         self.caller == *caller && self.interface.covers(exported)
+    }
+
+    /// Returns true if the edge stands for the caller's HTTP requests to handlers.
+    pub fn is_http(&self) -> bool {
+        self.interface.covers(http_call::interface())
     }
 
     /// Returns the only rule that applies to calls from `caller` to this exported interface. A rule with a version takes

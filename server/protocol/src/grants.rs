@@ -1,8 +1,8 @@
 //! `Grants`: resources that a handler may access in addition to the defaults. Pure; callers enforce it.
 //!
 //! By default every handler has clocks, random numbers, logging and its own space in the state store. It may also call
-//! the interfaces of all other handlers, unless a list restricts them. It has no access to queues, topics and the
-//! network.
+//! the interfaces of all other handlers and send them HTTP requests, unless a list restricts that. It has no access to
+//! queues, topics and the network.
 
 use std::fmt;
 use std::net::IpAddr;

@@ -38,6 +38,11 @@ pub fn shared_function() -> &'static Arc<FunctionPath> {
     &PATH
 }
 
+/// Returns the interface of the function.
+pub fn interface() -> &'static InterfaceName {
+    &shared_function().interface
+}
+
 /// Headers in their order. Values may be any bytes.
 pub type Headers = Vec<(String, Bytes)>;
 

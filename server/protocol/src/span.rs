@@ -161,6 +161,11 @@ pub struct Span {
 }
 
 impl Span {
+    /// Returns true for the first span of an HTTP request. It has a parent if the client sent a `traceparent`.
+    pub fn is_request(&self) -> bool {
+        self.kind == SpanKind::Server && self.handler == HandlerName::ingress()
+    }
+
     /// Returns the time for which a call waited between steps 1 and 2, until its connection was open. It is 0 for most
     /// calls, and is an attribute because [`CallerStages`] has a fixed encoding between nodes and in the store.
     pub fn connect_ns(&self) -> u64 {

@@ -42,7 +42,7 @@ pub(super) fn resolve_queued_edges(handlers: &Handlers) -> QueuedEdges {
     let rules = handlers.edge_rules();
     for (name, rule) in rules.iter().filter(|(_, rule)| rule.via == Via::Queue) {
         let caller = &name.caller;
-        if name.interface.covers(&http_call::shared_function().interface) {
+        if name.is_http() {
             queued
                 .problems
                 .push((name.clone(), HTTP_IS_NOT_QUEUED.to_owned()));
@@ -115,7 +115,7 @@ fn handler_imports(version: &Version) -> impl Iterator<Item = &ImportedInterface
 /// Checks that the caller of an edge has this import, and that its functions can be queued if `via` says so. Returns the
 /// import with its version.
 pub(super) fn check(handlers: &Handlers, edge: &EdgeName, via: Via) -> Result<InterfaceName, String> {
-    if edge.interface.covers(&http_call::shared_function().interface) {
+    if edge.is_http() {
         return Err(HTTP_IS_NOT_QUEUED.to_owned());
     }
     let version = handlers.version(&edge.caller);
@@ -149,7 +149,7 @@ pub(super) fn edge_timeouts(handlers: &Handlers) -> Vec<EdgeTimeout> {
         })
     };
     // Requests to other handlers are not imports of theirs.
-    let http = &http_call::shared_function().interface;
+    let http = http_call::interface();
     let http_rules = rules.keys().filter(|edge| edge.is_applied(&rules, http));
     let http_edges: Vec<_> = http_rules
         .map(|edge| (edge.caller.clone(), http.clone()))

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use protocol::api::placement::Placement;
-use protocol::{EdgeName, NodeName, TransportChoice, TransportOptions, http_call};
+use protocol::{EdgeName, NodeName, TransportChoice, TransportOptions};
 
 use super::plan::Plan;
 use super::routes::{Inventory, built_in_interface};
@@ -77,7 +77,7 @@ fn check_edge(
 
 /// Returns the nodes that serve an edge's interface.
 fn callee_nodes(edge: &EdgeName, plan: &Plan, inventory: &Inventory) -> Option<Vec<NodeName>> {
-    if edge.interface.covers(&http_call::shared_function().interface) {
+    if edge.is_http() {
         let others = inventory.handlers.iter();
         let others = others.filter(|handler| handler.http && handler.name != edge.caller);
         let nodes: BTreeSet<&NodeName> = others.flat_map(|handler| plan.nodes_of(&handler.name)).collect();

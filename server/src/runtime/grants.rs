@@ -1,7 +1,7 @@
 //! Checks the imports of a component against its handler's grants. Pure.
 //!
 //! A component that cannot work without a missing grant (an interface of another handler, a queue) is rejected before
-//! it is deployed. `wasi:http/outgoing-handler` and `wasi:messaging` only cause a warning, because toolchains link them
+//! it is deployed. `wasi:http/outgoing-handler` and `wasi:messaging` cause at most a warning, because toolchains link them
 //! even if they are unused. Each outgoing request is checked separately, see `host/outgoing_http.rs`, and so is each
 //! message. Error messages name the setting in `cleave.toml` that adds the grant.
 
@@ -105,7 +105,7 @@ fn sends_http(artifact: &Artifact) -> bool {
 }
 
 fn allows_http_to_handlers(grants: &Grants) -> bool {
-    grants.allows_interface(&http_call::shared_function().interface)
+    grants.allows_interface(http_call::interface())
 }
 
 /// Returns true if the component imports functions of an interface. `name` ends with `@`.

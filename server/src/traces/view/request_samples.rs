@@ -125,13 +125,13 @@ fn samples(trace: TraceDetail) -> Vec<RequestSample> {
         is_continuation: false,
         calls: Vec::new(),
     };
-    let (mut samples, ingress) = (Vec::new(), HandlerName::ingress());
+    let mut samples = Vec::new();
     // Depth of the request that the current row belongs to. Rows follow their parents.
     let mut request_depth = None;
     for row in trace.spans {
         let span = row.span;
         request_depth = request_depth.filter(|depth| row.depth > *depth);
-        if request_depth.is_none() && span.kind == SpanKind::Server && span.handler == ingress {
+        if request_depth.is_none() && span.is_request() {
             request_depth = Some(row.depth);
             samples.push(RequestSample {
                 start_unix_ns: span.start_unix_ns,

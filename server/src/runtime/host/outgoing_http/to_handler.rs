@@ -45,7 +45,7 @@ pub(super) fn callee(
             "write `http://{host}/` without a port; Cleave itself protects requests between handlers"
         )));
     }
-    let interface = &http_call::shared_function().interface;
+    let interface = http_call::interface();
     if !grants.allows_interface(interface) {
         return Some(Err(format!(
             "`interfaces` under [handler.{caller}] in cleave.toml does not have \"{}\"",
