@@ -1,5 +1,5 @@
 # A cluster of one home node and two machines. To apply it: kubectl apply -k packaging/kubernetes
-# docs/cluster.md has all steps.
+# docs/operate/cluster.md has all steps.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: cleave
