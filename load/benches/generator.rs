@@ -15,10 +15,10 @@ use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use common::procfs::{self, ProcessStat};
-use load::report::Report;
-use load::run::{self, Options};
-use load::scenario::Scenario;
-use load::schedule::Arrivals;
+use load::experiments::run::{self, Options};
+use load::model::scenario::Scenario;
+use load::model::schedule::Arrivals;
+use load::reports::report::Report;
 use load::stop;
 use serde_json::{Value, json};
 
@@ -188,7 +188,7 @@ fn send(scenario: &str, url: &str, rate: f64) -> anyhow::Result<()> {
         thresholds: Vec::new(),
     };
     let (_handle, stop) = stop::channel();
-    let sink: load::progress::Sink = Arc::new(|_| {});
+    let sink: load::generator::progress::Sink = Arc::new(|_| {});
     let duration = Duration::from_secs(SECONDS);
     let report = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)

@@ -1,7 +1,8 @@
 //! The command line: `cleave COMMAND`.
 //!
 //! Most commands talk to a running node over its HTTP API, as any script could. `up`, `join`, `demo`, `new`, `dev`,
-//! `check`, `completions` and the hidden `node` and `man` need no running node.
+//! `check`, `completions` and the hidden `node` and `man` need no running node. Only `dev` runs the build commands of a
+//! project.
 //!
 //! Exit codes: 0 ok, 1 failed, 2 usage, 3 a threshold was missed, 4 the load generator was the bottleneck, 5 worse than
 //! the baseline, 6 placements behave differently. Results go to standard output, everything else to standard error.
@@ -11,14 +12,13 @@ mod call;
 mod check;
 mod client;
 mod completions;
-pub mod demo;
+mod demo;
 mod dev;
 mod doctor;
 mod drain;
 mod error;
 mod fault;
 mod handler;
-pub mod join;
 mod load;
 mod logs;
 mod ls;
@@ -28,6 +28,7 @@ mod mcp;
 mod new;
 mod output;
 mod place;
+mod placement_summary;
 mod predict;
 mod project;
 mod queue;
@@ -38,7 +39,6 @@ mod split;
 mod token;
 mod topic;
 mod trace;
-pub mod up;
 mod wait_for_placement;
 mod work;
 
@@ -46,8 +46,8 @@ use std::future::Future;
 use std::process::ExitCode;
 
 use clap::{Args, Parser, Subcommand};
+use cleave_node as node;
 
-use crate::node;
 use client::Client;
 use error::Error;
 
@@ -83,11 +83,11 @@ struct Cli {
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Start a shop of ten handlers to try, in a temporary directory
-    Demo(demo::DemoArgs),
+    Demo(node::demo::DemoArgs),
     /// Start a node and serve the handlers of its data directory
-    Up(up::UpArgs),
+    Up(node::UpArgs),
     /// Join a cluster: this machine then runs handlers for another one
-    Join(join::JoinArgs),
+    Join(node::JoinArgs),
     /// Create a project for a handler or a web service, in one of several languages
     New(new::NewArgs),
     /// Build a project, serve it, and repeat both on each change

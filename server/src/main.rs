@@ -1,9 +1,11 @@
 //! The binary `cleave`: sets process limits, starts logging to standard error and runs the command line.
 
+mod cli;
+
 use std::io::{IsTerminal, stderr};
 use std::process::ExitCode;
 
-use server::{console, open_files};
+use cleave_core::{console, open_files};
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::field::MakeExt as _;
 use tracing_subscriber::fmt::format::debug_fn;
@@ -39,7 +41,7 @@ fn main() -> ExitCode {
         tracing::warn!("`{LOG_VARIABLE}={wanted}` is not a valid log filter: {error}; using `{default}`");
     }
     open_files::raise_limit();
-    let code = server::cli::run();
+    let code = cli::run();
     console::flush();
     code
 }

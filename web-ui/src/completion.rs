@@ -1,6 +1,6 @@
 //! `Completion`: suggestions at a position of a trace query, and the text that they replace.
 //!
-//! Every position is valid, for any text. The suggestions follow the query language (`docs/query.md`) and include the
+//! Every position is valid, for any text. The suggestions follow the query language (`docs/measure/traces.md`) and include the
 //! known handlers, nodes, edges and requests. The module has no UI code.
 //! Not here: the syntax check, which the server does.
 

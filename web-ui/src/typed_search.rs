@@ -13,7 +13,7 @@ const OPERATORS: [char; 12] = ['{', '}', '(', ')', '=', '<', '>', '!', '&', '|',
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum TypedSearch {
     Trace(TraceId),
-    /// Text in the language of `docs/query.md`. It can be empty.
+    /// Text in the language of `docs/measure/traces.md`. It can be empty.
     Query(String),
 }
 

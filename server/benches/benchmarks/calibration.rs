@@ -8,17 +8,17 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use load::levels::Load;
-use load::placement::Side;
-use load::progress::Sink;
-use load::report::{ComparedMetric, Comparison, PlacementResult, Report};
-use load::rounds::ComparisonTiming;
-use load::run::{Options, USERS};
-use load::runs::ComparisonPlan;
-use load::runs::diff::RUN_SPREAD;
-use load::scenario::Scenario;
-use load::schedule::Arrivals;
+use load::experiments::run::{Options, USERS};
+use load::experiments::runs::ComparisonPlan;
+use load::experiments::runs::diff::RUN_SPREAD;
+use load::generator::progress::Sink;
+use load::model::scenario::Scenario;
+use load::model::schedule::Arrivals;
+use load::reports::levels::Load;
+use load::reports::report::{ComparedMetric, Comparison, PlacementResult, Report};
+use load::statistics::rounds::ComparisonTiming;
 use load::stop;
+use load::target::placement::Side;
 use protocol::format::{duration_f64, significant};
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
@@ -143,7 +143,7 @@ fn compare(executor: &Runtime, shop: &Process, block: Duration, seed: u64) -> Re
     let compare = plan.to_compare(options).expect("a plan without a limit");
     let (_handle, stop) = stop::channel();
     let sink: Sink = Arc::new(|_| {});
-    let report = executor.block_on(load::compare::run(&compare, &stop, &sink));
+    let report = executor.block_on(load::experiments::compare::run(&compare, &stop, &sink));
     report.expect("the shop answers in every placement")
 }
 

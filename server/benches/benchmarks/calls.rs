@@ -15,16 +15,16 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use cleave_core::clock::Clock;
+use cleave_core::dispatch::{Call, Dispatch, Dispatcher};
+use cleave_core::telemetry::{OpenSpan, Recorder, new_span_id, new_trace_id};
+use cleave_router::edges::Edges;
+use cleave_router::{RouteTable, Router, Target};
+use cleave_runtime::Runtime;
 use protocol::control::{HandlerRoute, InterfaceRoute, Limits, NodeRoute, Routes};
 use protocol::span::Value;
 use protocol::value::put_leb;
 use protocol::{FunctionPath, HandlerName, InterfaceName, NodeName, SpanKind, TraceContext, Transport};
-use server::clock::Clock;
-use server::dispatch::{Call, Dispatch, Dispatcher};
-use server::edges::Edges;
-use server::router::{RouteTable, Router, Target};
-use server::runtime::Runtime;
-use server::telemetry::{OpenSpan, Recorder, new_span_id, new_trace_id};
 
 use crate::table::{Bound, Row, format_rounded, measure_paired, quantile};
 

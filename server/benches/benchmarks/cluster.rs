@@ -7,17 +7,17 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use cleave_core::clock::Clock;
+use cleave_core::dispatch::{Call, Dispatch, ReplyFuture};
+use cleave_core::open_files;
+use cleave_core::shutdown::Tasks;
+use cleave_transport::{CertificateAuthority, Config, ControlMessage, PeerTransport};
 use futures_util::future::join_all;
 use protocol::control::{Control, HandlerRoute, InterfaceRoute, Limits, NodeRoute, Permission, Routes};
 use protocol::frame::Version;
 use protocol::{
     CallError, ErrorCode, FunctionPath, Grants, HandlerName, InterfaceName, MachineName, NodeName,
 };
-use server::clock::Clock;
-use server::dispatch::{Call, Dispatch, ReplyFuture};
-use server::open_files;
-use server::shutdown::Tasks;
-use server::transport::{CertificateAuthority, Config, ControlMessage, PeerTransport};
 use tokio::sync::mpsc;
 
 use crate::table::{Bound, Row, quantile};

@@ -11,12 +11,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use cleave_core::dispatch::{Call, Dispatch as _};
+use cleave_router::Router;
+use cleave_runtime::engine::TICK;
 use parking_lot::Mutex;
-
 use protocol::value::put_leb;
-use server::dispatch::{Call, Dispatch as _};
-use server::router::Router;
-use server::runtime::engine::TICK;
 
 use crate::calls::{Harness, call};
 use crate::table::{Bound, Row, format_rounded, quantile};

@@ -17,10 +17,10 @@ mod redis_stream;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use cleave_core::dispatch::Dispatcher;
+use cleave_core::shutdown::Tasks;
 use futures_util::future::join;
 use protocol::builtin::queue::CONSUMER;
-use server::dispatch::Dispatcher;
-use server::shutdown::Tasks;
 use tokio::runtime::Runtime;
 use tokio::sync::mpsc;
 

@@ -9,13 +9,13 @@ pub mod spans;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use cleave_core::clock::Clock;
+use cleave_core::shutdown::Tasks;
+use cleave_core::telemetry::Recorder;
+use cleave_traces::otlp::{self, Encoding, SpanConverter};
+use cleave_traces::{Retention, Traces};
 use protocol::api::traces::FindQuery;
 use protocol::{NodeName, Span, TraceId};
-use server::clock::Clock;
-use server::otlp::{self, Encoding, SpanConverter};
-use server::shutdown::Tasks;
-use server::telemetry::Recorder;
-use server::traces::{Retention, Traces};
 use tokio::runtime::Runtime;
 
 use crate::table::{Bound, Row, format_rounded, quantile};

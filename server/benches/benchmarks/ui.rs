@@ -11,7 +11,7 @@ mod tail;
 use std::path::Path;
 
 use chromium::{Chromium, Page};
-use server::shutdown::Tasks;
+use cleave_core::shutdown::Tasks;
 use tokio::runtime::Runtime;
 
 use self::frames::Frames;

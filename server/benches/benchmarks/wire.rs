@@ -15,8 +15,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use cleave_core::shutdown::Tasks;
 use futures_util::future::join_all;
-use server::shutdown::Tasks;
 
 use crate::table::{Bound, Row, measure_paired, quantile};
 

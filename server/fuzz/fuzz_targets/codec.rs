@@ -3,4 +3,4 @@
 
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|bytes: &[u8]| server::runtime::check_input(bytes));
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| cleave_runtime::check_input(bytes));

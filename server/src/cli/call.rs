@@ -4,6 +4,7 @@ use std::fs::File;
 use std::time::Duration;
 
 use clap::Args;
+use cleave_core::text;
 use http::Method;
 use protocol::api::calls::{CallReply, CallRequest};
 use protocol::{HandlerName, InterfaceName};
@@ -12,7 +13,6 @@ use serde_json::Value;
 use super::Remote;
 use super::error::Error;
 use super::output::{duration, eprint_line, print_json};
-use crate::text;
 
 /// Maximum length of the arguments in bytes. It is the API's limit.
 const JSON_BYTES_MAX: u64 = 32 << 20;

@@ -13,18 +13,18 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use clap::Args;
+use cleave_core::clock::Clock;
+use cleave_core::dispatch::{Call, Dispatch, ReplyFuture};
+use cleave_core::rejection::Rejection;
+use cleave_core::telemetry::{Recorder, unsampled_context};
+use cleave_node::config::Config;
+use cleave_runtime::catalog::{self, Artifacts};
+use cleave_runtime::load_component::{ComponentFile, LoadedComponent};
+use cleave_runtime::{HandlerPolicy, Runtime, folder};
 use protocol::{CallError, ErrorCode, HandlerName, NodeName, http_call};
 
 use super::error::Error;
 use super::output::{print, print_json};
-use crate::clock::Clock;
-use crate::config::Config;
-use crate::dispatch::{Call, Dispatch, ReplyFuture};
-use crate::runtime::catalog::{self, Artifacts};
-use crate::runtime::inspect::Rejection;
-use crate::runtime::load_component::{ComponentFile, LoadedComponent};
-use crate::runtime::{HandlerPolicy, Runtime, folder};
-use crate::telemetry::{Recorder, unsampled_context};
 use report::Report;
 
 /// Arguments of `cleave check`.

@@ -6,13 +6,15 @@ mod load_generator;
 use std::time::Duration;
 
 use bytes::Bytes;
+use cleave_http::https::{self, Connector};
+use cleave_placement::cluster::{Token, TokenError};
 use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderValue, Method, Request, Response, Uri};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
 use hyper_util::client::legacy;
 use hyper_util::rt::TokioExecutor;
-use load::server::https_redirect_error;
+use load::target::server::https_redirect_error;
 use protocol::HandlerName;
 use protocol::api::handlers::Handler;
 use protocol::api::problem::Problem;
@@ -20,8 +22,6 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::error::Error;
-use crate::cluster::{Token, TokenError};
-use crate::https::{self, Connector};
 pub(super) use json_lines::JsonLines;
 pub(super) use load_generator::api_server;
 

@@ -1,58 +1,16 @@
-//! `cleave demo`: the arguments and output of the demo shop and of the labs. `node::demo` runs them.
+//! `cleave demo`: the output of the demo shop and of the labs. `node::demo` runs them.
 
 use std::io::Write as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::ExitCode;
 
-use clap::Args;
+use cleave_core::console;
+use cleave_node::demo::{self, Content, DemoArgs, Exported, StartupSummary};
+use cleave_node::quoted;
 use rustix::process::{Signal, set_parent_process_death_signal};
 
 use super::output::list;
-use super::up::{NodeArgs, quoted};
 use super::{SERVER, run_multi_threaded};
-use crate::console;
-use crate::node::demo::{self, Content, Exported, StartupSummary};
-
-/// Arguments of `cleave demo`.
-#[derive(Debug, Clone, Args)]
-#[command(after_help = "\
-The shop has ten handlers and sends its e-mails through a queue. It needs no files and ignores ./cleave.toml. If a default
-port is in use, the next free port is used.
-
-EXAMPLES:
-  cleave demo                        everything in one process, in a temporary directory
-  cleave demo --placement apart      one process per handler
-  cleave demo --data ~/shop          keep orders, traces and changed handlers for the next start
-  cleave demo --export shop          write the components and cleave.toml, for `cleave up`
-  cleave demo --labs                 run protocols by which machines agree, instead of the shop")]
-pub struct DemoArgs {
-    /// Run the labs instead of the shop: protocols such as Raft, with one handler per participant
-    #[arg(long)]
-    pub labs: bool,
-
-    /// Directory for handlers, queues, state and traces [default: a temporary directory, deleted at exit]
-    #[arg(long, value_name = "DIR")]
-    pub data: Option<PathBuf>,
-
-    #[command(flatten)]
-    pub node: NodeArgs,
-
-    /// Do not open a browser
-    #[arg(long)]
-    pub no_open: bool,
-
-    /// Write the components and their cleave.toml to this directory, and start nothing
-    #[arg(long, value_name = "DIR", conflicts_with_all = ["data", "placement", "ui", "ingress", "no_open"])]
-    pub export: Option<PathBuf>,
-
-    /// Overwrite files that differ
-    #[arg(long, requires = "export")]
-    pub force: bool,
-
-    /// Stop when the parent process ends, however it ends. For `cleave load --demo`
-    #[arg(long, hide = true)]
-    pub stop_with_parent: bool,
-}
 
 /// Text before the address of the shop in the output.
 pub(super) const SHOP_LABEL: &str = "The shop   ";

@@ -17,6 +17,8 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::Args;
+use cleave_node::NodeArgs;
+use cleave_node::dev::{self, DevNode};
 use protocol::HandlerName;
 
 use super::client;
@@ -24,8 +26,6 @@ use super::error::Error;
 use super::output::{eprint_line, list, print};
 use super::project::{CONFIG, Project, wit_deps};
 use super::run_multi_threaded;
-use super::up::NodeArgs;
-use crate::node::dev::{self, DevNode};
 use session::{Session, Target};
 
 /// Arguments of `cleave dev`.

@@ -11,7 +11,7 @@ use super::Remote;
 use super::error::Error;
 use super::output::{print, print_json};
 use super::wait_for_placement::apply_and_wait;
-use crate::placement::summary::summary;
+use crate::cli::placement_summary::summary;
 
 /// Arguments of `cleave drain`.
 #[derive(Debug, Args)]

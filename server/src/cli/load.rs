@@ -27,17 +27,18 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use load::knee::Slo;
-use load::placement::Side;
-use load::progress::Sink;
-use load::report::Report;
-use load::run::Options;
-use load::runs::diff::{Baseline, RunDiff};
-use load::runs::{Measurement, RunPlan};
-use load::scenario::Scenario;
-use load::schedule::Arrivals;
+use cleave_core::clock::Clock;
+use load::experiments::run::Options;
+use load::experiments::runs::diff::{Baseline, RunDiff};
+use load::experiments::runs::{Measurement, RunPlan};
+use load::generator::progress::Sink;
+use load::model::scenario::Scenario;
+use load::model::schedule::Arrivals;
+use load::reports::report::Report;
+use load::reports::threshold::Threshold;
+use load::statistics::knee::Slo;
 use load::stop;
-use load::threshold::Threshold;
+use load::target::placement::Side;
 
 use self::arg_values::side;
 pub(super) use self::arg_values::{measured_time, rate, time, url};
@@ -58,7 +59,6 @@ use super::SERVER;
 use super::client::{self, api_server};
 use super::error::Error;
 use super::output::{self, eprint_line};
-use crate::clock::Clock;
 
 const FAILED: u8 = 1;
 const USAGE: u8 = 2;
@@ -133,7 +133,7 @@ pub struct LoadArgs {
     arrivals: Spacing,
 
     /// Virtual users: maximum number of connections and of requests in flight
-    #[arg(long, value_name = "N", default_value_t = load::run::USERS as u32, value_parser = clap::value_parser!(u32).range(1..=10_000))]
+    #[arg(long, value_name = "N", default_value_t = load::experiments::run::USERS as u32, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     users: u32,
 
     /// Random seed for the schedule and the order of blocks; always part of the report [default: random]

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
+use cleave_core::text::escape;
 use protocol::api::logs::{LINES_MAX, LogLine, LogPage, Severity};
 use protocol::{HandlerName, NodeName, TraceId, url};
 
@@ -12,7 +13,6 @@ use super::client::Client;
 use super::error::Error;
 use super::output::{eprint_line, print, print_json_text, stdout_closed, time};
 use super::trace::parse_time;
-use crate::text::escape;
 
 /// Time between two requests for new lines.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);

@@ -1,6 +1,7 @@
 //! `cleave ls`: lists handlers, nodes, edges or queues as tables.
 
 use clap::{Args, ValueEnum};
+use cleave_core::text::escape;
 use protocol::Grants;
 use protocol::api::Page;
 use protocol::api::edges::Edge;
@@ -14,7 +15,6 @@ use protocol::{Transport, TransportChoice, TransportOptions, TransportSetting};
 use super::Remote;
 use super::error::Error;
 use super::output::{Table, duration, enum_name, list, print, print_json, size};
-use crate::text::escape;
 
 /// Arguments of `cleave ls`.
 #[derive(Debug, Args)]

@@ -5,6 +5,7 @@ mod token;
 use std::time::{Duration, Instant};
 
 use clap::{Args, Subcommand};
+use cleave_core::text::escape;
 use http::Method;
 use protocol::api::Page;
 use protocol::api::machines::{Draining, Machine, MachineState};
@@ -16,7 +17,6 @@ use super::Remote;
 use super::client::Client;
 use super::error::Error;
 use super::output::{Table, duration, enum_name, eprint_line, list, print, print_json, size};
-use crate::text::escape;
 
 /// Output for a node without machines.
 pub(super) const NO_CLUSTER: &str = "this node has no cluster; start it with `cleave up --listen IP:7443`\n";

@@ -6,6 +6,7 @@
 use std::io::Write;
 use std::time::{Duration, UNIX_EPOCH};
 
+use cleave_core::text::{escape, escape_json, escape_lines};
 use serde::Serialize;
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
@@ -13,7 +14,6 @@ use tokio::io::unix::AsyncFd;
 pub(super) use protocol::format::{duration, size};
 
 use super::error::Error;
-use crate::text::{escape, escape_json, escape_lines};
 
 /// Maximum cell width in characters that affects the column width. Longer cells overflow their column.
 const CELL_CHARS_MAX: usize = 100;

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
+use cleave_node::config;
 use http::Method;
 use protocol::api::placement::{Placement, PlacementStatus};
 use protocol::transport::{Bandwidth, Delay, Loss};
@@ -14,8 +15,7 @@ use super::error::Error;
 use super::output::{print, print_json};
 use super::split::Deployment;
 use super::wait_for_placement::{apply_and_wait, warn_config_differs};
-use crate::config;
-use crate::placement::summary::summary;
+use crate::cli::placement_summary::summary;
 
 /// Arguments of `cleave place`.
 #[derive(Debug, Args)]

@@ -8,10 +8,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
-use load::predict::{Load, Places, Predict, Traffic, document};
-use load::progress::Sink;
-use load::run::{Options, USERS};
-use load::schedule::Arrivals;
+use cleave_core::clock::Clock;
+use cleave_node::config;
+use load::experiments::predict::{Load, Places, Predict, Traffic, document};
+use load::experiments::run::{Options, USERS};
+use load::generator::progress::Sink;
+use load::model::schedule::Arrivals;
 use load::stop;
 use protocol::HandlerName;
 use protocol::api::placement::Placement;
@@ -22,8 +24,6 @@ use super::error::Error;
 use super::load::{measured_time, progress_sink, rate, read_scenario, stop_on_ctrl_c, time, url};
 use super::output::{eprint_line, print, print_json_text};
 use super::split::{Deployment, is_alone};
-use crate::clock::Clock;
-use crate::config;
 
 /// Arguments of `cleave predict`.
 #[derive(Debug, Args)]
@@ -111,7 +111,7 @@ async fn predict(args: &PredictArgs) -> Result<(), Error> {
     let (handle, stop) = stop::channel();
     let sink = progress_sink(args.remote.json);
     let report = tokio::select! {
-        report = load::predict::run(&predict, &stop, &sink) => report,
+        report = load::experiments::predict::run(&predict, &stop, &sink) => report,
         never = stop_on_ctrl_c(handle) => match never {},
     };
     let report = report.map_err(|error| Error::Failed(format!("{error:#}")))?;
@@ -145,7 +145,7 @@ pub(super) async fn predict_stored(
     let predict = prediction(&args).await?;
     let (_handle, stop) = stop::channel();
     let sink: Sink = Arc::new(|_| {});
-    let report = Box::pin(load::predict::run(&predict, &stop, &sink)).await;
+    let report = Box::pin(load::experiments::predict::run(&predict, &stop, &sink)).await;
     let report = report.map_err(|error| Error::Failed(format!("{error:#}")))?;
     Ok(report.to_json())
 }

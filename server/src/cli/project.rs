@@ -8,12 +8,12 @@ pub(super) mod wit_packages;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
+use cleave_core::text;
+use cleave_node::config::{CONFIG_BYTES_MAX, Config, Dev};
 use protocol::HandlerName;
 
 use super::error::Error;
 use super::output::list;
-use crate::config::{CONFIG_BYTES_MAX, Config, Dev};
-use crate::text;
 
 /// Configuration file of a project.
 pub(super) const CONFIG: &str = "cleave.toml";

@@ -11,6 +11,7 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use clap::Args;
+use cleave_core::telemetry::new_trace_id;
 use http::Method;
 use protocol::HandlerName;
 use protocol::api::calls::{CallReply, CallRequest};
@@ -21,7 +22,6 @@ use super::Remote;
 use super::client::Client;
 use super::error::Error;
 use super::output::{eprint_line, print, print_json};
-use crate::telemetry::new_trace_id;
 
 /// Time between two requests for new lines.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);

@@ -12,7 +12,7 @@ use super::Remote;
 use super::error::Error;
 use super::output::{print, print_json};
 use super::wait_for_placement::{apply_and_wait, warn_config_differs};
-use crate::placement::summary::summary;
+use crate::cli::placement_summary::summary;
 
 /// Arguments of `cleave scale`.
 #[derive(Debug, Args)]

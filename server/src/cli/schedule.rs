@@ -1,6 +1,8 @@
 //! `cleave schedule`: lists schedules with their next messages.
 
 use clap::{Args, Subcommand};
+use cleave_core::clock::Clock;
+use cleave_core::text::escape;
 use protocol::api::Page;
 use protocol::api::schedules::Schedule;
 use protocol::format::age;
@@ -8,8 +10,6 @@ use protocol::format::age;
 use super::Remote;
 use super::error::Error;
 use super::output::{Table, print, print_json, time};
-use crate::clock::Clock;
-use crate::text::escape;
 
 /// Arguments of `cleave schedule`.
 #[derive(Debug, Args)]

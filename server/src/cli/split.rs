@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use cleave_placement::plan::{CHILDREN_MAX, members, plan};
 use protocol::api::Page;
 use protocol::api::handlers::Handler;
 use protocol::api::placement::{Mode, Placement, PlacementStatus};
@@ -9,7 +10,6 @@ use protocol::{HandlerName, NodeName};
 
 use super::client::Client;
 use super::error::Error;
-use crate::placement::plan::{CHILDREN_MAX, members, plan};
 
 /// Node of each handler.
 pub(super) type Nodes = BTreeMap<HandlerName, NodeName>;

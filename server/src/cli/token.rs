@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use clap::{Args, Subcommand, ValueEnum};
+use cleave_core::clock::Clock;
 use http::Method;
 use protocol::api::Page;
 use protocol::api::access::{AccessToken, CreatedAccessToken, NewAccessToken, UserRole};
@@ -13,7 +14,6 @@ use serde_json::json;
 use super::Remote;
 use super::error::Error;
 use super::output::{Table, enum_name, eprint_line, print, print_json};
-use crate::clock::Clock;
 
 /// Arguments of `cleave token`.
 #[derive(Debug, Args)]

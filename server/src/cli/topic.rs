@@ -1,6 +1,7 @@
 //! `cleave topic`: lists topics, and publishes messages.
 
 use clap::{Args, Subcommand};
+use cleave_core::clock::Clock;
 use protocol::QueueName;
 use protocol::api::Page;
 use protocol::api::queues::Topic;
@@ -10,7 +11,6 @@ use super::Remote;
 use super::error::Error;
 use super::output::{Table, list, print, print_json};
 use super::queue::{MessageArgs, send};
-use crate::clock::Clock;
 
 /// Arguments of `cleave topic`.
 #[derive(Debug, Args)]

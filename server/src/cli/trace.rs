@@ -8,6 +8,7 @@ mod tree;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use cleave_core::text::escape;
 use protocol::api::events::Event;
 use protocol::api::traces::{TraceDetail, TraceSort, TraceSummary};
 use protocol::format::{noun, plural};
@@ -18,7 +19,6 @@ pub(super) use pagination::parse_time;
 use super::Remote;
 use super::error::Error;
 use super::output::{Table, duration, eprint_line, list, print, print_json, print_json_text, stdout_closed};
-use crate::text::escape;
 
 /// Arguments of `cleave trace`.
 #[derive(Debug, Args)]
@@ -27,7 +27,7 @@ EXAMPLES:
   cleave trace                                    the newest 20
   cleave trace --status error --handler checkout  failed traces that involve checkout
   cleave trace --edge 'checkout -> shop:email/email' --min-ms 50
-  cleave trace --query '{ handler = cart && duration > 5ms }'   query language: docs/query.md
+  cleave trace --query '{ handler = cart && duration > 5ms }'   query language: docs/measure/traces.md
   cleave trace 4bf92f3577b34da6a3ce929d0e0e4736   its spans as a tree, the nine steps of its slowest call, its log lines
   cleave trace --sort duration --since 10m         the slowest of the last ten minutes
   cleave trace --follow                           print each trace as it ends

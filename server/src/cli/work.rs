@@ -4,6 +4,9 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use clap::Args;
+use cleave_core::clock::Clock;
+use cleave_core::shutdown_signals::ShutdownSignals;
+use cleave_core::text::escape;
 use http::Method;
 use messaging::TIMEOUT_MAX;
 use protocol::api::queues::{WorkEvent, WorkOutcome, WorkRequest};
@@ -14,9 +17,6 @@ use super::Remote;
 use super::client::{Client, JsonLines};
 use super::error::{Error, INTERRUPTED};
 use super::output::{duration, eprint_line, print, print_json_text, stdout_closed, time};
-use crate::clock::Clock;
-use crate::node::shutdown_signals::ShutdownSignals;
-use crate::text::escape;
 
 /// Arguments of `cleave work`.
 #[derive(Debug, Args)]

@@ -4,9 +4,9 @@ use std::io::{BufReader, Write as _};
 use std::net::TcpListener;
 use std::sync::mpsc;
 
+use cleave_core::clock::Clock;
 use http::Method;
 use serde_json::{Value, json};
-use server::clock::Clock;
 
 use crate::support::{Client, Home, Req, cleave, wait_for};
 

@@ -5,16 +5,16 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
+use cleave_core::clock::Clock;
+use cleave_core::dispatch::{Call, Dispatch, Reply, ReplyFuture};
+use cleave_core::shutdown::Tasks;
+use cleave_transport::{CertificateAuthority, Config, PeerTransport};
 use protocol::api::handlers::{Handler, HandlerState};
 use protocol::control::Control;
 use protocol::{
     CallError, ErrorCode, FunctionPath, HandlerName, InterfaceName, NodeName, SpanId, TraceContext, TraceId,
 };
 use serde_json::{Value, json};
-use server::clock::Clock;
-use server::dispatch::{Call, Dispatch, Reply, ReplyFuture};
-use server::shutdown::Tasks;
-use server::transport::{CertificateAuthority, Config, PeerTransport};
 use tokio::sync::mpsc;
 
 use crate::support::{Home, WATCHDOG, cleave, component, wait_for};

@@ -17,7 +17,7 @@ handler = "reader"
 #[test]
 fn programs_run_by_command_and_by_queue() {
     // It prints its standard input, and fails if it has arguments.
-    let module = wat::parse_str(include_str!("../../src/runtime/tests/program.wat"));
+    let module = wat::parse_str(include_str!("../../runtime/src/tests/program.wat"));
     let module = module.expect("the module is well formed");
     for placement in ["together", "apart"] {
         let home = Home::with(&["examples/hello"])

@@ -6,8 +6,8 @@
 
 use std::time::Instant;
 
+use cleave_core::dispatch::Dispatch as _;
 use protocol::control::{InstancePolicy, Limits};
-use server::dispatch::Dispatch as _;
 
 use super::{Bound, Harness, ROUNDS, Row, call, guests, measure_paired};
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use server::runtime::engine::{EngineKind, Executor};
+use cleave_runtime::engine::{EngineKind, Executor};
 use tokio::sync::Mutex;
 use wasmtime::component::{Component, Func, Instance, Linker, TypedFunc, Val};
 use wasmtime::{Store, StoreContextMut};

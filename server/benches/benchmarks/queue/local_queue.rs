@@ -9,13 +9,13 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use cleave_core::clock::Clock;
+use cleave_core::dispatch::{Call, Dispatch, Dispatcher, Reply, ReplyFuture};
+use cleave_core::shutdown::Tasks;
+use cleave_core::telemetry::Recorder;
+use cleave_storage::queue::{ConsumerConfig, ConsumerSettings, Consumers, QueueSettings, Queues};
 use messaging::{EngineOptions, NewMessage, QueueOptions};
 use protocol::{FunctionPath, HandlerName, NodeName, QueueName};
-use server::clock::Clock;
-use server::dispatch::{Call, Dispatch, Dispatcher, Reply, ReplyFuture};
-use server::queue::{ConsumerConfig, ConsumerSettings, Consumers, QueueSettings, Queues};
-use server::shutdown::Tasks;
-use server::telemetry::Recorder;
 use tempfile::TempDir;
 use tokio::sync::{Notify, mpsc};
 use tokio_util::sync::DropGuard;

@@ -4,13 +4,13 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use cleave_core::clock::Clock;
+use cleave_core::telemetry::Recorder;
+use cleave_storage::queue::QueueDispatch;
 use protocol::builtin::queue::{Function, INTERFACE, Request, decode_reply};
 use protocol::{
     FunctionPath, Grants, HandlerName, InterfaceName, NodeName, TransportChoice, TransportOptions,
 };
-use server::clock::Clock;
-use server::queue::QueueDispatch;
-use server::telemetry::Recorder;
 
 use super::local_queue::{self, LocalQueue};
 use super::producer::{BODY, Producer};

@@ -4,8 +4,8 @@
 use std::future::Future;
 use std::time::{Duration, Instant};
 
+use cleave_core::shutdown::Tasks;
 use futures_util::future::join_all;
-use server::shutdown::Tasks;
 
 /// Content of each message.
 pub const BODY: [u8; 256] = [b'm'; 256];

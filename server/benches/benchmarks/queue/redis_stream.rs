@@ -5,10 +5,10 @@
 
 use std::time::Instant;
 
+use cleave_core::shutdown::Tasks;
 use messaging::conformance::servers::{self, Server};
 use redis::aio::MultiplexedConnection;
 use redis::{AsyncConnectionConfig, Client, RedisResult, Value};
-use server::shutdown::Tasks;
 use tempfile::TempDir;
 use tokio::sync::mpsc;
 

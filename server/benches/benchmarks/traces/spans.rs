@@ -2,12 +2,12 @@
 
 use std::sync::{Arc, LazyLock};
 
+use cleave_core::clock::Clock;
+use cleave_core::telemetry::fields;
 use protocol::span::{Attribute, CallerStages, Link, Log, Stages, Value};
 use protocol::{
     CalleeStages, ErrorCode, HandlerName, NodeName, Span, SpanId, SpanKind, SpanStatus, TraceId, Transport,
 };
-use server::clock::Clock;
-use server::telemetry::fields;
 
 /// Handlers with the called function, and the edge from the previous handler.
 const CALLS: [(&str, &str); 12] = [

@@ -12,7 +12,7 @@ mod yamux;
 
 use std::sync::Arc;
 
-use server::shutdown::Tasks;
+use cleave_core::shutdown::Tasks;
 
 use self::call_stream::{Multiplexer, StreamCalls};
 use self::sockets::SocketKind;

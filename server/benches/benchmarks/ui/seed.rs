@@ -6,11 +6,11 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cleave_core::clock::Clock;
+use cleave_core::shutdown::Tasks;
+use cleave_core::telemetry::Recorder;
+use cleave_traces::{Retention, Traces};
 use protocol::{NodeName, TraceId};
-use server::clock::Clock;
-use server::shutdown::Tasks;
-use server::telemetry::Recorder;
-use server::traces::{Retention, Traces};
 
 use crate::traces::spans;
 

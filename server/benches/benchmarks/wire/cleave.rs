@@ -6,15 +6,15 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
+use cleave_core::clock::Clock;
+use cleave_core::dispatch::{Call, Dispatch, Dispatcher, Reply, ReplyFuture};
+use cleave_core::shutdown::Tasks;
+use cleave_transport::{
+    CertificateAuthority, CodecLoopback, Config, ExportEntry, PeerTransport, Permissions,
+};
 use protocol::{
     FunctionPath, HandlerName, InterfaceName, NodeName, TransportChoice, TransportOptions, TransportSetting,
     TypeHash,
-};
-use server::clock::Clock;
-use server::dispatch::{Call, Dispatch, Dispatcher, Reply, ReplyFuture};
-use server::shutdown::Tasks;
-use server::transport::{
-    CertificateAuthority, CodecLoopback, Config, ExportEntry, PeerTransport, Permissions,
 };
 use tokio::sync::mpsc;
 

@@ -136,7 +136,7 @@ pub struct FoundSpan {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct FindQuery {
-    /// Query in the language of `docs/query.md`.
+    /// Query in the language of `docs/measure/traces.md`.
     pub q: String,
     /// Cursor of the previous page.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -226,7 +226,7 @@ pub struct TraceQuery {
     /// Only traces that started before this time, in ms since the Unix epoch.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to: Option<u64>,
-    /// Only traces with spans that match this query, in the language of `docs/query.md`.
+    /// Only traces with spans that match this query, in the language of `docs/measure/traces.md`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub q: Option<String>,
     /// Order of the list, by default [`TraceSort::Newest`]. Charts ignore it.

@@ -2,6 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cleave_node::config::Config;
+use cleave_placement::plan::ineffective_groups;
+use cleave_runtime::catalog::Resolution;
+use cleave_runtime::message_consumer::{consumer_problem, is_consumer};
+use cleave_runtime::{HandlerPolicy, describe, grants};
 use protocol::api::handlers::{Engine, Export, Import, ImportKind, MissingImport, Remotability};
 use protocol::control::InstancePolicy;
 use protocol::{HandlerName, InterfaceName, QueueName};
@@ -9,11 +14,6 @@ use serde_json::{Value, json};
 
 use super::{Checked, ValidComponent};
 use crate::cli::output::{list, size};
-use crate::config::Config;
-use crate::placement::plan::ineffective_groups;
-use crate::runtime::catalog::Resolution;
-use crate::runtime::message_consumer::{consumer_problem, is_consumer};
-use crate::runtime::{HandlerPolicy, describe, grants};
 
 /// Input of a report.
 #[derive(Clone, Copy)]

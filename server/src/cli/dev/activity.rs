@@ -1,5 +1,6 @@
 //! `Activity`: prints the log lines of a project's handlers and their traces as they arrive.
 
+use cleave_core::text::escape;
 use protocol::HandlerName;
 use protocol::api::logs::LogPage;
 use protocol::api::traces::TraceSummary;
@@ -8,7 +9,6 @@ use crate::cli::client::Client;
 use crate::cli::error::Error;
 use crate::cli::logs;
 use crate::cli::output::{duration, print};
-use crate::text::escape;
 
 /// Maximum number of traces that are printed at once. Under load, the newest ones are sufficient.
 const TRACES_MAX: usize = 3;

@@ -6,11 +6,11 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use cleave_core::atomic_file;
 use protocol::api::Page;
 use protocol::api::handlers::{Handler, HandlerState};
 
 use super::build;
-use crate::atomic_file;
 use crate::cli::client::Client;
 use crate::cli::error::Error;
 use crate::cli::project::Build;

@@ -2,13 +2,13 @@
 
 use std::path::Path;
 
+use cleave_runtime::componentize::componentize;
 use tokio::process::Command;
 use wit_parser::Resolve;
 
 use super::tools;
 use crate::cli::error::Error;
 use crate::cli::project::Build;
-use crate::runtime::componentize::componentize;
 
 /// First bytes of a module, which is not yet a component.
 const MODULE: &[u8] = b"\0asm\x01\0\0\0";

@@ -6,6 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::Instant;
 
+use cleave_embedded::is_shop_interface;
+use cleave_node::config::Config;
 use protocol::HandlerName;
 use protocol::api::handlers::Handler;
 use protocol::api::{Page, Status};
@@ -19,8 +21,6 @@ use crate::cli::client::Client;
 use crate::cli::error::Error;
 use crate::cli::output::{eprint_line, list, print};
 use crate::cli::project::{Build, Project, wit_deps};
-use crate::config::Config;
-use crate::embedded::is_shop_interface;
 
 /// The node that serves a project.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -4,10 +4,10 @@ use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use cleave_node::config::Tool;
 use tokio::process::Command;
 
 use crate::cli::error::Error;
-use crate::config::Tool;
 
 /// Maximum time until a program has printed its version.
 const VERSION_TIMEOUT: Duration = Duration::from_secs(20);

@@ -4,11 +4,10 @@ use std::fs::File;
 use std::path::Path;
 use std::time::Duration;
 
-use load::client::Target;
-use load::placement::Side;
-
-use crate::config::CONFIG_BYTES_MAX;
-use crate::text;
+use cleave_core::text;
+use cleave_node::config::CONFIG_BYTES_MAX;
+use load::generator::client::Target;
+use load::target::placement::Side;
 
 /// Most requests per second.
 const RATE_MAX: f64 = 1_000_000.0;

@@ -4,10 +4,10 @@ use std::path::PathBuf;
 
 use anyhow::Context;
 use clap::Args;
-use load::report::Report;
-use load::runs::diff::Baseline;
-use load::runs::{Measurement, Store, junit};
-use load::scenario::Scenario;
+use load::experiments::runs::diff::Baseline;
+use load::experiments::runs::{Measurement, Store, junit};
+use load::model::scenario::Scenario;
+use load::reports::report::Report;
 
 use super::LoadArgs;
 use super::saving::{FolderArgs, is_file};

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
-use load::faults::{FAULT_TIME_MAX, FaultKind, FaultPlan, RATE_MAX};
-use load::scenario::Scenario;
+use load::experiments::faults::{FAULT_TIME_MAX, FaultKind, FaultPlan, RATE_MAX};
+use load::model::scenario::Scenario;
 use load::stop;
 use protocol::HandlerName;
 
@@ -87,7 +87,7 @@ pub(super) async fn run(args: &LoadArgs, scenario: Scenario) -> ExitCode {
     let (handle, stop) = stop::channel();
     let sink = args.progress.sink(args.is_json_shown());
     let report = tokio::select! {
-        report = load::faults::run(&plan, &stop, &sink) => report,
+        report = load::experiments::faults::run(&plan, &stop, &sink) => report,
         never = stop_on_ctrl_c(handle) => match never {},
     };
     let written = report.and_then(|report| write_document(args, &report.to_document(), &report.to_json()));

@@ -1,10 +1,10 @@
 //! Stops a run when the user or the system interrupts it.
 
+use cleave_core::shutdown_signals::ShutdownSignals;
 use load::stop::StopHandle;
 
 use crate::cli::error::INTERRUPTED;
 use crate::cli::output::eprint_line;
-use crate::node::shutdown_signals::ShutdownSignals;
 
 /// Stops the run at the first Ctrl-C, SIGTERM or SIGHUP: the report covers what ran, and a comparison restores the
 /// placement. The second signal exits at once.

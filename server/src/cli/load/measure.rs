@@ -3,12 +3,12 @@
 
 use std::time::Duration;
 
-use load::compare::Compare;
-use load::report::Report;
-use load::rounds::ComparisonTiming;
-use load::run::Options;
-use load::runs::calls;
-use load::scenario::Scenario;
+use load::experiments::compare::Compare;
+use load::experiments::run::Options;
+use load::experiments::runs::calls;
+use load::model::scenario::Scenario;
+use load::reports::report::Report;
+use load::statistics::rounds::ComparisonTiming;
 use load::stop::Stop;
 
 use super::{LoadArgs, RATE, options};
@@ -56,9 +56,9 @@ async fn send_load(args: &LoadArgs, options: Options, stop: &Stop) -> anyhow::Re
         let rate = args.rate.first().copied().unwrap_or(RATE);
         let (warmup, duration) = (args.warmup.unwrap_or(WARMUP), args.duration.unwrap_or(DURATION));
         if let Some(plan) = args.peak.plan(rate, warmup, duration) {
-            return load::peak::run(&options, &plan, stop, &sink).await;
+            return load::experiments::peak::run(&options, &plan, stop, &sink).await;
         }
-        return load::run::run(&options, rate, warmup, duration, stop, &sink).await;
+        return load::experiments::run::run(&options, rate, warmup, duration, stop, &sink).await;
     }
     let mut timing = ComparisonTiming::default();
     timing.switch_warmup = args.warmup.unwrap_or(timing.switch_warmup);
@@ -81,5 +81,5 @@ async fn send_load(args: &LoadArgs, options: Options, stop: &Stop) -> anyhow::Re
     if args.split.has_focus() {
         compare.focus_on_moved_handlers(stop, &sink).await?;
     }
-    load::compare::run(&compare, stop, &sink).await
+    load::experiments::compare::run(&compare, stop, &sink).await
 }

@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use load::scenario::Scenario;
-use load::threshold::Threshold;
+use load::model::scenario::Scenario;
+use load::reports::threshold::Threshold;
 
 use super::arg_values::url;
 use super::checks::CheckArgs;

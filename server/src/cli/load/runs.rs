@@ -3,7 +3,8 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use load::runs::diff::RunDiff;
+use cleave_core::clock::Clock;
+use load::experiments::runs::diff::RunDiff;
 use protocol::api::load_runs::{LoadRun, LoadRunPlacement};
 use protocol::format::{age, count, duration, significant};
 
@@ -11,7 +12,6 @@ use super::checks::find_baseline;
 use super::saving::FolderArgs;
 use crate::cli::error::Error;
 use crate::cli::output::{Table, eprint_line, list, print, print_json, print_json_text};
-use crate::clock::Clock;
 
 /// Commands for stored runs.
 #[derive(Debug, Subcommand)]
@@ -259,6 +259,6 @@ fn rm(args: &RemoveArgs) -> Result<(), Error> {
     Ok(())
 }
 
-fn failed(error: load::runs::Error) -> Error {
+fn failed(error: load::experiments::runs::Error) -> Error {
     Error::Failed(error.to_string())
 }

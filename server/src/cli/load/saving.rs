@@ -3,11 +3,11 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use load::report::Report;
-use load::runs::{Store, read_report};
+use cleave_core::clock::Clock;
+use load::experiments::runs::{Store, read_report};
+use load::reports::report::Report;
 
 use crate::cli::error::Error;
-use crate::clock::Clock;
 
 /// Whether and where a run is stored.
 #[derive(Debug, Args)]

@@ -4,15 +4,15 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
-use load::scale::{Scale, ScaleTiming};
-use load::scenario::Scenario;
+use cleave_placement::plan::CHILDREN_MAX;
+use load::experiments::scale::{Scale, ScaleTiming};
+use load::model::scenario::Scenario;
 use load::stop;
 use protocol::HandlerName;
 
 use super::write_document::write_document;
 use super::{FAILED, LoadArgs, fail, options, stop_on_ctrl_c};
 use crate::cli::scale::parse_replicas;
-use crate::placement::plan::CHILDREN_MAX;
 
 /// Default time limit. It is enough for an interval with ten handlers on two cores.
 const DURATION: Duration = Duration::from_secs(180);
@@ -59,7 +59,7 @@ pub(super) async fn run(
     let (handle, stop) = stop::channel();
     let sink = args.progress.sink(args.is_json_shown());
     let report = tokio::select! {
-        report = load::scale::run(&scale, &stop, &sink) => report,
+        report = load::experiments::scale::run(&scale, &stop, &sink) => report,
         never = stop_on_ctrl_c(handle) => match never {},
     };
     let written = report.and_then(|report| write_document(args, &report.to_document(), &report.to_json()));

@@ -5,12 +5,12 @@ use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use load::scenario::convert::{Converted, convert};
+use cleave_core::text;
+use load::model::scenario::convert::{Converted, convert};
 use protocol::format::shell_word;
 
 use crate::cli::error::Error;
 use crate::cli::output::{self, eprint_line};
-use crate::text;
 
 /// Largest recording. A HAR file has the content of all pictures and scripts.
 const RECORDING_BYTES_MAX: u64 = 256 << 20;

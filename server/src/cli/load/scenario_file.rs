@@ -4,11 +4,11 @@ use std::fs::File;
 use std::io::Read;
 use std::path::Path;
 
-use load::scenario::{Inputs, Problems, Scenario};
+use cleave_core::text;
+use cleave_node::config::CONFIG_BYTES_MAX;
+use load::model::scenario::{Inputs, Problems, Scenario};
 
 use super::arg_values::read;
-use crate::config::CONFIG_BYTES_MAX;
-use crate::text;
 
 /// Largest CSV file or body of a scenario.
 const INPUT_BYTES_MAX: u64 = 16 << 20;

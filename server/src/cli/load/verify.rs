@@ -3,10 +3,10 @@
 use std::process::ExitCode;
 
 use clap::Args;
-use load::placement::Side;
-use load::scenario::Scenario;
+use load::experiments::verify::Verify;
+use load::model::scenario::Scenario;
 use load::stop;
-use load::verify::Verify;
+use load::target::placement::Side;
 
 use super::write_document::write_document;
 use super::{FAILED, LoadArgs, fail, options, side, stop_on_ctrl_c};
@@ -60,7 +60,7 @@ pub(super) async fn run(args: &LoadArgs, scenario: Scenario) -> ExitCode {
     let (handle, stop) = stop::channel();
     let sink = args.progress.sink(args.is_json_shown());
     let report = tokio::select! {
-        report = load::verify::run(&verify, &stop, &sink) => report,
+        report = load::experiments::verify::run(&verify, &stop, &sink) => report,
         never = stop_on_ctrl_c(handle) => match never {},
     };
     let written = report.and_then(|report| {

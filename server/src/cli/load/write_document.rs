@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use anyhow::Context;
-use load::document::Document;
+use load::reports::document::Document;
 
 use super::LoadArgs;
 use crate::cli::output::{print, print_json_text};

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use cleave_core::clock::Clock;
 use http::Method;
 use protocol::api::Page;
 use protocol::api::machines::{CreatedMachineToken, MachineToken, NewMachineToken};
@@ -11,7 +12,6 @@ use crate::cli::Remote;
 use crate::cli::error::Error;
 use crate::cli::output::{Table, eprint_line, print, print_json};
 use crate::cli::token::{lifetime_ms, revoke, time_left};
-use crate::clock::Clock;
 
 /// Arguments of `cleave machine token`.
 #[derive(Debug, Args)]

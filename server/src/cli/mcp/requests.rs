@@ -4,6 +4,7 @@ use std::fmt::Display;
 use std::str::FromStr;
 use std::time::Duration;
 
+use cleave_core::clock::Clock;
 use http::Method;
 use protocol::api::calls::CallRequest;
 use protocol::api::handlers::HandlerAction;
@@ -18,7 +19,6 @@ use crate::cli::client::Client;
 use crate::cli::error::Error;
 use crate::cli::predict::predict_stored;
 use crate::cli::wait_for_placement::apply_and_wait;
-use crate::clock::Clock;
 
 /// Default number of traces and lines.
 const LIMIT_DEFAULT: u64 = 20;

@@ -6,13 +6,13 @@ use std::fs::{self, OpenOptions};
 use std::io::Write as _;
 use std::path::Path;
 
+use cleave_core::atomic_file;
+use cleave_node::config::{Config, Dev};
 use protocol::HandlerName;
 
-use crate::atomic_file;
 use crate::cli::error::Error;
 use crate::cli::output::eprint_line;
 use crate::cli::project::{CONFIG, Project};
-use crate::config::{Config, Dev};
 
 /// A checked change that is not written yet.
 pub(super) struct Addition {

@@ -3,12 +3,12 @@
 //! A placeholder is `{{name}}`. If it is alone on its line, a value with several lines keeps the indentation, and an
 //! empty value removes the line. Paths can contain placeholders too.
 
+use cleave_embedded as embedded;
 use protocol::{HandlerName, InterfaceName};
 
 use super::language::Language;
 use super::names::snake_case;
 use crate::cli::project::wit_packages::{Interface, WitPackages, is_wasi_0_3};
-use crate::embedded;
 
 /// Address of the ingress of `cleave dev`, if its port is free.
 const INGRESS: &str = "http://127.0.0.1:8080";

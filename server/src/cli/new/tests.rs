@@ -50,7 +50,7 @@ fn every_template_is_complete() {
             // The shop has an imported interface.
             assert!(commands.ends_with("cleave dev --shop\n"), "{readme}");
             text(&files, ".gitignore");
-            crate::config::Config::parse(text(&files, "cleave.toml")).unwrap();
+            cleave_node::config::Config::parse(text(&files, "cleave.toml")).unwrap();
             for (path, text) in &files {
                 let is_rendered =
                     !text.contains("{{name") && !text.contains("{{snake") && !path.contains('{');

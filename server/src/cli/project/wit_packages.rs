@@ -6,12 +6,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cleave_embedded as embedded;
 use protocol::{HandlerName, InterfaceName};
 use wit_component::WitPrinter;
 use wit_parser::{InterfaceId, PackageId, PackageName, Resolve, SourceMap, WorldItem};
 
 use super::Build;
-use crate::embedded;
 
 /// Interface of web services.
 const HTTP_HANDLER: &str = "wasi:http/incoming-handler";

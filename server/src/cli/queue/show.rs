@@ -1,6 +1,8 @@
 //! `cleave queue show` and `peek`: lists messages, and shows one with its content, headers and failed attempts.
 
 use clap::Args;
+use cleave_core::clock::Clock;
+use cleave_core::text::escape;
 use protocol::QueueName;
 use protocol::api::Page;
 use protocol::api::queues::{Body, Message, MessageDetail, MessageState};
@@ -10,8 +12,6 @@ use super::selection::MessageFilter;
 use crate::cli::Remote;
 use crate::cli::error::Error;
 use crate::cli::output::{Table, print, print_json, size, time};
-use crate::clock::Clock;
-use crate::text::escape;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\

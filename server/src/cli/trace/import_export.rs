@@ -7,12 +7,12 @@ use std::ops::Range;
 use std::path::Path;
 
 use bytes::Bytes;
+use cleave_traces::otlp;
 use protocol::TraceId;
 use protocol::api::traces::Imported;
 
 use crate::cli::client::Client;
 use crate::cli::error::Error;
-use crate::otlp;
 
 /// Maximum size in bytes of a batch of documents. A longer document is sent alone.
 const PART_BYTES: usize = 1 << 20;

@@ -2,11 +2,11 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
+use cleave_core::clock::Clock;
 use protocol::api::traces::TracePage;
 
 use crate::cli::client::Client;
 use crate::cli::error::Error;
-use crate::clock::Clock;
 
 /// Maximum number of traces in one response.
 const PAGE_MAX: u32 = 500;

@@ -1,12 +1,12 @@
 //! A trace as text: a tree of its spans, and the nine steps of its slowest call. Pure.
 
+use cleave_core::text::escape;
 use protocol::api::traces::{SpanRow, TraceDetail};
 use protocol::format::plural;
 use protocol::span::{CallerStages, Span, Stages};
 use protocol::{SpanKind, SpanStatus};
 
 use crate::cli::output::{Table, duration};
-use crate::text::escape;
 
 /// Maximum indentation in levels.
 const INDENT_MAX: u32 = 12;

@@ -1,9 +1,9 @@
 //! A malformed trace on its page: deep, wide, with cycles, missing parents, zero durations and markup in names.
 
 use chromium::Page;
+use cleave_core::clock::Clock;
 use http::Method;
 use serde_json::{Value, json};
-use server::clock::Clock;
 
 use super::gallery::Gallery;
 use crate::support::{Home, Req};

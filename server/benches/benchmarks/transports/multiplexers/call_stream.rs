@@ -5,13 +5,13 @@
 use std::future::Future;
 
 use bytes::{Bytes, BytesMut};
+use cleave_core::shutdown::Tasks;
+use cleave_core::telemetry::{new_span_id, new_trace_id};
 use protocol::TraceContext;
 use protocol::frame::{
     Body, CALL_HEAD_BYTES_MAX, CallHead, FrameError, REPLY_HEAD_BYTES_MAX, ReplyHead, Status, decode_call,
     decode_reply, encode_call, encode_reply,
 };
-use server::shutdown::Tasks;
-use server::telemetry::{new_span_id, new_trace_id};
 
 use super::sockets::Socket;
 use crate::wire::{EchoTransport, TIMEOUT};

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use server::shutdown::Tasks;
-use server::transport::mux::{Mux, Receiver, Sender};
+use cleave_core::shutdown::Tasks;
+use cleave_transport::mux::{Mux, Receiver, Sender};
 
 use super::STREAMS_MAX;
 use super::call_stream::{CallStream, Multiplexer, answer};

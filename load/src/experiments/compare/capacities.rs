@@ -1,0 +1,53 @@
+//! Measures the capacity of each side of a comparison, from which its loads follow.
+
+use std::sync::Arc;
+
+use anyhow::bail;
+
+use super::Run;
+use crate::format::plural;
+use crate::generator::capacity::{self, CapacityPlan};
+use crate::generator::progress::Event;
+
+impl Run<'_> {
+    /// Runs the closed loop of every side twice, in ABBA order. Returns the smallest capacity, or 0 if it is unknown.
+    pub(super) async fn measure_capacities(&mut self) -> anyhow::Result<f64> {
+        let timing = self.compare.timing;
+        let sides = 0..self.compare.sides.len();
+        for side in sides.clone().chain(sides.rev()) {
+            if !self.apply_side(side).await? {
+                break;
+            }
+            let name = self.compare.sides[side].name.clone();
+            let plan = CapacityPlan {
+                work: Arc::clone(&self.prepared.work),
+                seed: self.compare.options.seed,
+                warmup: timing.capacity_warmup,
+                duration: timing.capacity,
+                users: self.compare.options.users,
+                threads: self.threads,
+                label: format!("{name}, closed loop"),
+            };
+            (self.sink)(&Event::Phase(format!(
+                "{name}: capacity, closed loop of {}",
+                plural(plan.users as u64, "user", "users")
+            )));
+            let outcome = capacity::run(&plan, &mut self.meter, self.stop, self.sink).await?;
+            if self.stop.is_stopped() {
+                break;
+            }
+            if outcome.per_s <= 0.0 {
+                bail!(
+                    "no request to `{name}` succeeded: {}",
+                    outcome.recorder.failure_text()
+                );
+            }
+            self.capacities[side].add_capacity(&outcome, timing.capacity.as_secs_f64(), self.threads);
+        }
+        let capacities = self.capacities.iter().filter_map(|totals| totals.capacity);
+        let smallest = capacities
+            .map(|capacity| capacity.per_s)
+            .fold(f64::INFINITY, f64::min);
+        Ok(if smallest.is_finite() { smallest } else { 0.0 })
+    }
+}

@@ -1,0 +1,55 @@
+//! Remarks that limit the validity of a comparison.
+
+use crate::format;
+use crate::reports::report::{PlacementResult, Report};
+use crate::statistics::jackknife::ROUNDS_MIN;
+
+/// Returns the reasons to distrust the result.
+pub(super) fn caveats(report: &Report) -> Vec<String> {
+    let limited = report.levels.iter().filter(|level| level.limited);
+    let mut caveats: Vec<String> = limited
+        .map(|level| {
+            let rate = format::significant(level.rate_per_s);
+            format!("no verdict at {rate} requests/s: the load generator was the bottleneck")
+        })
+        .collect();
+    if let Some(focus) = report.focus().filter(|focus| !focus.untraced.is_empty()) {
+        caveats.push(format!(
+            "it is unknown if these operations use {}, because they failed or had no trace: {}",
+            focus.handlers_text(),
+            focus.untraced.join(", ")
+        ));
+    }
+    if report.rounds < ROUNDS_MIN {
+        caveats.push(format!(
+            "{} too few for an interval",
+            format::plural(report.rounds as u64, "complete round is", "complete rounds are")
+        ));
+    }
+    let share = |placement: &PlacementResult| placement.errors as f64 / (placement.requests.max(1)) as f64;
+    for placement in &report.placements {
+        if let Some(note) = placement.overload_note(&report.generator) {
+            caveats.push(format!("{}: {note}", placement.name));
+        }
+        if placement.capacity_is_lower_bound {
+            caveats.push(format!(
+                "{} may have a higher capacity: the load generator was the bottleneck of the closed loop",
+                placement.name
+            ));
+        }
+        if share(placement) > 0.01 {
+            let percent = format::percent(share(placement));
+            caveats.push(format!(
+                "{percent} of the requests to {} failed; only timeouts and unsent requests have a latency",
+                placement.name
+            ));
+        }
+        if placement.requests > 0 && placement.cpu_seconds_per_request.is_none() {
+            caveats.push(format!(
+                "CPU time of {} could not be read from /proc",
+                placement.name
+            ));
+        }
+    }
+    caveats
+}

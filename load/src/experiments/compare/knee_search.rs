@@ -1,0 +1,123 @@
+//! Searches the highest rate at which each side of a comparison meets a latency limit.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::bail;
+
+use super::{DRAIN_MAX, Run};
+use crate::generator::open_loop::{self, OpenLoopPlan};
+use crate::generator::progress::Event;
+use crate::reports::levels::{self, Load};
+use crate::statistics::generator::Generator;
+use crate::statistics::jackknife::Distribution;
+use crate::statistics::knee::{self, Bracket, Knee, KneeReport, Slo};
+use crate::statistics::rounds;
+use crate::statistics::totals::{PlacementTotals, pairs};
+use crate::statistics::verdict::Difference;
+
+/// First rate to try, as a share of the capacity.
+const START: f64 = 0.25;
+
+impl Run<'_> {
+    /// Finds a rate near the knee of each side, and returns the loads to measure.
+    pub(super) async fn bracket_knees(&mut self, slo: &Slo) -> anyhow::Result<Vec<Load>> {
+        let smallest = self.measure_capacities().await?;
+        // Only a complete search decides what is measured.
+        let mut found = Vec::new();
+        for side in 0..self.compare.sides.len() {
+            if !self.apply_side(side).await? {
+                return Ok(levels::for_capacity(smallest));
+            }
+            let name = &self.compare.sides[side].name;
+            (self.sink)(&Event::Phase(format!("{name}: highest rate with {slo}")));
+            let capacity = self.capacities[side].capacity;
+            let mut bracket = Bracket::new(capacity.map_or(0.0, |capacity| capacity.per_s) * START);
+            // The processes have just started.
+            let mut warmup = self.compare.timing.switch_warmup;
+            while let Some(rate_per_s) = bracket.next() {
+                let holds = self.holds(side, rate_per_s, warmup, slo).await?;
+                warmup = self.compare.timing.block_warmup;
+                if self.stop.is_stopped() {
+                    return Ok(levels::for_capacity(smallest));
+                }
+                bracket.record(holds);
+            }
+            let Some(held) = bracket.held() else {
+                bail!("`{name}` does not meet {slo} at any rate; use a higher limit");
+            };
+            found.push(held);
+        }
+        self.held = found;
+        Ok(levels::for_knees(&self.held))
+    }
+
+    /// Returns true if the active side meets the limit at a rate, in one short measurement.
+    async fn holds(
+        &mut self,
+        side: usize,
+        rate_per_s: f64,
+        warmup: Duration,
+        slo: &Slo,
+    ) -> anyhow::Result<bool> {
+        let (options, timing) = (&self.compare.options, self.compare.timing);
+        let name = &self.compare.sides[side].name;
+        let plan = OpenLoopPlan {
+            work: Arc::clone(&self.prepared.work),
+            seed: rounds::round_seed(options.seed, rate_per_s as usize),
+            arrivals: options.arrivals,
+            rate_per_s,
+            warmup,
+            duration: timing.block_min * 2 / 3,
+            peak: None,
+            drain_max: Some(DRAIN_MAX),
+            users_max: options.users,
+            threads: self.threads,
+            label: format!("{name}, {slo} at {}/s", crate::format::significant(rate_per_s)),
+        };
+        let outcome = open_loop::run(&plan, &mut self.meter, self.stop, self.sink).await?;
+        let mut totals = PlacementTotals::new(name, options.scenario.operations.len());
+        totals.add_block(&outcome, 0);
+        let holds = slo.is_met(&totals);
+        self.generator_limits[side] |= !holds && Generator::is_limit(std::slice::from_ref(&totals));
+        Ok(holds)
+    }
+
+    /// Computes the knee of each side from the measured loads.
+    pub(super) fn knees(&self, slo: &Slo) -> KneeReport {
+        let solve = |side: usize| {
+            let held = self.held[side];
+            let lowest = held * knee::SHARES[0] * 0.95;
+            let loads = self.loads.iter().zip(&self.totals);
+            let loads: Vec<(f64, &PlacementTotals)> = loads
+                .filter(|(load, _)| load.rate_per_s >= lowest && levels::is_measured(load, held))
+                .map(|(load, totals)| (load.rate_per_s, &totals[side]))
+                .collect();
+            let mut knee = Knee::solve(slo, &loads)?;
+            knee.at_least |= self.generator_limits[side];
+            knee.crossing_per_s = self.crossing(side, slo);
+            Some(knee)
+        };
+        KneeReport {
+            slo: slo.to_string(),
+            knees: (0..self.held.len()).filter_map(solve).collect(),
+        }
+    }
+
+    /// Returns the rate at which the latencies of a side and the base cross.
+    fn crossing(&self, side: usize, slo: &Slo) -> Option<f64> {
+        let loads = self.loads.iter().zip(&self.totals);
+        let differences = loads.filter_map(|(load, totals)| {
+            let pairs = pairs(&totals[0], &totals[side]);
+            let latencies: Vec<(&Distribution, &Distribution)> = pairs
+                .iter()
+                .map(|(base, other)| (&base.latencies, &other.latencies))
+                .collect();
+            (!latencies.is_empty()).then(|| {
+                let difference = Difference::of_quantile(&latencies, slo.quantile, 1);
+                (load.rate_per_s, difference)
+            })
+        });
+        knee::crossing(&differences.collect::<Vec<_>>())
+    }
+}

@@ -1,0 +1,386 @@
+//! Full comparisons against a fake shop and a fake API.
+
+use super::*;
+use crate::experiments::run::USERS;
+use crate::model::scenario::Scenario;
+use crate::model::schedule::Arrivals;
+use crate::stop;
+use crate::test_server::{Behaviour, ClosedPort, TestServer};
+use parking_lot::Mutex;
+use protocol::api::placement::{Mode, Placement};
+
+const MS: fn(u64) -> Duration = Duration::from_millis;
+
+/// Returns a comparison that takes one to two seconds.
+fn compare(fake: &TestServer) -> Compare {
+    Compare {
+        options: Options {
+            target: fake.url.clone(),
+            server: fake.url.as_str().into(),
+            scenario: Scenario::shop(),
+            arrivals: Arrivals::Poisson,
+            users: 8,
+            seed: 7,
+            thresholds: Vec::new(),
+        },
+        sides: vec![side(Mode::Together), side(Mode::Apart)],
+        rates_per_s: Vec::new(),
+        slo: None,
+        budget: MS(100),
+        timing: ComparisonTiming {
+            capacity_warmup: MS(50),
+            capacity: MS(300),
+            switch_warmup: MS(150),
+            block_warmup: MS(50),
+            block_min: MS(1200),
+            rounds_min: 6,
+            rounds_max: 6,
+        },
+        focus: None,
+        repeated: None,
+    }
+}
+
+fn side(mode: Mode) -> Side {
+    Side {
+        name: mode.as_str().to_owned(),
+        placement: Placement {
+            mode,
+            ..Placement::default()
+        },
+    }
+}
+
+fn slower_apart() -> Behaviour {
+    Behaviour {
+        together: MS(1),
+        apart: MS(40),
+        ..Behaviour::default()
+    }
+}
+
+async fn run_with(compare: &Compare, stop: &Stop, sink: &Sink) -> anyhow::Result<Report> {
+    tokio::time::timeout(Duration::from_secs(120), run(compare, stop, sink))
+        .await
+        .expect("a comparison has an end")
+}
+
+fn no_progress() -> Sink {
+    Arc::new(|_| {})
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn finds_known_difference_and_restores_placement() {
+    let fake = TestServer::start(slower_apart()).await;
+    let (_handle, stop) = stop::channel();
+    let phases = Arc::new(Mutex::new(Vec::new()));
+    let recorded_phases = Arc::clone(&phases);
+    let sink: Sink = Arc::new(move |event| {
+        if let Event::Phase(text) = event {
+            recorded_phases.lock().push(text.clone());
+        }
+    });
+    let report = run_with(&compare(&fake), &stop, &sink).await.unwrap();
+
+    let [together, apart] = report.placements.as_slice() else {
+        panic!("two placements: {report:#?}")
+    };
+    assert_eq!(
+        (together.name.as_str(), apart.name.as_str()),
+        ("together", "apart")
+    );
+    assert_eq!(
+        (together.errors, apart.errors),
+        (0, 0),
+        "{:?} {:?}",
+        together.errors_by_kind,
+        apart.errors_by_kind
+    );
+    // 8 users and 40 ms per response give at most 200 requests/s, plus one request per user that was in flight when the
+    // 300 ms began.
+    let capacity = apart.capacity_per_s.unwrap();
+    let most = 200.0 + 8.0 / 0.3;
+    assert!(
+        capacity <= most && together.capacity_per_s.unwrap() > capacity,
+        "{capacity}"
+    );
+    let shares: Vec<f64> = report
+        .levels
+        .iter()
+        .map(|level| level.rate_per_s / capacity)
+        .collect();
+    for (share, expected) in shares.iter().zip([0.25, 0.5, 0.75]) {
+        assert!((share / expected - 1.0).abs() < 0.06, "{shares:?}");
+    }
+    let lowest = &report.levels[0];
+    assert_eq!((report.levels.len(), report.rate_per_s), (3, lowest.rate_per_s));
+    assert_eq!(report.comparisons, lowest.comparisons);
+    assert_eq!(report.rounds, 6);
+    assert_eq!(
+        together.requests, apart.requests,
+        "both sides run the same schedules"
+    );
+
+    let p50 = report.comparisons[0].metric("p50").unwrap();
+    let columns = [together, apart].map(|placement| placement.latency_ns.unwrap().p50 as f64);
+    assert_eq!([p50.base, p50.other], columns, "one p50 per placement");
+    assert_eq!(p50.ratio.unwrap().0, columns[1] / columns[0]);
+    assert_eq!(p50.answer, "together better", "{p50:?}");
+    assert!(together.cpu_seconds_per_request.is_some());
+    assert_eq!(together.bytes_per_request, Some(0.0));
+    // 500 bytes per request, plus those of the last warm-up that are still in flight when a block starts.
+    let bytes = apart.bytes_per_request.unwrap();
+    assert!((400.0..=700.0).contains(&bytes), "{bytes}");
+    assert_eq!(report.sampling, "100/s");
+
+    // Traces belong to the placement that was active when their requests started.
+    let calls = [together, apart].map(|placement| placement.calls.as_ref().unwrap().edges[0].overhead_ns);
+    assert_eq!(calls, [1_000, 900_000]);
+    let document = report.to_document();
+    assert!(
+        document.summary[0].contains("from frontend to catalog"),
+        "{document:#?}"
+    );
+    assert!(together.timeline.len() <= 120 && !together.timeline.is_empty());
+
+    let puts = fake.puts();
+    assert_eq!(fake.state.puts.lock().last(), Some(&Mode::Together), "{puts:?}");
+    // Two for the capacity, and one for each of the six blocks: they start with new processes.
+    let starts = puts.iter().filter(|mode| **mode == Mode::Apart).count();
+    assert_eq!(starts, 8, "{puts:?}");
+    assert!(puts.windows(2).all(|pair| pair[0] != pair[1]), "{puts:?}");
+    assert!(phases.lock().iter().any(|phase| phase.contains("capacity")));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn fixed_rate_skips_capacity_phase() {
+    let fake = TestServer::start(slower_apart()).await;
+    let (_handle, stop) = stop::channel();
+    let mut compare = compare(&fake);
+    compare.rates_per_s = vec![60.0];
+    compare.timing.block_min = MS(200);
+    compare.options.users = USERS;
+    let report = run_with(&compare, &stop, &no_progress()).await.unwrap();
+    assert!((report.rate_per_s - 60.0).abs() < 1e-9);
+    assert!(
+        report
+            .placements
+            .iter()
+            .all(|placement| placement.capacity_per_s.is_none() && placement.requests > 0)
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn threshold_of_the_capacity_is_checked_at_a_fixed_rate() {
+    let fake = TestServer::start(slower_apart()).await;
+    let (_handle, stop) = stop::channel();
+    let mut compare = compare(&fake);
+    compare.rates_per_s = vec![60.0];
+    compare.timing.block_min = MS(200);
+    compare.options.thresholds = vec!["capacity>1".parse().unwrap()];
+    let report = run_with(&compare, &stop, &no_progress()).await.unwrap();
+    let held: Vec<bool> = report.thresholds.iter().map(|checked| checked.held).collect();
+    assert_eq!(held, [true, true], "{:?}", report.thresholds);
+}
+
+/// 8 users and 40 ms per response give at most 200 requests/s.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn overloaded_placement_answers_less_than_the_other() {
+    let fake = TestServer::start(slower_apart()).await;
+    let (_handle, stop) = stop::channel();
+    let mut compare = compare(&fake);
+    compare.rates_per_s = vec![400.0];
+    compare.timing.rounds_min = 1;
+    compare.timing.rounds_max = 1;
+    let report = run_with(&compare, &stop, &no_progress()).await.unwrap();
+    let [together, apart] = report.placements.as_slice() else {
+        panic!("two placements: {report:#?}")
+    };
+    assert!(apart.overloaded && apart.answered_per_s < 240.0, "{apart:?}");
+    assert!(together.answered_per_s > apart.answered_per_s, "{together:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn repeated_comparison_sends_the_same_requests() {
+    let fake = TestServer::start(slower_apart()).await;
+    let (_handle, stop) = stop::channel();
+    let mut compare = compare(&fake);
+    compare.rates_per_s = vec![60.0];
+    compare.timing.block_min = MS(200);
+    let first = run_with(&compare, &stop, &no_progress()).await.unwrap();
+    let read = Report::from_json(first.to_json().as_bytes()).unwrap();
+    let plan = read.plan.expect("every report has a plan");
+    let options = plan.options(plan.scenario(None).unwrap(), Vec::new());
+    let second = plan.repeat(options.clone(), &stop, &no_progress()).await.unwrap();
+    let mut damaged = plan.clone();
+    assert_eq!(second.plan, Some(plan));
+    let requests = |report: &Report| {
+        let placements = report.placements.iter();
+        placements.map(|placement| placement.requests).collect::<Vec<_>>()
+    };
+    assert_eq!(requests(&second), requests(&first));
+
+    let Measurement::Comparison(comparison) = &mut damaged.measurement else {
+        panic!("not a comparison: {damaged:?}");
+    };
+    // No load is low enough for both placements.
+    comparison.rate_limits = vec![Some(1.0); 2];
+    let error = damaged.repeat(options, &stop, &no_progress()).await.unwrap_err();
+    assert!(error.to_string().contains("damaged"), "{error:#}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn equal_placements_have_no_winner() {
+    let fake = TestServer::start(Behaviour {
+        together: MS(20),
+        apart: MS(20),
+        ..Behaviour::default()
+    })
+    .await;
+    let (_handle, stop) = stop::channel();
+    let mut compare = compare(&fake);
+    compare.rates_per_s = vec![50.0, 100.0];
+    for seed in 1..=3 {
+        compare.options.seed = seed;
+        let report = run_with(&compare, &stop, &no_progress()).await.unwrap();
+        assert_eq!(report.levels.len(), 2);
+        for level in &report.levels {
+            let p50 = level.comparisons[0].metric("p50").unwrap();
+            assert!(!p50.answer.ends_with("better"), "seed {seed}: {p50:?}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn knee_is_found_for_each_placement() {
+    let fake = TestServer::start(Behaviour {
+        service_time: MS(5),
+        ..Behaviour::default()
+    })
+    .await;
+    let (_handle, stop) = stop::channel();
+    let mut compare = compare(&fake);
+    compare.slo = Some("p90<200ms".parse().unwrap());
+    compare.timing.block_min = MS(600);
+    let report = run_with(&compare, &stop, &no_progress()).await.unwrap();
+    let knees = &report.knee.as_ref().unwrap().knees;
+    let names: Vec<&str> = knees.iter().map(|knee| knee.placement.as_str()).collect();
+    assert_eq!(names, ["together", "apart"]);
+    for knee in knees {
+        // Simulated searches check the accuracy. Here a busy machine changes what the target can serve.
+        assert!(knee.rate_per_s > 0.0, "{knee:?}");
+        assert!(knee.interval.is_some(), "{knee:?}");
+    }
+    assert!(!report.levels.is_empty());
+    assert_eq!(fake.state.puts.lock().last(), Some(&Mode::Together));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn stop_restores_placement_and_reports() {
+    let fake = TestServer::start(slower_apart()).await;
+    let (handle, stop) = stop::channel();
+    let mut compare = compare(&fake);
+    compare.rates_per_s = vec![100.0];
+    compare.options.seed = seed_that_starts_apart();
+    compare.timing.block_min = Duration::from_secs(3600);
+    let watch = async {
+        while fake.requests() < 40 {
+            tokio::time::sleep(MS(5)).await;
+        }
+        handle.stop();
+    };
+    let quiet = no_progress();
+    let (report, ()) = tokio::join!(run_with(&compare, &stop, &quiet), watch);
+    let report = report.unwrap();
+    assert!(report.interrupted);
+    assert_eq!(fake.puts().last(), Some(&Mode::Together));
+    assert!(
+        report.notes.iter().any(|note| note.contains("too few")),
+        "{:?}",
+        report.notes
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn stopped_search_for_knees_has_a_report() {
+    let fake = TestServer::start(Behaviour::default()).await;
+    let (handle, stop) = stop::channel();
+    let handle = Mutex::new(Some(handle));
+    let mut compare = compare(&fake);
+    compare.slo = Some("p90<1s".parse().unwrap());
+    let sink: Sink = Arc::new(move |event| {
+        if event.to_string().contains("apart: highest rate")
+            && let Some(handle) = handle.lock().take()
+        {
+            handle.stop();
+        }
+    });
+    let report = run_with(&compare, &stop, &sink).await.unwrap();
+    assert!(report.interrupted && report.knee.unwrap().knees.is_empty());
+    assert_eq!(fake.state.puts.lock().last(), Some(&Mode::Together));
+}
+
+fn seed_that_starts_apart() -> u64 {
+    (0..100)
+        .find(|seed| rounds::order(1, 2, *seed, None)[0].side == 1)
+        .unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn failing_target_ends_run_and_restores_placement() {
+    let broken = Behaviour {
+        apart: MS(1),
+        fail_every: Some(1),
+        ..Behaviour::default()
+    };
+    let fake = TestServer::start(broken).await;
+    let (_handle, stop) = stop::channel();
+    let mut compare = compare(&fake);
+    // The pages fail, so products cannot be discovered. A scenario without variables meets the failure later.
+    compare.options.scenario =
+        Scenario::parse("[[operations]]\nname = \"cart\"\nsteps = [{ path = \"/cart\" }]").unwrap();
+    compare.sides.reverse();
+    let error = run_with(&compare, &stop, &no_progress()).await.unwrap_err();
+    assert!(format!("{error:#}").contains("status 500"), "{error:#}");
+    assert_eq!(fake.puts(), [Mode::Apart, Mode::Together]);
+}
+
+#[tokio::test]
+async fn placements_of_another_server_are_left_alone() {
+    let fake = TestServer::start(Behaviour::default()).await;
+    let other = TestServer::start(Behaviour::default()).await;
+    let mut compare = compare(&fake);
+    compare.options.server = other.url.as_str().into();
+    let (_handle, stop) = stop::channel();
+    let error = run_with(&compare, &stop, &no_progress()).await.unwrap_err();
+    assert!(error.to_string().contains("--server"), "{error:#}");
+    assert!(other.puts().is_empty());
+}
+
+#[tokio::test]
+async fn names_unreachable_server() {
+    let fake = TestServer::start(Behaviour::default()).await;
+    let mut compare = compare(&fake);
+    let closed = ClosedPort::reserve();
+    compare.options.server = closed.url.as_str().into();
+    let (_handle, stop) = stop::channel();
+    let error = run_with(&compare, &stop, &no_progress()).await.unwrap_err();
+    let text = format!("{error:#}");
+    assert!(text.contains(&closed.url) && text.contains("cleave up"), "{text}");
+}
+
+#[tokio::test]
+async fn stops_while_placement_is_unsettled() {
+    let fake = TestServer::start(Behaviour {
+        never_settles: true,
+        ..Behaviour::default()
+    })
+    .await;
+    let mut api = Api::resolve(&fake.url.as_str().into()).await.unwrap();
+    let apart = side(Mode::Apart).placement;
+    let (handle, stop) = stop::channel();
+    let error = api.place(&apart, MS(200), &stop).await.unwrap_err();
+    assert!(error.to_string().contains("not applied after 200ms"), "{error}");
+    handle.stop();
+    assert!(!api.place(&apart, Duration::from_secs(3600), &stop).await.unwrap());
+}

@@ -1,0 +1,301 @@
+//! `Focus`: the operations that use the handlers that a comparison moves, and a mix that consists mostly of them.
+//!
+//! Each operation is sent a few times before the comparison, and its traces show the handlers that it uses. The other
+//! operations keep a small share of the mix, because they can create the data that the former need.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, bail};
+use protocol::HandlerName;
+use protocol::api::placement::{Mode, Placement};
+use protocol::api::traces::TraceDetail;
+use serde::{Deserialize, Serialize};
+
+use crate::experiments::run::{Options, prepare};
+use crate::experiments::runs::calls::perform;
+use crate::format;
+use crate::model::scenario::Scenario;
+use crate::model::schedule::splitmix64;
+use crate::target::api::Api;
+use crate::target::placement::Side;
+
+/// Number of times that each operation is sent. Other values of its variables can lead to other handlers.
+const TRIALS: u64 = 3;
+/// Number of the first user. Higher than those of a run, who must not find what a trial left behind.
+const FIRST_USER: u64 = 2_000_000;
+/// Pause for each request of a trial, so that they stay below the default limit of traces per second.
+const PAUSE: Duration = Duration::from_millis(15);
+/// Time limit for the traces to be complete.
+const WAIT_MAX: Duration = Duration::from_secs(5);
+/// Sum of the weights of the new mix.
+const WEIGHTS: f64 = 10_000.0;
+/// Largest share of the operations that use no moved handler.
+const OTHERS_MAX: f64 = 0.2;
+/// Range of the default rate, in requests per second.
+const RATES: (f64, f64) = (5.0, 50.0);
+/// Average number of requests in progress at the default rate. So they seldom wait for each other.
+const IN_FLIGHT: f64 = 0.5;
+
+/// What a comparison spends its time on.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Focus {
+    /// Handlers that the placements run in different places.
+    pub handlers: Vec<HandlerName>,
+    /// Names of the operations that use one of them, or that may.
+    pub operations: Vec<String>,
+    /// Those of the operations that had no trace, so that their handlers are unknown.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub untraced: Vec<String>,
+    /// Weights that replace those of the scenario, by index of the operation.
+    pub weights: Vec<u32>,
+}
+
+/// What the trials of one operation showed.
+#[derive(Debug, Clone, Default)]
+struct Trial {
+    /// Handlers in its traces, and in those of its messages. Empty if it had no trace.
+    handlers: BTreeSet<HandlerName>,
+    /// Shortest time of all its requests together, in ns.
+    duration_ns: Option<u64>,
+}
+
+impl Focus {
+    /// Finds the operations that use the moved handlers. Also returns a rate at which requests seldom wait for each
+    /// other. Fails if there is no such operation.
+    pub async fn find(options: &Options, sides: &[Side]) -> anyhow::Result<(Self, f64)> {
+        let mut api = Api::resolve(&options.server).await.context("find the API")?;
+        let deployed = api.placement().await.context("read the placement")?.handlers;
+        api.check_target(&options.target).await?;
+        let handlers = moved(sides, &deployed.into_keys().collect::<Vec<_>>());
+        let trials = try_operations(&mut api, options).await?;
+        let focus = Self::new(&options.scenario, handlers, &trials);
+        if focus.operations.is_empty() {
+            let names: Vec<String> = focus.handlers.iter().map(|name| format!("`{name}`")).collect();
+            bail!(
+                "no operation of the scenario `{}` uses {}, so there is nothing to measure; add an operation that \
+                 does, or pass another --scenario",
+                options.scenario.name,
+                names.join(" or ")
+            );
+        }
+        let rate_per_s = default_rate(&focus.apply(&options.scenario), &trials);
+        Ok((focus, rate_per_s))
+    }
+
+    /// Gives equal weights to the operations that use the handlers, so that rare ones get an answer too.
+    fn new(scenario: &Scenario, handlers: Vec<HandlerName>, trials: &[Trial]) -> Self {
+        let is_affected = |trial: &Trial| {
+            trial.handlers.is_empty() || handlers.iter().any(|name| trial.handlers.contains(name))
+        };
+        let operations = || scenario.operations.iter().zip(trials);
+        let names = |is_wanted: &dyn Fn(&Trial) -> bool| -> Vec<String> {
+            let wanted = operations().filter(|(_, trial)| is_wanted(trial));
+            wanted.map(|(operation, _)| operation.name.clone()).collect()
+        };
+        let affected = names(&is_affected);
+        let all: f64 = scenario.weights().into_iter().map(f64::from).sum();
+        let others = operations().filter(|(_, trial)| !is_affected(trial));
+        let others: f64 = others.map(|(operation, _)| f64::from(operation.weight)).sum();
+        let others_share = (others / all).min(OTHERS_MAX);
+        let shares = operations().map(|(operation, trial)| match is_affected(trial) {
+            true => (1.0 - others_share) / affected.len() as f64,
+            false => others_share * f64::from(operation.weight) / others,
+        });
+        Self {
+            weights: shares
+                .map(|share| (share * WEIGHTS).round().max(1.0) as u32)
+                .collect(),
+            untraced: names(&|trial| trial.handlers.is_empty()),
+            operations: affected,
+            handlers,
+        }
+    }
+
+    /// Returns the scenario with the weights of this focus.
+    pub fn apply(&self, scenario: &Scenario) -> Scenario {
+        let mut scenario = scenario.clone();
+        for (operation, weight) in scenario.operations.iter_mut().zip(&self.weights) {
+            operation.weight = (*weight).max(1);
+        }
+        scenario
+    }
+
+    /// Names the handlers, or counts them if there are many: `ad and cart`.
+    pub(crate) fn handlers_text(&self) -> String {
+        match self.handlers.as_slice() {
+            [one] => one.to_string(),
+            [first, second] => format!("{first} and {second}"),
+            [first, second, third] => format!("{first}, {second} and {third}"),
+            many => format::plural(many.len() as u64, "handler", "handlers"),
+        }
+    }
+}
+
+/// Returns the handlers in the process of a handler, including itself. Empty if it runs on the home node.
+pub(crate) fn process_of<'p>(
+    placement: &'p Placement,
+    handler: &'p HandlerName,
+) -> BTreeSet<&'p HandlerName> {
+    match placement.mode {
+        Mode::Together => BTreeSet::new(),
+        Mode::Apart => BTreeSet::from([handler]),
+        Mode::Groups => {
+            let group = placement.groups.iter().find(|group| group.contains(handler));
+            group.into_iter().flatten().collect()
+        }
+    }
+}
+
+/// Returns the handlers that some side runs in another place than the base. If only the transport differs, all.
+fn moved(sides: &[Side], deployed: &[HandlerName]) -> Vec<HandlerName> {
+    let is_moved = |handler: &&HandlerName| {
+        sides.windows(2).any(|pair| {
+            let (a, b) = (&pair[0].placement, &pair[1].placement);
+            process_of(a, handler) != process_of(b, handler)
+                || a.replicas.get(*handler) != b.replicas.get(*handler)
+        })
+    };
+    let moved: Vec<HandlerName> = deployed.iter().filter(is_moved).cloned().collect();
+    if moved.is_empty() {
+        deployed.to_vec()
+    } else {
+        moved
+    }
+}
+
+/// Sends each operation several times and reads its traces.
+async fn try_operations(api: &mut Api, options: &Options) -> anyhow::Result<Vec<Trial>> {
+    let operations = &options.scenario.operations;
+    let mut trials = vec![Trial::default(); operations.len()];
+    if api.status().await.context("read the status")?.sampling == "off" {
+        return Ok(trials);
+    }
+    let work = prepare(options).await?.work;
+    let mut sent = Vec::new();
+    let indexes = (0..TRIALS).flat_map(|_| 0..operations.len());
+    for (user, index) in (FIRST_USER..).zip(indexes) {
+        let operation = &operations[index];
+        let traces = perform(&work, operation, user, splitmix64(options.seed, user)).await;
+        sent.extend(traces.map(|traces| (index, traces)));
+        tokio::time::sleep(PAUSE * operation.steps.len() as u32).await;
+    }
+    if sent.is_empty() {
+        bail!(
+            "every operation of the scenario `{}` failed; `cleave load --duration 5s` with the same scenario shows the errors",
+            options.scenario.name
+        );
+    }
+    let deadline = Instant::now() + WAIT_MAX;
+    for (index, ids) in sent {
+        let (mut requests, mut messages) = (Vec::new(), Vec::new());
+        for id in &ids {
+            requests.extend(api.complete_trace(*id, deadline).await);
+        }
+        for request in &requests {
+            messages.extend(api.message_traces(request, deadline).await);
+        }
+        // The request without a trace may be the one that uses a moved handler.
+        if requests.len() == ids.len() {
+            trials[index].add(&requests, &messages);
+        }
+    }
+    Ok(trials)
+}
+
+impl Trial {
+    fn add(&mut self, requests: &[TraceDetail], messages: &[TraceDetail]) {
+        let spans = requests.iter().chain(messages).flat_map(|trace| &trace.spans);
+        // The callee of a queued call is known before its consumer has run.
+        let handlers = spans.flat_map(|row| [Some(&row.span.handler), row.span.peer.as_ref()]);
+        self.handlers.extend(handlers.flatten().cloned());
+        let duration_ns: u64 = requests.iter().map(|trace| trace.summary.duration_ns).sum();
+        self.duration_ns = Some(self.duration_ns.map_or(duration_ns, |ns| ns.min(duration_ns)));
+    }
+}
+
+/// Returns the rate at which [`IN_FLIGHT`] requests are in progress on average, within [`RATES`].
+fn default_rate(scenario: &Scenario, trials: &[Trial]) -> f64 {
+    let (mut requests, mut seconds) = (0.0, 0.0);
+    for (operation, trial) in scenario.operations.iter().zip(trials) {
+        let weight = f64::from(operation.weight);
+        requests += weight * operation.steps.len() as f64;
+        seconds += weight * trial.duration_ns.unwrap_or_default() as f64 / 1e9;
+    }
+    (IN_FLIGHT * requests / seconds).clamp(RATES.0, RATES.1).round()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn names(names: &[&str]) -> Vec<HandlerName> {
+        names.iter().map(|name| name.parse().unwrap()).collect()
+    }
+
+    /// Returns trials of the shop's operations, whose weights are 1, 2, 10, 2, 3 and 1.
+    fn trials(handlers: [&[&str]; 6], duration_ns: u64) -> [Trial; 6] {
+        handlers.map(|handlers| Trial {
+            handlers: names(handlers).into_iter().collect(),
+            duration_ns: Some(duration_ns),
+        })
+    }
+
+    #[test]
+    fn operations_that_use_a_moved_handler_get_most_of_the_mix() {
+        let (web, cart, order) = (
+            &["web"][..],
+            &["web", "cart"][..],
+            &["web", "cart", "checkout"][..],
+        );
+        let trials = trials([web, web, web, cart, cart, order], 1);
+        let focus = |handler| Focus::new(&Scenario::shop(), names(&[handler]), &trials);
+        assert_eq!(focus("checkout").operations, ["check out"]);
+        assert_eq!(focus("checkout").weights, [111, 222, 1111, 222, 333, 8000]);
+        assert_eq!(focus("cart").weights, [154, 308, 1538, 2667, 2667, 2667]);
+        assert_eq!(focus("web").weights, [1667; 6]);
+        assert!(focus("email").operations.is_empty());
+    }
+
+    #[test]
+    fn operation_without_a_trace_is_measured() {
+        let web = &["web"][..];
+        let trials = trials([web, &[], web, web, web, web], 1);
+        let focus = Focus::new(&Scenario::shop(), names(&["cart"]), &trials);
+        assert_eq!(focus.operations, ["set currency"]);
+        assert_eq!(focus.untraced, focus.operations);
+    }
+
+    #[test]
+    fn slow_applications_get_a_lower_rate() {
+        // 19 operations have 22 requests.
+        let rate = |ms: u64| default_rate(&Scenario::shop(), &trials([&[]; 6], ms * 1_000_000));
+        assert_eq!([0, 1, 22, 2_000].map(rate), [50.0, 50.0, 26.0, 5.0]);
+    }
+
+    #[test]
+    fn handlers_are_moved_if_their_process_changes() {
+        let moved = |base: &str, other: &str| {
+            let sides = [base, other].map(|toml| Side::parse("side", toml).unwrap());
+            moved(&sides, &names(&["ad", "cart", "web"]))
+        };
+        let groups = |groups: &str| format!("mode = 'groups'\ngroups = {groups}");
+        assert_eq!(
+            moved("mode = 'together'", &groups("[['cart']]")),
+            names(&["cart"])
+        );
+        assert_eq!(
+            moved(&groups("[['ad'], ['cart']]"), &groups("[['ad']]")),
+            names(&["cart"])
+        );
+        assert_eq!(
+            moved(&groups("[['ad'], ['cart']]"), "mode = 'apart'"),
+            names(&["web"])
+        );
+        assert_eq!(
+            moved("mode = 'apart'", "mode = 'apart'\ntransport = 'uds'").len(),
+            3
+        );
+    }
+}

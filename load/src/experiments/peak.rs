@@ -1,0 +1,334 @@
+//! `PeakPlan`: measures how a target stands a load peak: the usual load, a multiple of it, and the usual load again.
+//!
+//! Operations of the scenario can be measured one after the other, so that a report compares them under the same load,
+//! such as a call with the same call through a queue. If the target is a Cleave, the depth of its queues is read too.
+//! Each side ends when they are empty, so it does not disturb the next one.
+
+mod queue_depth;
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::experiments::run::{Options, Prepared, ServerAccess, check_thresholds, prepare};
+use crate::experiments::runs::{Measurement, RunPlan};
+use crate::format;
+use crate::generator::open_loop::{self, OpenLoopOutcome, OpenLoopPlan};
+use crate::generator::progress::{Event, Sink};
+use crate::generator::worker_thread;
+use crate::generator::workload::Workload;
+use crate::model::scenario::Scenario;
+use crate::model::schedule::Peak;
+use crate::reports::report::{PlacementResult, Report, SCHEMA};
+use crate::statistics::generator::Generator;
+use crate::statistics::timeline::{BlockTimeline, SLICES_MAX, TimeSlice};
+use crate::statistics::totals::PlacementTotals;
+use crate::stop::Stop;
+use crate::target::api::Api;
+use crate::target::edges;
+use queue_depth::QueueReader;
+
+pub use queue_depth::QueueDepth;
+
+/// Shortest time between two readings of the queues.
+const READ_INTERVAL_MIN: Duration = Duration::from_millis(50);
+
+/// Load of a measurement with a peak. Part of the stored run.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct PeakPlan {
+    /// Usual requests per second.
+    pub rate_per_s: f64,
+    /// Rate during the peak, as a multiple of the usual one.
+    pub factor: f64,
+    /// Time before the recorded part.
+    pub warmup_ns: u64,
+    /// Length of the peak. The recorded time is twice as long.
+    pub peak_ns: u64,
+    /// Operations to measure one after the other. If empty, the mix of the scenario is measured.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub operations: Vec<String>,
+}
+
+/// What a measurement with a peak found, in addition to the usual results.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PeakReport {
+    /// Rate during the peak, as a multiple of the usual one.
+    pub factor: f64,
+    /// Start of the peak in the recorded time, in seconds.
+    pub start_seconds: f64,
+    /// End of the peak.
+    pub end_seconds: f64,
+    /// Results in the order of the report's placements.
+    pub sides: Vec<PeakSide>,
+}
+
+/// Results of one operation, or of the whole mix.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PeakSide {
+    /// Name, as in the placements of the report.
+    pub name: String,
+    /// Requests that were due before the peak.
+    pub before: TimeSlice,
+    /// Requests that were due during the peak.
+    pub during: TimeSlice,
+    /// Requests that were due after the peak.
+    pub after: TimeSlice,
+    /// Messages in the server's queues over time. Empty if they are unknown.
+    pub queue: Vec<QueueDepth>,
+}
+
+impl PeakPlan {
+    /// Returns the length of the recorded part.
+    pub(crate) fn duration_ns(&self) -> u64 {
+        self.peak_ns.saturating_mul(2)
+    }
+
+    /// Returns the peak in the schedule of the recorded part.
+    pub(crate) fn peak(&self) -> Peak {
+        let start_ns = self.peak_ns / 4;
+        Peak {
+            factor: self.factor,
+            start_ns,
+            end_ns: start_ns + self.peak_ns,
+        }
+    }
+
+    /// Returns start and end of the peak as shares of the recorded time.
+    fn shares(&self) -> (f64, f64) {
+        let peak = self.peak();
+        let share = |ns: u64| ns as f64 / self.duration_ns().max(1) as f64;
+        (share(peak.start_ns), share(peak.end_ns))
+    }
+
+    /// Returns the scenario of each side. Fails if an operation does not exist.
+    pub(crate) fn scenarios(&self, scenario: &Scenario) -> Result<Vec<Scenario>, String> {
+        match self.operations.as_slice() {
+            [] => Ok(vec![scenario.clone()]),
+            operations => operations
+                .iter()
+                .map(|name| scenario.with_operation(name))
+                .collect(),
+        }
+    }
+}
+
+impl PeakReport {
+    /// Returns the time from the end of the peak until the queues were empty, in seconds. `None` if they never were.
+    pub(crate) fn empty_after_seconds(&self, side: &PeakSide) -> Option<f64> {
+        let empty = side.queue.iter().rev().take_while(|depth| depth.messages == 0);
+        let first_empty = empty.last()?;
+        Some((first_empty.seconds - self.end_seconds).max(0.0))
+    }
+}
+
+impl PeakSide {
+    fn new(name: &str, plan: &PeakPlan, timeline: Option<&BlockTimeline>, queue: Vec<QueueDepth>) -> Self {
+        let (start, end) = plan.shares();
+        let part = |from, to| timeline.map_or_else(TimeSlice::default, |timeline| timeline.part(from, to));
+        Self {
+            name: name.to_owned(),
+            before: part(0.0, start),
+            during: part(start, end),
+            after: part(end, 1.0),
+            queue,
+        }
+    }
+
+    /// Returns the largest number of messages in the queues.
+    pub(crate) fn messages_max(&self) -> u64 {
+        self.queue.iter().map(|depth| depth.messages).max().unwrap_or(0)
+    }
+
+    /// Returns the longest time that a message has waited.
+    pub(crate) fn wait_max(&self) -> Duration {
+        let waits = self.queue.iter().map(|depth| depth.oldest_ms);
+        Duration::from_millis(waits.max().unwrap_or(0))
+    }
+}
+
+/// Measures all sides one after the other. `stop` ends the run early; the report then covers the part that ran.
+pub async fn run(options: &Options, plan: &PeakPlan, stop: &Stop, sink: &Sink) -> anyhow::Result<Report> {
+    let scenarios = plan.scenarios(&options.scenario).map_err(anyhow::Error::msg)?;
+    let prepared = prepare(options).await?;
+    let server = ServerAccess::open(options, &prepared.work.target).await;
+    let mut run = Run {
+        options,
+        plan,
+        notes: server.note.clone().into_iter().collect(),
+        server,
+        prepared,
+        threads: worker_thread::thread_count(),
+        totals: Vec::new(),
+        sides: Vec::new(),
+        placements: Vec::new(),
+        stop,
+        sink,
+    };
+    for scenario in scenarios {
+        run.measure(scenario).await?;
+        if stop.is_stopped() {
+            break;
+        }
+    }
+    Ok(run.report())
+}
+
+/// State of a running measurement.
+struct Run<'r> {
+    options: &'r Options,
+    plan: &'r PeakPlan,
+    prepared: Prepared,
+    server: ServerAccess,
+    threads: usize,
+    /// Totals, peak and result of each side.
+    totals: Vec<PlacementTotals>,
+    sides: Vec<PeakSide>,
+    placements: Vec<PlacementResult>,
+    notes: Vec<String>,
+    stop: &'r Stop,
+    sink: &'r Sink,
+}
+
+impl Run<'_> {
+    /// Measures one side, and waits until the queues are empty.
+    async fn measure(&mut self, scenario: Scenario) -> anyhow::Result<()> {
+        let name = match self.plan.operations.is_empty() {
+            true => self.server.placement.clone(),
+            false => scenario.operations[0].name.clone(),
+        };
+        let operations: Vec<String> = scenario
+            .operations
+            .iter()
+            .map(|operation| operation.name.clone())
+            .collect();
+        let rate_per_s = self.plan.rate_per_s;
+        (self.sink)(&Event::Phase(format!(
+            "{name} · {} requests/s, {} at the peak, for {}",
+            format::significant(rate_per_s),
+            format::significant(rate_per_s * self.plan.factor),
+            humantime::format_duration(Duration::from_nanos(self.plan.duration_ns()))
+        )));
+        let mut queues = self.open_queues().await;
+        let outcome = self.send(&name, scenario, queues.as_mut()).await?;
+        if let Some(queues) = &mut queues {
+            (self.sink)(&Event::Phase(format!("{name} · waiting for empty queues")));
+            queues.read_until_empty(self.stop).await;
+        }
+        let mut totals = PlacementTotals::new(&name, operations.len());
+        totals.add_block(&outcome, 0);
+        if let Some(api) = self.server.meter.api() {
+            totals.calls = edges::read(api, &totals.periods).await.ok();
+        }
+        let depths = queues.map(|queues| queues.into_depths(outcome.period.start));
+        let side = PeakSide::new(
+            &name,
+            self.plan,
+            totals.timelines.first(),
+            depths.unwrap_or_default(),
+        );
+        if side.queue.last().is_some_and(|last| last.messages > 0) && !self.stop.is_stopped() {
+            self.notes.push(format!(
+                "{name}: the queues still had messages when the measurement ended"
+            ));
+        }
+        self.sides.push(side);
+        self.placements.push(PlacementResult::new(&totals, &operations));
+        self.totals.push(totals);
+        Ok(())
+    }
+
+    /// Opens another connection to the API for the queues. Returns `None` if the target has no API.
+    async fn open_queues(&mut self) -> Option<QueueReader> {
+        self.server.meter.api()?;
+        let api = Api::resolve(&self.options.server).await.ok()?;
+        let slice = Duration::from_nanos(self.plan.duration_ns() / SLICES_MAX as u64);
+        Some(QueueReader::new(api, slice.max(READ_INTERVAL_MIN)))
+    }
+
+    /// Sends the requests of one side, and reads the queues meanwhile.
+    async fn send(
+        &mut self,
+        name: &str,
+        scenario: Scenario,
+        mut queues: Option<&mut QueueReader>,
+    ) -> anyhow::Result<OpenLoopOutcome> {
+        let work = Workload {
+            scenario: Arc::new(scenario),
+            ..(*self.prepared.work).clone()
+        };
+        let plan = OpenLoopPlan {
+            work: Arc::new(work),
+            seed: self.options.seed,
+            arrivals: self.options.arrivals,
+            rate_per_s: self.plan.rate_per_s,
+            warmup: Duration::from_nanos(self.plan.warmup_ns),
+            duration: Duration::from_nanos(self.plan.duration_ns()),
+            peak: Some(self.plan.peak()),
+            drain_max: None,
+            users_max: self.options.users,
+            threads: self.threads,
+            label: name.to_owned(),
+        };
+        let mut sending = pin!(open_loop::run(
+            &plan,
+            &mut self.server.meter,
+            self.stop,
+            self.sink
+        ));
+        loop {
+            let reading = async {
+                match &mut queues {
+                    Some(queues) => queues.read_next().await,
+                    None => std::future::pending().await,
+                }
+            };
+            tokio::select! {
+                outcome = &mut sending => return outcome,
+                // After an error, the next reading is due after the usual interval.
+                _ = reading => {}
+            }
+        }
+    }
+
+    fn report(self) -> Report {
+        let peak = self.plan.peak();
+        let seconds = |ns: u64| Duration::from_nanos(ns).as_secs_f64();
+        let plan = Measurement::Peak(self.plan.clone());
+        let mut report = Report {
+            schema: SCHEMA,
+            scenario: self.options.scenario.name.clone(),
+            target: self.options.target.clone(),
+            rate_per_s: self.plan.rate_per_s,
+            arrivals: self.options.arrivals,
+            seed: self.options.seed,
+            block_seconds: self
+                .totals
+                .iter()
+                .map(|totals| totals.seconds)
+                .fold(0.0, f64::max),
+            placements: self.placements,
+            peak: Some(PeakReport {
+                factor: peak.factor,
+                start_seconds: seconds(peak.start_ns),
+                end_seconds: seconds(peak.end_ns),
+                sides: self.sides,
+            }),
+            generator: Generator::assess(&self.totals, self.threads, self.options.users),
+            sampling: self.server.sampling,
+            machine: self.prepared.machine,
+            interrupted: self.stop.is_stopped(),
+            notes: self.notes,
+            plan: Some(RunPlan::new(self.options, plan)),
+            ..Report::default()
+        };
+        check_thresholds(&mut report, &self.options.thresholds);
+        report
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,123 @@
+//! Reads stored requests and past placements from Cleave's API, the newest first.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::time::Instant;
+
+use anyhow::Context;
+use protocol::TransportOptions;
+use protocol::api::Page;
+use protocol::api::event_log::{ENTRIES_MAX, EventKind, LifecycleEvent};
+use protocol::api::traces::TraceDetail;
+
+use super::request::{Request, Unusable};
+use crate::stop::Stop;
+use crate::target::api::Api;
+
+/// Maximum number of requests. More would not change an estimate, but each is one request to the API.
+pub const REQUESTS_MAX: usize = 1_500;
+
+/// Stored requests, and the number of traces that are not used.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct Stored {
+    pub requests: Vec<Request>,
+    pub unusable: BTreeMap<Unusable, usize>,
+}
+
+/// Time in which one placement was active, in ms since the Unix epoch.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Period {
+    pub times: Range<u64>,
+    /// True if the placement added delays to its network.
+    pub is_emulated: bool,
+}
+
+/// Reads at most `requests_max` requests that started within these times. `stop` ends the reading early.
+pub async fn read(
+    api: &mut Api,
+    times: &Range<u64>,
+    requests_max: usize,
+    stop: &Stop,
+) -> anyhow::Result<Stored> {
+    let mut stored = Stored::default();
+    let mut cursor: Option<String> = None;
+    loop {
+        let page = api.request_traces(times, requests_max, cursor.as_deref()).await?;
+        for summary in &page.items {
+            if stored.requests.len() >= requests_max || stop.is_stopped() {
+                return Ok(stored);
+            }
+            let path = format!("/api/v1/traces/{}", summary.trace_id);
+            // A trace can be deleted in the meantime.
+            let Ok(trace) = api.get::<TraceDetail>(&path).await else {
+                *stored.unusable.entry(Unusable::Incomplete).or_default() += 1;
+                continue;
+            };
+            let mut messages = api.message_traces(&trace, Instant::now()).await;
+            for request in Request::all_of(&trace) {
+                match request {
+                    // A long trace of a caller can continue in the next placement.
+                    Ok(request) if request.start_unix_ns / 1_000_000 > times.end => {}
+                    Ok(mut request) => {
+                        // Only their sum matters, so the first request of a trace gets all.
+                        let messages = messages.drain(..);
+                        request.messages = messages
+                            .filter_map(|trace| Request::from_tree(&trace.spans))
+                            .collect();
+                        stored.requests.push(request);
+                    }
+                    Err(reason) => *stored.unusable.entry(reason).or_default() += 1,
+                }
+            }
+        }
+        cursor = page.next;
+        if cursor.is_none() {
+            return Ok(stored);
+        }
+    }
+}
+
+/// Returns the periods since the start of the home node, the newest first. The first one ends at `now_ms`.
+pub async fn periods(api: &mut Api, now_ms: u64) -> anyhow::Result<Vec<Period>> {
+    let path = format!("/api/v1/chronicle?limit={ENTRIES_MAX}");
+    let events: Page<LifecycleEvent> = api.get(&path).await.context("read the past placements")?;
+    let mut end = now_ms;
+    let placed = events
+        .items
+        .iter()
+        .filter(|event| event.kind == EventKind::Placed);
+    let period = |event: &LifecycleEvent| Period {
+        times: event.unix_ms..std::mem::replace(&mut end, event.unix_ms),
+        is_emulated: is_emulated(&event.text),
+    };
+    Ok(placed.map(period).collect())
+}
+
+/// Returns true if the placement in `placement 3 (apart+uds+2ms) is active` has network emulation, or is unknown.
+fn is_emulated(event: &str) -> bool {
+    let name = event.split_once('(').and_then(|(_, rest)| rest.split_once(')'));
+    let Some((name, _)) = name else { return true };
+    let options = name
+        .split('+')
+        .skip(1)
+        .try_fold(TransportOptions::default(), TransportOptions::with_suffix_part);
+    options.map_or(true, |options| !options.resolve().emulation.is_none())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn finds_network_emulation_of_past_placements() {
+        for (text, emulated) in [
+            ("placement 1 (together) is active", false),
+            ("placement 3 (apart+uds) is active", false),
+            ("placement 3 (groups+uds+2ms) is active", true),
+            ("placement 3 (groups+1%) is active", true),
+            ("something else", true),
+        ] {
+            assert_eq!(is_emulated(text), emulated, "{text}");
+        }
+    }
+}

@@ -1,0 +1,212 @@
+//! One open-loop run against one target. If the target is the Cleave with the given API, the report includes its CPU time
+//! and network traffic.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, bail};
+
+use crate::experiments::runs::RunPlan;
+use crate::generator::client::Target;
+use crate::generator::open_loop::{self, OpenLoopPlan};
+use crate::generator::progress::{Event, Sink};
+use crate::generator::variables::VariableValues;
+use crate::generator::worker_thread;
+use crate::generator::workload::Workload;
+use crate::model::scenario::Scenario;
+use crate::model::schedule::Arrivals;
+use crate::reports::report::{PlacementResult, Report, SCHEMA, UNKNOWN_SAMPLING};
+use crate::reports::threshold::Threshold;
+use crate::statistics::generator::Generator;
+use crate::statistics::totals::PlacementTotals;
+use crate::stop::Stop;
+use crate::target::api::{Api, serves};
+use crate::target::edges;
+use crate::target::machine::Machine;
+use crate::target::server::Server;
+use crate::target::server_stats::StatsReader;
+
+/// Options that every run has.
+#[derive(Debug, Clone)]
+pub struct Options {
+    /// URL of the target.
+    pub target: String,
+    /// Address of Cleave's API.
+    pub server: Server,
+    /// The scenario to run.
+    pub scenario: Scenario,
+    /// Distribution of the arrivals.
+    pub arrivals: Arrivals,
+    /// Limit of virtual users, and so of connections and requests in flight.
+    pub users: usize,
+    /// Seed of the schedule, the block order and the resampling.
+    pub seed: u64,
+    /// Thresholds to check.
+    pub thresholds: Vec<Threshold>,
+}
+
+/// Default of [`Options::users`].
+pub const USERS: usize = 64;
+
+/// Runs for `warmup`, then records for `duration` at `rate_per_s` requests per second. `stop` ends the run early; the
+/// report then covers the part that ran.
+pub async fn run(
+    options: &Options,
+    rate_per_s: f64,
+    warmup: Duration,
+    duration: Duration,
+    stop: &Stop,
+    sink: &Sink,
+) -> anyhow::Result<Report> {
+    let prepared = prepare(options).await?;
+    let ServerAccess {
+        mut meter,
+        placement: name,
+        sampling,
+        note,
+    } = ServerAccess::open(options, &prepared.work.target).await;
+    let mut notes: Vec<String> = note.into_iter().collect();
+    let text = format!(
+        "{} · {rate_per_s:.0} requests/s for {}",
+        name,
+        humantime::format_duration(duration)
+    );
+    sink(&Event::Phase(text));
+    let threads = worker_thread::thread_count();
+    let plan = OpenLoopPlan {
+        work: Arc::clone(&prepared.work),
+        seed: options.seed,
+        arrivals: options.arrivals,
+        rate_per_s,
+        warmup,
+        duration,
+        peak: None,
+        drain_max: None,
+        users_max: options.users,
+        threads,
+        label: name.clone(),
+    };
+    let outcome = open_loop::run(&plan, &mut meter, stop, sink).await?;
+    let mut totals = PlacementTotals::new(&name, options.scenario.operations.len());
+    totals.add_block(&outcome, 0);
+    if let Some(api) = meter.api() {
+        // Without traces, the report leaves out the calls between handlers.
+        totals.calls = edges::read(api, &totals.periods).await.ok();
+    }
+    let placement = PlacementResult::new(&totals, &prepared.operations);
+    let generator = Generator::assess(std::slice::from_ref(&totals), threads, options.users);
+    notes.extend(placement.overload_note(&generator));
+    let mut report = Report {
+        schema: SCHEMA,
+        scenario: options.scenario.name.clone(),
+        target: options.target.clone(),
+        rate_per_s,
+        arrivals: options.arrivals,
+        seed: options.seed,
+        block_seconds: outcome.seconds,
+        placements: vec![placement],
+        generator,
+        sampling,
+        machine: prepared.machine,
+        interrupted: outcome.interrupted,
+        notes,
+        plan: Some(RunPlan::single(options, rate_per_s, warmup, duration)),
+        ..Report::default()
+    };
+    check_thresholds(&mut report, &options.thresholds);
+    Ok(report)
+}
+
+/// Everything that a run needs before its first request.
+pub(crate) struct Prepared {
+    pub(crate) work: Arc<Workload>,
+    pub(crate) operations: Vec<String>,
+    pub(crate) machine: Machine,
+}
+
+/// Describes the idle machine, resolves the target, reads variable values from its pages, and tries the setup.
+pub(crate) async fn prepare(options: &Options) -> anyhow::Result<Prepared> {
+    let target = Target::resolve(&options.target)
+        .await
+        .context("find the target")?;
+    let machine = Machine::detect(target.is_loopback());
+    let values = VariableValues::load(&options.scenario, &target).await?;
+    let operations = options
+        .scenario
+        .operations
+        .iter()
+        .map(|operation| operation.name.clone())
+        .collect();
+    let work = Workload {
+        target,
+        scenario: Arc::new(options.scenario.clone()),
+        values: Arc::new(values),
+    };
+    work.set_up_first_user().await?;
+    Ok(Prepared {
+        work: Arc::new(work),
+        operations,
+        machine,
+    })
+}
+
+/// Access to the server behind a target. Without an API, its stats are unknown.
+pub(crate) struct ServerAccess {
+    /// Reads its resource usage, or only that of the load generator.
+    pub(crate) meter: StatsReader,
+    /// Name of its placement, or `target`.
+    pub(crate) placement: String,
+    /// Sampling mode of its traces.
+    pub(crate) sampling: String,
+    /// Reason why its stats are unknown.
+    pub(crate) note: Option<String>,
+}
+
+impl ServerAccess {
+    /// Opens the API of the target, if there is one.
+    pub(crate) async fn open(options: &Options, target: &Target) -> Self {
+        match open_api(&options.server, target).await {
+            Ok((api, placement, sampling)) => Self {
+                meter: StatsReader::new(api),
+                placement,
+                sampling,
+                note: None,
+            },
+            Err(error) => Self {
+                meter: StatsReader::client_only(),
+                placement: "target".to_owned(),
+                sampling: UNKNOWN_SAMPLING.to_owned(),
+                note: Some(format!("CPU time and network traffic are unknown: {error:#}")),
+            },
+        }
+    }
+}
+
+/// Returns the API with the current placement and the sampling mode. Fails if no Cleave answers, or another server than
+/// the target.
+async fn open_api(server: &Server, target: &Target) -> anyhow::Result<(Api, String, String)> {
+    let mut api = Api::resolve(server).await?;
+    let status = api.status().await?;
+    if !serves(&status, target).await {
+        bail!(
+            "the Cleave at {} is another server than the target; if the target is a Cleave, name its API with --server",
+            server.url
+        );
+    }
+    let placement = api.placement().await?.actual.mode.as_str().to_owned();
+    Ok((api, placement, status.sampling))
+}
+
+/// Checks the thresholds. A threshold for a placement that did not run is missed.
+pub(crate) fn check_thresholds(report: &mut Report, thresholds: &[Threshold]) {
+    for threshold in thresholds {
+        let checked = threshold.check(&report.placements);
+        if checked.is_empty() {
+            report.thresholds.push(threshold.not_evaluated());
+        }
+        report.thresholds.extend(checked);
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,130 @@
+//! `OperationCalls`: how often handlers call each other when an operation runs once.
+//!
+//! After a run, each operation is sent once more, by a new user and always with the same values. Its traces have every
+//! call. So the counts are exact: they depend neither on the load nor on other requests.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use protocol::{HandlerName, SpanKind, TraceId};
+use serde::{Deserialize, Serialize};
+
+use crate::experiments::run::{Options, prepare};
+use crate::generator::session::Session;
+use crate::generator::workload::Workload;
+use crate::model::scenario::Operation;
+use crate::stop::Stop;
+use crate::target::api::Api;
+
+/// Selects the values of all variables.
+const DRAW: u64 = 0;
+/// Number of the first user. Higher than those of a run, which may have left something behind, such as a full cart.
+const FIRST_USER: u64 = 1_000_000;
+/// Time after which a server that limits its traces per second has forgotten those of the run.
+const PAUSE: Duration = Duration::from_secs(1);
+/// Time limit for the traces to be complete.
+const WAIT_MAX: Duration = Duration::from_secs(3);
+
+/// Calls of one operation.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct OperationCalls {
+    /// Name of the operation.
+    pub operation: String,
+    /// Edges with their number of calls.
+    pub edges: Vec<EdgeCalls>,
+}
+
+/// Calls from one handler to another.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct EdgeCalls {
+    /// The calling handler.
+    pub caller: String,
+    /// The called handler.
+    pub callee: String,
+    /// Number of calls that one operation causes.
+    pub calls: u64,
+}
+
+impl OperationCalls {
+    /// Returns the number of calls along an edge.
+    pub(super) fn calls(&self, caller: &str, callee: &str) -> u64 {
+        let mut edges = self.edges.iter();
+        let edge = edges.find(|edge| edge.caller == caller && edge.callee == callee);
+        edge.map_or(0, |edge| edge.calls)
+    }
+}
+
+/// Sends each operation once and counts its calls. An operation is missing if a request fails or has no complete trace.
+/// Returns nothing if `stop` comes first.
+pub async fn count(options: &Options, stop: &Stop) -> Vec<OperationCalls> {
+    let mut stop = stop.clone();
+    tokio::select! {
+        counted = count_all(options) => counted.unwrap_or_default(),
+        () = stop.stopped() => Vec::new(),
+    }
+}
+
+async fn count_all(options: &Options) -> anyhow::Result<Vec<OperationCalls>> {
+    let mut api = Api::resolve(&options.server).await?;
+    let work = prepare(options).await?.work;
+    tokio::time::sleep(PAUSE).await;
+    let mut traced = Vec::new();
+    for (user, operation) in (FIRST_USER..).zip(&options.scenario.operations) {
+        if let Some(traces) = perform(&work, operation, user, DRAW).await {
+            traced.push((operation, traces));
+        }
+    }
+    let deadline = Instant::now() + WAIT_MAX;
+    let mut counted = Vec::new();
+    for (operation, traces) in traced {
+        if let Some(edges) = count_calls(&mut api, &traces, deadline).await {
+            counted.push(OperationCalls {
+                operation: operation.name.clone(),
+                edges,
+            });
+        }
+    }
+    Ok(counted)
+}
+
+/// Performs an operation and returns the traces of its requests. Returns `None` if a request fails or has no trace.
+pub(crate) async fn perform(
+    work: &Workload,
+    operation: &Operation,
+    user: u64,
+    draw: u64,
+) -> Option<Vec<TraceId>> {
+    let mut session = Session::new(user);
+    let mut traces = Vec::new();
+    for step in &operation.steps {
+        let response = work.exchange(&mut session, step, draw).await.ok()?;
+        if !step.expect.allows(response.status.as_u16()) {
+            return None;
+        }
+        traces.push(response.trace_id()?);
+    }
+    Some(traces)
+}
+
+/// Waits until the traces are complete and returns their calls. Returns `None` after `deadline`.
+async fn count_calls(api: &mut Api, traces: &[TraceId], deadline: Instant) -> Option<Vec<EdgeCalls>> {
+    let mut edges = BTreeMap::new();
+    for id in traces {
+        let trace = api.complete_trace(*id, deadline).await?;
+        for span in trace.spans.iter().map(|row| &row.span) {
+            if span.kind == SpanKind::Client
+                && let Some(callee) = &span.peer
+            {
+                *edges.entry((span.handler.clone(), callee.clone())).or_default() += 1;
+            }
+        }
+    }
+    let edge = |((caller, callee), calls): ((HandlerName, HandlerName), u64)| EdgeCalls {
+        caller: caller.to_string(),
+        callee: callee.to_string(),
+        calls,
+    };
+    Some(edges.into_iter().map(edge).collect())
+}

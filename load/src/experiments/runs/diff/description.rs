@@ -1,0 +1,183 @@
+//! Describes a comparison of runs for people.
+
+use super::{CallsDiff, Change, Metric, MetricDiff, PlacementDiff, RunDiff};
+use crate::format;
+use crate::reports::document::{Cell, Document, Section, Table, Tone};
+
+impl Metric {
+    /// Returns the name in tables.
+    pub fn label(self) -> &'static str {
+        match self {
+            Self::P50 => "p50",
+            Self::P99 => "p99",
+            Self::CpuPerRequest => "CPU per request",
+            Self::Errors => "errors",
+        }
+    }
+
+    /// Formats a value or a difference.
+    fn show(self, value: f64) -> String {
+        match self {
+            Self::P50 | Self::P99 => format::duration_f64(value),
+            Self::CpuPerRequest => format::duration_f64(value * 1e9),
+            Self::Errors => format::percent(value),
+        }
+    }
+
+    fn show_change(self, difference: f64) -> String {
+        let sign = if difference < 0.0 { "−" } else { "+" };
+        format!("{sign}{}", self.show(difference.abs()))
+    }
+}
+
+impl MetricDiff {
+    /// Describes the change: `2.00 ms instead of 1.00 ms`.
+    pub fn sentence(&self) -> String {
+        let [run, baseline] = [self.run, self.baseline].map(|value| self.metric.show(value));
+        format!("{run} instead of {baseline}")
+    }
+
+    fn cells(&self) -> [Cell; 6] {
+        let (low, high) = self.interval;
+        let (answer, tone) = match self.change {
+            Change::Regression => ("regression", Tone::Bad),
+            Change::Improvement => ("improvement", Tone::Good),
+            Change::None => ("no clear change", Tone::Soft),
+        };
+        [
+            self.metric.label().into(),
+            self.metric.show(self.baseline).into(),
+            self.metric.show(self.run).into(),
+            self.metric.show_change(self.run - self.baseline).into(),
+            format!(
+                "{} … {}",
+                self.metric.show_change(low),
+                self.metric.show_change(high)
+            )
+            .into(),
+            Cell::new(answer, tone),
+        ]
+    }
+}
+
+impl CallsDiff {
+    /// Describes the change: `frontend → catalog: 9 calls instead of 3`.
+    pub fn sentence(&self) -> String {
+        format!(
+            "{} → {}: {} instead of {}",
+            self.caller,
+            self.callee,
+            calls(self.run),
+            self.baseline
+        )
+    }
+
+    fn cells(&self) -> [Cell; 5] {
+        let (answer, tone) = match self.is_regression() {
+            true => ("regression", Tone::Bad),
+            false => ("improvement", Tone::Good),
+        };
+        [
+            self.operation.as_str().into(),
+            format!("{} → {}", self.caller, self.callee).into(),
+            format::count(self.baseline).into(),
+            format::count(self.run).into(),
+            Cell::new(answer, tone),
+        ]
+    }
+}
+
+impl RunDiff {
+    /// Summarizes the comparison in one sentence.
+    pub fn summary(&self) -> String {
+        let metrics = self.placements.iter().flat_map(|placement| {
+            let worse = placement
+                .metrics
+                .iter()
+                .filter(|metric| metric.change == Change::Regression);
+            worse.map(|metric| {
+                format!(
+                    "{} of {} is {}",
+                    metric.metric.label(),
+                    placement.name,
+                    metric.sentence()
+                )
+            })
+        });
+        let calls = self.calls.iter().filter(|edge| edge.is_regression());
+        let calls = calls.map(|edge| format!("`{}` causes more calls, {}", edge.operation, edge.sentence()));
+        let worse: Vec<String> = metrics.chain(calls).collect();
+        let result = match worse.as_slice() {
+            [] => format!("No regression against {}.", self.baseline),
+            [first] => format!("Worse than {}: {first}.", self.baseline),
+            [first, rest @ ..] => format!("Worse than {}: {first}, and {} more.", self.baseline, rest.len()),
+        };
+        match self.unreliable.is_empty() {
+            true => result,
+            false => format!("{result} Not reliable: {}.", self.unreliable.join(" and ")),
+        }
+    }
+
+    /// Describes the comparison as a document of its own. `run` is the name of the compared run.
+    pub fn to_document(&self, run: &str) -> Document {
+        Document {
+            title: format!("{run} compared with {}", self.baseline),
+            summary: vec![self.summary()],
+            sections: self.sections(),
+            ..Document::default()
+        }
+    }
+
+    /// Describes the comparison as parts of a report.
+    pub fn sections(&self) -> Vec<Section> {
+        let mut sections: Vec<Section> = self
+            .placements
+            .iter()
+            .map(|placement| self.section(placement))
+            .collect();
+        sections.push(self.calls_section());
+        if !self.notes.is_empty() {
+            sections.push(Section::with_paragraphs(
+                "Limits of this comparison",
+                self.notes.clone(),
+            ));
+        }
+        sections
+    }
+
+    fn section(&self, placement: &PlacementDiff) -> Section {
+        let mut table = Table::new(&[
+            "metric",
+            "#baseline",
+            "#this run",
+            "#change",
+            "#95 % interval",
+            "result",
+        ]);
+        for metric in &placement.metrics {
+            table.row(metric.cells());
+        }
+        Section::with_table(&format!("{} against {}", placement.name, self.baseline), table)
+    }
+
+    fn calls_section(&self) -> Section {
+        let heading = "Calls between handlers, per operation";
+        if self.calls.is_empty() {
+            let text = match self.compared_operations {
+                0 => "Not compared, because one of the runs has no traces.".to_owned(),
+                1 => "The same number in the only compared operation.".to_owned(),
+                many => format!("The same number in all {many} compared operations."),
+            };
+            return Section::with_paragraphs(heading, vec![text]);
+        }
+        let mut table = Table::new(&["operation", "edge", "#baseline", "#this run", "result"]);
+        for edge in &self.calls {
+            table.row(edge.cells());
+        }
+        Section::with_table(heading, table)
+    }
+}
+
+fn calls(count: u64) -> String {
+    format::plural(count, "call", "calls")
+}

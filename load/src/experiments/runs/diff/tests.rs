@@ -1,0 +1,196 @@
+//! Comparisons of constructed runs.
+
+use super::*;
+use crate::experiments::runs::calls::EdgeCalls;
+use crate::reports::report::{BlockStats, Latency};
+
+/// Returns a run of 12,000 requests whose blocks vary by 5 %.
+fn run(p50_ms: f64) -> Report {
+    let ns = |factor: f64| (p50_ms * 1e6 * factor) as u64;
+    let block = |round: usize| {
+        let factor = 1.0 + 0.05 * ((round % 3) as f64 - 1.0);
+        BlockStats {
+            round,
+            requests: 1_000,
+            p50_ns: ns(factor),
+            p99_ns: ns(factor * 4.0),
+            ..BlockStats::default()
+        }
+    };
+    let placement = PlacementResult {
+        name: "together".to_owned(),
+        requests: 12_000,
+        latency_ns: Some(Latency {
+            p50: ns(1.0),
+            p90: ns(2.0),
+            p99: ns(4.0),
+            p99_9: ns(5.0),
+            max: ns(6.0),
+        }),
+        cpu_seconds_per_request: Some(0.001),
+        blocks: (0..12).map(block).collect(),
+        ..PlacementResult::default()
+    };
+    Report {
+        schema: 1,
+        scenario: "shop".to_owned(),
+        rate_per_s: 100.0,
+        placements: vec![placement],
+        operation_calls: vec![calls_of("check out", 3)],
+        ..Report::default()
+    }
+}
+
+fn calls_of(operation: &str, calls: u64) -> OperationCalls {
+    OperationCalls {
+        operation: operation.to_owned(),
+        edges: vec![EdgeCalls {
+            caller: "frontend".to_owned(),
+            callee: "catalog".to_owned(),
+            calls,
+        }],
+    }
+}
+
+fn baseline(runs: Vec<Report>) -> Baseline {
+    Baseline {
+        name: "run 1".to_owned(),
+        runs,
+    }
+}
+
+fn compare(baseline: &Baseline, run: &Report) -> RunDiff {
+    RunDiff::new(baseline, run).unwrap()
+}
+
+fn changes(diff: &RunDiff) -> Vec<Change> {
+    let metrics = diff.placements.iter().flat_map(|placement| &placement.metrics);
+    metrics.map(|metric| metric.change).collect()
+}
+
+#[test]
+fn usual_spread_is_no_regression_but_a_slow_run_is() {
+    let before = baseline(vec![run(1.0)]);
+    for p50_ms in [0.88, 1.0, 1.13] {
+        let diff = compare(&before, &run(p50_ms));
+        assert!(!diff.has_regression(), "{p50_ms}: {diff:?}");
+        assert!(diff.summary().starts_with("No regression"), "{}", diff.summary());
+    }
+    let slower = compare(&before, &run(2.0));
+    assert!(slower.has_regression());
+    assert_eq!(
+        changes(&slower),
+        [Change::Regression, Change::Regression, Change::None, Change::None]
+    );
+    assert!(
+        slower.summary().contains("2.00 ms instead of 1.00 ms"),
+        "{}",
+        slower.summary()
+    );
+    let faster = compare(&baseline(vec![run(2.0)]), &run(1.0));
+    assert!(!faster.has_regression() && changes(&faster)[0] == Change::Improvement);
+}
+
+#[test]
+fn several_earlier_runs_show_the_usual_spread() {
+    let steady = [0.99, 1.0, 1.01, 1.0, 1.0].map(run).to_vec();
+    let unsteady = [0.8, 1.0, 1.25, 0.75, 1.2].map(run).to_vec();
+    assert!(compare(&baseline(steady), &run(1.35)).has_regression());
+    assert!(!compare(&baseline(unsteady), &run(1.35)).has_regression());
+    assert!(!compare(&baseline(vec![run(1.0)]), &run(1.35)).has_regression());
+}
+
+#[test]
+fn plain_run_that_was_slow_for_a_while_is_no_regression() {
+    // The latency changes after half of the time. The median of the whole run stays the same.
+    let plain = |end_ms: f64| {
+        let slice = |second: u32| {
+            let p50_ms = if second < 15 { 4.0 - end_ms } else { end_ms };
+            TimeSlice {
+                start_seconds: f64::from(second),
+                requests: 400,
+                p50_ns: Some((p50_ms * 1e6) as u64),
+                p99_ns: Some((p50_ms * 4e6) as u64),
+                ..TimeSlice::default()
+            }
+        };
+        let mut plain = run(2.0);
+        plain.placements[0].blocks.truncate(1);
+        plain.placements[0].timeline = (0..30).map(slice).collect();
+        plain
+    };
+    let before = baseline(vec![run(1.0)]);
+    assert!(compare(&before, &plain(2.0)).has_regression());
+    assert!(!compare(&before, &plain(3.4)).has_regression());
+}
+
+#[test]
+fn one_additional_call_is_a_regression() {
+    let before = baseline(vec![run(1.0)]);
+    let mut now = run(1.0);
+    now.operation_calls = vec![calls_of("check out", 4), calls_of("new operation", 9)];
+    let diff = compare(&before, &now);
+    assert!(diff.has_regression());
+    assert_eq!((diff.calls.len(), diff.compared_operations), (1, 1));
+    let text = diff.to_document("run 2").to_text();
+    assert!(
+        text.contains("frontend → catalog: 4 calls instead of 3"),
+        "{text}"
+    );
+    now.operation_calls = vec![calls_of("check out", 2)];
+    assert!(!compare(&before, &now).has_regression());
+    now.operation_calls.clear();
+    let text = compare(&before, &now).to_document("run 2").to_text();
+    assert!(text.contains("Not compared"), "{text}");
+}
+
+#[test]
+fn failures_are_a_regression() {
+    let mut now = run(1.0);
+    now.placements[0].errors = 600;
+    let diff = compare(&baseline(vec![run(1.0)]), &now);
+    assert_eq!(changes(&diff)[3], Change::Regression);
+}
+
+#[test]
+fn runs_with_other_conditions_are_questioned() {
+    let before = baseline(vec![run(1.0)]);
+    assert!(before.check("shop", 102.0).is_ok());
+    assert!(
+        before
+            .check("shop", 200.0)
+            .unwrap_err()
+            .contains("100 requests/s, not 200")
+    );
+    assert!(before.check("cart", 100.0).unwrap_err().contains("`shop`"));
+    let mut now = run(1.0);
+    now.machine.cores = 64;
+    now.placements[0].name = "apart".to_owned();
+    let diff = compare(&before, &now);
+    assert_eq!(
+        (diff.notes.len(), changes(&diff).len()),
+        (2, 4),
+        "{:?}",
+        diff.notes
+    );
+}
+
+#[test]
+fn placements_are_compared_by_name() {
+    let both = |names: [&str; 2]| {
+        let mut both = run(1.0);
+        both.placements = names
+            .map(|name| PlacementResult {
+                name: name.to_owned(),
+                ..run(1.0).placements[0].clone()
+            })
+            .to_vec();
+        both
+    };
+    let before = baseline(vec![both(["together", "apart"])]);
+    let diff = compare(&before, &both(["apart", "groups"]));
+    assert_eq!(diff.placements.len(), 1);
+    assert_eq!(diff.placements[0].name, "apart");
+    let error = RunDiff::new(&before, &both(["x", "y"])).unwrap_err();
+    assert!(error.contains("measured together, apart"), "{error}");
+}

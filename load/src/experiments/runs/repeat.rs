@@ -1,0 +1,140 @@
+//! Repeats a run with the identical schedule.
+
+use std::time::Duration;
+
+use anyhow::{Context, bail, ensure};
+
+use super::plan::{ComparisonPlan, Measurement, RunPlan, schedule_hash};
+use crate::experiments::compare::{self, Compare};
+use crate::experiments::peak;
+use crate::experiments::run::{self, Options};
+use crate::generator::progress::Sink;
+use crate::model::scenario::Scenario;
+use crate::model::secrets;
+use crate::reports::levels::{self, Load};
+use crate::reports::report::Report;
+use crate::reports::threshold::Threshold;
+use crate::statistics::knee::Slo;
+use crate::statistics::rounds::ComparisonTiming;
+use crate::stop::Stop;
+
+/// Limits of a plan, which can come from any file. Cleave itself writes smaller ones.
+const RATE_MAX: f64 = 1_000_000.0;
+const USERS_MAX: usize = 10_000;
+const LOADS_MAX: usize = 64;
+const ROUNDS_MAX: usize = 1_000;
+const PEAK_NS_MAX: u64 = 30 * 86_400 * 1_000_000_000;
+
+impl RunPlan {
+    /// Returns the scenario to repeat. `file` is the original scenario, which is needed if the plan lacks secret values.
+    /// Fails if it is missing or another one.
+    ///
+    /// A plan can come from anyone and names its own target, so its scenario reads no files and no environment.
+    pub fn scenario(&self, file: Option<Scenario>) -> anyhow::Result<Scenario> {
+        let Some(file) = file else {
+            ensure!(
+                self.secrets.is_empty(),
+                "its scenario has secret values or files, which are not stored: {}; pass the original file with --scenario",
+                self.secrets.join(", ")
+            );
+            return Scenario::parse(&self.scenario).context("this version cannot read its scenario");
+        };
+        ensure!(
+            secrets::is_original(&file.source, &self.scenario),
+            "the file of --scenario is not the scenario of that run"
+        );
+        Ok(file)
+    }
+
+    /// Returns the options of the run.
+    pub fn options(&self, scenario: Scenario, thresholds: Vec<Threshold>) -> Options {
+        Options {
+            target: self.target.clone(),
+            server: self.server.as_str().into(),
+            scenario,
+            arrivals: self.arrivals,
+            users: self.users,
+            seed: self.seed,
+            thresholds,
+        }
+    }
+
+    /// Sends the same requests at the same times again. `options` are those of the plan. Fails if this version would
+    /// send others.
+    pub async fn repeat(&self, mut options: Options, stop: &Stop, sink: &Sink) -> anyhow::Result<Report> {
+        self.check()?;
+        if let Measurement::Comparison(ComparisonPlan {
+            focus: Some(focus), ..
+        }) = &self.measurement
+        {
+            options.scenario = focus.apply(&options.scenario);
+        }
+        let hash = schedule_hash(&options.scenario, self.arrivals, self.seed, &self.measurement);
+        ensure!(
+            hash == self.schedule_hash,
+            "this version of Cleave creates another schedule from seed {}; start a new run instead",
+            self.seed
+        );
+        match &self.measurement {
+            Measurement::Single(single) => {
+                let [warmup, duration] = [single.warmup_ns, single.duration_ns].map(Duration::from_nanos);
+                run::run(&options, single.rate_per_s, warmup, duration, stop, sink).await
+            }
+            Measurement::Comparison(comparison) => {
+                compare::run(&comparison.to_compare(options)?, stop, sink).await
+            }
+            Measurement::Peak(plan) => peak::run(&options, plan, stop, sink).await,
+        }
+    }
+
+    fn check(&self) -> anyhow::Result<()> {
+        let is_valid_rate = |rate: f64| rate > 0.0 && rate <= RATE_MAX;
+        let is_valid = match &self.measurement {
+            Measurement::Single(single) => is_valid_rate(single.rate_per_s),
+            Measurement::Peak(plan) => {
+                is_valid_rate(plan.rate_per_s)
+                    && is_valid_rate(plan.rate_per_s * plan.factor)
+                    && (1..=PEAK_NS_MAX).contains(&plan.peak_ns)
+            }
+            Measurement::Comparison(comparison) => {
+                // The report describes a load at which all placements were measured.
+                let is_shared = |load: &Load| {
+                    let mut limits = comparison.rate_limits.iter().flatten();
+                    limits.all(|limit| levels::is_measured(load, *limit))
+                };
+                comparison.sides.len() >= 2
+                    && comparison.rate_limits.len() == comparison.sides.len()
+                    && comparison.block_ns > 0
+                    && (1..=LOADS_MAX).contains(&comparison.loads.len())
+                    && (1..=ROUNDS_MAX).contains(&comparison.rounds)
+                    && comparison.loads.iter().all(|load| is_valid_rate(load.rate_per_s))
+                    && comparison.loads.first().is_some_and(is_shared)
+            }
+        };
+        if !is_valid || !(1..=USERS_MAX).contains(&self.users) {
+            bail!("its plan is damaged: a number is out of range");
+        }
+        Ok(())
+    }
+}
+
+impl ComparisonPlan {
+    /// Returns the comparison with these loads and blocks. Fails if the latency limit is not valid.
+    pub fn to_compare(&self, options: Options) -> anyhow::Result<Compare> {
+        let slo = self.slo.as_deref().map(str::parse::<Slo>).transpose();
+        Ok(Compare {
+            options,
+            sides: self.sides.clone(),
+            rates_per_s: Vec::new(),
+            slo: slo.map_err(anyhow::Error::msg)?,
+            budget: Duration::ZERO,
+            timing: ComparisonTiming {
+                switch_warmup: Duration::from_nanos(self.switch_warmup_ns),
+                block_warmup: Duration::from_nanos(self.block_warmup_ns),
+                ..ComparisonTiming::default()
+            },
+            focus: self.focus.clone(),
+            repeated: Some(self.clone()),
+        })
+    }
+}

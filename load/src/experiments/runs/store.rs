@@ -1,0 +1,347 @@
+//! `Store`: the folder of stored runs, one report as JSON each, named after the number of the run.
+//!
+//! A file appears complete or not at all, and no number is used twice, also if several runs end at the same time. A
+//! damaged file affects only its own run. Only the user can read the files.
+
+use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::io::{self, ErrorKind, Read, Seek, Write};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+use std::{env, fmt};
+
+use protocol::api::load_runs::{LoadRun, LoadRunPlacement};
+use serde::{Deserialize, Serialize};
+
+use crate::reports::report::{PlacementResult, Report};
+
+/// Number of runs that are kept. Of the others, those without a name are deleted first.
+pub const RUNS_MAX: usize = 100;
+/// Longest name of a run, in bytes.
+const NAME_BYTES_MAX: usize = 100;
+/// Largest report that is read, in bytes. One of 64 operations and 12 rounds has less than 1 MB.
+const REPORT_BYTES_MAX: u64 = 32 << 20;
+/// Selects the newest run.
+const LAST: &str = "last";
+/// File with the last used number. Who stores a run locks it.
+const COUNTER_FILE: &str = "last-id";
+/// Run that is being written.
+const PARTIAL_FILE: &str = "partial";
+const EXTENSION: &str = "json";
+
+/// A folder of stored runs.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Store {
+    directory: PathBuf,
+}
+
+/// Identity of a stored run, as part of its report.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct RunInfo {
+    /// Number of the run, unique in its store.
+    pub id: u32,
+    /// Name that the user gave it. Several runs can have the same name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
+    /// End of the run.
+    pub ended_unix_ms: u64,
+    /// Version of Cleave that measured it.
+    pub version: String,
+}
+
+/// Reason for a failed operation.
+#[derive(Debug)]
+pub enum Error {
+    /// No stored run has this number or name.
+    NotFound(String),
+    /// The file of a run cannot be read.
+    Damaged {
+        /// Number of the run.
+        id: u32,
+        /// What is wrong with it.
+        reason: String,
+    },
+    /// The folder or a file in it cannot be accessed.
+    Io {
+        /// The folder.
+        directory: PathBuf,
+        /// Error of the operating system.
+        error: io::Error,
+    },
+}
+
+impl fmt::Display for Error {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::NotFound(name) => {
+                write!(
+                    out,
+                    "no stored run is called `{name}`; `cleave load ls` lists them"
+                )
+            }
+            Self::Damaged { id, reason } => write!(
+                out,
+                "run {id} cannot be read: {reason}; `cleave load rm {id}` deletes it"
+            ),
+            Self::Io { directory, error } => {
+                write!(
+                    out,
+                    "cannot use the folder of stored runs `{}`: {error}",
+                    directory.display()
+                )
+            }
+        }
+    }
+}
+
+impl std::error::Error for Error {}
+
+impl Store {
+    /// Opens a folder. It is created by the first run that is stored.
+    pub fn new(directory: impl Into<PathBuf>) -> Self {
+        Self {
+            directory: directory.into(),
+        }
+    }
+
+    /// Returns the user's folder: `$XDG_STATE_HOME/cleave/runs`, by default below `~/.local/state`. `None` if the
+    /// environment names no home directory.
+    pub fn default_directory() -> Option<PathBuf> {
+        // As XDG demands, relative paths are ignored.
+        let absolute = |name| {
+            env::var_os(name)
+                .map(PathBuf::from)
+                .filter(|path| path.is_absolute())
+        };
+        let state = absolute("XDG_STATE_HOME").or_else(|| Some(absolute("HOME")?.join(".local/state")));
+        Some(state?.join("cleave/runs"))
+    }
+
+    /// Checks a name for a run. Numbers and `last` already select other runs.
+    pub fn check_name(name: &str) -> Result<(), String> {
+        if name.is_empty() || name.len() > NAME_BYTES_MAX || name.chars().any(char::is_control) {
+            return Err(format!(
+                "must have 1 to {NAME_BYTES_MAX} bytes, without control characters"
+            ));
+        }
+        if name == LAST || is_number(name) {
+            return Err(format!(
+                "`{name}` cannot be a name, because it selects another run"
+            ));
+        }
+        Ok(())
+    }
+
+    /// Stores a report, sets its [`Report::run`], and deletes the oldest runs above [`RUNS_MAX`].
+    pub fn save(&self, report: &mut Report, name: Option<String>, ended_unix_ms: u64) -> Result<u32, Error> {
+        let info = RunInfo {
+            id: 0,
+            name,
+            ended_unix_ms,
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+        };
+        let id = self.write(report, info).map_err(|error| {
+            report.run = None;
+            self.failed(error)
+        })?;
+        self.delete_oldest(id)?;
+        Ok(id)
+    }
+
+    /// Returns all runs, the newest first.
+    pub fn list(&self) -> Result<Vec<LoadRun>, Error> {
+        let mut runs = Vec::new();
+        for id in self.ids()? {
+            match self.read(id) {
+                Ok(report) => runs.push(summarize(&report)),
+                // Another process deleted it.
+                Err(Error::NotFound(_)) => {}
+                Err(Error::Damaged { reason, .. }) => runs.push(LoadRun {
+                    id,
+                    damaged: Some(reason),
+                    ..LoadRun::default()
+                }),
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(runs)
+    }
+
+    /// Reads a run.
+    pub fn read(&self, id: u32) -> Result<Report, Error> {
+        let json = read_file(&self.path(id)).map_err(|error| match error.kind() {
+            ErrorKind::NotFound => Error::NotFound(id.to_string()),
+            _ => Error::Damaged {
+                id,
+                reason: error.to_string(),
+            },
+        })?;
+        let mut report = Report::from_json(&json).map_err(|reason| Error::Damaged { id, reason })?;
+        // A copied file has the number of its name.
+        report.run.get_or_insert_default().id = id;
+        Ok(report)
+    }
+
+    /// Returns the number of the run that a user means: its number, `last`, or the newest with this name.
+    pub fn find(&self, selector: &str) -> Result<u32, Error> {
+        let found = if selector == LAST {
+            self.ids()?.first().copied()
+        } else if is_number(selector) {
+            selector.parse().ok().filter(|id| self.path(*id).exists())
+        } else {
+            let mut runs = self.list()?.into_iter();
+            runs.find(|run| run.name.as_deref() == Some(selector))
+                .map(|run| run.id)
+        };
+        found.ok_or_else(|| Error::NotFound(selector.to_owned()))
+    }
+
+    /// Deletes a run.
+    pub fn remove(&self, id: u32) -> Result<(), Error> {
+        fs::remove_file(self.path(id)).map_err(|error| match error.kind() {
+            ErrorKind::NotFound => Error::NotFound(id.to_string()),
+            _ => self.failed(error),
+        })
+    }
+
+    fn failed(&self, error: io::Error) -> Error {
+        Error::Io {
+            directory: self.directory.clone(),
+            error,
+        }
+    }
+
+    fn path(&self, id: u32) -> PathBuf {
+        self.directory.join(format!("{id}.{EXTENSION}"))
+    }
+
+    /// Returns the numbers of all runs, the highest first.
+    fn ids(&self) -> Result<Vec<u32>, Error> {
+        let entries = match fs::read_dir(&self.directory) {
+            Ok(entries) => entries,
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
+            Err(error) => return Err(self.failed(error)),
+        };
+        let mut ids: Vec<u32> = entries.filter_map(|entry| id_of(&entry.ok()?.path())).collect();
+        ids.sort_unstable_by(|a, b| b.cmp(a));
+        Ok(ids)
+    }
+
+    /// Writes a report under the next number.
+    fn write(&self, report: &mut Report, info: RunInfo) -> io::Result<u32> {
+        DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(&self.directory)?;
+        let mut counter = self.open(COUNTER_FILE)?;
+        // Closing the file releases the lock.
+        counter.lock()?;
+        let id = self.next_id(&mut counter)?;
+        report.run = Some(RunInfo { id, ..info });
+        let json = serde_json::to_vec(&report.with_summary()).expect("a report is plain data");
+        let mut file = self.open(PARTIAL_FILE)?;
+        file.set_len(0)?;
+        file.write_all(&json)?;
+        file.sync_all()?;
+        fs::rename(self.directory.join(PARTIAL_FILE), self.path(id))?;
+        Ok(id)
+    }
+
+    fn open(&self, file: &str) -> io::Result<File> {
+        OpenOptions::new()
+            .read(true)
+            .write(true)
+            .create(true)
+            .truncate(false)
+            .mode(0o600)
+            .open(self.directory.join(file))
+    }
+
+    /// Increases the counter. Copied files can have higher numbers.
+    fn next_id(&self, counter: &mut File) -> io::Result<u32> {
+        let text = io::read_to_string((&*counter).take(16))?;
+        let counted: u32 = text.trim().parse().unwrap_or(0);
+        let existing = self.ids().ok().and_then(|ids| ids.first().copied());
+        let highest = counted.max(existing.unwrap_or(0));
+        let next = highest.checked_add(1);
+        let next = next.ok_or_else(|| io::Error::other(format!("no number above {highest} is free")))?;
+        counter.set_len(0)?;
+        counter.rewind()?;
+        writeln!(counter, "{next}")?;
+        Ok(next)
+    }
+
+    /// Deletes the oldest runs above the limit, those without a name first, but never the one that was just stored.
+    fn delete_oldest(&self, stored: u32) -> Result<(), Error> {
+        let excess = self.ids()?.len().saturating_sub(RUNS_MAX);
+        if excess == 0 {
+            return Ok(());
+        }
+        let mut runs = self.list()?;
+        runs.retain(|run| run.id != stored);
+        runs.sort_by_key(|run| (run.name.is_some(), run.id));
+        for run in runs.iter().take(excess) {
+            match self.remove(run.id) {
+                // Another process deleted it.
+                Ok(()) | Err(Error::NotFound(_)) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Reads a report that was written with `--json`, or the file of a stored run.
+pub fn read_report(path: &Path) -> Result<Report, String> {
+    let json = read_file(path).map_err(|error| error.to_string())?;
+    Report::from_json(&json)
+}
+
+fn read_file(path: &Path) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    File::open(path)?
+        .take(REPORT_BYTES_MAX + 1)
+        .read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > REPORT_BYTES_MAX {
+        return Err(io::Error::other("larger than 32 MiB, so it is not a report"));
+    }
+    Ok(bytes)
+}
+
+fn is_number(text: &str) -> bool {
+    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
+}
+
+fn id_of(path: &Path) -> Option<u32> {
+    let is_run = path.extension().is_some_and(|extension| extension == EXTENSION);
+    let stem = path.file_stem()?.to_str()?;
+    // `007.json` would be another file than the one of run 7.
+    let id: u32 = stem.parse().ok()?;
+    (is_run && id.to_string() == stem).then_some(id)
+}
+
+fn summarize(report: &Report) -> LoadRun {
+    let info = report.run.clone().unwrap_or_default();
+    let placement = |placement: &PlacementResult| LoadRunPlacement {
+        name: placement.name.clone(),
+        requests: placement.requests,
+        errors: placement.errors,
+        p50_ns: placement.latency_ns.map(|latency| latency.p50),
+        p99_ns: placement.latency_ns.map(|latency| latency.p99),
+        cpu_seconds_per_request: placement.cpu_seconds_per_request,
+    };
+    LoadRun {
+        id: info.id,
+        damaged: None,
+        name: info.name,
+        ended_unix_ms: info.ended_unix_ms,
+        version: info.version,
+        exit_code: report.exit_code(),
+        interrupted: report.interrupted,
+        warnings: report.warnings(),
+        scenario: report.scenario.clone(),
+        target: report.target.clone(),
+        rate_per_s: report.rate_per_s,
+        placements: report.placements.iter().map(placement).collect(),
+    }
+}

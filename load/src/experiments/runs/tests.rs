@@ -1,0 +1,136 @@
+//! Tests of the store with real files.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::sync::Barrier;
+
+use super::*;
+use crate::reports::report::tests::comparison;
+
+/// A store in a new folder, which ends with the test.
+struct TestStore {
+    store: Store,
+    directory: tempfile::TempDir,
+}
+
+impl TestStore {
+    fn new() -> Self {
+        let directory = tempfile::tempdir().unwrap();
+        Self {
+            store: Store::new(directory.path().join("state/runs")),
+            directory,
+        }
+    }
+
+    fn path(&self, file: &str) -> PathBuf {
+        self.directory.path().join("state/runs").join(file)
+    }
+
+    fn save(&self, name: Option<&str>) -> u32 {
+        let name = name.map(str::to_owned);
+        self.store
+            .save(&mut comparison(), name, 1_700_000_000_000)
+            .unwrap()
+    }
+
+    fn ids(&self) -> Vec<u32> {
+        self.store.list().unwrap().iter().map(|run| run.id).collect()
+    }
+}
+
+#[test]
+fn stored_report_is_read_unchanged() {
+    let test = TestStore::new();
+    assert_eq!(test.store.list().unwrap(), []);
+    let mut report = comparison();
+    test.store.save(&mut report, Some("main".to_owned()), 5).unwrap();
+    assert_eq!(test.store.read(1).unwrap(), report);
+    assert_eq!(read_report(&test.path("1.json")), Ok(report));
+    let [run] = test.store.list().unwrap().try_into().unwrap();
+    assert_eq!(
+        (run.id, run.name.as_deref(), run.ended_unix_ms),
+        (1, Some("main"), 5)
+    );
+    let names: Vec<&str> = run.placements.iter().map(|one| one.name.as_str()).collect();
+    assert_eq!(names, ["together", "apart"]);
+    let mode = |path: &Path| fs::metadata(path).unwrap().permissions().mode() & 0o777;
+    assert_eq!((mode(&test.path("1.json")), mode(&test.path(""))), (0o600, 0o700));
+}
+
+#[test]
+fn runs_are_found_by_number_name_and_age() {
+    let test = TestStore::new();
+    assert!(test.store.find("last").is_err());
+    for name in [Some("main"), Some("main"), None] {
+        test.save(name);
+    }
+    let found = ["1", "main", "last"].map(|selector| test.store.find(selector).unwrap());
+    assert_eq!(found, [1, 2, 3]);
+    for missing in ["4", "mian", "", "99999999999999999999", "../1"] {
+        let error = test.store.find(missing).unwrap_err().to_string();
+        assert!(error.contains("cleave load ls"), "{error}");
+    }
+    for invalid in ["12", "last", "", "a\nb"] {
+        assert!(Store::check_name(invalid).is_err(), "{invalid:?}");
+    }
+}
+
+#[test]
+fn deleted_numbers_are_not_used_again() {
+    let test = TestStore::new();
+    assert_eq!([test.save(None), test.save(None)], [1, 2]);
+    test.store.remove(2).unwrap();
+    assert!(matches!(test.store.remove(2), Err(Error::NotFound(_))));
+    assert_eq!(test.save(None), 3);
+    assert_eq!(test.ids(), [3, 1]);
+}
+
+#[test]
+fn named_runs_are_kept_longest() {
+    let test = TestStore::new();
+    assert_eq!(test.save(Some("main")), 1);
+    for _ in 0..RUNS_MAX {
+        test.save(None);
+    }
+    let ids = test.ids();
+    assert_eq!(ids.len(), RUNS_MAX);
+    assert!(ids.contains(&1) && !ids.contains(&2), "{ids:?}");
+}
+
+#[test]
+fn damaged_files_affect_only_their_run() {
+    let test = TestStore::new();
+    test.save(None);
+    fs::write(test.path("2.json"), "{\"schema\":").unwrap();
+    fs::write(test.path("3.json"), "{\"name\": \"a package\"}").unwrap();
+    fs::write(test.path("4.json"), "{\"schema\": 7}").unwrap();
+    for foreign in ["notes.txt", "007.json", "x.json", "partial"] {
+        fs::write(test.path(foreign), "x".repeat(100_000)).unwrap();
+    }
+    let runs = test.store.list().unwrap();
+    let reasons: Vec<String> = runs.into_iter().filter_map(|run| run.damaged).collect();
+    assert_eq!(reasons.len(), 3, "{reasons:?}");
+    assert!(reasons[0].contains("later version"), "{reasons:?}");
+    let error = test.store.read(2).unwrap_err().to_string();
+    assert!(error.contains("cleave load rm 2"), "{error}");
+    assert_eq!(test.save(None), 5);
+    assert!(test.store.read(5).is_ok());
+}
+
+#[test]
+fn simultaneous_runs_have_different_numbers() {
+    let test = TestStore::new();
+    let barrier = Barrier::new(8);
+    let mut ids: Vec<u32> = std::thread::scope(|scope| {
+        let save = || {
+            barrier.wait();
+            test.save(None)
+        };
+        let threads: Vec<_> = (0..8).map(|_| scope.spawn(save)).collect();
+        threads.into_iter().map(|thread| thread.join().unwrap()).collect()
+    });
+    ids.sort_unstable();
+    assert_eq!(ids, [1, 2, 3, 4, 5, 6, 7, 8]);
+    assert_eq!(test.ids().len(), 8);
+}

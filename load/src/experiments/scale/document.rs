@@ -1,0 +1,241 @@
+//! Describes a measurement of replicas for people: the answer in sentences, then the tables.
+
+use super::cpu_usage::HOME;
+use super::{DedicatedCores, ScaleComparison, ScaleReport, VARIANTS, Variant, VariantResult};
+use crate::format::{percent, plural, significant, size};
+use crate::reports::document::{Cell, Document, Section, Table, Tone};
+use crate::reports::report::warnings::{headline, texts};
+
+/// Largest number of rows in the table of CPU time.
+const SHARES_MAX: usize = 12;
+
+pub(super) fn describe(report: &ScaleReport) -> Document {
+    let mut sections = vec![
+        dedicated(report),
+        measured(report),
+        comparisons(report),
+        cpu_shares(report),
+    ];
+    if !report.notes.is_empty() {
+        sections.push(Section::with_paragraphs("Remarks", report.notes.clone()));
+    }
+    Document {
+        title: headline(title(report), &report.warnings),
+        warnings: texts(&report.warnings),
+        details: details(report),
+        summary: summary(report),
+        sections,
+        ..Document::default()
+    }
+}
+
+fn title(report: &ScaleReport) -> String {
+    let [scaled, everything] =
+        [Variant::OneHandler, Variant::Everything].map(|variant| report.variant(variant));
+    let find = |comparison: &&ScaleComparison| comparison.with == everything.name;
+    let throughput = report.comparisons.iter().find(find).map(throughput_text);
+    let memory = scaled.memory_bytes.zip(everything.memory_bytes);
+    let memory = memory
+        .map(|(scaled, everything)| format!("{} instead of {} of memory", size(scaled), size(everything)));
+    let facts: Vec<String> = throughput.into_iter().chain(memory).collect();
+    format!(
+        "{} instead of {}: {}",
+        scaled.name,
+        everything.name,
+        facts.join(", ")
+    )
+}
+
+/// Formats a comparison, as in `2.10 times the requests per core`.
+fn throughput_text(comparison: &ScaleComparison) -> String {
+    let dedicated = &comparison.dedicated;
+    match dedicated.answer {
+        "equivalent" => "as many requests per core".to_owned(),
+        "inconclusive" if dedicated.interval.is_some() => {
+            "no clear difference in requests per core".to_owned()
+        }
+        _ => format!("{} times the requests per core", significant(dedicated.ratio)),
+    }
+}
+
+fn details(report: &ScaleReport) -> String {
+    let machine = &report.machine;
+    let mut details = format!(
+        "{} mix · closed loop of {} · {} of {:.1} s per placement · {} of {} · seed {}",
+        report.scenario,
+        plural(report.users as u64, "user", "users"),
+        plural(report.rounds as u64, "round", "rounds"),
+        report.block_seconds,
+        machine.cores_text(),
+        machine.model,
+        report.seed
+    );
+    if report.interrupted {
+        details.push_str(" · ended early");
+    }
+    details
+}
+
+fn summary(report: &ScaleReport) -> Vec<String> {
+    let [unsplit, one_of_each, scaled, everything] =
+        VARIANTS.map(|variant| report.variant(variant).dedicated.as_ref());
+    let mut sentences = Vec::new();
+    if let (Some(scaled), Some(everything)) = (scaled, everything) {
+        sentences.push(format!(
+            "If each process has a core of its own, {} of {} serve {}. Replicas of everything serve {}.",
+            report.replicas,
+            report.handler,
+            capacity(scaled),
+            capacity(everything)
+        ));
+    }
+    if let Some(unsplit) = unsplit {
+        sentences.push(format!(
+            "Without a split, {} cores are enough for {} requests/s.",
+            significant(unsplit.cores),
+            significant(unsplit.throughput_per_s)
+        ));
+    }
+    let bottlenecks = one_of_each
+        .and_then(|one| one.bottleneck.as_ref())
+        .zip(scaled.and_then(|scaled| scaled.bottleneck.as_ref()));
+    let bottlenecks = bottlenecks.filter(|_| !report.warnings.iter().any(|warning| warning.spoils));
+    sentences.extend(bottlenecks.and_then(|(before, after)| advice(report, before, after)));
+    sentences
+}
+
+fn capacity(dedicated: &DedicatedCores) -> String {
+    format!(
+        "up to {} requests/s on {} cores",
+        significant(dedicated.throughput_per_s),
+        significant(dedicated.cores)
+    )
+}
+
+/// Says which handler needs replicas, if it is another one. `before` and `after` are the bottlenecks without and with
+/// replicas.
+fn advice(report: &ScaleReport, before: &str, after: &str) -> Option<String> {
+    let (handler, replicas) = (&report.handler, report.replicas);
+    if before != handler {
+        return Some(format!(
+            "Replicas of {handler} do not help, because {before} is busy first. Try --scale {before}={replicas}."
+        ));
+    }
+    (after != handler).then(|| format!("With {replicas} of {handler}, {after} is busy first."))
+}
+
+fn dedicated(report: &ScaleReport) -> Section {
+    let mut table = Table::new(&[
+        "placement",
+        "#cores",
+        "#requests/s",
+        "#requests/s per core",
+        "busy first",
+    ]);
+    for variant in &report.variants {
+        let Some(dedicated) = &variant.dedicated else {
+            continue;
+        };
+        table.row([
+            Cell::from(variant.name.as_str()),
+            Cell::from(significant(dedicated.cores)),
+            Cell::from(significant(dedicated.throughput_per_s)),
+            Cell::new(significant(dedicated.throughput_per_core), Tone::Strong),
+            Cell::from(dedicated.bottleneck.as_deref().unwrap_or("—")),
+        ]);
+    }
+    let method = "Calculated from the CPU time that a request needs in each process, measured with one process per \
+                  handler. Each process of a handler has one core, home and the application in one process have as many \
+                  as they use. Waiting is ignored, so these are upper limits.";
+    Section {
+        paragraphs: vec![method.to_owned()],
+        ..Section::with_table("One core for each process", table)
+    }
+}
+
+fn measured(report: &ScaleReport) -> Section {
+    let mut table = Table::new(&[
+        "placement",
+        "#processes",
+        "#memory",
+        "#requests/s",
+        "#cores used",
+        "#requests/s per core",
+    ]);
+    for variant in &report.variants {
+        table.row(measured_row(variant));
+    }
+    let limit = report.too_few_cores.then(|| {
+        format!(
+            "The server and the load generator used the whole CPU of this machine ({}), so its requests/s cannot show \
+             what replicas bring.",
+            report.machine.cores_text()
+        )
+    });
+    Section {
+        paragraphs: limit.into_iter().collect(),
+        ..Section::with_table("Measured on this machine", table)
+    }
+}
+
+fn measured_row(variant: &VariantResult) -> [Cell; 6] {
+    [
+        Cell::from(variant.name.as_str()),
+        Cell::from(variant.processes.to_string()),
+        Cell::from(variant.memory_bytes.map_or_else(|| "—".to_owned(), size)),
+        Cell::from(significant(variant.throughput_per_s)),
+        Cell::from(significant(variant.cores)),
+        Cell::new(significant(variant.throughput_per_core), Tone::Strong),
+    ]
+}
+
+fn comparisons(report: &ScaleReport) -> Section {
+    let mut table = Table::new(&[
+        "compared with",
+        "#one core per process",
+        "#95 % interval",
+        "#cores used",
+        "#95 % interval",
+    ]);
+    for comparison in &report.comparisons {
+        let [dedicated, used] = [&comparison.dedicated, &comparison.used].map(|ratio| {
+            let interval = ratio.interval.map_or_else(
+                || "—".to_owned(),
+                |(low, high)| format!("{} – {}", significant(low), significant(high)),
+            );
+            let tone = match ratio.answer {
+                "higher" => Tone::Good,
+                "lower" => Tone::Bad,
+                _ => Tone::Plain,
+            };
+            [
+                Cell::new(format!("{} ×", significant(ratio.ratio)), tone),
+                Cell::new(interval, Tone::Soft),
+            ]
+        });
+        let name = [Cell::from(comparison.with.as_str())];
+        table.row(name.into_iter().chain(dedicated).chain(used));
+    }
+    let name = &report.variant(Variant::OneHandler).name;
+    Section::with_table(&format!("Requests/s per core with {name}"), table)
+}
+
+fn cpu_shares(report: &ScaleReport) -> Section {
+    let mut table = Table::new(&["process", "#share of CPU time"]);
+    for share in report.cpu_shares.iter().take(SHARES_MAX) {
+        let tone = match share.process == report.handler {
+            true => Tone::Strong,
+            false => Tone::Plain,
+        };
+        table.row([
+            Cell::new(share.process.as_str(), tone),
+            Cell::from(percent(share.share)),
+        ]);
+    }
+    let home =
+        format!("{HOME} receives the requests, and stores state, queues and traces. It has no replicas.");
+    Section {
+        paragraphs: vec![home],
+        ..Section::with_table("CPU time with one process per handler", table)
+    }
+}

@@ -1,0 +1,104 @@
+//! Measurements against a fake shop and a fake API.
+
+use parking_lot::Mutex;
+
+use super::*;
+use crate::model::scenario::Scenario;
+use crate::model::schedule::Arrivals;
+use crate::stop;
+use crate::test_server::{Behaviour, TestServer};
+
+const MS: fn(u64) -> Duration = Duration::from_millis;
+
+async fn shop() -> TestServer {
+    TestServer::start(Behaviour {
+        handlers: vec!["cart", "catalog", "frontend"],
+        ..Behaviour::default()
+    })
+    .await
+}
+
+fn scale(fake: &TestServer, handler: &str, replicas: u32) -> Scale {
+    Scale {
+        options: Options {
+            target: fake.url.clone(),
+            server: fake.url.as_str().into(),
+            scenario: Scenario::shop(),
+            arrivals: Arrivals::Poisson,
+            users: 8,
+            seed: 7,
+            thresholds: Vec::new(),
+        },
+        handler: handler.parse().unwrap(),
+        replicas,
+        children_max: 64,
+        budget: Duration::ZERO,
+        timing: ScaleTiming {
+            warmup: MS(20),
+            block: MS(200),
+            rounds_max: 12,
+        },
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_placement_is_measured_and_the_original_restored() {
+    let fake = shop().await;
+    let (_handle, stop) = stop::channel();
+    let sink: Sink = Arc::new(|_| {});
+    let report = run(&scale(&fake, "catalog", 3), &stop, &sink).await.unwrap();
+    let placements: Vec<&str> = report
+        .variants
+        .iter()
+        .map(|variant| variant.placement.as_str())
+        .collect();
+    let expected = [
+        "together",
+        "apart, cart ×1, catalog ×1, frontend ×1",
+        "apart, cart ×1, catalog ×3, frontend ×1",
+        "apart, cart ×3, catalog ×3, frontend ×3",
+    ];
+    assert_eq!(placements, expected);
+    for variant in &report.variants {
+        assert!(variant.requests > 0 && variant.errors == 0, "{variant:?}");
+    }
+    assert_eq!((report.rounds, report.interrupted), (1, false));
+    assert_eq!(fake.puts().last(), Some(&Mode::Together));
+    assert!(report.notes[0].contains("--duration"), "{:?}", report.notes);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn stop_restores_the_placement() {
+    let fake = shop().await;
+    let (handle, stop) = stop::channel();
+    let handle = Mutex::new(Some(handle));
+    // Stops while the child processes of the third placement serve requests.
+    let sink: Sink = Arc::new(move |event| {
+        if matches!(event, Event::Phase(text) if text.starts_with("3 × catalog")) {
+            handle.lock().take().unwrap().stop();
+        }
+    });
+    let error = run(&scale(&fake, "catalog", 3), &stop, &sink).await.unwrap_err();
+    assert!(error.to_string().contains("restored"), "{error:#}");
+    let puts = fake.puts();
+    assert!(puts.contains(&Mode::Apart), "{puts:?}");
+    assert_eq!(puts.last(), Some(&Mode::Together));
+}
+
+#[tokio::test]
+async fn impossible_measurements_are_refused_at_once() {
+    let fake = shop().await;
+    let (_handle, stop) = stop::channel();
+    let sink: Sink = Arc::new(|_| {});
+    for (handler, replicas, expected) in [
+        ("catalogue", 2, "did you mean `catalog`?"),
+        ("catalog", 1, "use at least `catalog=2`"),
+        ("catalog", 22, "use at most `catalog=21`"),
+    ] {
+        let error = run(&scale(&fake, handler, replicas), &stop, &sink)
+            .await
+            .unwrap_err();
+        assert!(error.to_string().contains(expected), "{error:#}");
+    }
+    assert!(fake.puts().is_empty());
+}

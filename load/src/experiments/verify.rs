@@ -1,0 +1,250 @@
+//! Split safety: sends the same requests in several placements and reports every difference.
+//!
+//! Each placement gets three replays. Values that differ between them, such as ids and times, are not compared. The
+//! last replay of the first placement follows all others, so that changes of stored data are not taken for differences
+//! between placements. In the middle of each last replay, child processes restart, which shows what they had only in
+//! memory. The original placement is always restored.
+
+mod analysis;
+mod answer;
+mod calls;
+mod contracts;
+pub mod finding;
+mod replay;
+pub mod report;
+mod tokens;
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, bail};
+
+use self::analysis::{Observations, REPLAYS};
+use self::replay::{Exchange, Replay, ReplayPlan, Visitors};
+use self::report::VerifyReport;
+use crate::experiments::run::{Options, prepare};
+use crate::format::{plural, size};
+use crate::generator::progress::{Event, Sink};
+use crate::generator::workload::Workload;
+use crate::stop::Stop;
+use crate::target::api::Api;
+use crate::target::placement::{PlacementSwitch, Side, with_restore_error};
+
+/// Shortest and longest time between two requests.
+const INTERVAL_MIN: Duration = Duration::from_millis(1);
+const INTERVAL_MAX: Duration = Duration::from_millis(50);
+/// Smallest number of visits that shows state in instances reliably.
+const VISITS_MIN: usize = 15;
+
+/// A verification.
+#[derive(Debug, Clone)]
+pub struct Verify {
+    /// Options that every run has. The arrivals and the number of users have no effect.
+    pub options: Options,
+    /// The placements. The others are compared with the first.
+    pub sides: Vec<Side>,
+    /// Number of visits in a replay. In each of them, a new visitor performs every operation once.
+    pub visits: usize,
+}
+
+/// Runs the verification, restores the placement and returns the report.
+pub async fn run(verify: &Verify, stop: &Stop, sink: &Sink) -> anyhow::Result<VerifyReport> {
+    let Verify {
+        options,
+        sides,
+        visits,
+    } = verify;
+    if sides.len() < 2 {
+        bail!("a verification needs at least two placements");
+    }
+    let mut api = Api::resolve(&options.server).await.context("find the API")?;
+    let found = api.placement().await.context("read the placement")?.desired;
+    let sampling = api.status().await.context("read the status")?.sampling;
+    api.check_target(&options.target).await?;
+    let work = prepare(options).await?.work;
+    work.set_up(*visits, stop, sink).await?;
+    let mut run = Run {
+        api,
+        placements: PlacementSwitch::new(sides, found),
+        plan: replay::plan(&options.scenario, *visits, options.seed),
+        interval: interval(&sampling),
+        has_traces: sampling != "off",
+        observations: sides.iter().map(observe_nothing).collect(),
+        work,
+        stop,
+        sink,
+    };
+    let replayed = run.replay_all().await;
+    let restored = run.placements.restore(&mut run.api, sink).await;
+    with_restore_error(replayed, &restored)?;
+    let mut notes = run.notes(*visits);
+    if let Err(error) = restored {
+        notes.push(format!("the original placement could not be restored: {error:#}"));
+    }
+    Ok(VerifyReport {
+        schema: VerifyReport::SCHEMA,
+        scenario: options.scenario.name.clone(),
+        target: options.target.clone(),
+        seed: options.seed,
+        placements: sides.iter().map(|side| side.name.clone()).collect(),
+        visits: *visits,
+        requests: run.plan.requests.len(),
+        findings: analysis::find(&run.work, &run.plan, &run.observations),
+        notes,
+    })
+}
+
+/// Returns a time between requests in which the server can record all their traces, and some of others.
+fn interval(sampling: &str) -> Duration {
+    let traces_per_s = sampling
+        .strip_suffix("/s")
+        .and_then(|rate| rate.parse::<u32>().ok());
+    let interval = traces_per_s.map_or(INTERVAL_MIN, |rate| Duration::from_millis(1_250) / rate.max(1));
+    interval.clamp(INTERVAL_MIN, INTERVAL_MAX)
+}
+
+fn observe_nothing(side: &Side) -> Observations {
+    Observations {
+        placement: side.name.clone(),
+        replays: Vec::with_capacity(REPLAYS),
+        has_restarts: false,
+        calls_without_error_type: Default::default(),
+    }
+}
+
+/// Returns the sides of all replays, in order.
+fn order(sides: usize) -> Vec<usize> {
+    let others = (1..sides).flat_map(|side| [side; REPLAYS]);
+    [0; REPLAYS - 1].into_iter().chain(others).chain([0]).collect()
+}
+
+/// State of a running verification.
+struct Run<'r> {
+    api: Api,
+    placements: PlacementSwitch,
+    work: Arc<Workload>,
+    plan: ReplayPlan,
+    /// Time between two requests.
+    interval: Duration,
+    /// True if the server records traces.
+    has_traces: bool,
+    observations: Vec<Observations>,
+    stop: &'r Stop,
+    sink: &'r Sink,
+}
+
+impl Run<'_> {
+    async fn replay_all(&mut self) -> anyhow::Result<()> {
+        let order = order(self.observations.len());
+        for (index, side) in order.iter().enumerate() {
+            (self.sink)(&Event::Phase(format!(
+                "replay {} of {}: {} in `{}`",
+                index + 1,
+                order.len(),
+                plural(self.plan.requests.len() as u64, "request", "requests"),
+                self.observations[*side].placement
+            )));
+            let replay = self.replay(*side).await?;
+            self.observations[*side].replays.push(replay);
+        }
+        Ok(())
+    }
+
+    async fn replay(&mut self, side: usize) -> anyhow::Result<Replay> {
+        self.apply(side).await?;
+        let mut visitors = Visitors::new();
+        let mut replay = self.send(0..self.plan.middle, &mut visitors).await?;
+        if self.observations[side].replays.len() == REPLAYS - 1 {
+            self.apply(side).await?;
+        }
+        let rest = self.plan.middle..self.plan.requests.len();
+        replay.extend(self.send(rest, &mut visitors).await?);
+        if self.has_traces {
+            calls::read(&mut self.api, &mut replay).await;
+        }
+        Ok(replay)
+    }
+
+    /// Applies a placement. Its child processes are new, even if it was applied before.
+    async fn apply(&mut self, side: usize) -> anyhow::Result<()> {
+        let is_applied = self.placements.apply(side, &mut self.api, self.stop).await?;
+        if !is_applied {
+            return self.stopped();
+        }
+        let handlers = self.api.handlers().await.context("read the handlers")?;
+        let observed = &mut self.observations[side];
+        observed.has_restarts = self.placements.is_switch(side);
+        observed.calls_without_error_type = contracts::calls_without_error_type(&handlers);
+        Ok(())
+    }
+
+    async fn send(&self, requests: Range<usize>, visitors: &mut Visitors) -> anyhow::Result<Replay> {
+        let requests = &self.plan.requests[requests];
+        let replay = replay::run(&self.work, requests, visitors, self.interval, self.stop).await;
+        replay.map_or_else(|| self.stopped(), Ok)
+    }
+
+    fn stopped<T>(&self) -> anyhow::Result<T> {
+        bail!("stopped before all replays were complete, so there is no result")
+    }
+
+    /// Returns the reasons why the result may be incomplete.
+    fn notes(&self, visits: usize) -> Vec<String> {
+        let mut notes = self.answer_notes();
+        if !self.observations.iter().any(|observed| observed.has_restarts) {
+            notes.push(
+                "state in instances was not checked, because all handlers run in the home process".to_owned(),
+            );
+        } else if visits < VISITS_MIN {
+            notes.push(format!(
+                "state in instances needs at least {VISITS_MIN} visits to be found; set --visits"
+            ));
+        }
+        let untraced = analysis::count_untraced(&self.observations);
+        if !self.has_traces {
+            notes.push(
+                "repeated calls were not checked, because the server records no traces; set `sampling` in [traces]"
+                    .to_owned(),
+            );
+        } else if untraced > 0 {
+            notes.push(format!(
+                "repeated calls were not checked for {untraced} of {} requests, because their traces are incomplete",
+                self.plan.requests.len()
+            ));
+        }
+        notes
+    }
+
+    /// Returns notes about answers in the first placement that make a comparison less useful.
+    fn answer_notes(&self) -> Vec<String> {
+        let base = &self.observations[0];
+        let exchanges = || self.plan.requests.iter().zip(&base.replays[0]);
+        let mut notes = Vec::new();
+        let mut unexpected = exchanges().filter(|(request, exchange)| {
+            let step = &self.work.scenario.operations[request.operation].steps[request.step];
+            let status = exchange.outcome.as_ref().map(|answer| answer.status);
+            !status.is_ok_and(|status| step.expect.allows(status))
+        });
+        if let Some((request, _)) = unexpected.next() {
+            notes.push(format!(
+                "{} of {} requests fail in `{}` too, such as {}; check the scenario",
+                unexpected.count() + 1,
+                self.plan.requests.len(),
+                base.placement,
+                replay::describe_request(&self.work, request)
+            ));
+        }
+        let is_cut = |exchange: &Exchange| exchange.outcome.as_ref().is_ok_and(|answer| answer.is_cut);
+        let cut = exchanges().filter(|(_, exchange)| is_cut(exchange)).count();
+        if cut > 0 {
+            let size = size(answer::BODY_BYTES_MAX as u64);
+            let answers = plural(cut as u64, "answer was", "answers were");
+            notes.push(format!("only the first {size} of {answers} compared"));
+        }
+        notes
+    }
+}
+
+#[cfg(test)]
+mod tests;

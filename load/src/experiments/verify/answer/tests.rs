@@ -1,0 +1,123 @@
+//! Comparisons of pages with changing parts.
+
+use http::StatusCode;
+
+use super::*;
+use crate::model::schedule::splitmix64;
+
+/// Returns an answer with this text.
+pub(in crate::experiments::verify) fn page(text: &str) -> AnswerResult {
+    answer(200, &[], text.as_bytes())
+}
+
+fn answer(status: u16, headers: &[(&'static str, &str)], body: &[u8]) -> AnswerResult {
+    let headers = headers
+        .iter()
+        .map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap()));
+    let response = Response {
+        status: StatusCode::from_u16(status).unwrap(),
+        headers: headers.collect(),
+    };
+    Ok(ComparableAnswer::new(&response, body))
+}
+
+fn compare_all(expected: &[AnswerResult], found: &[AnswerResult]) -> Comparison {
+    let [expected, found] = [expected, found].map(|outcomes| outcomes.iter().collect::<Vec<_>>());
+    compare(&expected, &found)
+}
+
+/// Compares a page of the first placement with one of the other, three times each. `{id}` is different in each replay.
+fn compare_pages(expected: &str, found: &str) -> Option<(FindingKind, String, String)> {
+    let replays = |text: &str, from: u64| {
+        let ids = (from..from + 3).map(|replay| format!("{:016x}", splitmix64(7, replay)));
+        ids.map(|id| page(&text.replace("{id}", &id))).collect::<Vec<_>>()
+    };
+    let change = compare_all(&replays(expected, 0), &replays(found, 3)).change?;
+    Some((change.kind, change.expected, change.found))
+}
+
+#[test]
+fn changes_have_kinds() {
+    let page = "<p>Ballet from 21 €</p> <p>Circus from 18 €</p> <small>answer {id}</small>";
+    assert_eq!(compare_pages(page, page), None);
+    for (kind, from, to) in [
+        (FindingKind::Answer, "21", "about 20"),
+        (FindingKind::Answer, "<p>Circus from 18 €</p>", ""),
+        (
+            FindingKind::Duplicate,
+            "<p>Circus",
+            "<p>Ballet from 21 €</p> <p>Circus",
+        ),
+        (
+            FindingKind::Duplicate,
+            "18 €</p>",
+            "18 €</p> <p>Circus from 18 €</p>",
+        ),
+    ] {
+        let (found, ..) = compare_pages(page, &page.replace(from, to)).unwrap();
+        assert_eq!(found, kind, "{from} → {to}");
+    }
+    let turned = "<p>Circus from 18 €</p> <p>Ballet from 21 €</p> <small>answer {id}</small>";
+    let (kind, expected, found) = compare_pages(page, turned).unwrap();
+    assert_eq!(kind, FindingKind::Order);
+    assert!(
+        expected.contains("Ballet from 21") && found.contains("Circus from 18"),
+        "{expected} {found}"
+    );
+}
+
+#[test]
+fn failures_are_errors() {
+    let (fine, broken) = (page("fine"), answer(503, &[], b"\n The office took too long.\n"));
+    let found = compare_all(&vec![fine.clone(); 3], &vec![broken.clone(); 3])
+        .change
+        .unwrap();
+    assert_eq!(found.kind, FindingKind::Error);
+    assert_eq!(found.found, "status 503: The office took too long.");
+    let lost = compare_all(&vec![fine.clone(); 3], &vec![Err(Failure::Timeout); 3])
+        .change
+        .unwrap();
+    assert_eq!(
+        (lost.kind, lost.found.as_str()),
+        (FindingKind::Error, "no response in time")
+    );
+    let moved = compare_all(&vec![fine.clone(); 3], &vec![answer(404, &[], b""); 3])
+        .change
+        .unwrap();
+    assert_eq!(moved.kind, FindingKind::Answer);
+    // One failure can have any cause.
+    let mixed = [fine.clone(), broken, fine.clone()];
+    assert_eq!(compare_all(&vec![fine.clone(); 3], &mixed).change, None);
+    let unstable = compare_all(&mixed, &vec![fine; 3]);
+    assert_eq!((unstable.change, unstable.noise.len()), (None, 2));
+}
+
+#[test]
+fn headers_are_compared_except_those_of_the_moment() {
+    let with = |date: &str, location: &str| answer(303, &[("date", date), ("location", location)], b"");
+    let expected = vec![with("today", "/cart"); 3];
+    assert_eq!(
+        compare_all(&expected, &vec![with("tomorrow", "/cart"); 3]),
+        Comparison::default()
+    );
+    let found = compare_all(&expected, &vec![with("today", "/login"); 3])
+        .change
+        .unwrap();
+    assert!(
+        found.expected.contains("cart") && found.found.contains("login"),
+        "{found:?}"
+    );
+}
+
+#[test]
+fn long_and_binary_bodies_are_compared() {
+    let long = "é ".repeat(BODY_BYTES_MAX);
+    let Ok(cut) = answer(200, &[], long.as_bytes()) else {
+        panic!("an answer")
+    };
+    assert!(cut.is_cut && cut.body.len() <= BODY_BYTES_MAX + 2);
+    let picture = |last: u8| vec![answer(200, &[], &[0xff, 0xd8, 0xff, last]); 3];
+    assert_eq!(compare_all(&picture(1), &picture(1)), Comparison::default());
+    let change = compare_all(&picture(1), &picture(2)).change.unwrap();
+    assert!(change.found.contains("binary"), "{change:?}");
+}

@@ -1,0 +1,40 @@
+//! `CallCounts`: how often handlers called each other during a request, from its trace.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use protocol::api::traces::TraceDetail;
+use protocol::{HandlerName, SpanKind};
+
+use super::replay::Exchange;
+use crate::target::api::Api;
+
+/// Time to wait for the spans of a replay.
+const WAIT_MAX: Duration = Duration::from_secs(3);
+
+/// Number of calls by caller and function, such as `checkout -> shop:payment/payment.charge`.
+pub(super) type CallCounts = BTreeMap<String, u32>;
+
+/// Counts the calls of all requests with a complete trace.
+pub(super) async fn read(api: &mut Api, exchanges: &mut [Exchange]) {
+    let deadline = Instant::now() + WAIT_MAX;
+    for exchange in exchanges {
+        let Some(id) = exchange.trace_id else { continue };
+        let trace = api.complete_trace(id, deadline).await;
+        exchange.calls = trace.as_ref().map(count);
+    }
+}
+
+fn count(trace: &TraceDetail) -> CallCounts {
+    let mut calls = CallCounts::new();
+    for span in trace.spans.iter().map(|row| &row.span) {
+        if matches!(span.kind, SpanKind::Client | SpanKind::Producer)
+            && span.handler != HandlerName::ingress()
+        {
+            *calls
+                .entry(format!("{} -> {}", span.handler, span.name))
+                .or_default() += 1;
+        }
+    }
+    calls
+}

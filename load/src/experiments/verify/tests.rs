@@ -1,0 +1,104 @@
+//! Verifications of a fake shop.
+
+use super::finding::FindingKind;
+use super::*;
+use crate::model::scenario::Scenario;
+use crate::model::schedule::Arrivals;
+use crate::stop;
+use crate::test_server::{Behaviour, TestServer};
+use protocol::api::placement::Mode;
+
+const TIMEOUT: Duration = Duration::from_millis(500);
+
+fn verify(fake: &TestServer, scenario: &str, visits: usize) -> Verify {
+    let side = |name: &str| Side::parse(name, &format!("mode = \"{name}\"")).unwrap();
+    Verify {
+        options: Options {
+            target: fake.url.clone(),
+            server: fake.url.as_str().into(),
+            scenario: Scenario {
+                timeout: TIMEOUT,
+                ..Scenario::parse(scenario).unwrap()
+            },
+            arrivals: Arrivals::Poisson,
+            users: 1,
+            seed: 7,
+            thresholds: Vec::new(),
+        },
+        sides: vec![side("together"), side("apart")],
+        visits,
+    }
+}
+
+async fn run_verify(verify: &Verify, stop: &Stop) -> anyhow::Result<VerifyReport> {
+    let sink: Sink = Arc::new(|_| {});
+    tokio::time::timeout(Duration::from_secs(60), run(verify, stop, &sink))
+        .await
+        .expect("a verification has an end")
+}
+
+#[tokio::test]
+async fn equal_placements_have_no_findings() {
+    let fake = TestServer::start(Behaviour::default()).await;
+    let (_handle, stop) = stop::channel();
+    let report = run_verify(&verify(&fake, crate::model::scenario::SHOP, 2), &stop)
+        .await
+        .unwrap();
+    assert_eq!((report.findings.as_slice(), report.exit_code()), (&[][..], 0));
+    assert_eq!(report.requests, 16);
+    // Its pages, plus the one from which the values of `{product}` are read.
+    assert_eq!(fake.requests(), 16 * 6 + 1);
+    let notes = report.notes.join("\n");
+    assert!(
+        notes.contains("at least 15 visits") && notes.contains("traces are incomplete"),
+        "{notes}"
+    );
+    // The processes of the second placement start for each replay, and in the middle of the last one.
+    let mut puts = [Mode::Together, Mode::Apart].repeat(4);
+    puts.push(Mode::Together);
+    assert_eq!(fake.puts(), puts);
+}
+
+#[tokio::test]
+async fn late_answer_is_an_error() {
+    let fake = TestServer::start(Behaviour {
+        apart: TIMEOUT * 100,
+        ..Behaviour::default()
+    })
+    .await;
+    let (_handle, stop) = stop::channel();
+    let scenario = "name = \"x\"\n[[operations]]\nname = \"cart\"\nsteps = [{ path = \"/cart\" }]\n";
+    let report = run_verify(&verify(&fake, scenario, 1), &stop).await.unwrap();
+    let [finding] = report.findings.as_slice() else {
+        panic!("{:?}", report.findings);
+    };
+    assert_eq!(
+        (finding.kind, finding.found.as_str()),
+        (FindingKind::Error, "no response in time")
+    );
+    assert_eq!(finding.requests.as_ref().unwrap().first, "GET /cart");
+}
+
+#[tokio::test]
+async fn stopped_verification_restores_the_placement() {
+    let fake = TestServer::start(Behaviour::default()).await;
+    let (handle, stop) = stop::channel();
+    let sink: Sink = Arc::new(move |event| {
+        if event.to_string().contains("`apart`") {
+            handle.stop();
+        }
+    });
+    let verify = verify(&fake, crate::model::scenario::SHOP, 2);
+    let error = run(&verify, &stop, &sink).await.unwrap_err();
+    assert!(error.to_string().contains("no result"), "{error:#}");
+    assert_eq!(fake.puts().last(), Some(&Mode::Together));
+}
+
+#[test]
+fn requests_leave_time_for_their_traces() {
+    let ms = |sampling| interval(sampling).as_micros();
+    assert_eq!(
+        [ms("all"), ms("off"), ms("100/s"), ms("1/s")],
+        [1_000, 1_000, 12_500, 50_000]
+    );
+}

@@ -1,0 +1,123 @@
+//! Prepares users before a measurement: sends the setup of the scenario, and opens connections with TLS.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, bail};
+use tokio::task::JoinSet;
+
+use super::Workload;
+use crate::generator::client::{Connection, Failure};
+use crate::generator::progress::{Event, Sink};
+use crate::generator::session::{Session, UserState};
+use crate::generator::variables::Draw;
+use crate::generator::worker_thread::users_per_thread;
+use crate::stop::Stop;
+
+/// Users that are prepared at the same time. A login is often slow on purpose, so more would only wait and time out.
+const CONCURRENT_USERS: usize = 8;
+/// Time between two messages about the progress.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
+
+impl Workload {
+    /// Sends the setup of the first user alone. So a wrong password is tried only once.
+    pub async fn set_up_first_user(&self) -> anyhow::Result<()> {
+        if !self.scenario.setup.is_empty() && self.scenario.users.count() == 0 {
+            self.scenario.users.push(self.set_up_user(0).await?);
+        }
+        Ok(())
+    }
+
+    /// Sends the setup of the users with numbers below `count` that have not sent it yet. `stop` ends this early.
+    pub async fn set_up(&self, count: usize, stop: &Stop, sink: &Sink) -> anyhow::Result<()> {
+        self.set_up_first_user().await?;
+        let users = &self.scenario.users;
+        if self.scenario.setup.is_empty() {
+            return Ok(());
+        }
+        let (mut numbers, mut running, mut done) = (users.count()..count, JoinSet::new(), BTreeMap::new());
+        let (mut stop, mut next_message) = (stop.clone(), Instant::now());
+        while users.count() < count {
+            if Instant::now() >= next_message {
+                sink(&Event::Phase(format!(
+                    "setup: {} of {count} users",
+                    users.count()
+                )));
+                next_message = Instant::now() + PROGRESS_INTERVAL;
+            }
+            for number in numbers.by_ref().take(CONCURRENT_USERS - running.len()) {
+                let work = self.clone();
+                running.spawn(async move { (number, work.set_up_user(number).await) });
+            }
+            let (number, state) = tokio::select! {
+                Some(ended) = running.join_next() => ended.context("send the setup")?,
+                () = stop.stopped() => break,
+            };
+            done.insert(number, state?);
+            while let Some(state) = done.remove(&users.count()) {
+                users.push(state);
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends the setup of all users of a run with several threads.
+    pub async fn set_up_threads(
+        &self,
+        users: usize,
+        threads: usize,
+        stop: &Stop,
+        sink: &Sink,
+    ) -> anyhow::Result<()> {
+        self.set_up(users_per_thread(users, threads) * threads, stop, sink)
+            .await
+    }
+
+    async fn set_up_user(&self, number: usize) -> anyhow::Result<UserState> {
+        let mut session = Session::new(number as u64);
+        for step in &self.scenario.setup {
+            let reason = match self.request(&mut session, step, Draw::Setup).await {
+                Ok(()) => continue,
+                Err(Failure::Step(text)) => text.to_string(),
+                Err(failure) => format!("{failure} in {}", step.label),
+            };
+            let remedy = match number {
+                0 => "check that step and --target",
+                _ => "check the values of that user, or lower --users",
+            };
+            bail!(
+                "the setup of user {number} at `{}` failed: {reason}; {remedy}",
+                self.target.url()
+            );
+        }
+        Ok(std::mem::take(&mut session.state))
+    }
+
+    /// Returns the sessions of users. With HTTPS they are connected, because a short warm-up does not reach every user,
+    /// and its handshake would be measured. Requests count the failures.
+    pub async fn connect(&self, numbers: impl Iterator<Item = u64>, stop: &Stop) -> Vec<Session> {
+        let mut sessions: Vec<Session> = numbers.map(Session::new).collect();
+        for group in sessions.chunks_mut(CONCURRENT_USERS) {
+            if !self.target.is_https() || stop.is_stopped() {
+                break;
+            }
+            let mut opening = JoinSet::new();
+            for _ in 0..group.len() {
+                let (target, limit) = (self.target.clone(), self.scenario.timeout);
+                opening.spawn(async move {
+                    tokio::time::timeout(limit, Connection::open(&target))
+                        .await
+                        .ok()?
+                        .ok()
+                });
+            }
+            for (session, connection) in group.iter_mut().zip(opening.join_all().await) {
+                session.connection = connection;
+            }
+            if group.iter().any(|session| session.connection.is_none()) {
+                break;
+            }
+        }
+        sessions
+    }
+}

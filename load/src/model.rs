@@ -1,0 +1,5 @@
+//! What a run sends: a `scenario` defines the requests, and a `schedule` their times.
+
+pub mod scenario;
+pub mod schedule;
+pub mod secrets;

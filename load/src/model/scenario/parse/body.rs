@@ -1,0 +1,227 @@
+//! Reads the body of a step: JSON, a form, a multipart form with files, text or a file.
+
+use http::Method;
+use http::header::CONTENT_TYPE;
+use serde_json::Value as Json;
+use toml::de::DeTable;
+
+use super::items::one_or_many;
+use super::{Item, Reader};
+use crate::model::scenario::template::{self, Piece, Place};
+use crate::model::scenario::{Step, Template};
+
+/// Separates the parts of a multipart body. It is fixed, so that a repeated run sends the same bytes.
+const BOUNDARY: &str = "cleave-7d93b1c46e0f52a8e3b94c17";
+const MEDIA_TYPES: [(&str, &str); 12] = [
+    ("csv", "text/csv"),
+    ("gif", "image/gif"),
+    ("html", "text/html"),
+    ("jpeg", "image/jpeg"),
+    ("jpg", "image/jpeg"),
+    ("json", "application/json"),
+    ("pdf", "application/pdf"),
+    ("png", "image/png"),
+    ("txt", "text/plain"),
+    ("webp", "image/webp"),
+    ("xml", "application/xml"),
+    ("zip", "application/zip"),
+];
+
+impl Reader<'_> {
+    /// Reads the body into `step`. Returns its media type if the headers of all steps may replace that.
+    pub(super) fn body(&mut self, table: &DeTable<'_>, step: &mut Step, what: &str) -> Option<&'static str> {
+        let keys = ["json", "form", "multipart", "body"];
+        let mut bodies = keys.into_iter().filter_map(|key| Some((key, table.get(key)?)));
+        let (key, item) = bodies.next()?;
+        let at = item.span().start;
+        if let Some((other, _)) = bodies.next() {
+            self.report(at, format!("{what} has both `{key}` and `{other}`; remove one"));
+        }
+        let has_type = step.headers.iter().any(|(name, _)| name == CONTENT_TYPE);
+        let (out, body) = (&mut step.body, format!("`{key}` of {what}"));
+        let media_type = match key {
+            "json" => return self.json_body(out, item, &body),
+            "body" => return self.raw_body(out, item, &body),
+            "form" => {
+                self.form(out, self.table(item, &body)?, what);
+                "application/x-www-form-urlencoded".to_owned()
+            }
+            _ if has_type => {
+                self.report(
+                    at,
+                    format!("{body} sets `Content-Type` itself; remove that header"),
+                );
+                return None;
+            }
+            _ => {
+                self.multipart(out, self.table(item, &body)?, what);
+                format!("multipart/form-data; boundary={BOUNDARY}")
+            }
+        };
+        if !out.is_empty() && matches!(step.method, Method::GET | Method::HEAD) {
+            self.report(
+                at,
+                format!("{what} sends a form with {}; use POST, PUT or PATCH", step.method),
+            );
+        }
+        if !out.is_empty() && !has_type {
+            step.headers
+                .push((CONTENT_TYPE, Template::literal(&media_type, Place::Header)));
+        }
+        None
+    }
+
+    fn json_body(&mut self, out: &mut Template, item: &Item<'_>, what: &str) -> Option<&'static str> {
+        let at = item.span().start;
+        let json = match self.json(item, what)? {
+            Json::String(text) => match serde_json::from_str(&text) {
+                Ok(json) => json,
+                Err(_) if only_variable(&text).is_some_and(|name| !name.contains('"')) => Json::String(text),
+                Err(error) => {
+                    let remedy = "put variables in quotes, as in `\"{count:number}\"`";
+                    self.report(at, format!("{what} is not JSON: {error} of its text; {remedy}"));
+                    return None;
+                }
+            },
+            json => json,
+        };
+        self.append_json(out, &json, at, what);
+        Some("application/json")
+    }
+
+    /// Appends JSON whose strings can have variables.
+    pub(super) fn append_json(&mut self, out: &mut Template, json: &Json, at: usize, what: &str) {
+        match json {
+            Json::Array(items) => {
+                out.push_bytes("[");
+                for (index, item) in items.iter().enumerate() {
+                    out.push_bytes(if index == 0 { "" } else { "," });
+                    self.append_json(out, item, at, what);
+                }
+                out.push_bytes("]");
+            }
+            Json::Object(fields) => {
+                out.push_bytes("{");
+                for (index, (name, item)) in fields.iter().enumerate() {
+                    out.push_bytes(if index == 0 { "\"" } else { ",\"" });
+                    out.push_text(name, Place::JsonString);
+                    out.push_bytes("\":");
+                    self.append_json(out, item, at, what);
+                }
+                out.push_bytes("}");
+            }
+            Json::String(text) => {
+                let (name, place) = match only_variable(text).map(|name| (name, name.rsplit_once(':'))) {
+                    Some((_, Some((name, "number")))) => (Some(name), Place::JsonNumber),
+                    Some((_, Some((name, "string")))) => (Some(name), Place::JsonString),
+                    Some((name, _)) => (Some(name), Place::JsonValue),
+                    None => (None, Place::JsonString),
+                };
+                let quote = if place == Place::JsonString { "\"" } else { "" };
+                out.push_bytes(quote);
+                match name {
+                    Some(name) => self.append_variable(out, name, place, at, what),
+                    None => self.append(out, text, place, at, what),
+                }
+                out.push_bytes(quote);
+            }
+            other => out.push_bytes(other.to_string()),
+        }
+    }
+
+    fn raw_body(&mut self, out: &mut Template, item: &Item<'_>, what: &str) -> Option<&'static str> {
+        let at = item.span().start;
+        let Some(table) = item.get_ref().as_table() else {
+            self.append(out, &self.text(item, what)?, Place::Plain, at, what);
+            return Some("text/plain; charset=utf-8");
+        };
+        self.check_keys(table, &["file"], what);
+        let file = self.required(table, "file", at, what)?;
+        out.push_bytes(self.input(at, &format!("`{file}`"), |inputs| inputs.bytes(&file))?);
+        Some(media_type(&file))
+    }
+
+    fn form(&mut self, out: &mut Template, fields: &DeTable<'_>, step: &str) {
+        for (name, item) in each_field(fields) {
+            let what = format!("form field `{name}` of {step}");
+            let Some(value) = self.scalar(item, &what) else {
+                continue;
+            };
+            out.push_bytes(if out.is_empty() { "" } else { "&" });
+            out.push_text(name, Place::Form);
+            out.push_bytes("=");
+            self.append(out, &value.text, Place::Form, item.span().start, &what);
+        }
+    }
+
+    fn multipart(&mut self, out: &mut Template, fields: &DeTable<'_>, step: &str) {
+        let mut fields: Vec<_> = each_field(fields).collect();
+        // Servers that stream an upload need the other fields before it.
+        fields.sort_by_key(|(_, item)| item.get_ref().is_table());
+        for (name, item) in fields {
+            let (at, what) = (item.span().start, format!("form field `{name}` of {step}"));
+            let name = quoted(name);
+            out.push_bytes(format!(
+                "--{BOUNDARY}\r\nContent-Disposition: form-data; name={name}"
+            ));
+            if let Some(file) = item.get_ref().as_table() {
+                self.upload(out, file, at, &what);
+            } else if let Some(value) = self.scalar(item, &what) {
+                out.push_bytes("\r\n\r\n");
+                self.append(out, &value.text, Place::Plain, at, &what);
+            }
+            out.push_bytes("\r\n");
+        }
+        out.push_bytes(format!("--{BOUNDARY}--\r\n"));
+    }
+
+    /// Appends the name, the type and the content of a file.
+    fn upload(&self, out: &mut Template, table: &DeTable<'_>, at: usize, what: &str) -> Option<()> {
+        self.check_keys(table, &["file", "name", "type"], what);
+        let file = self.required(table, "file", at, what)?;
+        let optional = |key| self.string(table.get(key)?, &format!("`{key}` of {what}"));
+        let name = optional("name").unwrap_or_else(|| file.rsplit('/').next().unwrap_or_default().to_owned());
+        let media_type = optional("type").unwrap_or_else(|| media_type(&name).to_owned());
+        if media_type.contains(char::is_control) {
+            self.report(at, format!("`type` of {what} has a control character; remove it"));
+        }
+        out.push_bytes(format!(
+            "; filename={}\r\nContent-Type: {media_type}\r\n\r\n",
+            quoted(&name)
+        ));
+        out.push_bytes(self.input(at, &format!("`{file}`"), |inputs| inputs.bytes(&file))?);
+        Some(())
+    }
+}
+
+/// Returns the fields of a form. An array repeats its field.
+fn each_field<'v, 'i>(fields: &'v DeTable<'i>) -> impl Iterator<Item = (&'v str, &'v Item<'i>)> {
+    fields.iter().flat_map(|(name, items)| {
+        let name: &str = name.get_ref();
+        one_or_many(items).iter().map(move |item| (name, item))
+    })
+}
+
+/// Returns what stands between the braces if a text is one variable and nothing else.
+fn only_variable(text: &str) -> Option<&str> {
+    match template::split(text).ok()?.as_slice() {
+        [Piece::Variable(name)] => Some(name),
+        _ => None,
+    }
+}
+
+/// Quotes the name of a part as browsers do.
+fn quoted(name: &str) -> String {
+    format!(
+        "\"{}\"",
+        name.replace('"', "%22").replace('\r', "%0D").replace('\n', "%0A")
+    )
+}
+
+fn media_type(file: &str) -> &'static str {
+    let extension = file.rsplit('.').next().unwrap_or_default();
+    let known = MEDIA_TYPES
+        .iter()
+        .find(|(known, _)| known.eq_ignore_ascii_case(extension));
+    known.map_or("application/octet-stream", |(_, media_type)| media_type)
+}

@@ -1,0 +1,449 @@
+//! The result of a run, as JSON (schema 1) or as a [`Document`](crate::reports::document::Document) for people.
+//!
+//! The JSON is stable: fields are added, never renamed. A value that was not measured is `null`, never 0. Missing fields
+//! have defaults, so reports of earlier versions can be read.
+
+mod answers;
+mod comparison;
+mod cores;
+mod description;
+mod distribution;
+mod edges;
+mod loads;
+mod operations;
+mod over_time;
+mod peak;
+mod placement_map;
+mod placements;
+mod quality;
+mod summary;
+mod terms;
+pub(crate) mod warnings;
+
+use std::collections::BTreeMap;
+
+use hdrhistogram::Histogram;
+use protocol::api::load_tests::LoadSummary;
+use serde::{Deserialize, Serialize};
+
+use crate::experiments::focus::Focus;
+use crate::experiments::peak::PeakReport;
+use crate::experiments::runs::calls::OperationCalls;
+use crate::experiments::runs::diff::RunDiff;
+use crate::experiments::runs::{Measurement, RunInfo, RunPlan};
+use crate::format;
+use crate::model::schedule::Arrivals;
+use crate::reports::levels::Level;
+use crate::statistics::generator::{Generator, is_overloaded};
+use crate::statistics::jackknife::Distribution;
+use crate::statistics::knee::KneeReport;
+use crate::statistics::timeline::{self, TimeSlice};
+use crate::statistics::totals::{BlockTotals, PlacementTotals};
+use crate::target::edges::TracedCalls;
+use crate::target::machine::Machine;
+
+pub use comparison::{ComparedMetric, ComparedOperation, Comparison};
+pub use cores::Cores;
+
+/// Version of the JSON schema.
+pub const SCHEMA: u32 = 1;
+/// Sampling mode in a report if the target is no Cleave with a known API.
+pub(crate) const UNKNOWN_SAMPLING: &str = "unknown";
+
+/// Report of one run or comparison.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Report {
+    /// Version of the JSON schema, [`SCHEMA`].
+    pub schema: u32,
+    /// Identity of a stored run.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub run: Option<RunInfo>,
+    /// Name of the scenario.
+    pub scenario: String,
+    /// URL of the target.
+    pub target: String,
+    /// Scheduled requests per second. In a comparison at several loads, `placements` and `comparisons` describe this
+    /// one: the lowest at which the load generator was not the bottleneck.
+    pub rate_per_s: f64,
+    /// Distribution of the arrivals: `poisson` or `constant`.
+    pub arrivals: Arrivals,
+    /// Seed of the schedule and the block order.
+    pub seed: u64,
+    /// Completed rounds of a comparison; 0 for a plain run.
+    pub rounds: usize,
+    /// Recorded seconds of each block.
+    pub block_seconds: f64,
+    /// Results of the placements, the base first.
+    #[serde(with = "placement_map")]
+    pub placements: Vec<PlacementResult>,
+    /// Comparison of each other placement with the base.
+    pub comparisons: Vec<Comparison>,
+    /// Results of a comparison at each load, the lowest first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub levels: Vec<Level>,
+    /// Highest rates that meet a latency limit, if they were searched.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub knee: Option<KneeReport>,
+    /// Results of a load peak, if there was one. Its sides are the placements.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub peak: Option<PeakReport>,
+    /// Stats of the load generator.
+    pub generator: Generator,
+    /// Sampling mode of the server's traces, or `unknown`.
+    pub sampling: String,
+    /// Machine of the load generator.
+    pub machine: Machine,
+    /// Thresholds and their results.
+    pub thresholds: Vec<ThresholdResult>,
+    /// True if the run was stopped early.
+    pub interrupted: bool,
+    /// Remarks that limit the validity of the numbers.
+    pub notes: Vec<String>,
+    /// Everything that is needed to repeat the run.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub plan: Option<RunPlan>,
+    /// Calls between handlers that each operation causes. Empty if they are unknown.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub operation_calls: Vec<OperationCalls>,
+    /// Comparison with an earlier run.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub baseline: Option<RunDiff>,
+}
+
+/// The JSON of a report. It begins with the summary, which follows from the rest and is not read again.
+#[derive(Debug, Serialize)]
+struct ReportJson<'r> {
+    summary: LoadSummary,
+    #[serde(flatten)]
+    report: &'r Report,
+}
+
+/// Measurements of one placement.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PlacementResult {
+    /// Name of the placement. It is the key in the JSON.
+    #[serde(skip)]
+    pub name: String,
+    /// Completed requests, including failed ones.
+    pub requests: u64,
+    /// Failed requests.
+    pub errors: u64,
+    /// Failures by kind: `status 500`, `timeout`, `unsent`, `connect`, `broken`, `body`.
+    pub errors_by_kind: BTreeMap<String, u64>,
+    /// Requests per second that were due in the open loop.
+    pub offered_per_s: f64,
+    /// Successful responses per second within the recorded time, whenever their requests were due.
+    pub answered_per_s: f64,
+    /// True if more and more requests waited for a response. The target was too slow, or the load generator was.
+    pub overloaded: bool,
+    /// Highest throughput of the closed loop, in requests per second.
+    pub capacity_per_s: Option<f64>,
+    /// True if the load generator was the bottleneck of the closed loop, so that the target may be faster.
+    pub capacity_is_lower_bound: bool,
+    /// Latency from the intended send time. Includes timeouts, but no other errors.
+    pub latency_ns: Option<Latency>,
+    /// Latency from the actual send time.
+    pub service_ns: Option<Latency>,
+    /// Time from the intended to the actual send, including the wait for a free user.
+    pub lag_ns: Option<Latency>,
+    /// CPU time of the home node and its children on all machines, without the load generator.
+    pub cpu_seconds_per_request: Option<f64>,
+    /// Bytes sent between nodes, in both directions.
+    pub bytes_per_request: Option<f64>,
+    /// Number of instances that a request had to wait for.
+    pub cold_starts: Option<u64>,
+    /// Median time to create an instance, in ns, of the slowest handler.
+    pub start_p50_ns: Option<u64>,
+    /// Memory of the home node and its children.
+    pub memory_bytes: Option<u64>,
+    /// Number of processes: the home node and its children.
+    pub processes: Option<usize>,
+    /// Number of other machines of the cluster on which handlers ran. Absent if there were none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub other_machines: Option<usize>,
+    /// CPU cores that the server and the load generator used, on average.
+    pub cores: Cores,
+    /// Stats per operation.
+    pub operations: Vec<OperationStats>,
+    /// Pairs of quantile and response time in ns, for a percentile chart.
+    pub curve: Vec<(f64, u64)>,
+    /// Histogram of the response times: upper ends of its bars in ns, and numbers of requests.
+    pub histogram: Vec<(u64, u64)>,
+    /// Latency over time, in at most 120 slices.
+    pub timeline: Vec<TimeSlice>,
+    /// Calls between handlers, from the traces of the run. `null` if there are none.
+    pub calls: Option<TracedCalls>,
+    /// Blocks of a comparison.
+    pub blocks: Vec<BlockStats>,
+}
+
+/// Percentiles, in ns.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[expect(missing_docs, reason = "the names say it")]
+pub struct Latency {
+    pub p50: u64,
+    pub p90: u64,
+    pub p99: u64,
+    pub p99_9: u64,
+    pub max: u64,
+}
+
+/// Stats of one operation.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct OperationStats {
+    pub name: String,
+    /// Completed requests of all steps, including failed ones.
+    pub requests: u64,
+    /// Failed requests.
+    pub errors: u64,
+    /// Number of operations that have a duration.
+    pub completed: u64,
+    /// Latency of its requests from the intended send time.
+    pub latency_ns: Option<Latency>,
+    /// Time from its intended start to its last response. Failed operations have none, except after timeouts.
+    pub duration_ns: Option<Latency>,
+}
+
+/// Stats of one block.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct BlockStats {
+    /// Index of the round, from 0.
+    pub round: usize,
+    /// Completed requests, including failed ones.
+    pub requests: u64,
+    /// Failed requests.
+    pub errors: u64,
+    /// Median response time.
+    pub p50_ns: u64,
+    /// 99th percentile of the response time.
+    pub p99_ns: u64,
+    /// CPU time of the server per request.
+    pub cpu_seconds_per_request: Option<f64>,
+}
+
+/// Result of a threshold for one placement.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ThresholdResult {
+    /// The threshold as given.
+    pub threshold: String,
+    /// Name of the placement.
+    pub placement: String,
+    /// Measured value in ns, requests per second, seconds or bytes, or as a share or a count. `None` if it was not
+    /// measured.
+    pub value: Option<f64>,
+    /// True if the threshold was met.
+    pub held: bool,
+    /// Measured value, formatted for people.
+    pub found: String,
+}
+
+impl PlacementResult {
+    /// Converts the totals of a placement. `operations` are the names of the scenario's operations.
+    pub fn new(totals: &PlacementTotals, operations: &[String]) -> Self {
+        let recorder = &totals.recorder;
+        let sent = recorder.sent();
+        let each = |sum: Option<f64>| sum.filter(|_| sent > 0).map(|sum| sum / sent as f64);
+        let mut errors_by_kind = BTreeMap::new();
+        for (failure, count) in &recorder.failures {
+            let kind = match failure {
+                crate::generator::client::Failure::Status(status) => format!("status {status}"),
+                other => other.kind().to_owned(),
+            };
+            errors_by_kind.insert(kind, *count);
+        }
+        Self {
+            name: totals.name.clone(),
+            requests: recorder.requests,
+            errors: recorder.errors,
+            errors_by_kind,
+            offered_per_s: totals.per_second(totals.due.requests),
+            answered_per_s: totals.per_second(recorder.window.answered),
+            overloaded: is_overloaded(totals.due, recorder.window, totals.in_flight),
+            capacity_per_s: totals.capacity.map(|capacity| capacity.per_s),
+            capacity_is_lower_bound: totals.capacity.is_some_and(|capacity| capacity.is_lower_bound),
+            latency_ns: Latency::from_histogram(&recorder.response),
+            service_ns: Latency::from_histogram(&recorder.service),
+            lag_ns: Latency::from_histogram(&recorder.queue_delay),
+            cpu_seconds_per_request: each(totals.cpu_seconds),
+            bytes_per_request: each(totals.bytes.map(|bytes| bytes as f64)),
+            cold_starts: totals.cold_starts,
+            start_p50_ns: totals.start_p50_us.map(|us| us.saturating_mul(1_000)),
+            memory_bytes: totals.memory_bytes,
+            processes: totals.processes,
+            other_machines: Some(totals.other_machines).filter(|count| *count > 0),
+            cores: Cores::from_totals(totals),
+            operations: operations
+                .iter()
+                .zip(&recorder.operations)
+                .map(OperationStats::from_record)
+                .collect(),
+            curve: distribution::curve(&recorder.response),
+            histogram: distribution::bars(&recorder.response),
+            timeline: timeline::join(&totals.timelines),
+            calls: totals.calls.clone().filter(|calls| calls.requests > 0),
+            blocks: totals.blocks.iter().map(BlockStats::from_totals).collect(),
+        }
+    }
+
+    /// Lists the failures by kind: `status 500 × 3, timeout × 1`.
+    fn errors_text(&self) -> String {
+        let kinds = self.errors_by_kind.iter();
+        let kinds: Vec<String> = kinds
+            .map(|(kind, count)| format!("{kind} × {}", format::count(*count)))
+            .collect();
+        kinds.join(", ")
+    }
+
+    /// Returns a remark if the target could not keep up with the load.
+    pub fn overload_note(&self, generator: &Generator) -> Option<String> {
+        let cause = match generator.limited {
+            true => "the target or the load generator",
+            false => "the target",
+        };
+        self.overloaded.then(|| {
+            format!(
+                "{} of {} offered requests/s were answered: {cause} is overloaded",
+                format::count(self.answered_per_s.round() as u64),
+                format::count(self.offered_per_s.round() as u64)
+            )
+        })
+    }
+}
+
+impl Latency {
+    /// Reads the percentiles of a histogram. Returns `None` if it is empty.
+    pub fn from_histogram(histogram: &Histogram<u64>) -> Option<Self> {
+        let at = |quantile| histogram.value_at_quantile(quantile);
+        (!histogram.is_empty()).then(|| Self {
+            p50: at(0.5),
+            p90: at(0.9),
+            p99: at(0.99),
+            p99_9: at(0.999),
+            max: histogram.max(),
+        })
+    }
+
+    /// Formats p50, p90, p99, p99.9 and the maximum for a table, as dashes if nothing was measured.
+    fn cells(latency: Option<Self>) -> [String; 5] {
+        let values: [fn(Self) -> u64; 5] = [|l| l.p50, |l| l.p90, |l| l.p99, |l| l.p99_9, |l| l.max];
+        values.map(|value| format::measured_duration(latency.map(value)))
+    }
+}
+
+impl OperationStats {
+    fn from_record((name, record): (&String, &crate::generator::recorder::OperationRecord)) -> Self {
+        Self {
+            name: name.clone(),
+            requests: record.requests,
+            errors: record.errors,
+            completed: record.duration.len(),
+            latency_ns: Latency::from_histogram(&record.response),
+            duration_ns: Latency::from_histogram(&record.duration),
+        }
+    }
+}
+
+impl BlockStats {
+    fn from_totals(block: &BlockTotals) -> Self {
+        let latency =
+            |quantile| Distribution::pooled_quantile(std::iter::once(&block.latencies), quantile) as u64;
+        Self {
+            round: block.round,
+            requests: block.requests,
+            errors: block.errors,
+            p50_ns: latency(0.5),
+            p99_ns: latency(0.99),
+            cpu_seconds_per_request: block.cpu_seconds.map(|cpu| cpu / block.sent.max(1) as f64),
+        }
+    }
+}
+
+impl Report {
+    /// Returns the largest number of other machines on which handlers ran.
+    fn other_machines(&self) -> usize {
+        let counts = self
+            .placements
+            .iter()
+            .filter_map(|placement| placement.other_machines);
+        counts.max().unwrap_or_default()
+    }
+
+    /// Returns what a comparison spent its time on, unless that is the whole scenario.
+    pub fn focus(&self) -> Option<&Focus> {
+        match &self.plan.as_ref()?.measurement {
+            Measurement::Comparison(comparison) => comparison.focus.as_ref(),
+            Measurement::Single(_) | Measurement::Peak(_) => None,
+        }
+    }
+
+    /// Returns indented JSON that ends with a newline.
+    pub fn to_json(&self) -> String {
+        indented_json(&self.with_summary())
+    }
+
+    /// Returns what is written as JSON.
+    pub(crate) fn with_summary(&self) -> impl Serialize {
+        ReportJson {
+            summary: self.summary(),
+            report: self,
+        }
+    }
+
+    /// Reads a report that any version with the same schema wrote.
+    pub fn from_json(json: &[u8]) -> Result<Self, String> {
+        let mut report: Self =
+            serde_json::from_slice(json).map_err(|error| format!("not a report: {error}"))?;
+        let of_levels = report.levels.iter_mut().flat_map(|level| &mut level.comparisons);
+        of_levels
+            .chain(&mut report.comparisons)
+            .for_each(Comparison::correct_intervals);
+        match report.schema {
+            SCHEMA if !report.placements.is_empty() => Ok(report),
+            0 | SCHEMA => Err("not a report of `cleave load`".to_owned()),
+            newer => Err(format!(
+                "it has schema {newer}, which only a later version of Cleave can read"
+            )),
+        }
+    }
+
+    /// Returns true if the server may have recorded traces of this run.
+    pub fn has_traces(&self) -> bool {
+        !matches!(self.sampling.as_str(), UNKNOWN_SAMPLING | "off")
+    }
+
+    /// Returns the exit code: 0 success, 1 all requests failed, 3 threshold missed, 4 limited by the generator, 5
+    /// worse than the baseline. 4 takes precedence over 3 and 5, because such a measurement says nothing about them.
+    pub fn exit_code(&self) -> u8 {
+        let is_dead = self
+            .placements
+            .iter()
+            .any(|placement| placement.requests == placement.errors);
+        if is_dead && !self.interrupted {
+            1
+        } else if self.generator.limited {
+            4
+        } else if self.thresholds.iter().any(|threshold| !threshold.held) {
+            3
+        } else if self.baseline.as_ref().is_some_and(RunDiff::has_regression) {
+            5
+        } else {
+            0
+        }
+    }
+}
+
+/// Formats any report as indented JSON that ends with a newline.
+pub(crate) fn indented_json(report: &impl Serialize) -> String {
+    let mut text = serde_json::to_string_pretty(report).expect("a report is plain data");
+    text.push('\n');
+    text
+}
+
+#[cfg(test)]
+pub(crate) mod tests;

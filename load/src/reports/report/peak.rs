@@ -1,0 +1,232 @@
+//! Describes how a target stood a load peak: what a queue brought and what it cost, latency before, during and after the
+//! peak, and the depth of the queues.
+
+use std::time::Duration;
+
+use super::{Report, over_time};
+use crate::experiments::peak::{PeakReport, PeakSide};
+use crate::format;
+use crate::generator::recorder::nanos;
+use crate::reports::document::{Section, Series, Style, Table};
+use crate::statistics::timeline::TimeSlice;
+
+/// Returns the answer as sentences, the most important first. If only the second side used a queue, they compare both
+/// sides. Otherwise they describe each side.
+pub(super) fn sentences(peak: &PeakReport) -> Vec<String> {
+    if let [direct, queued] = peak.sides.as_slice()
+        && direct.messages_max() == 0
+        && queued.messages_max() > 0
+        && let (Some(without), Some(with)) = (direct.during.p99_ns, queued.during.p99_ns)
+    {
+        let brought = format!(
+            "During the peak, {} answered 99 % of the requests within {}, and {} within {}{}.",
+            queued.name,
+            format::duration(with),
+            direct.name,
+            format::duration(without),
+            failures(direct, queued)
+        );
+        return vec![brought, cost(peak, queued)];
+    }
+    peak.sides.iter().flat_map(|side| describe(peak, side)).collect()
+}
+
+/// Compares the failed requests, if there are any.
+fn failures(direct: &PeakSide, queued: &PeakSide) -> String {
+    let [without, with] = [direct, queued].map(|side| failed_share(&side.during));
+    match without + with > 0.0 {
+        true => format!(
+            "; {} and {} of the requests failed",
+            format::percent(with),
+            format::percent(without)
+        ),
+        false => String::new(),
+    }
+}
+
+fn failed_share(slice: &TimeSlice) -> f64 {
+    slice.errors as f64 / slice.requests.max(1) as f64
+}
+
+/// Describes the delay of the work.
+fn cost(peak: &PeakReport, side: &PeakSide) -> String {
+    let wait = side.wait_max();
+    if wait.is_zero() {
+        return "The work waited less than 1 ms in the queue.".to_owned();
+    }
+    let end = match peak.empty_after_seconds(side) {
+        Some(seconds) if seconds > 0.0 => {
+            let after = format::duration(nanos(Duration::from_secs_f64(seconds)));
+            format!("the queue was empty {after} after the peak")
+        }
+        Some(_) => "the queue was empty when the peak ended".to_owned(),
+        None => "the queue was not empty at the end".to_owned(),
+    };
+    let wait = format::duration(nanos(wait));
+    format!("In return, the work waited up to {wait} in the queue, and {end}.")
+}
+
+fn describe(peak: &PeakReport, side: &PeakSide) -> Vec<String> {
+    let name = format::capitalized(&side.name);
+    let Some(during) = side.during.p99_ns else {
+        return vec![format!("{name} answered no request during the peak.")];
+    };
+    let before = side.before.p99_ns.map_or_else(String::new, |ns| {
+        format!(", and within {} before it", format::duration(ns))
+    });
+    let latency = format!(
+        "{name} answered 99 % of the requests within {} during the peak{before}.",
+        format::duration(during)
+    );
+    let cost = (side.messages_max() > 0).then(|| cost(peak, side));
+    std::iter::once(latency).chain(cost).collect()
+}
+
+/// Returns the chart with latency and queues, and the table of the times before, during and after the peak.
+pub(super) fn sections(report: &Report, peak: &PeakReport) -> Vec<Section> {
+    let messages = peak.sides.iter().enumerate().filter_map(queue_line);
+    let chart = over_time::section(report, messages.collect());
+    let mut table = Table::new(&["", "#requests", "#failed", "#p50", "#p99", "#messages in queues"]);
+    for side in &peak.sides {
+        let times = [
+            ("before the peak", &side.before, 0.0..peak.start_seconds),
+            (
+                "during the peak",
+                &side.during,
+                peak.start_seconds..peak.end_seconds,
+            ),
+            ("after the peak", &side.after, peak.end_seconds..f64::INFINITY),
+        ];
+        for (time, slice, seconds) in times {
+            let depths = side.queue.iter().filter(|depth| seconds.contains(&depth.seconds));
+            let deepest = depths.map(|depth| depth.messages).max();
+            table.row([
+                format!("{}, {time}", side.name),
+                format::count(slice.requests),
+                format::count(slice.errors),
+                format::measured_duration(slice.p50_ns),
+                format::measured_duration(slice.p99_ns),
+                deepest.map_or_else(
+                    || "—".to_owned(),
+                    |messages| format!("up to {}", format::count(messages)),
+                ),
+            ]);
+        }
+    }
+    let load = format!(
+        "The peak had {} times the usual load, and lasted from {:.1} s to {:.1} s of the recorded time.",
+        format::round_number(peak.factor),
+        peak.start_seconds,
+        peak.end_seconds
+    );
+    let stages = Section {
+        paragraphs: vec![load],
+        ..Section::with_table("Before, during and after the peak", table)
+    };
+    chart.into_iter().chain([stages]).collect()
+}
+
+/// Returns the number of messages in the queues as a filled line in the colour of its side. Returns `None` if there never
+/// was one.
+fn queue_line((index, side): (usize, &PeakSide)) -> Option<Series> {
+    (side.messages_max() > 0).then(|| Series {
+        name: format!("{} messages", side.name),
+        points: side
+            .queue
+            .iter()
+            .map(|depth| (depth.seconds, depth.messages as f64))
+            .collect(),
+        colour: index,
+        style: Style::Steps,
+        is_right: true,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::experiments::peak::QueueDepth;
+    use crate::reports::report::tests::placement;
+
+    const MS: u64 = 1_000_000;
+
+    fn side(name: &str, p99_ms: u64, errors: u64, messages: &[u64]) -> PeakSide {
+        let slice = |ms: u64| TimeSlice {
+            requests: 100,
+            errors,
+            p50_ns: Some(ms * MS / 2),
+            p99_ns: Some(ms * MS),
+            ..TimeSlice::default()
+        };
+        let depth = |(second, messages): (u32, &u64)| QueueDepth {
+            seconds: f64::from(second),
+            messages: *messages,
+            oldest_ms: messages * 100,
+        };
+        PeakSide {
+            name: name.to_owned(),
+            before: slice(20),
+            during: slice(p99_ms),
+            after: slice(20),
+            queue: (0..).zip(messages).map(depth).collect(),
+        }
+    }
+
+    fn report(sides: Vec<PeakSide>) -> Report {
+        Report {
+            placements: sides.iter().map(|side| placement(&side.name)).collect(),
+            peak: Some(PeakReport {
+                factor: 3.0,
+                start_seconds: 1.0,
+                end_seconds: 4.0,
+                sides,
+            }),
+            ..Report::default()
+        }
+    }
+
+    #[test]
+    fn two_sentences_say_what_a_queue_brings_and_costs() {
+        let direct = side("direct", 6_000, 0, &[0; 8]);
+        let queued = side("queued", 8, 0, &[0, 1, 30, 60, 40, 20, 0, 0]);
+        let document = report(vec![direct.clone(), queued.clone()]).to_document();
+        assert_eq!(
+            document.title,
+            "During the peak, queued answered 99 % of the requests within 8.00 ms, and direct within 6.00 s."
+        );
+        assert_eq!(
+            document.summary,
+            [
+                "In return, the work waited up to 6.00 s in the queue, and the queue was empty 2.00 s after the peak."
+            ]
+        );
+        let html = document.to_html();
+        for part in ["messages in queues", "queued messages", "queued, during the peak"] {
+            assert!(html.contains(part), "{part}");
+        }
+
+        let failing = PeakSide {
+            during: TimeSlice {
+                errors: 12,
+                ..direct.during
+            },
+            ..direct
+        };
+        let title = report(vec![failing, queued]).to_document().title;
+        assert!(
+            title.ends_with("; 0 % and 12.0 % of the requests failed."),
+            "{title}"
+        );
+    }
+
+    #[test]
+    fn sides_without_a_queue_are_described_alone() {
+        let found = sentences(report(vec![side("shop", 30, 0, &[])]).peak.as_ref().unwrap());
+        assert_eq!(
+            found,
+            [
+                "Shop answered 99 % of the requests within 30.0 ms during the peak, and within 20.0 ms before it."
+            ]
+        );
+    }
+}

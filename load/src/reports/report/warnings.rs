@@ -1,0 +1,120 @@
+//! Reasons to distrust a run, and missed thresholds. Every format has them directly below the headline.
+//!
+//! They follow from the numbers of a report, so stored runs of earlier versions have them too.
+
+use protocol::api::load_tests::{LoadWarning, LoadWarningKind as Kind};
+
+use super::{PlacementResult, Report, cores};
+use crate::format;
+use crate::target::machine::Machine;
+
+/// Share of the machine's CPU time from which on other processes disturb a run.
+const OTHERS_MAX: f64 = 0.4;
+/// Largest share of failed requests without a warning.
+const ERRORS_MAX: f64 = 0.01;
+
+impl Report {
+    /// Returns the warnings about the load that the report describes in detail.
+    pub fn warnings(&self) -> Vec<LoadWarning> {
+        // In a run of one placement, overload and errors are results. In a comparison, they hide the difference.
+        self.warnings_for(!self.comparisons.is_empty())
+    }
+
+    /// Returns the warnings. `needs_headroom` is true if the times are of use only while the target keeps up.
+    pub(crate) fn warnings_for(&self, needs_headroom: bool) -> Vec<LoadWarning> {
+        let shares = self.placements.iter();
+        let shares = shares.filter_map(|placement| placement.cores.other_processes_share);
+        let mut warnings = Vec::from_iter(busy_machine(&self.machine, shares.reduce(f64::max)));
+        let mut warn = |kind, spoils, text| warnings.push(LoadWarning { kind, spoils, text });
+        if self.generator.limited {
+            let reason = self.generator.reason.as_deref().unwrap_or("reason unknown");
+            let text = format!(
+                "The load generator was the bottleneck ({reason}). Use a lower --rate, or run it on another machine."
+            );
+            warn(Kind::GeneratorLimited, true, text);
+        }
+        for placement in &self.placements {
+            // A load peak is meant to overload the target.
+            if let Some(text) = overload(self, placement).filter(|_| self.peak.is_none()) {
+                warn(Kind::Overloaded, needs_headroom, text);
+            }
+            if let Some(text) = errors(placement) {
+                warn(Kind::Errors, needs_headroom, text);
+            }
+        }
+        for missed in self.thresholds.iter().filter(|threshold| !threshold.held) {
+            let text = format!(
+                "The threshold {} was missed in {}: {}.",
+                missed.threshold, missed.placement, missed.found
+            );
+            warn(Kind::ThresholdMissed, false, text);
+        }
+        warnings
+    }
+
+    /// Returns true if the times of the run are not reliable.
+    pub fn is_spoiled(&self) -> bool {
+        self.warnings().iter().any(|warning| warning.spoils)
+    }
+}
+
+/// Warns if other processes disturbed a run. `others_share` is their share of the machine's CPU time, if it is known.
+pub(crate) fn busy_machine(machine: &Machine, others_share: Option<f64>) -> Option<LoadWarning> {
+    let finding = match (others_share, machine.load_average_before) {
+        _ if !machine.same_host => return None,
+        (Some(share), _) if share >= OTHERS_MAX => {
+            format!(
+                "Other processes used {} of the machine's CPU time",
+                format::percent(share)
+            )
+        }
+        (None, Some(load)) if load > machine.cores as f64 => {
+            format!(
+                "The load average was {load:.1} on {} before the run",
+                machine.cores_text()
+            )
+        }
+        _ => return None,
+    };
+    Some(LoadWarning {
+        kind: Kind::BusyMachine,
+        spoils: true,
+        text: format!("{finding}. Repeat the run on a quiet machine."),
+    })
+}
+
+/// Returns the headline of a report, which says so if a warning spoils the run.
+pub(crate) fn headline(result: String, warnings: &[LoadWarning]) -> String {
+    match warnings.iter().any(|warning| warning.spoils) {
+        true => format!("{}. This run is not reliable.", result.trim_end_matches('.')),
+        false => result,
+    }
+}
+
+/// Returns the sentences that stand below a headline.
+pub(crate) fn texts(warnings: &[LoadWarning]) -> Vec<String> {
+    warnings.iter().map(|warning| warning.text.clone()).collect()
+}
+
+fn overload(report: &Report, placement: &PlacementResult) -> Option<String> {
+    let saturated = || {
+        cores::is_saturated(report, placement.cores)
+            .then(|| "the server and the load generator left hardly a CPU core free".to_owned())
+    };
+    let reason = placement.overload_note(&report.generator).or_else(saturated)?;
+    Some(format!("In {}, {reason}. Use a lower --rate.", placement.name))
+}
+
+fn errors(placement: &PlacementResult) -> Option<String> {
+    let share = placement.errors as f64 / placement.requests.max(1) as f64;
+    (share > ERRORS_MAX).then(|| {
+        let (name, percent) = (&placement.name, format::percent(share));
+        format!(
+            "In {name}, {percent} of the requests failed: {}.",
+            placement.errors_text()
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,258 @@
+//! The knee: the highest rate at which a placement meets a latency limit. Pure.
+//!
+//! A `Bracket` finds a rate near the knee with short steps. The knee itself comes from several longer measurements below
+//! it. Near saturation, 1/latency falls nearly linearly with the rate. So a line through them meets the limit at the
+//! knee. Stopping at the first rate that misses the limit would be biased, because short steps often miss the tail.
+
+use std::fmt;
+use std::str::FromStr;
+
+use serde::{Deserialize, Serialize};
+
+use crate::format;
+use crate::reports::threshold::Threshold;
+use crate::statistics::generator::is_overloaded;
+use crate::statistics::jackknife::{self, Distribution};
+use crate::statistics::student;
+use crate::statistics::totals::PlacementTotals;
+use crate::statistics::verdict::Difference;
+
+/// Loads to measure, as shares of the rate that the bracket found.
+pub const SHARES: [f64; 4] = [0.6, 0.75, 0.9, 1.0];
+/// Ratio of two rates of a bracket that ends the search.
+const PRECISION: f64 = 1.1;
+const GROWTH: f64 = 1.5;
+const STEPS_MAX: usize = 20;
+/// Lowest rate that is tried, in requests per second.
+const RATE_MIN: f64 = 1.0;
+/// Largest knee, as a multiple of the highest measured rate. Beyond it, the line says little.
+const EXTRAPOLATION_MAX: f64 = 1.25;
+/// Largest share of failed requests at a rate that holds. Failed requests have no latency.
+const ERRORS_MAX: f64 = 0.01;
+/// Assumed standard deviation of a knee between runs, as a share.
+const RUN_SPREAD: f64 = 0.03;
+
+/// A latency limit: `p99<50ms`.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Slo {
+    text: String,
+    pub quantile: f64,
+    pub limit_ns: f64,
+}
+
+impl FromStr for Slo {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let threshold: Threshold = text.parse()?;
+        let (quantile, limit_ns) = threshold.latency_limit().ok_or_else(|| {
+            format!("`{text}` is not a latency limit; use p50, p90, p99 or p99.9 with `<`, e.g. `p99<50ms`")
+        })?;
+        Ok(Self {
+            text: threshold.to_string(),
+            quantile,
+            limit_ns,
+        })
+    }
+}
+
+impl Slo {
+    /// Returns true if a placement met the limit in a measurement, and answered all requests in the long run.
+    pub fn is_met(&self, totals: &PlacementTotals) -> bool {
+        let recorder = &totals.recorder;
+        let is_fast = recorder.response.value_at_quantile(self.quantile) as f64 <= self.limit_ns;
+        let has_answers = recorder.errors as f64 <= ERRORS_MAX * recorder.requests as f64;
+        !recorder.response.is_empty()
+            && is_fast
+            && has_answers
+            && !is_overloaded(totals.due, recorder.window, totals.in_flight)
+    }
+}
+
+impl fmt::Display for Slo {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str(&self.text)
+    }
+}
+
+/// Search for the highest rate that holds, first with growing steps, then by bisection.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Bracket {
+    next: f64,
+    held: Option<f64>,
+    missed: Option<f64>,
+    steps: usize,
+}
+
+impl Bracket {
+    /// Starts at a rate.
+    pub fn new(start: f64) -> Self {
+        Self {
+            next: start.max(RATE_MIN),
+            held: None,
+            missed: None,
+            steps: 0,
+        }
+    }
+
+    /// Returns the next rate to try, or `None` if the search has ended.
+    pub fn next(&self) -> Option<f64> {
+        let is_narrow =
+            matches!((self.held, self.missed), (Some(low), Some(high)) if high / low <= PRECISION);
+        let is_lowest = self.missed.is_some_and(|rate| rate <= RATE_MIN);
+        (!is_narrow && !is_lowest && self.steps < STEPS_MAX).then_some(self.next)
+    }
+
+    /// Stores the result of the last rate.
+    pub fn record(&mut self, holds: bool) {
+        *(if holds { &mut self.held } else { &mut self.missed }) = Some(self.next);
+        self.steps += 1;
+        self.next = match (self.held, self.missed) {
+            (Some(low), Some(high)) => (low * high).sqrt(),
+            (Some(low), None) => low * GROWTH,
+            (None, high) => (high.unwrap_or(RATE_MIN) / GROWTH).max(RATE_MIN),
+        };
+    }
+
+    /// Returns the highest rate that held.
+    pub fn held(&self) -> Option<f64> {
+        self.held
+    }
+}
+
+/// Result of a search for the knees of all placements.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct KneeReport {
+    /// The latency limit.
+    pub slo: String,
+    /// Knees of the placements, the base first.
+    pub knees: Vec<Knee>,
+}
+
+/// Knee of one placement.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Knee {
+    /// Name of the placement.
+    pub placement: String,
+    /// Highest rate that meets the limit, in requests per second.
+    pub rate_per_s: f64,
+    /// Ends of its 95 % interval. `None` if there are too few rounds.
+    pub interval: Option<(f64, f64)>,
+    /// True if the knee may be higher, because the measurements did not reach it.
+    pub at_least: bool,
+    /// Rate at which its latency crosses that of the base. `None` if there is no clear crossing.
+    pub crossing_per_s: Option<f64>,
+}
+
+impl KneeReport {
+    /// Describes each knee in one sentence.
+    pub fn sentences(&self) -> Vec<String> {
+        let base = self.knees.first().map(|knee| knee.placement.as_str());
+        let describe = |knee: &Knee| {
+            let least = if knee.at_least { "at least " } else { "" };
+            let rate = format::significant(knee.rate_per_s);
+            let mut text = format!(
+                "{} holds {} up to {least}{rate} requests/s",
+                knee.placement, self.slo
+            );
+            if let Some((low, high)) = knee.interval {
+                let [low, high] = [low, high].map(format::significant);
+                text.push_str(&format!(" (95 % interval {low} – {high})"));
+            }
+            match (knee.crossing_per_s.map(format::significant), base) {
+                (Some(rate), Some(base)) => {
+                    text.push_str(&format!(
+                        "; its latency crosses that of {base} at {rate} requests/s"
+                    ));
+                }
+                (None, Some(base)) if base != knee.placement => {
+                    text.push_str(&format!("; no clear crossing with {base}"));
+                }
+                _ => {}
+            }
+            text
+        };
+        self.knees.iter().map(describe).collect()
+    }
+}
+
+impl Knee {
+    /// Computes the knee from the totals of one placement at several rates, in ascending order. Returns `None` without a
+    /// round that is complete at all rates.
+    pub fn solve(slo: &Slo, loads: &[(f64, &PlacementTotals)]) -> Option<Self> {
+        let (highest, last) = loads.last()?;
+        let is_complete = |round: usize| {
+            loads
+                .iter()
+                .all(|(_, totals)| totals.blocks.iter().any(|block| block.round == round))
+        };
+        let rounds: Vec<usize> = last.blocks.iter().map(|block| block.round).collect();
+        let rounds: Vec<usize> = rounds.into_iter().filter(|round| is_complete(*round)).collect();
+        if rounds.is_empty() {
+            return None;
+        }
+        let knee = |omitted: Option<usize>| {
+            let omitted = omitted.map(|index| rounds[index]);
+            let points = loads.iter().map(|(rate, totals)| {
+                let kept = totals
+                    .blocks
+                    .iter()
+                    .filter(|block| rounds.contains(&block.round) && Some(block.round) != omitted);
+                let latencies = kept.map(|block| &block.latencies);
+                (*rate, Distribution::pooled_quantile(latencies, slo.quantile))
+            });
+            meet(&points.collect::<Vec<_>>(), slo.limit_ns)
+        };
+        let solved = knee(None);
+        let limit = highest * EXTRAPOLATION_MAX;
+        let rate = |omitted| knee(omitted).unwrap_or(*highest).clamp(0.0, limit);
+        let interval = jackknife::estimate(rounds.len(), rate).map(|estimate| {
+            let error = student::combine_errors(estimate.standard_error, RUN_SPREAD * estimate.value);
+            let half = student::quantile(0.975, estimate.rounds - 1) * error;
+            ((estimate.value - half).max(0.0), estimate.value + half)
+        });
+        Some(Self {
+            placement: last.name.clone(),
+            rate_per_s: rate(None),
+            interval,
+            at_least: solved.is_none_or(|rate| rate >= limit),
+            crossing_per_s: None,
+        })
+    }
+}
+
+/// Returns the rate at which a line through 1/latency meets the limit. `None` if latency does not grow with the rate.
+fn meet(points: &[(f64, f64)], limit_ns: f64) -> Option<f64> {
+    let count = points.len() as f64;
+    let inverse = |latency: f64| 1.0 / latency.max(1.0);
+    let mean_rate = points.iter().map(|point| point.0).sum::<f64>() / count;
+    let mean = points.iter().map(|point| inverse(point.1)).sum::<f64>() / count;
+    let spread: f64 = points.iter().map(|point| (point.0 - mean_rate).powi(2)).sum();
+    let shared = points
+        .iter()
+        .map(|point| (point.0 - mean_rate) * (inverse(point.1) - mean));
+    let slope = shared.sum::<f64>() / spread;
+    (slope < 0.0).then(|| mean_rate + (1.0 / limit_ns - mean) / slope)
+}
+
+/// Returns the rate at which the sign of the difference changes between two neighbouring rates, if both are clear.
+pub fn crossing(differences: &[(f64, Difference)]) -> Option<f64> {
+    let is_clear = |difference: &Difference| {
+        difference
+            .interval
+            .is_some_and(|(low, high)| low > 0.0 || high < 0.0)
+    };
+    differences.windows(2).find_map(|pair| {
+        let [(rate, below), (next, above)] = pair else {
+            return None;
+        };
+        let (first, second) = (below.other - below.base, above.other - above.base);
+        let crosses = first * second < 0.0 && is_clear(below) && is_clear(above);
+        crosses.then(|| rate * (next / rate).powf(first / (first - second)))
+    })
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,164 @@
+//! Searches on a simulated server with a known knee.
+
+use rand_chacha::ChaCha8Rng;
+use rand_chacha::rand_core::{RngCore, SeedableRng};
+
+use super::*;
+use crate::reports::levels;
+use crate::statistics::totals::BlockTotals;
+use crate::statistics::verdict::Verdict;
+
+fn exponential(rng: &mut ChaCha8Rng, rate_per_s: f64) -> f64 {
+    let unit = ((rng.next_u64() >> 11) as f64 + 1.0) / (1u64 << 53) as f64;
+    -unit.ln() / rate_per_s
+}
+
+/// A server that answers one request after the other, on average in 5 ms.
+#[derive(Debug, Clone, Copy)]
+struct Server {
+    /// True if each request takes exactly 5 ms, false for exponential times.
+    is_constant: bool,
+}
+
+impl Server {
+    const CAPACITY_PER_S: f64 = 200.0;
+
+    /// Measures several rounds of this length, each from an empty queue and after a warm-up.
+    fn measure(
+        self,
+        rng: &mut ChaCha8Rng,
+        rate_per_s: f64,
+        (rounds, seconds): (usize, f64),
+    ) -> PlacementTotals {
+        const WARMUP: f64 = 0.3;
+        let mut totals = PlacementTotals::new("server", 1);
+        for round in 0..rounds {
+            let recorded = WARMUP..WARMUP + seconds;
+            let (mut now, mut free, mut latencies) = (0.0, 0.0f64, Vec::new());
+            while now < recorded.end {
+                now += exponential(rng, rate_per_s);
+                free = free.max(now)
+                    + match self.is_constant {
+                        true => 1.0 / Self::CAPACITY_PER_S,
+                        false => exponential(rng, Self::CAPACITY_PER_S),
+                    };
+                if recorded.contains(&now) {
+                    latencies.push(((free - now) * 1e9) as u64);
+                }
+                totals.recorder.window.operations += u64::from(recorded.contains(&free));
+            }
+            let requests = latencies.len() as u64;
+            for ns in &latencies {
+                totals.recorder.response.record(*ns).unwrap();
+            }
+            totals.recorder.requests += requests;
+            totals.due.operations += requests;
+            totals.in_flight += latencies.iter().sum::<u64>() as f64 / 1e9 / seconds;
+            totals.blocks.push(BlockTotals {
+                round,
+                requests,
+                sent: requests,
+                errors: 0,
+                latencies: Distribution::from_values(latencies),
+                operations: Vec::new(),
+                schedule_errors: Distribution::from_values(Vec::new()),
+                cpu_seconds: None,
+            });
+        }
+        totals
+    }
+
+    /// Searches the knee like a comparison: short steps, then longer measurements below the best of them.
+    fn find_knee(self, slo: &Slo, rng: &mut ChaCha8Rng) -> Knee {
+        let mut bracket = Bracket::new(Self::CAPACITY_PER_S / 4.0);
+        while let Some(rate_per_s) = bracket.next() {
+            bracket.record(slo.is_met(&self.measure(rng, rate_per_s, (1, 2.0))));
+        }
+        let loads = levels::for_knees(&[bracket.held().unwrap()]);
+        let totals: Vec<(f64, PlacementTotals)> = loads
+            .iter()
+            .map(|load| (load.rate_per_s, self.measure(rng, load.rate_per_s, (6, 3.0))))
+            .collect();
+        let loads: Vec<(f64, &PlacementTotals)> =
+            totals.iter().map(|(rate, totals)| (*rate, totals)).collect();
+        Knee::solve(slo, &loads).unwrap()
+    }
+}
+
+#[test]
+fn search_finds_the_knee_of_a_known_server() {
+    const SEARCHES: usize = 30;
+    let slo: Slo = "p90<50ms".parse().unwrap();
+    // With exponential times, p90 is ln 10 / (200 − rate). With constant ones, less work arrives at once.
+    let random = Server::CAPACITY_PER_S - 10f64.ln() / 0.05;
+    for (is_constant, truth) in [(false, random), (true, 176.0)] {
+        let mut rng = ChaCha8Rng::seed_from_u64(3);
+        let server = Server { is_constant };
+        let knees: Vec<Knee> = (0..SEARCHES).map(|_| server.find_knee(&slo, &mut rng)).collect();
+        let mean = knees.iter().map(|knee| knee.rate_per_s).sum::<f64>() / SEARCHES as f64;
+        assert!((mean / truth - 1.0).abs() < 0.05, "{mean} instead of {truth}");
+        let covers = |knee: &&Knee| {
+            knee.interval
+                .is_some_and(|(low, high)| low <= truth && truth <= high)
+        };
+        let covered = knees.iter().filter(covers).count();
+        assert!(covered >= 28, "{covered} of {SEARCHES} intervals contain {truth}");
+    }
+}
+
+#[test]
+fn flat_latency_gives_a_lower_limit() {
+    assert_eq!(meet(&[(10.0, 1e6), (20.0, 1e6), (30.0, 0.9e6)], 5e6), None);
+    let rate = meet(&[(100.0, 1e9 / 400.0), (200.0, 1e9 / 300.0)], 1e9 / 100.0).unwrap();
+    assert!((rate - 400.0).abs() < 1e-6, "{rate}");
+}
+
+#[test]
+fn bracket_ends_at_the_highest_rate_that_holds() {
+    for knee in [3.0, 40.0, 100.0, 950.0] {
+        let mut bracket = Bracket::new(100.0);
+        while let Some(rate) = bracket.next() {
+            bracket.record(rate <= knee);
+        }
+        let held = bracket.held().unwrap();
+        assert!(held <= knee && knee / held <= PRECISION, "{held} for {knee}");
+    }
+    let mut never = Bracket::new(100.0);
+    while never.next().is_some() {
+        never.record(false);
+    }
+    assert_eq!(never.held(), None);
+}
+
+#[test]
+fn crossing_is_found_between_rates() {
+    let difference = |value: f64, error: f64| Difference {
+        base: 10.0,
+        other: 10.0 + value,
+        interval: Some((value - error, value + error)),
+        verdict: Verdict::Inconclusive { rounds: None },
+    };
+    let crossed = [(100.0, difference(2.0, 1.0)), (400.0, difference(-2.0, 1.0))];
+    assert!((crossing(&crossed).unwrap() - 200.0).abs() < 1e-6);
+    let unclear = [(100.0, difference(2.0, 1.0)), (400.0, difference(-2.0, 3.0))];
+    assert_eq!(crossing(&unclear), None);
+    assert_eq!(crossing(&crossed[..1]), None);
+}
+
+#[test]
+fn slo_is_an_upper_limit_of_a_percentile() {
+    let slo: Slo = "p99.9 < 50ms".parse().unwrap();
+    assert_eq!((slo.quantile, slo.limit_ns), (0.999, 5e7));
+    for text in [
+        "p99>50ms",
+        "p99<=50ms",
+        "max<50ms",
+        "apart.p99<50ms",
+        "errors<1%",
+        "p99<0s",
+        "p99",
+    ] {
+        let error = text.parse::<Slo>().unwrap_err();
+        assert!(error.contains("p99"), "{error}");
+    }
+}

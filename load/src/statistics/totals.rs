@@ -1,0 +1,228 @@
+//! Totals of one placement, and the stats of its blocks for the paired comparison.
+
+use std::ops::Range;
+use std::time::Instant;
+
+use crate::generator::capacity::CapacityOutcome;
+use crate::generator::open_loop::{Due, OpenLoopOutcome};
+use crate::generator::recorder::Recorder;
+use crate::generator::worker_thread::BUSY_SHARE;
+use crate::statistics::jackknife::Distribution;
+use crate::statistics::timeline::BlockTimeline;
+use crate::target::edges::TracedCalls;
+use crate::target::process::MachineTime;
+
+/// Totals of one placement.
+#[derive(Debug, Clone)]
+pub struct PlacementTotals {
+    pub name: String,
+    /// All recorded requests.
+    pub recorder: Recorder,
+    /// Result of the closed loop, if it ran.
+    pub capacity: Option<Capacity>,
+    /// Recorded seconds.
+    pub seconds: f64,
+    /// Seconds until the last response of each block. CPU time is measured over this time.
+    pub elapsed_seconds: f64,
+    /// What was due in the recorded time.
+    pub due: Due,
+    /// Average number of operations that waited for a response, added up over the blocks.
+    pub in_flight: f64,
+    /// CPU time of the server. `None` if it is unknown for any block.
+    pub cpu_seconds: Option<f64>,
+    /// CPU time of the server on the machine of the home node. `None` if it is unknown for any block.
+    pub local_cpu_seconds: Option<f64>,
+    /// Bytes sent between nodes. `None` if they are unknown for any block.
+    pub bytes: Option<u64>,
+    /// Number of instances that a request had to wait for. `None` if it is unknown for any block.
+    pub cold_starts: Option<u64>,
+    /// Largest median time to create an instance, in µs.
+    pub start_p50_us: Option<u64>,
+    /// CPU time of the load generator.
+    pub generator_cpu_seconds: Option<f64>,
+    /// CPU time of other processes in each block in which it is known.
+    pub other_processes: Vec<MachineTime>,
+    /// Largest memory at the end of a block.
+    pub memory_bytes: Option<u64>,
+    /// Largest number of processes at the end of a block.
+    pub processes: Option<usize>,
+    /// Largest number of other machines on which nodes ran.
+    pub other_machines: usize,
+    /// Blocks in the order in which they ran.
+    pub blocks: Vec<BlockTotals>,
+    /// Latency over time of all blocks, also of one that was stopped early.
+    pub timelines: Vec<BlockTimeline>,
+    /// Recorded time of each block.
+    pub periods: Vec<Range<Instant>>,
+    /// Calls between handlers in these periods, if their traces were read.
+    pub calls: Option<TracedCalls>,
+}
+
+/// Result of the closed loop.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub struct Capacity {
+    /// Requests per second.
+    pub per_s: f64,
+    /// Number of users.
+    pub users: usize,
+    /// True if the load generator was the bottleneck, so that the target may be faster.
+    pub is_lower_bound: bool,
+}
+
+/// Stats of one block.
+#[derive(Debug, Clone, PartialEq)]
+pub struct BlockTotals {
+    /// Index of the round.
+    pub round: usize,
+    /// Completed requests, including failed ones.
+    pub requests: u64,
+    /// Requests that reached the target.
+    pub sent: u64,
+    /// Failed requests.
+    pub errors: u64,
+    /// Response times.
+    pub latencies: Distribution,
+    /// Times of whole operations, by index of the operation.
+    pub operations: Vec<Distribution>,
+    /// Delays of sends caused by the load generator.
+    pub schedule_errors: Distribution,
+    /// CPU time of the server.
+    pub cpu_seconds: Option<f64>,
+}
+
+impl PlacementTotals {
+    /// Creates empty totals.
+    pub fn new(name: &str, operations: usize) -> Self {
+        Self {
+            name: name.to_owned(),
+            recorder: Recorder::new(operations),
+            capacity: None,
+            seconds: 0.0,
+            elapsed_seconds: 0.0,
+            due: Due::default(),
+            in_flight: 0.0,
+            cpu_seconds: Some(0.0),
+            local_cpu_seconds: Some(0.0),
+            bytes: Some(0),
+            cold_starts: Some(0),
+            start_p50_us: None,
+            generator_cpu_seconds: Some(0.0),
+            other_processes: Vec::new(),
+            memory_bytes: None,
+            processes: None,
+            other_machines: 0,
+            blocks: Vec::new(),
+            timelines: Vec::new(),
+            periods: Vec::new(),
+            calls: None,
+        }
+    }
+
+    /// Returns the average number of CPU cores behind a CPU time.
+    pub fn cores(&self, cpu_seconds: Option<f64>) -> Option<f64> {
+        cpu_seconds
+            .filter(|_| self.elapsed_seconds > 0.0)
+            .map(|cpu| cpu / self.elapsed_seconds)
+    }
+
+    /// Returns a count per recorded second.
+    pub fn per_second(&self, count: u64) -> f64 {
+        match self.seconds > 0.0 {
+            true => count as f64 / self.seconds,
+            false => 0.0,
+        }
+    }
+
+    /// Adds a result of the closed loop. The capacity is the mean of two results.
+    pub fn add_capacity(&mut self, outcome: &CapacityOutcome, seconds: f64, threads: usize) {
+        let generator = outcome.after.generator_cpu_seconds_since(&outcome.before);
+        let busiest = BUSY_SHARE * seconds * threads as f64;
+        let is_lower_bound = generator.is_some_and(|cpu| cpu >= busiest);
+        let earlier = self.capacity;
+        self.capacity = Some(Capacity {
+            per_s: earlier.map_or(outcome.per_s, |earlier| {
+                f64::midpoint(earlier.per_s, outcome.per_s)
+            }),
+            users: outcome.users,
+            is_lower_bound: is_lower_bound || earlier.is_some_and(|earlier| earlier.is_lower_bound),
+        });
+    }
+
+    /// Adds an open-loop block. A block that was stopped early counts in the totals, but not as a round.
+    pub fn add_block(&mut self, outcome: &OpenLoopOutcome, round: usize) {
+        let recorder = &outcome.recorder;
+        let cpu = outcome.after.cpu_seconds_since(&outcome.before);
+        let local_cpu = outcome.after.local_cpu_seconds_since(&outcome.before);
+        let bytes = outcome.after.bytes_since(&outcome.before);
+        let generator = outcome.after.generator_cpu_seconds_since(&outcome.before);
+        self.seconds += outcome.seconds;
+        self.elapsed_seconds += outcome.elapsed_seconds;
+        self.due.operations += outcome.due.operations;
+        self.due.requests += outcome.due.requests;
+        if outcome.seconds > 0.0 {
+            // Little's law.
+            let requests_per_s = outcome.due.requests as f64 / outcome.seconds;
+            let in_flight = requests_per_s * recorder.service.mean() / 1e9;
+            self.in_flight += in_flight.min(outcome.due.requests as f64);
+        }
+        self.cpu_seconds = self.cpu_seconds.zip(cpu).map(|(sum, block)| sum + block);
+        self.local_cpu_seconds = self
+            .local_cpu_seconds
+            .zip(local_cpu)
+            .map(|(sum, block)| sum + block);
+        self.other_machines = self.other_machines.max(outcome.after.other_machines());
+        self.bytes = self.bytes.zip(bytes).map(|(sum, block)| sum + block);
+        let cold = outcome.after.cold_starts_since(&outcome.before);
+        self.cold_starts = self.cold_starts.zip(cold).map(|(sum, block)| sum + block);
+        self.start_p50_us = self.start_p50_us.max(outcome.after.cold_starts.map(|(_, us)| us));
+        self.generator_cpu_seconds = self
+            .generator_cpu_seconds
+            .zip(generator)
+            .map(|(sum, block)| sum + block);
+        self.other_processes
+            .extend(outcome.after.other_processes_since(&outcome.before));
+        if let Some(memory) = outcome.after.memory {
+            self.memory_bytes = self.memory_bytes.max(Some(memory.bytes));
+            self.processes = self.processes.max(Some(memory.processes));
+        }
+        self.recorder.merge(recorder);
+        self.recorder.busy = match (self.recorder.busy, recorder.busy) {
+            // The mean over the recorded time. The busiest of many short blocks would say little about the others.
+            (Some(mean), Some(block)) if self.seconds > 0.0 => {
+                Some(mean + (block - mean) * outcome.seconds / self.seconds)
+            }
+            (mean, block) => mean.or(block),
+        };
+        self.periods.push(outcome.period.clone());
+        self.timelines
+            .extend(recorder.timeline.as_ref().map(BlockTimeline::new));
+        if !outcome.interrupted && !recorder.response.is_empty() {
+            self.blocks.push(BlockTotals {
+                round,
+                requests: recorder.requests,
+                sent: recorder.sent(),
+                errors: recorder.errors,
+                latencies: Distribution::new(&recorder.response),
+                operations: recorder
+                    .operations
+                    .iter()
+                    .map(|operation| Distribution::new(&operation.duration))
+                    .collect(),
+                schedule_errors: Distribution::new(&recorder.schedule_error),
+                cpu_seconds: cpu,
+            });
+        }
+    }
+}
+
+/// Returns the blocks of the rounds that both placements completed, as pairs of (base, other).
+pub fn pairs<'t>(
+    base: &'t PlacementTotals,
+    other: &'t PlacementTotals,
+) -> Vec<(&'t BlockTotals, &'t BlockTotals)> {
+    let of_round = |round| other.blocks.iter().find(|block| block.round == round);
+    base.blocks
+        .iter()
+        .filter_map(|block| Some((block, of_round(block.round)?)))
+        .collect()
+}

@@ -1,0 +1,9 @@
+//! The node under test: its API, its placement, its resource usage and the calls between its handlers.
+
+pub(crate) mod api;
+pub(crate) mod edges;
+pub(crate) mod machine;
+pub mod placement;
+pub(crate) mod process;
+pub mod server;
+pub(crate) mod server_stats;

@@ -1,0 +1,29 @@
+//! What all crates of the server share: calls, telemetry, time, tasks and text.
+//!
+//! Invariants:
+//! - [`dispatch`]: dropping the future cancels a call. A streamed body is read only once, so its call is sent again only
+//!   if nobody has read it.
+//! - [`telemetry`]: an open span is recorded when it is dropped, so no code path can forget it. On home, no span and no
+//!   log line leaves the recorder with a secret of a handler.
+//! - [`faults`]: every injected fault ends by itself, also if a message of home is lost. Without a fault, a call reads
+//!   one flag. With a seed, the decisions do not depend on the placement.
+//! - [`clock`] alone reads the wall clock. Times of a node go back only if the system clock was set back by more than a
+//!   second, and then once.
+//! - [`shutdown`]: every task of a node starts here. A panic ends only its own task.
+//! - [`console`]: writing to standard error never waits and never fails.
+//! - [`atomic_file`]: a reader sees either the old or the new content.
+//! - [`text`]: an ambiguous encoding is refused, never guessed.
+
+pub mod atomic_file;
+pub mod clock;
+pub mod console;
+pub mod dispatch;
+pub mod faults;
+pub mod json;
+pub mod open_files;
+pub mod rejection;
+pub mod shutdown;
+pub mod shutdown_signals;
+pub mod telemetry;
+pub mod text;
+pub mod wit_type;

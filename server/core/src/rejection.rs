@@ -1,0 +1,24 @@
+//! `Rejection`: the reason why a file cannot be used as a handler.
+
+/// The maximum size of a file in bytes. Components built from Python have about 18 MB.
+pub const FILE_BYTES_MAX: u64 = 64 << 20;
+
+/// The reason why a file cannot be used as a handler, with the remedy.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{reason}; {remedy}")]
+pub struct Rejection {
+    /// The reason, which names the affected object.
+    pub reason: String,
+    /// The remedy.
+    pub remedy: String,
+}
+
+impl Rejection {
+    /// Creates a rejection.
+    pub fn new(reason: impl Into<String>, remedy: impl Into<String>) -> Self {
+        Self {
+            reason: reason.into(),
+            remedy: remedy.into(),
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! `ShutdownSignals`: Ctrl-C, SIGTERM and SIGHUP. After [`ShutdownSignals::listen`], no signal is lost and none ends
+//! the process by itself.
+
+use std::future::poll_fn;
+use std::io;
+use std::task::Poll;
+use std::time::Duration;
+
+use futures_util::FutureExt as _;
+use tokio::signal::unix::{Signal, SignalKind, signal};
+
+/// Time within which another signal counts as a duplicate. `timeout` and some supervisors signal a process and its
+/// group.
+const DUPLICATE_WINDOW: Duration = Duration::from_millis(50);
+
+/// Signals that request a shutdown.
+#[derive(Debug)]
+pub struct ShutdownSignals {
+    signals: Vec<Signal>,
+    /// SIGHUP. It is handled once, because both the closing terminal and its shell send it.
+    hangup: Option<Signal>,
+}
+
+impl ShutdownSignals {
+    /// Listens for SIGINT (Ctrl-C) and SIGTERM.
+    pub fn listen() -> io::Result<Self> {
+        let signals = vec![signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?];
+        Ok(Self {
+            signals,
+            hangup: None,
+        })
+    }
+
+    /// Listens for SIGHUP too, unless the process ignores it, as under `nohup`.
+    pub fn with_hangup(mut self) -> io::Result<Self> {
+        let status = std::fs::read_to_string("/proc/self/status")?;
+        if !ignores_hangup(&status) {
+            self.hangup = Some(signal(SignalKind::hangup())?);
+        }
+        Ok(self)
+    }
+
+    /// Discards duplicates of the last signal.
+    pub async fn skip_duplicates(&mut self) {
+        tokio::time::sleep(DUPLICATE_WINDOW).await;
+        while self.next().now_or_never().is_some() {}
+    }
+
+    /// Waits for the next signal.
+    pub async fn next(&mut self) {
+        poll_fn(|context| {
+            let hangup = self.hangup.as_mut().map(|hangup| hangup.poll_recv(context));
+            if hangup.is_some_and(|hangup| hangup.is_ready()) {
+                self.hangup = None;
+                return Poll::Ready(());
+            }
+            let mut signals = self.signals.iter_mut();
+            match signals.any(|signal| signal.poll_recv(context).is_ready()) {
+                true => Poll::Ready(()),
+                false => Poll::Pending,
+            }
+        })
+        .await;
+    }
+}
+
+/// Returns true if SIGHUP is ignored. `status` is the text of `/proc/PID/status`; SIGHUP is the lowest bit of its
+/// masks.
+fn ignores_hangup(status: &str) -> bool {
+    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    let mask = mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
+    mask.is_some_and(|mask| mask & 1 == 1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parses_ignored_signal_mask() {
+        assert!(ignores_hangup(
+            "Name:\tcleave\nSigIgn:\t0000000000001001\nSigCgt:\t0000000000000000\n"
+        ));
+        assert!(!ignores_hangup(
+            "SigBlk:\t0000000000000001\nSigIgn:\t0000000000001000\n"
+        ));
+        assert!(!ignores_hangup(""));
+    }
+}

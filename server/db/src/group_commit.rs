@@ -1,0 +1,364 @@
+//! Group commit: one thread owns the writer, collects waiting operations and replies to all of them after one COMMIT.
+//!
+//! - No operation gets a reply before its transaction is committed.
+//! - Operations that wait at the same time share a commit. The next group forms while the current one is written, so no
+//!   timer is needed. A store can also let operations join that arrive before the commit ([`BatchWriter::JOINS_LATE`]).
+//! - A commit waits for the disk only if one of its operations needs that.
+//! - A failed group is rolled back and its operations are retried one by one, so that one cannot fail the others. If
+//!   the database itself is at fault, they fail together.
+//! - While the database cannot be written, a test write runs every second.
+
+use std::future::Future;
+
+use tokio::sync::{mpsc, oneshot};
+use tokio_util::sync::CancellationToken;
+
+use super::{BlockingConnection, Error, Synchronous, Writer, run_on_own_thread};
+
+/// Maximum number of operations in a group, so that the first ones do not wait long for the commit.
+pub const BATCH_OPS_MAX: usize = 512;
+/// Maximum size of a group in bytes. A single operation can be larger.
+pub const BATCH_BYTES_MAX: usize = 1 << 20;
+/// Maximum number of queued operations. Further callers wait for a free place.
+pub const OPS_QUEUED_MAX: usize = 4_096;
+
+/// A store that applies groups of operations.
+pub trait BatchWriter: Send + 'static {
+    /// One operation, with a slot for its outcome and a channel for the reply.
+    type Op: Send + 'static;
+
+    /// True if operations that arrive while a group is applied join its transaction. [`BatchWriter::apply`] is then called
+    /// several times before the commit.
+    const JOINS_LATE: bool = false;
+
+    /// Returns the approximate number of bytes that the operation writes.
+    fn bytes(op: &Self::Op) -> usize;
+
+    /// Returns the durability that the operation needs. That of the file is the maximum.
+    fn synchronous(_op: &Self::Op) -> Synchronous {
+        Synchronous::Full
+    }
+
+    /// Applies the operations in the open transaction and stores the outcome in each of them. Can be called again for
+    /// the same operation after a rollback.
+    fn apply<'a>(
+        &'a mut self,
+        connection: &'a mut BlockingConnection,
+        ops: &'a mut [Self::Op],
+    ) -> impl Future<Output = Result<(), sqlx::Error>> + Send + 'a;
+
+    /// Writes what is left to write for the whole transaction, right before the commit.
+    fn finish(&mut self, _connection: &mut BlockingConnection) -> Result<(), sqlx::Error> {
+        Ok(())
+    }
+
+    /// Sends the replies after the commit.
+    fn committed(&mut self, ops: Vec<Self::Op>);
+
+    /// Discards in-memory state that belongs to a transaction that was rolled back.
+    fn rolled_back(&mut self);
+
+    /// Replies to an operation that was rolled back.
+    fn failed(&mut self, op: Self::Op, error: Error);
+}
+
+/// Processes operations until `cancelled`, then finishes the accepted ones and closes the writer. They have a thread of
+/// their own, because their statements block it.
+pub async fn run<J: BatchWriter>(
+    writer: Writer,
+    journal: J,
+    waiting: mpsc::Receiver<J::Op>,
+    cancelled: CancellationToken,
+) {
+    let file = writer.path().to_owned();
+    run_on_own_thread(file, || process(writer, journal, waiting, cancelled)).await;
+}
+
+async fn process<J: BatchWriter>(
+    mut writer: Writer,
+    mut journal: J,
+    mut waiting: mpsc::Receiver<J::Op>,
+    cancelled: CancellationToken,
+) {
+    let mut carried = None;
+    loop {
+        let first = match carried.take() {
+            Some(op) => Some(op),
+            None => tokio::select! {
+                biased;
+                op = waiting.recv() => op,
+                () = tokio::time::sleep(writer.until_probe().unwrap_or_default()), if writer.until_probe().is_some() => {
+                    writer.probe_if_due().await;
+                    continue;
+                }
+                () = cancelled.cancelled(), if !waiting.is_closed() => {
+                    waiting.close();
+                    continue;
+                }
+            },
+        };
+        let Some(first) = first else { break };
+        let mut group = Group::<J>::new(first);
+        group.fill(&mut waiting, Synchronous::Full);
+        commit(&mut writer, &mut journal, &mut group, &mut waiting).await;
+        carried = group.next;
+        writer.probe_if_due().await;
+        if let Err(error) = writer.checkpoint_if_due().await {
+            tracing::warn!(db.path = %writer.path().display(), %error, "checkpoint failed, the write-ahead log keeps growing");
+        }
+    }
+    let path = writer.path().to_owned();
+    if let Err(error) = writer.close().await {
+        tracing::warn!(db.path = %path.display(), %error, "database did not close cleanly");
+    }
+}
+
+/// Operations that share a commit.
+struct Group<J: BatchWriter> {
+    ops: Vec<J::Op>,
+    bytes: usize,
+    /// Operation that could not join. It begins the next group.
+    next: Option<J::Op>,
+}
+
+impl<J: BatchWriter> Group<J> {
+    fn new(first: J::Op) -> Self {
+        Self {
+            bytes: J::bytes(&first),
+            ops: vec![first],
+            next: None,
+        }
+    }
+
+    /// Returns the durability that the operations need.
+    fn synchronous(&self) -> Synchronous {
+        self.ops.iter().map(J::synchronous).max().unwrap_or_default()
+    }
+
+    /// Adds waiting operations up to the limits of a group, as long as they need at most this durability.
+    fn fill(&mut self, waiting: &mut mpsc::Receiver<J::Op>, synchronous: Synchronous) {
+        while self.next.is_none() && self.ops.len() < BATCH_OPS_MAX {
+            let Ok(op) = waiting.try_recv() else { return };
+            self.bytes += J::bytes(&op);
+            if self.bytes > BATCH_BYTES_MAX || J::synchronous(&op) > synchronous {
+                self.next = Some(op);
+            } else {
+                self.ops.push(op);
+            }
+        }
+    }
+}
+
+async fn commit<J: BatchWriter>(
+    writer: &mut Writer,
+    journal: &mut J,
+    group: &mut Group<J>,
+    waiting: &mut mpsc::Receiver<J::Op>,
+) {
+    let late = J::JOINS_LATE.then_some(waiting);
+    let committed = transact(writer, journal, group, late).await;
+    let ops = std::mem::take(&mut group.ops);
+    match committed {
+        Ok(()) => journal.committed(ops),
+        Err(error) if ops.len() == 1 || Writer::is_database_fault(&error) => {
+            fail(writer, journal, ops, &error)
+        }
+        Err(error) => {
+            tracing::warn!(db.path = %writer.path().display(), %error, "group of writes failed, retrying one by one");
+            for op in ops {
+                let mut single = Group::<J>::new(op);
+                let committed = transact(writer, journal, &mut single, None).await;
+                match committed {
+                    Ok(()) => journal.committed(single.ops),
+                    Err(error) => fail(writer, journal, single.ops, &error),
+                }
+            }
+        }
+    }
+}
+
+fn fail<J: BatchWriter>(writer: &Writer, journal: &mut J, ops: Vec<J::Op>, error: &sqlx::Error) {
+    tracing::error!(db.path = %writer.path().display(), %error, "write rolled back");
+    for op in ops {
+        journal.failed(op, Error::RolledBack(error.to_string()));
+    }
+}
+
+/// Applies a group in one transaction. Operations from `late` join it.
+async fn transact<J: BatchWriter>(
+    writer: &mut Writer,
+    journal: &mut J,
+    group: &mut Group<J>,
+    mut late: Option<&mut mpsc::Receiver<J::Op>>,
+) -> Result<(), sqlx::Error> {
+    let outcome = async {
+        let synchronous = group.synchronous();
+        let connection = writer.begin_blocking(synchronous).await?;
+        let mut applied = 0;
+        while applied < group.ops.len() {
+            journal.apply(connection, &mut group.ops[applied..]).await?;
+            applied = group.ops.len();
+            if let Some(late) = &mut late {
+                group.fill(late, synchronous);
+            }
+        }
+        journal.finish(connection)?;
+        connection.commit()
+    };
+    let outcome = outcome.await;
+    let outcome = writer.finish_write(outcome).await;
+    if outcome.is_err() {
+        journal.rolled_back();
+    }
+    outcome
+}
+
+/// Input of an operation, a slot for its outcome and a channel for the reply.
+#[derive(Debug)]
+pub struct Request<In, Out> {
+    pub input: In,
+    outcome: Option<Out>,
+    reply_to: oneshot::Sender<Result<Out, Error>>,
+}
+
+impl<In, Out> Request<In, Out> {
+    /// Returns a request and the receiver of its reply.
+    pub fn new(input: In) -> (Self, oneshot::Receiver<Result<Out, Error>>) {
+        let (answer, receiver) = oneshot::channel();
+        let request = Self {
+            input,
+            outcome: None,
+            reply_to: answer,
+        };
+        (request, receiver)
+    }
+
+    /// Stores the outcome. It is sent after the commit.
+    pub fn set(&mut self, outcome: Out) {
+        self.outcome = Some(outcome);
+    }
+
+    /// Sends the outcome. Does nothing if the caller no longer waits.
+    pub fn send_outcome(self) {
+        let outcome = self.outcome.ok_or_else(|| Error::RolledBack("no outcome".into()));
+        let _ = self.reply_to.send(outcome);
+    }
+
+    /// Replies with an error.
+    pub fn fail(self, error: Error) {
+        let _ = self.reply_to.send(Err(error));
+    }
+}
+
+/// Sends an operation to the writer task and waits for the reply. Calls `sent` as soon as the task has the operation.
+/// Dropping the future does not cancel the operation.
+pub async fn submit<Op, In, Out>(
+    writer: &mpsc::Sender<Op>,
+    input: In,
+    wrap: impl FnOnce(Request<In, Out>) -> Op,
+    sent: impl FnOnce(),
+) -> Result<Out, Error> {
+    let (request, reply) = Request::new(input);
+    writer.send(wrap(request)).await.map_err(|_| Error::Closed)?;
+    sent();
+    reply.await.map_err(|_| Error::Closed)?
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::{Db, Migration};
+    use cleave_core::shutdown::Tasks;
+
+    /// An operation that returns the durability of its transaction, and sends another one meanwhile.
+    struct Op {
+        needed: Synchronous,
+        request: Request<(), i64>,
+        follower: Option<Box<Op>>,
+    }
+
+    struct Journal(mpsc::Sender<Op>);
+
+    impl BatchWriter for Journal {
+        type Op = Op;
+        const JOINS_LATE: bool = true;
+
+        fn bytes(_: &Op) -> usize {
+            1
+        }
+
+        fn synchronous(op: &Op) -> Synchronous {
+            op.needed
+        }
+
+        async fn apply(
+            &mut self,
+            connection: &mut BlockingConnection,
+            ops: &mut [Op],
+        ) -> Result<(), sqlx::Error> {
+            for op in ops {
+                let mode: i64 = sqlx::query_scalar("PRAGMA synchronous")
+                    .fetch_one(&mut **connection)
+                    .await?;
+                op.request.set(mode);
+                if let Some(follower) = op.follower.take() {
+                    assert!(self.0.try_send(*follower).is_ok());
+                }
+            }
+            Ok(())
+        }
+
+        fn committed(&mut self, ops: Vec<Op>) {
+            ops.into_iter().for_each(|op| op.request.send_outcome());
+        }
+
+        fn rolled_back(&mut self) {}
+
+        fn failed(&mut self, op: Op, error: Error) {
+            op.request.fail(error);
+        }
+    }
+
+    #[tokio::test]
+    async fn commit_is_as_durable_as_its_operations_need() {
+        use Synchronous::{Full, Normal};
+        let dir = tempfile::tempdir().unwrap();
+        let migration = Migration {
+            version: 1,
+            sql: "CREATE TABLE notes (id INTEGER) STRICT;",
+        };
+        let (db, writer) = Db::open(&dir.path().join("notes.db"), &[migration], Full)
+            .await
+            .unwrap();
+        let (sender, waiting) = mpsc::channel(9);
+        let tasks = Tasks::new();
+        let journal = Journal(sender.clone());
+        tasks.spawn("writer", run(writer, journal, waiting, tasks.token()));
+        // A later operation that needs more begins the next transaction. One that needs less joins.
+        for (first, second, modes) in [
+            (Normal, Full, [1, 2]),
+            (Full, Normal, [2, 2]),
+            (Normal, Normal, [1, 1]),
+        ] {
+            let (request, second_reply) = Request::new(());
+            let follower = Op {
+                needed: second,
+                request,
+                follower: None,
+            };
+            let (request, first_reply) = Request::new(());
+            let op = Op {
+                needed: first,
+                request,
+                follower: Some(Box::new(follower)),
+            };
+            assert!(sender.send(op).await.is_ok());
+            let replies = [first_reply.await, second_reply.await];
+            assert_eq!(replies.map(|reply| reply.unwrap().unwrap()), modes);
+        }
+        db.close().await;
+        tasks.drain(Duration::from_secs(60)).await.unwrap();
+    }
+}

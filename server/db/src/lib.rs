@@ -1,0 +1,442 @@
+//! `Db`: one SQLite file with one writer and a small read-only pool.
+//!
+//! Invariants:
+//! - Files use WAL mode, have permissions 0600 and are migrated to the schema version of this program.
+//! - Files of a newer version or another program, and damaged, locked or read-only files, are refused and never changed.
+//!   The error names the remedy.
+//! - Only the task that owns the [`Writer`] writes and checkpoints. [`group_commit`] is the loop of that task.
+//! - No operation is answered before its commit. A commit waits for the disk if one of its operations needs that.
+//! - A failed operation does not affect others of its group. A full disk, an I/O error or a foreign lock fails only the
+//!   writes of that moment.
+//! - Readers never wait for the writer. [`Health`] reports if writes succeed.
+//!
+//! Not here: statements about the tables of a store. They are in the `store.rs` of each store.
+
+mod blocking;
+pub mod group_commit;
+mod health;
+mod origin;
+#[cfg(feature = "simulated-disk")]
+pub mod simulated_disk;
+mod writer;
+mod writer_thread;
+
+use std::fmt;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use sqlx::sqlite::{
+    SqliteConnectOptions, SqliteConnection, SqlitePool, SqlitePoolOptions, SqliteSynchronous,
+};
+use sqlx::{AssertSqlSafe, Connection};
+use tokio_util::sync::CancellationToken;
+
+pub use blocking::{BlockingConnection, Insertion, Value};
+use health::DatabaseFault;
+pub use health::Health;
+pub use writer::Writer;
+pub use writer_thread::run_on_own_thread;
+
+/// Time that a statement waits for the lock of another process before it fails.
+pub const BUSY_TIMEOUT: Duration = Duration::from_secs(5);
+/// Maximum number of read connections: one for a page and one for an event stream.
+const READERS_MAX: u32 = 2;
+/// Time that a reader waits for a free connection.
+const READER_TIMEOUT: Duration = Duration::from_secs(5);
+/// Rows that a statement can be ahead of its reader. Each time it has to wait costs two thread switches.
+const ROW_BUFFER_SIZE: usize = 1_024;
+/// Size of the write-ahead log that triggers a checkpoint: some thousand messages.
+const WAL_BYTES_MAX: u64 = 4 << 20;
+/// Further growth of the log after which a checkpoint that was blocked by a reader is retried.
+const WAL_RETRY_BYTES: u64 = 1 << 20;
+/// Maximum size of a file that is checked for damage before it is used, which takes some hundredths of a second. Larger
+/// files are checked in the background ([`Db::check_integrity`]).
+const INTEGRITY_CHECK_ON_OPEN_BYTES_MAX: u64 = 64 << 20;
+/// Minimum SQLite version. Before 3.51.3, two connections could corrupt a file while one of them made a checkpoint.
+const SQLITE_VERSION_MIN: (u32, u32, u32) = (3, 51, 3);
+
+/// One schema migration. It is never edited after it has been merged.
+#[derive(Debug, Clone, Copy)]
+pub struct Migration {
+    /// Version in the form `YYYYMMDDNN`, as in the file name. It becomes the `user_version` of the database.
+    pub version: i32,
+    pub sql: &'static str,
+}
+
+/// Durability of a committed transaction. Ordered from weak to strong.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Synchronous {
+    /// Survives the sudden end of the process.
+    #[default]
+    Normal,
+    /// Also survives a power failure: each commit waits for the disk.
+    Full,
+}
+
+/// Error of opening or using a database.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// The file was written by a later version of this program.
+    #[error(
+        "open `{path}`: it was written by a newer version of Cleave (its schema is {found}, this one knows {known}); \
+         use that version or choose another data directory"
+    )]
+    Newer {
+        path: PathBuf,
+        /// Schema version of the file.
+        found: i32,
+        /// Newest schema version that this program knows.
+        known: i32,
+    },
+    /// The process has no write permission.
+    #[error("open `{path}`: not writable; check the owner and the permissions of the file and its directory")]
+    NotWritable {
+        path: PathBuf,
+        #[source]
+        source: Box<dyn std::error::Error + Send + Sync>,
+    },
+    /// Another process holds the lock.
+    #[error("open `{path}`: locked by another process; stop it or choose another data directory")]
+    Locked {
+        path: PathBuf,
+        #[source]
+        source: sqlx::Error,
+    },
+    /// The file is not an SQLite database.
+    #[error("open `{path}`: not a database, or a damaged one; move it away or choose another data directory")]
+    NotADatabase {
+        path: PathBuf,
+        #[source]
+        source: sqlx::Error,
+    },
+    /// The database belongs to another program or another store.
+    #[error(
+        "open `{path}`: it belongs to another program or another store (tables: {tables}) and was left as it is; \
+         move it away or choose another data directory"
+    )]
+    Foreign {
+        path: PathBuf,
+        /// Names of some of its tables.
+        tables: String,
+    },
+    /// The file has damaged pages.
+    #[error(
+        "use `{path}`: it is damaged: {reason}; restore it from a copy, or move it away to begin with an empty one"
+    )]
+    Damaged {
+        path: PathBuf,
+        /// Result of the integrity check.
+        reason: String,
+    },
+    /// The linked SQLite version can corrupt files.
+    #[error("open `{path}`: SQLite {found} is linked, 3.51.3 or later is needed; build with the bundled one")]
+    OldSqlite {
+        path: PathBuf,
+        /// Version of the linked SQLite.
+        found: String,
+    },
+    /// Any other SQLite error.
+    #[error("use `{path}`: {source}")]
+    Sqlite { path: PathBuf, source: sqlx::Error },
+    /// Any other I/O error.
+    #[error("open `{path}`: {source}")]
+    Io { path: PathBuf, source: io::Error },
+    /// The writer task has ended.
+    #[error("write: the store is closed")]
+    Closed,
+    /// The batch was rolled back.
+    #[error("write: {0}")]
+    RolledBack(String),
+}
+
+impl Error {
+    /// Converts the error of a statement and adds the path of the file.
+    fn from_statement(path: &Path, source: sqlx::Error) -> Self {
+        let path = path.to_owned();
+        match DatabaseFault::from_error(&source) {
+            Some(fault @ DatabaseFault::Damaged) => Self::Damaged {
+                path,
+                reason: fault.explain(&source),
+            },
+            _ => Self::Sqlite { path, source },
+        }
+    }
+}
+
+/// An open database for readers. Cloning is cheap.
+#[derive(Clone)]
+pub struct Db {
+    path: PathBuf,
+    readers: SqlitePool,
+    health: Health,
+}
+
+impl Db {
+    /// Opens the file, creates it if it is missing and applies new `migrations`, which must be sorted by version.
+    pub async fn open(
+        path: &Path,
+        migrations: &[Migration],
+        synchronous: Synchronous,
+    ) -> Result<(Self, Writer), Error> {
+        ignore_file_size_signal(path);
+        create_private(path)?;
+        #[cfg(feature = "simulated-disk")]
+        let synchronous = simulated_disk::synchronous(path, synchronous);
+        let options = SqliteConnectOptions::new()
+            .filename(path)
+            .busy_timeout(BUSY_TIMEOUT)
+            .foreign_keys(true)
+            .synchronous(match synchronous {
+                Synchronous::Normal => SqliteSynchronous::Normal,
+                Synchronous::Full => SqliteSynchronous::Full,
+            })
+            .pragma("temp_store", "MEMORY")
+            .row_buffer_size(ROW_BUFFER_SIZE);
+        #[cfg(feature = "simulated-disk")]
+        let options = simulated_disk::connect_options(path, options);
+        let writing = options
+            .clone()
+            // The writer makes checkpoints between batches, so that no commit waits for one.
+            .pragma("wal_autocheckpoint", "0")
+            .pragma("journal_size_limit", WAL_BYTES_MAX.to_string());
+        let mut connection = BlockingConnection::connect(&writing)
+            .await
+            .map_err(|source| classify(path, source))?;
+        let schema = match prepare(path, &mut connection, migrations).await {
+            Ok(schema) => schema,
+            Err(error) => {
+                // Closed explicitly: a dropped connection is closed by its own thread, and the process may end before
+                // that.
+                let _ = connection.close().await;
+                return Err(error);
+            }
+        };
+        let readers = SqlitePoolOptions::new()
+            .max_connections(READERS_MAX)
+            .acquire_timeout(READER_TIMEOUT)
+            .test_before_acquire(false)
+            .idle_timeout(None)
+            .max_lifetime(None)
+            .connect_lazy_with(options.read_only(true));
+        let db = Self {
+            path: path.to_owned(),
+            readers,
+            health: Health::default(),
+        };
+        let options = (writing, synchronous);
+        let writer = Writer::new(path, options, connection, schema, db.health.clone());
+        Ok((db, writer))
+    }
+
+    /// Returns the read-only pool.
+    pub fn readers(&self) -> &SqlitePool {
+        &self.readers
+    }
+
+    /// Returns a handle with a read-only pool of its own, so that its readers do not wait for others.
+    #[must_use]
+    pub fn with_own_readers(&self) -> Self {
+        let options = self.readers.connect_options();
+        Self {
+            readers: self
+                .readers
+                .options()
+                .clone()
+                .connect_lazy_with((*options).clone()),
+            ..self.clone()
+        }
+    }
+
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Converts the error of a statement and adds the path of the file.
+    pub fn error(&self, source: sqlx::Error) -> Error {
+        let error = Error::from_statement(&self.path, source);
+        if let Error::Damaged { reason, .. } = &error {
+            self.record_damage(reason);
+        }
+        error
+    }
+
+    /// Returns the write health of the database.
+    pub fn health(&self) -> &Health {
+        &self.health
+    }
+
+    /// Checks a file that was too large for the check on open. Uses its own connection.
+    pub async fn check_integrity(self, cancelled: CancellationToken) {
+        if file_len(&self.path) <= INTEGRITY_CHECK_ON_OPEN_BYTES_MAX {
+            return;
+        }
+        let looked = async {
+            let options = SqliteConnectOptions::new().filename(&self.path).read_only(true);
+            let mut connection = SqliteConnection::connect_with(&options).await?;
+            let damage = origin::integrity_error(&mut connection).await;
+            connection.close().await?;
+            damage
+        };
+        match cancelled.run_until_cancelled(looked).await {
+            Some(Ok(Some(reason))) => self.record_damage(&reason),
+            Some(Err(error)) => {
+                tracing::warn!(db.path = %self.path.display(), %error, "integrity check could not run");
+            }
+            Some(Ok(None)) | None => {}
+        }
+    }
+
+    fn record_damage(&self, reason: &str) {
+        if self.health.record_damage(reason.to_owned()) {
+            let path = self.path.display();
+            tracing::error!(
+                db.path = %path,
+                "`{path}` is damaged: {reason}; stop Cleave and restore it from a copy, or move it away"
+            );
+        }
+    }
+
+    /// Closes the readers. Call it before the writer ends, so that the writer can remove the write-ahead log.
+    pub async fn close(&self) {
+        self.readers.close().await;
+    }
+}
+
+impl fmt::Debug for Db {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Db").field(&self.path).finish()
+    }
+}
+
+fn wal_path(path: &Path) -> PathBuf {
+    let mut wal = path.as_os_str().to_owned();
+    wal.push("-wal");
+    PathBuf::from(wal)
+}
+
+fn file_len(path: &Path) -> u64 {
+    std::fs::metadata(path).map_or(0, |metadata| metadata.len())
+}
+
+/// Ignores `SIGXFSZ`. A write beyond the file size limit (`ulimit -f`) then fails as on a full disk; otherwise the
+/// signal ends the process.
+fn ignore_file_size_signal(path: &Path) {
+    use tokio::signal::unix::{SignalKind, signal};
+    // The signal handler stays installed when the listener is dropped.
+    if let Err(error) = signal(SignalKind::from_raw(libc::SIGXFSZ)) {
+        tracing::debug!(db.path = %path.display(), %error, "installing the SIGXFSZ handler failed");
+    }
+}
+
+/// Creates the file with its final permissions. SQLite copies them to the write-ahead log.
+fn create_private(path: &Path) -> Result<(), Error> {
+    let mut options = std::fs::OpenOptions::new();
+    options.read(true).write(true).create(true).truncate(false);
+    #[cfg(unix)]
+    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+    match options.open(path) {
+        Ok(_) => Ok(()),
+        Err(source) => Err(match source.kind() {
+            io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem => Error::NotWritable {
+                path: path.to_owned(),
+                source: source.into(),
+            },
+            _ => Error::Io {
+                path: path.to_owned(),
+                source,
+            },
+        }),
+    }
+}
+
+/// Maps the faults of an opened file to the errors that have their own remedy.
+fn classify(path: &Path, source: sqlx::Error) -> Error {
+    let path = path.to_owned();
+    match DatabaseFault::from_error(&source) {
+        Some(DatabaseFault::Locked) => Error::Locked { path, source },
+        Some(DatabaseFault::ReadOnly | DatabaseFault::Missing) => Error::NotWritable {
+            path,
+            source: source.into(),
+        },
+        Some(DatabaseFault::Damaged) => Error::NotADatabase { path, source },
+        _ => Error::Sqlite { path, source },
+    }
+}
+
+/// Checks and migrates a new or existing file. Returns its schema version.
+async fn prepare(
+    path: &Path,
+    connection: &mut SqliteConnection,
+    migrations: &[Migration],
+) -> Result<i32, Error> {
+    let fault = |source| classify(path, source);
+    check_sqlite(path, connection).await?;
+    let found = origin::check_origin(path, connection, migrations).await?;
+    if found > 0
+        && file_len(path) <= INTEGRITY_CHECK_ON_OPEN_BYTES_MAX
+        && let Some(reason) = origin::integrity_error(connection).await.map_err(fault)?
+    {
+        let path = path.to_owned();
+        return Err(Error::Damaged { path, reason });
+    }
+    sqlx::raw_sql("PRAGMA journal_mode = WAL")
+        .execute(&mut *connection)
+        .await
+        .map_err(fault)?;
+    migrate(path, connection, migrations, found).await
+}
+
+async fn user_version(connection: &mut SqliteConnection) -> Result<i32, sqlx::Error> {
+    sqlx::query_scalar("PRAGMA user_version")
+        .fetch_one(connection)
+        .await
+}
+
+async fn check_sqlite(path: &Path, connection: &mut SqliteConnection) -> Result<(), Error> {
+    let found: String = sqlx::query_scalar("SELECT sqlite_version()")
+        .fetch_one(connection)
+        .await
+        .map_err(|source| classify(path, source))?;
+    if parse_version(&found) >= Some(SQLITE_VERSION_MIN) {
+        Ok(())
+    } else {
+        let path = path.to_owned();
+        Err(Error::OldSqlite { path, found })
+    }
+}
+
+fn parse_version(text: &str) -> Option<(u32, u32, u32)> {
+    let mut parts = text.split('.').map(str::parse);
+    match (parts.next()?, parts.next()?, parts.next()?) {
+        (Ok(major), Ok(minor), Ok(patch)) => Some((major, minor, patch)),
+        _ => None,
+    }
+}
+
+/// Applies the missing migrations, each in one transaction with its version. Returns the newest version.
+async fn migrate(
+    path: &Path,
+    connection: &mut SqliteConnection,
+    migrations: &[Migration],
+    found: i32,
+) -> Result<i32, Error> {
+    let fault = |source| classify(path, source);
+    for migration in migrations.iter().filter(|migration| migration.version > found) {
+        let mut transaction = connection.begin_with("BEGIN IMMEDIATE").await.map_err(fault)?;
+        sqlx::raw_sql(migration.sql)
+            .execute(&mut *transaction)
+            .await
+            .map_err(fault)?;
+        let version = format!("PRAGMA user_version = {}", migration.version);
+        sqlx::raw_sql(AssertSqlSafe(version))
+            .execute(&mut *transaction)
+            .await
+            .map_err(fault)?;
+        transaction.commit().await.map_err(fault)?;
+    }
+    Ok(migrations.last().map_or(found, |migration| migration.version))
+}
+
+#[cfg(test)]
+pub(crate) mod tests;

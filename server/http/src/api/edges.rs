@@ -1,0 +1,24 @@
+//! `edges`: call metrics of all edges, with the depth of their queues. `edges/delivery`: direct or queued calls.
+
+use axum::Json;
+use axum::extract::State;
+use http::StatusCode;
+use protocol::api::Page;
+use protocol::api::edges::{DeliveryChange, Edge};
+
+use super::extract::JsonBody;
+use super::{AppState, single_page};
+use crate::edge_list::edge_list;
+use crate::error::Failure;
+
+pub(super) async fn list(State(shared): State<AppState>) -> Result<Json<Page<Edge>>, Failure> {
+    Ok(single_page(edge_list(&shared.context).await?))
+}
+
+pub(super) async fn set_delivery(
+    State(shared): State<AppState>,
+    JsonBody(DeliveryChange { edge, via }): JsonBody<DeliveryChange>,
+) -> Result<StatusCode, Failure> {
+    shared.context.home.set_delivery(&edge, via)?;
+    Ok(StatusCode::NO_CONTENT)
+}

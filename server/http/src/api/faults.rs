@@ -1,0 +1,126 @@
+//! `faults`, `faults/{name}`, `faults/{name}/kill`: faults that are injected into handlers and their calls.
+//!
+//! With `?from=CALLER`, a fault concerns only the calls from one handler to another.
+
+use std::collections::BTreeSet;
+
+use axum::Json;
+use axum::extract::State;
+use http::StatusCode;
+use protocol::HandlerName;
+use protocol::api::Page;
+use protocol::api::faults::{Fault, HandlerFault};
+use serde::Deserialize;
+
+use super::extract::{EmptyBody, JsonBody, PathParam, QueryParams};
+use super::handlers::handler_not_found;
+use super::{AppState, single_page};
+use crate::error::Failure;
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct CallerParam {
+    /// The only caller whose calls are affected.
+    from: Option<HandlerName>,
+}
+
+/// Selects faults of a handler. By default all are selected, also those of its calls from one caller.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct FaultSelection {
+    /// Only the fault of the calls from this handler.
+    from: Option<HandlerName>,
+    /// Only the fault that concerns all callers.
+    #[serde(default)]
+    own: bool,
+}
+
+pub(super) async fn list(State(shared): State<AppState>) -> Json<Page<HandlerFault>> {
+    single_page(shared.context.home.faults())
+}
+
+pub(super) async fn put(
+    State(shared): State<AppState>,
+    PathParam(handler): PathParam<HandlerName>,
+    QueryParams(CallerParam { from: caller }): QueryParams<CallerParam>,
+    JsonBody(fault): JsonBody<Fault>,
+) -> Result<Json<HandlerFault>, Failure> {
+    let fault = HandlerFault {
+        handler,
+        caller,
+        fault,
+    };
+    inject(&shared, vec![fault.clone()]).await?;
+    Ok(Json(fault))
+}
+
+/// Injects several faults at once, in the format of `list`.
+pub(super) async fn post(
+    State(shared): State<AppState>,
+    JsonBody(faults): JsonBody<Page<HandlerFault>>,
+) -> Result<Json<Page<HandlerFault>>, Failure> {
+    inject(&shared, faults.items.clone()).await?;
+    Ok(single_page(faults.items))
+}
+
+async fn inject(shared: &AppState, faults: Vec<HandlerFault>) -> Result<(), Failure> {
+    let home = &shared.context.home;
+    let handlers = home.handlers().into_iter().map(|handler| handler.name);
+    let handlers: BTreeSet<HandlerName> = handlers.collect();
+    for fault in &faults {
+        fault
+            .check()
+            .map_err(|reason| Failure::invalid(format!("{}: {reason}", fault.target())))?;
+        // The platform also calls handlers, in the names `ingress`, `cli` and `queue`.
+        let caller = fault.caller.iter().filter(|caller| !caller.is_reserved());
+        let mut named = std::iter::once(&fault.handler).chain(caller);
+        if let Some(unknown) = named.find(|name| !handlers.contains(*name)) {
+            return Err(handler_not_found(unknown));
+        }
+    }
+    home.set_faults(faults).await;
+    Ok(())
+}
+
+pub(super) async fn delete(
+    State(shared): State<AppState>,
+    PathParam(handler): PathParam<HandlerName>,
+    QueryParams(FaultSelection { from, own }): QueryParams<FaultSelection>,
+) -> Result<StatusCode, Failure> {
+    let of = match &from {
+        None => format!("`{handler}` has"),
+        Some(caller) => format!("the calls from `{caller}` to `{handler}` have"),
+    };
+    let selected = move |fault: &HandlerFault| {
+        let is_selected = match &from {
+            None => !own || fault.caller.is_none(),
+            caller => fault.caller == *caller,
+        };
+        is_selected && fault.handler == handler
+    };
+    match shared.context.home.clear_faults(Box::new(selected)).await {
+        0 => Err(Failure::not_found(format!(
+            "{of} no injected fault; see `cleave fault ls`"
+        ))),
+        _ => Ok(StatusCode::NO_CONTENT),
+    }
+}
+
+pub(super) async fn clear(State(shared): State<AppState>) -> StatusCode {
+    let all = Box::new(|_: &HandlerFault| true);
+    shared.context.home.clear_faults(all).await;
+    StatusCode::NO_CONTENT
+}
+
+pub(super) async fn kill(
+    State(shared): State<AppState>,
+    PathParam(handler): PathParam<HandlerName>,
+    JsonBody(EmptyBody {}): JsonBody<EmptyBody>,
+) -> Result<StatusCode, Failure> {
+    match shared.context.home.kill_handler(handler.clone()).await {
+        true => Ok(StatusCode::NO_CONTENT),
+        false => Err(Failure::not_found(format!(
+            "`{handler}` is not running; see `cleave ls handlers`"
+        ))),
+    }
+}

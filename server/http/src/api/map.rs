@@ -1,0 +1,147 @@
+//! `map` and `edges/history`: the map's layout, now or at a time in the last hour, and the history of that hour.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::State;
+use protocol::api::handlers::Handler;
+use protocol::api::history::{History, HistoryQuery};
+use protocol::api::map::{HandlerBox, MapLayout, MapQuery, Rect};
+use protocol::{HandlerName, NodeName};
+
+use super::AppState;
+use super::extract::QueryParams;
+use crate::Context;
+use crate::blocking::run_blocking;
+use crate::error::Failure;
+use crate::map::{LayoutInput, PlacedHandler};
+
+/// Allowed widths in pixels, from a phone to a video wall.
+const WIDTHS: std::ops::RangeInclusive<u32> = 200..=8_000;
+const MINUTES_MAX: u32 = 60;
+
+pub(super) async fn show(
+    State(shared): State<AppState>,
+    QueryParams(query): QueryParams<MapQuery>,
+) -> Result<Json<Arc<MapLayout>>, Failure> {
+    if !WIDTHS.contains(&query.width) {
+        let (min, max) = (WIDTHS.start(), WIDTHS.end());
+        return Err(Failure::invalid(format!(
+            "`width` is {}; write a number of pixels from {min} to {max}",
+            query.width
+        )));
+    }
+    let hidden = parse_names(query.hidden.as_deref().unwrap_or_default())?;
+    let handlers = shared.context.home.handlers();
+    let (hidden, shown): (Vec<_>, Vec<_>) = placed_handlers(&shared.context, &query, &handlers)
+        .into_iter()
+        .partition(|place| hidden.contains(&place.handler));
+    let input = layout_input(&shared.context, &handlers, shown, query.width);
+    let layouts = Arc::clone(&shared.layouts);
+    run_blocking(move || add_hidden(layouts.get_or_compute(input), hidden))
+        .await
+        .map(Json)
+}
+
+fn parse_names(list: &str) -> Result<BTreeSet<HandlerName>, Failure> {
+    let names = list.split(',').filter(|name| !name.is_empty());
+    names
+        .map(|name| HandlerName::parse(name).map_err(|error| Failure::invalid(error.to_string())))
+        .collect()
+}
+
+/// Adds handlers without boxes. Whoever moves a handler has to know all those of a node.
+fn add_hidden(layout: Arc<MapLayout>, hidden: Vec<PlacedHandler>) -> Arc<MapLayout> {
+    if hidden.is_empty() {
+        return layout;
+    }
+    let mut layout = Arc::unwrap_or_clone(layout);
+    layout.handlers.extend(hidden.into_iter().map(|place| HandlerBox {
+        name: place.handler,
+        node: place.node,
+        rect: Rect::default(),
+    }));
+    layout.handlers.sort_by(|a, b| a.name.cmp(&b.name));
+    Arc::new(layout)
+}
+
+pub(super) async fn history(
+    State(shared): State<AppState>,
+    QueryParams(query): QueryParams<HistoryQuery>,
+) -> Result<Json<History>, Failure> {
+    let minutes = query.minutes.unwrap_or(MINUTES_MAX);
+    if !(1..=MINUTES_MAX).contains(&minutes) {
+        return Err(Failure::invalid(format!(
+            "`minutes` is {minutes}; write a number from 1 to {MINUTES_MAX}"
+        )));
+    }
+    Ok(Json(shared.context.edges.recent_history(minutes)))
+}
+
+/// Returns the handlers with their nodes, sorted by name. The node is that of the placement, or else the one that serves
+/// the handler.
+fn placed_handlers(context: &Context, query: &MapQuery, handlers: &[Handler]) -> Vec<PlacedHandler> {
+    let past = query.at_unix_ms.and_then(|at| context.edges.placement_at(at));
+    let now = context.placement.status();
+    let mut places: Vec<PlacedHandler> = handlers
+        .iter()
+        .map(|handler| {
+            let placed = match &past {
+                Some(past) => past.handlers.get(&handler.name).cloned(),
+                None => now
+                    .handlers
+                    .get(&handler.name)
+                    .and_then(|place| place.node.clone()),
+            };
+            PlacedHandler {
+                node: placed
+                    .or_else(|| handler.nodes.first().cloned())
+                    .unwrap_or_else(unplaced),
+                handler: handler.name.clone(),
+                is_entry: false,
+            }
+        })
+        .collect();
+    places.sort_by(|a, b| a.handler.cmp(&b.handler));
+    places.dedup_by(|a, b| a.handler == b.handler);
+    places
+}
+
+/// Adds the edges between the placed handlers, which must be sorted by name. Imports are edges before the first call.
+fn layout_input(
+    context: &Context,
+    handlers: &[Handler],
+    mut places: Vec<PlacedHandler>,
+    width: u32,
+) -> LayoutInput {
+    let edges = context.edges.snapshot();
+    let from_ingress = edges.iter().filter(|edge| edge.caller == HandlerName::ingress());
+    let entries: BTreeSet<&HandlerName> = from_ingress.map(|edge| &edge.callee).collect();
+    for place in &mut places {
+        place.is_entry = entries.contains(&place.handler);
+    }
+    let at = |name: &HandlerName| places.binary_search_by(|place| place.handler.cmp(name)).ok();
+    let mut calls: BTreeMap<(usize, usize), u64> = BTreeMap::new();
+    let mut add = |caller: &HandlerName, callee: &HandlerName, count: u64| {
+        if let (Some(from), Some(to)) = (at(caller), at(callee))
+            && from != to
+        {
+            *calls.entry((from, to)).or_default() += count;
+        }
+    };
+    for edge in &edges {
+        add(&edge.caller, &edge.callee, edge.calls);
+    }
+    for handler in handlers {
+        for callee in handler.providers() {
+            add(&handler.name, callee, 0);
+        }
+    }
+    LayoutInput::new(places, &calls, width)
+}
+
+/// Returns the pseudo node for handlers that no node serves: rejected ones, or those with missing imports.
+fn unplaced() -> NodeName {
+    NodeName::parse("nowhere").expect("a word of letters is a node name")
+}

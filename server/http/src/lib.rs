@@ -1,0 +1,296 @@
+//! The HTTP listeners: the ingress, which turns requests into calls, and the UI with its API (`api`, `events`,
+//! `assets`) and the interfaces for other tools.
+//!
+//! Invariants:
+//! - Every request has a limit in size and time. Only `error` chooses the status of a failure.
+//! - Requests to the UI's port come from this machine or from a user (`access_guard`), and from Cleave's own pages or
+//!   from programs (`request_guard`). Only the ingress and health checks are open to everyone.
+//! - On shutdown, requests in progress finish within a time limit, and event streams end at once.
+//! - [`https`]: unusable files never replace a certificate that works.
+//! - [`load_tests`]: one test runs at a time, and its target is always this node's ingress.
+//!
+//! [`Context`] has the stores and the router. For everything else the listeners ask [`HomeApi`], which the node
+//! implements.
+
+mod access_guard;
+mod api;
+mod assets;
+mod blocking;
+mod body;
+#[cfg(test)]
+mod compat_tests;
+mod connections;
+mod edge_list;
+mod error;
+mod events;
+mod forwarded;
+#[cfg(test)]
+mod heatmap_tests;
+pub mod https;
+mod ingress;
+mod ip_network;
+mod jaeger;
+mod listener;
+pub mod load_tests;
+mod login;
+mod map;
+mod metrics;
+mod otlp;
+mod request_guard;
+mod route_roles;
+mod state;
+#[cfg(test)]
+mod streaming_tests;
+mod tempo;
+#[cfg(test)]
+mod test_harness;
+#[cfg(test)]
+mod tests;
+#[cfg(test)]
+mod tls_tests;
+mod trace_search;
+mod work_streams;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+pub use ingress::{IngressRoutes, RoutePattern};
+pub use ip_network::IpNetwork;
+pub use listener::Listener;
+pub use otlp::{OtlpReceiver, serve_otlp};
+
+use bytes::Bytes;
+use cleave_core::dispatch::boxed_in_place;
+use cleave_core::rejection::Rejection;
+use cleave_core::shutdown::Tasks;
+use cleave_core::telemetry::{Recorder, Sampler};
+use cleave_core::wit_type::FunctionType;
+use cleave_placement::PlacementController;
+use cleave_placement::cluster;
+use cleave_placement::cluster::access::Access;
+use cleave_router::Router;
+use cleave_router::edges::Edges;
+use cleave_storage::queue::{Consumers, Queues};
+use cleave_traces::Traces;
+use cleave_traces::logs::Logs;
+use cleave_traces::otlp::SpanConverter;
+use futures_util::future::{BoxFuture, join_all};
+use hyper::body::Incoming;
+use hyper_util::service::TowerToHyperService;
+use protocol::api::doctor::TestedConnection;
+use protocol::api::edges::Delivery;
+use protocol::api::event_log::{EventLogQuery, LifecycleEvent};
+use protocol::api::faults::HandlerFault;
+use protocol::api::handlers::{Handler, HandlerAction, HandlerDetail};
+use protocol::api::machines::{CreatedMachineToken, Machine, MachineToken, NewMachineToken};
+use protocol::api::nodes::{Node, UsageHistory};
+use protocol::api::{Page, Status};
+use protocol::control::RejectionCounters;
+use protocol::{EdgeName, FunctionPath, HandlerName, InterfaceName, MachineName, NodeName};
+use tokio::net::TcpListener;
+use tokio::sync::watch;
+
+use crate::load_tests::LoadTests;
+
+use access_guard::AccessGuard;
+use connections::{ClientKind, Peer};
+
+/// Shared state of the listeners.
+pub struct Context {
+    /// Dispatches the calls of requests.
+    pub router: Arc<Router>,
+    /// Records the spans of requests.
+    pub recorder: Arc<Recorder>,
+    /// Decides which requests are traced.
+    pub sampler: Arc<Sampler>,
+    /// The trace store.
+    pub traces: Traces,
+    /// Load tests of this node.
+    pub load_tests: LoadTests,
+    /// The log store.
+    pub logs: Logs,
+    /// Metrics of all edges.
+    pub edges: Arc<Edges>,
+    /// The placement.
+    pub placement: PlacementController,
+    /// The queues.
+    pub queues: Queues,
+    /// The consumers of the queues.
+    pub consumers: Consumers,
+    /// Handlers and nodes.
+    pub home: Arc<dyn HomeApi>,
+    /// The machines of the cluster, if there is one.
+    pub machines: Option<Arc<dyn MachineApi>>,
+    /// Users on other machines. `None` if only programs on this machine can reach the UI.
+    pub access: Option<Arc<Access>>,
+    /// Converts imported spans.
+    pub intake: Arc<SpanConverter>,
+    /// Handlers of the ingress.
+    pub ingress_routes: IngressRoutes,
+    /// Longest time without progress of a request to the ingress.
+    pub ingress_timeout: Duration,
+    /// Maximum size of a request body at the ingress.
+    pub ingress_body_bytes_max: u64,
+}
+
+/// A function that the API can call.
+#[derive(Debug, Clone)]
+pub struct CallableFunction {
+    /// Handler that exports it.
+    pub handler: HandlerName,
+    /// Versioned interface and function name.
+    pub path: Arc<FunctionPath>,
+    /// Type of the function.
+    pub ty: FunctionType,
+}
+
+/// Returns true for the selected faults.
+pub type FaultFilter = Box<dyn Fn(&HandlerFault) -> bool + Send + Sync>;
+
+/// Interface of the home node for the listeners.
+pub trait HomeApi: Send + Sync + 'static {
+    /// Returns all handlers, sorted by name.
+    fn handlers(&self) -> Vec<Handler>;
+
+    /// Returns a handler with its WIT.
+    fn handler(&self, name: &HandlerName) -> Option<HandlerDetail>;
+
+    /// Finds a function. `interface` may lack a version; `handler` restricts the search to one handler.
+    fn function(
+        &self,
+        handler: Option<&HandlerName>,
+        interface: &InterfaceName,
+        function: &str,
+    ) -> Option<CallableFunction>;
+
+    /// Returns all nodes, home first.
+    fn nodes(&self) -> Vec<Node>;
+
+    /// Returns the CPU usage and memory of all nodes over the last minutes.
+    fn node_usage(&self) -> UsageHistory;
+
+    /// Returns the numbers of connections and calls that each node has rejected, home first.
+    fn rejections(&self) -> Vec<(NodeName, RejectionCounters)>;
+
+    /// Kills a child's process, as a crash would. Returns false if none is running.
+    fn kill_node(&self, name: &NodeName) -> bool;
+
+    /// Returns lifecycle events, newest first.
+    fn event_log(&self, query: &EventLogQuery) -> Page<LifecycleEvent>;
+
+    /// Returns the injected faults with their remaining time.
+    fn faults(&self) -> Vec<HandlerFault>;
+
+    /// Injects faults, and waits until all running nodes apply them.
+    fn set_faults(&self, faults: Vec<HandlerFault>) -> BoxFuture<'_, ()>;
+
+    /// Ends the selected faults on all nodes. Returns their number.
+    fn clear_faults(&self, selected: FaultFilter) -> BoxFuture<'_, usize>;
+
+    /// Ends the instances of a handler on all nodes, as a crash would. Returns false if it runs nowhere.
+    fn kill_handler(&self, name: HandlerName) -> BoxFuture<'_, bool>;
+
+    /// Deploys a component and waits until it serves or is rejected.
+    fn put_handler(&self, name: HandlerName, bytes: Bytes) -> BoxFuture<'_, Result<Handler, Rejection>>;
+
+    /// Deletes a handler's file and waits until the handler is removed. Returns false if there is none.
+    fn delete_handler(&self, name: HandlerName) -> BoxFuture<'_, bool>;
+
+    /// Restarts, stops or starts a handler. Returns false if no version of it could serve.
+    fn control_handler(&self, name: &HandlerName, action: HandlerAction) -> Result<bool, Rejection>;
+
+    /// Changes the delivery of an edge until the node restarts.
+    fn set_delivery(&self, edge: &EdgeName, delivery: Delivery) -> Result<(), Rejection>;
+
+    /// Returns a summary of the node.
+    fn status(&self) -> Status;
+
+    /// Returns true if the node can serve calls.
+    fn is_ready(&self) -> bool;
+
+    /// Returns a counter that increases when handlers, nodes or the placement change.
+    fn changes(&self) -> watch::Receiver<u64>;
+}
+
+/// Interface of the cluster for the listeners.
+pub trait MachineApi: Send + Sync + 'static {
+    /// Returns all machines, home's first.
+    fn list(&self) -> Vec<Machine>;
+
+    /// Moves the handlers of a machine to others, or allows new ones. Returns false if there is no such machine.
+    fn set_draining(&self, name: MachineName, draining: bool) -> BoxFuture<'_, Result<bool, cluster::Error>>;
+
+    /// Removes a machine from the cluster. Returns false if there is no such machine.
+    fn remove(&self, name: MachineName) -> BoxFuture<'_, Result<bool, cluster::Error>>;
+
+    /// Returns the tokens with which machines can join.
+    fn tokens(&self) -> Vec<MachineToken>;
+
+    /// Creates a token with which machines can join.
+    fn create_token(
+        &self,
+        new: NewMachineToken,
+    ) -> BoxFuture<'_, Result<CreatedMachineToken, cluster::Error>>;
+
+    /// Revokes such a token. Returns false if there is none with this id.
+    fn revoke_token(&self, id: String) -> BoxFuture<'_, Result<bool, cluster::Error>>;
+
+    /// Tests the connections between all machines.
+    fn test_connections(&self) -> BoxFuture<'_, Vec<TestedConnection>>;
+}
+
+/// Serves the UI and the API until the tasks are cancelled, then finishes requests in progress.
+pub async fn serve_ui(listener: Listener, context: Arc<Context>, tasks: Tasks) {
+    let port = match listener.sockets.first().map(TcpListener::local_addr) {
+        Some(Ok(address)) => address.port(),
+        _ => {
+            tracing::error!("the UI's listener has no address");
+            return;
+        }
+    };
+    let hub = events::Hub::start(Arc::clone(&context), &tasks);
+    let guard = AccessGuard {
+        port,
+        access: context.access.clone(),
+        public_url: context.home.status().ui_url,
+        proxies: Arc::clone(&listener.proxies),
+    };
+    let router = api::router(context, hub, guard);
+    let service = TowerToHyperService::new(router);
+    connections::serve(listener.into_sockets(), service, ClientKind::Operator, tasks).await;
+}
+
+/// Serves the ingress until the tasks are cancelled, then finishes requests in progress. New connections get a 503
+/// response during that time.
+pub async fn serve_ingress(listener: Listener, context: Arc<Context>, tasks: Tasks) {
+    let proxies = Arc::clone(&listener.proxies);
+    let (mut sockets, mut spares) = (Vec::new(), Vec::new());
+    for (socket, protocol) in listener.into_sockets() {
+        let (socket, spare) = ingress::duplicate_listener(socket);
+        sockets.push((socket, protocol.clone()));
+        spares.push((spare, protocol));
+    }
+    let closing = async {
+        tasks.cancelled().await;
+        let refusing = spares
+            .into_iter()
+            .map(|(spare, protocol)| ingress::refuse_connections(spare, protocol, &tasks));
+        join_all(refusing).await;
+    };
+    let body_tasks = tasks.clone();
+    let service = hyper::service::service_fn(move |mut request: http::Request<Incoming>| {
+        let (context, tasks) = (Arc::clone(&context), body_tasks.clone());
+        if let Some(peer) = request.extensions().get::<Peer>().copied() {
+            forwarded::set_headers(request.headers_mut(), peer, &proxies);
+        }
+        // Boxed, because each service around this one would copy it.
+        boxed_in_place(|| async move {
+            Ok::<_, std::convert::Infallible>(ingress::respond(&context, &tasks, request).await)
+        })
+    });
+    let serving = connections::serve(sockets, service, ClientKind::External, tasks.clone());
+    tokio::select! {
+        () = serving => {}
+        () = closing => {}
+    }
+}

@@ -1,0 +1,385 @@
+//! `ApiBackend`: home's state for the HTTP API, collected for each request.
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use cleave_core::rejection::Rejection;
+use cleave_core::telemetry::Sampling;
+use cleave_http::{CallableFunction, FaultFilter, HomeApi};
+use cleave_placement::PlacementController;
+use cleave_router::edges::Edges;
+use cleave_runtime::load_component::check_size;
+use cleave_traces::Traces;
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+use protocol::api::edges::Delivery;
+use protocol::api::event_log::{EventKind, EventLogQuery, LifecycleEvent};
+use protocol::api::faults::HandlerFault;
+use protocol::api::handlers::{Handler, HandlerAction, HandlerDetail, HandlerState};
+use protocol::api::nodes::{Node, NodeState, UsageHistory};
+use protocol::api::{Page, Status};
+use protocol::control::RejectionCounters;
+use protocol::{EdgeName, HandlerName, InterfaceName, NodeName};
+use tokio::sync::watch;
+
+use super::handlers::Handlers;
+use super::local_node::LocalNode;
+use super::nodes::NodeRegistry;
+use super::otlp::OtlpEndpoints;
+use crate::cluster::home::ClusterHome;
+
+/// Timeout for loading, compiling and placing an uploaded handler.
+const DEPLOY_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Shared parts of home that the API reads.
+pub(super) struct ApiBackend {
+    pub(super) data: PathBuf,
+    pub(super) sampling: Sampling,
+    pub(super) edges: Arc<Edges>,
+    pub(super) traces: Traces,
+    pub(super) local_node: Arc<LocalNode>,
+    pub(super) handlers: Arc<Handlers>,
+    pub(super) nodes: Arc<NodeRegistry>,
+    pub(super) placement: PlacementController,
+    pub(super) ui: SocketAddr,
+    pub(super) ingress: SocketAddr,
+    /// URLs for other machines.
+    pub(super) ui_url: Option<String>,
+    pub(super) ingress_url: Option<String>,
+    /// See [`Status::start_id`].
+    pub(super) start_id: String,
+    pub(super) otlp: Arc<OtlpEndpoints>,
+    /// Set if another node can replace this one.
+    pub(super) cluster: Option<Arc<ClusterHome>>,
+    /// True once every handler that existed at startup has been served.
+    pub(super) is_ready: AtomicBool,
+}
+
+impl ApiBackend {
+    /// Adds the nodes and metrics of each handler.
+    fn add_live_stats(&self, mut listed: Vec<Handler>) -> Vec<Handler> {
+        let status = self.placement.status();
+        let edges = self.edges.snapshot();
+        let nodes = self.nodes();
+        let instances: Vec<_> = self
+            .local_node
+            .runtime
+            .instance_stats()
+            .into_iter()
+            .chain(self.nodes.instance_stats())
+            .collect();
+        for handler in &mut listed {
+            let place = status.handlers.get(&handler.name);
+            handler.nodes = place.map(|place| place.nodes.clone()).unwrap_or_default();
+            let own: Vec<&Node> = nodes
+                .iter()
+                .filter(|node| handler.nodes.contains(&node.name))
+                .collect();
+            let is_down = !own.is_empty() && own.iter().all(|node| node.state == NodeState::Down);
+            if is_down && handler.state == HandlerState::Serving {
+                let reasons = own.iter().find_map(|node| node.last_error.clone());
+                let reason = reasons.unwrap_or_else(|| "its node stopped".to_owned());
+                handler.state = HandlerState::Down { reason };
+            }
+            for edge in edges.iter().filter(|edge| edge.callee == handler.name) {
+                handler.stats.calls += edge.calls;
+                handler.stats.errors += edge.errors;
+                handler.stats.rate_per_s += edge.rate_per_s;
+            }
+            for (_, metrics) in instances.iter().filter(|(name, _)| *name == handler.name) {
+                handler.stats.instances_idle += metrics.idle;
+                handler.stats.instances_busy += metrics.busy;
+                handler.stats.instances_created += metrics.created;
+                handler.stats.instances_cold += metrics.cold_starts;
+                let slowest = handler.stats.instance_start_p50_us.max(metrics.start_p50_us);
+                handler.stats.instance_start_p50_us = slowest;
+                handler.stats.instances_ended += metrics.ended;
+                handler.stats.memory_bytes += metrics.memory_bytes;
+                handler.stats.run_ns += metrics.run_ns;
+                handler.stats.run_calls += metrics.run_calls;
+            }
+        }
+        listed
+    }
+
+    /// Replaces the instances of a handler on every node, and the processes of its child nodes. Returns false if it
+    /// serves nowhere.
+    fn restart(&self, name: &HandlerName) -> Result<bool, Rejection> {
+        let status = self.placement.status();
+        let Some(place) = status.handlers.get(name).filter(|place| !place.nodes.is_empty()) else {
+            return Ok(false);
+        };
+        for node in &place.nodes {
+            let outcome = match *node == NodeName::home() {
+                true => self.redeploy(name),
+                false => self
+                    .placement
+                    .drain(node)
+                    .map(|_| ())
+                    .map_err(|error| error.to_string()),
+            };
+            outcome
+                .map_err(|reason| Rejection::new(reason, "try again after the current placement change"))?;
+        }
+        let text = "restarted by a user";
+        self.nodes
+            .event_log
+            .record_handler(name, EventKind::HandlerServes, text);
+        Ok(true)
+    }
+
+    /// Replaces the instances of a handler on the home node. Active calls finish in the old ones.
+    fn redeploy(&self, name: &HandlerName) -> Result<(), String> {
+        let runtime = &self.local_node.runtime;
+        let deployed = runtime.deployed().into_iter().find(|(known, ..)| known == name);
+        let Some((_, artifact, policy)) = deployed else {
+            return Err(format!("`{name}` is being moved"));
+        };
+        runtime
+            .deploy(name, &artifact, policy)
+            .map_err(|error| error.to_string())
+    }
+
+    async fn deploy(&self, name: HandlerName, bytes: Bytes) -> Result<Handler, Rejection> {
+        if name.is_reserved() {
+            return Err(Rejection::new(
+                format!("`{name}` is a reserved name"),
+                "choose another name",
+            ));
+        }
+        check_size(bytes.len() as u64)?;
+        let mut changes = self.handlers.changes();
+        let folder = self.data.join("handlers");
+        let version = self.handlers.upload(&folder, &name, &bytes).await?;
+        let outcome = tokio::time::timeout(DEPLOY_TIMEOUT, async {
+            loop {
+                changes.borrow_and_update();
+                let mut listed = self.handlers().into_iter();
+                let found = listed.find(|handler| handler.name == name && handler.file.is_none());
+                // A rejection with another version belongs to an earlier file. This file was validated already, but it
+                // is still rejected if it cannot replace a version that was deployed in the meantime.
+                match found {
+                    Some(Handler {
+                        refused: Some(refused),
+                        ..
+                    }) if refused.version.as_ref() == Some(&version) => {
+                        return Err(Rejection::new(refused.reason, refused.remedy));
+                    }
+                    Some(handler)
+                        if handler.version == version
+                            && handler.refused.is_none()
+                            && (handler.stopped || is_serving(&handler)) =>
+                    {
+                        return Ok(handler);
+                    }
+                    _ => {}
+                }
+                if changes.changed().await.is_err() {
+                    return Err(Rejection::new(
+                        "the node is shutting down",
+                        "try again after its restart",
+                    ));
+                }
+            }
+        });
+        outcome.await.unwrap_or_else(|_| {
+            Err(Rejection::new(
+                format!("the handler was not ready within {DEPLOY_TIMEOUT:?}"),
+                "check its state with `cleave ls`",
+            ))
+        })
+    }
+}
+
+/// Makes sure that the next home node has the deployed handlers too.
+async fn store_handlers(cluster: Option<&ClusterHome>) -> Result<(), Rejection> {
+    let Some(cluster) = cluster else {
+        return Ok(());
+    };
+    let stored = cluster.files.store(&cluster.lease).await;
+    stored.map_err(|error| {
+        let reason = format!("the handler runs, but the next home node would not have it yet: {error:#}");
+        Rejection::new(reason, "check the database of [store] and try again")
+    })
+}
+
+fn is_serving(handler: &Handler) -> bool {
+    match handler.state {
+        HandlerState::Serving => !handler.nodes.is_empty(),
+        _ => false,
+    }
+}
+
+impl HomeApi for ApiBackend {
+    fn handlers(&self) -> Vec<Handler> {
+        self.add_live_stats(self.handlers.list())
+    }
+
+    fn handler(&self, name: &HandlerName) -> Option<HandlerDetail> {
+        let handler = self
+            .handlers()
+            .into_iter()
+            .find(|handler| handler.name == *name)?;
+        let version = self.handlers.version(name);
+        let accepted = version.map(|version| version.accepted);
+        let (wit, interfaces) = accepted
+            .map(|accepted| (accepted.wit.clone(), accepted.interfaces.clone()))
+            .unwrap_or_default();
+        Some(HandlerDetail {
+            handler,
+            wit,
+            interfaces,
+        })
+    }
+
+    fn function(
+        &self,
+        handler: Option<&HandlerName>,
+        interface: &InterfaceName,
+        function: &str,
+    ) -> Option<CallableFunction> {
+        let candidates = match handler {
+            Some(name) => vec![name.clone()],
+            None => {
+                let routes = self.handlers.resolution().interfaces;
+                let matches = routes
+                    .into_iter()
+                    .filter(|route| interface.covers(&route.interface));
+                matches.flat_map(|route| route.providers).collect()
+            }
+        };
+        candidates.into_iter().find_map(|name| {
+            let version = self.handlers.version(&name)?;
+            let functions = version
+                .artifact()
+                .exports
+                .iter()
+                .flat_map(|interface| &interface.functions);
+            let mut found = functions.filter(|candidate| {
+                interface.covers(&candidate.path.interface) && candidate.path.function.as_ref() == function
+            });
+            found.next().map(|found| CallableFunction {
+                handler: name.clone(),
+                path: Arc::clone(&found.path),
+                ty: found.ty.clone(),
+            })
+        })
+    }
+
+    fn nodes(&self) -> Vec<Node> {
+        let status = self.placement.status();
+        let home = NodeName::home();
+        let of_home = status
+            .handlers
+            .iter()
+            .filter(|(_, place)| place.nodes.contains(&home));
+        self.nodes.list(of_home.map(|(name, _)| name.clone()).collect())
+    }
+
+    fn node_usage(&self) -> UsageHistory {
+        self.nodes.usage()
+    }
+
+    fn rejections(&self) -> Vec<(NodeName, RejectionCounters)> {
+        self.nodes.rejections()
+    }
+
+    fn kill_node(&self, name: &NodeName) -> bool {
+        self.nodes.kill(name)
+    }
+
+    fn event_log(&self, query: &EventLogQuery) -> Page<LifecycleEvent> {
+        self.nodes.event_log.page(query)
+    }
+
+    fn faults(&self) -> Vec<HandlerFault> {
+        self.nodes.faults().list()
+    }
+
+    fn set_faults(&self, faults: Vec<HandlerFault>) -> BoxFuture<'_, ()> {
+        self.nodes.set_faults(faults).boxed()
+    }
+
+    fn clear_faults(&self, selected: FaultFilter) -> BoxFuture<'_, usize> {
+        self.nodes.clear_faults(selected).boxed()
+    }
+
+    fn kill_handler(&self, name: HandlerName) -> BoxFuture<'_, bool> {
+        async move { self.nodes.kill_handler(&name).await }.boxed()
+    }
+
+    fn put_handler(&self, name: HandlerName, bytes: Bytes) -> BoxFuture<'_, Result<Handler, Rejection>> {
+        async move {
+            let deployed = self.deploy(name, bytes).await?;
+            store_handlers(self.cluster.as_deref()).await?;
+            Ok(deployed)
+        }
+        .boxed()
+    }
+
+    fn delete_handler(&self, name: HandlerName) -> BoxFuture<'_, bool> {
+        let path = self.data.join("handlers").join(format!("{name}.wasm"));
+        async move {
+            let mut changes = self.handlers.changes();
+            if std::fs::remove_file(path).is_err() {
+                return false;
+            }
+            let removal = tokio::time::timeout(DEPLOY_TIMEOUT, async {
+                while self.handlers.names().contains(&name) && changes.changed().await.is_ok() {}
+            });
+            removal.await.is_ok()
+        }
+        .boxed()
+    }
+
+    fn control_handler(&self, name: &HandlerName, action: HandlerAction) -> Result<bool, Rejection> {
+        match action {
+            HandlerAction::Restart => self.restart(name),
+            HandlerAction::Stop => Ok(self.handlers.set_stopped(name, true)),
+            HandlerAction::Start => Ok(self.handlers.set_stopped(name, false)),
+        }
+    }
+
+    fn set_delivery(&self, edge: &EdgeName, delivery: Delivery) -> Result<(), Rejection> {
+        self.handlers.set_delivery(edge, delivery)
+    }
+
+    fn status(&self) -> Status {
+        let folder = self.data.join("handlers");
+        // Fails only if the working directory was deleted.
+        let folder = std::path::absolute(&folder).unwrap_or(folder);
+        Status {
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            data: self.data.display().to_string(),
+            handlers_folder: folder.display().to_string(),
+            ui: self.ui.to_string(),
+            ingress: self.ingress.to_string(),
+            ui_url: self.ui_url.clone(),
+            ingress_url: self.ingress_url.clone(),
+            cluster: self.nodes.cluster_address.map(|address| address.to_string()),
+            sampling: self.sampling.to_string(),
+            started_unix_ms: self.nodes.started_unix_ms,
+            start_id: self.start_id.clone(),
+            spans: self.traces.counts(),
+            otlp: self.otlp.status().map(Box::new),
+            store_faults: self.otlp.store_faults(),
+        }
+    }
+
+    fn is_ready(&self) -> bool {
+        // Handlers that are added later do not make the node unready.
+        self.is_ready.load(Ordering::Acquire) || {
+            let is_ready = self.handlers.is_initial_scan_done() && self.placement.is_placed();
+            self.is_ready.fetch_or(is_ready, Ordering::AcqRel);
+            is_ready
+        }
+    }
+
+    fn changes(&self) -> watch::Receiver<u64> {
+        self.handlers.changes()
+    }
+}

@@ -1,0 +1,313 @@
+//! `ClusterConfig`: starts home's runtime, endpoint, node registry and reconciler.
+//!
+//! The modules are home's side of the other machines, and of the nodes that replace home. `agent` is their other side.
+
+pub(crate) mod files;
+pub(crate) mod home;
+pub(crate) mod join;
+pub(crate) mod machine_monitor;
+pub(crate) mod machine_placement;
+pub(crate) mod machines;
+pub(crate) mod sealing_key;
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use anyhow::Context as _;
+use cleave_core::clock::Clock;
+use cleave_core::dispatch::Dispatcher;
+use cleave_core::shutdown::Tasks;
+use cleave_core::telemetry::Recorder;
+use cleave_placement::children::{NodeCommand, ProcessStarter, RestartPolicy};
+use cleave_placement::cluster::{ClusterData, ClusterStore, Document, DocumentStorage, FileStorage};
+use cleave_placement::{ChildEvent, Children, Inventory, PlacementController, Reconciler};
+use cleave_router::Router;
+use cleave_runtime::Runtime;
+use cleave_transport as transport;
+use cleave_transport::{CertificateAuthority, CodecLoopback, ExportEntry, PeerTransport};
+use parking_lot::Mutex;
+use protocol::api::placement::Placement;
+use protocol::control::{Control, NodeRoute, Routes, incarnation};
+use protocol::{FunctionPath, HandlerName, InterfaceName, NodeName, TypeHash, builtin};
+use tokio::sync::mpsc;
+
+use super::access_control::AccessControl;
+use super::cert_rotation;
+use super::event_log::EventLog;
+use super::local_dispatch::{BuiltIns, LocalDispatch};
+use super::local_node::LocalNode;
+use super::nodes::{NodeRegistry, NodeRegistryConfig};
+use crate::config::Config;
+use home::ClusterHome;
+use join::MachineJoins;
+use machines::{MachineRegistry, MachineRegistryConfig};
+
+/// Maximum number of messages from children that wait for home.
+const CONTROL_QUEUE_MAX: usize = 1_024;
+/// Maximum number of connections to nodes on all machines of a cluster.
+pub(super) const CONNECTIONS_MAX: usize = 4_096;
+/// Number of ports for the other nodes of a machine, after the port of home or of the agent.
+const NODE_PORTS: u16 = 64;
+
+/// Messages of other nodes, with their sender.
+type ControlMessages = mpsc::Receiver<(NodeName, Control)>;
+
+/// Input of [`ClusterConfig::start`].
+pub(super) struct ClusterConfig<'a> {
+    pub(super) data: &'a Path,
+    pub(super) config: &'a Config,
+    pub(super) authority: Arc<CertificateAuthority>,
+    /// The document of the cluster, if there are other machines.
+    pub(super) store: Option<ClusterStore>,
+    pub(super) recorder: &'a Arc<Recorder>,
+    pub(super) router: Arc<Router>,
+    pub(super) tasks: &'a Tasks,
+}
+
+/// Home's local node with its child nodes and the placement.
+pub(super) struct Cluster {
+    pub(super) local_node: Arc<LocalNode>,
+    pub(super) nodes: Arc<NodeRegistry>,
+    pub(super) placement: PlacementController,
+    /// Admits other machines, if home has an address for them.
+    pub(super) joins: Option<MachineJoins>,
+    /// The machines that have joined.
+    pub(super) machines: Option<Arc<MachineRegistry>>,
+    pub(super) control_messages: mpsc::Receiver<(NodeName, Control)>,
+    pub(super) child_events: mpsc::Receiver<ChildEvent>,
+}
+
+impl ClusterConfig<'_> {
+    /// Starts the runtime, the endpoint, the node registry and the reconciler.
+    pub(super) fn start(self, built_ins: BuiltIns, placement: Placement) -> anyhow::Result<Cluster> {
+        let clock = self.recorder.clock().clone();
+        let sockets = clean_socket_directory(self.data)?;
+        let (local_node, control_messages) = self.start_local_node(built_ins, &sockets)?;
+        let address = local_node.quic.local_addr();
+        let store = self
+            .store
+            .as_ref()
+            .filter(|_| self.config.cluster.listen.is_some());
+        let joins = store.map(|store| MachineJoins {
+            store: store.clone(),
+            authority: Arc::clone(&self.authority),
+            clock: clock.clone(),
+            address,
+        });
+        let event_log = Arc::new(EventLog::new(clock.clone()));
+        let machines = joins.clone().map(|joins| {
+            joins.start(&local_node.quic, self.tasks);
+            MachineRegistry::start(MachineRegistryConfig {
+                joins,
+                local_node: Arc::clone(&local_node),
+                event_log: Arc::clone(&event_log),
+                lost_after: self.config.cluster.lost_after,
+            })
+        });
+        let (children, child_events) = self.children(machines.clone())?;
+        let (nodes, node_events) = NodeRegistry::new(NodeRegistryConfig {
+            local_node: Arc::clone(&local_node),
+            authority: Arc::clone(&self.authority),
+            children,
+            machines: machines.clone(),
+            event_log,
+            cluster_address: joins.as_ref().map(|joins| joins.address),
+            cache: self.code_cache(),
+            sockets,
+            sampling: self.config.traces.sampling.to_string(),
+            arguments: self.config.traces.arguments,
+            clock: clock.clone(),
+        });
+        let rotation = cert_rotation::run_cert_rotation(Arc::clone(&nodes), clock);
+        let rotation = self.tasks.token().run_until_cancelled_owned(rotation);
+        self.tasks.spawn("certificate rotation", rotation);
+        let home_route = NodeRoute {
+            name: NodeName::home(),
+            address,
+            incarnation: incarnation(self.epoch(), 1),
+        };
+        let defaults = self.config.placement.clone();
+        let (placement, intake) = PlacementController::channel(defaults, placement, Inventory::default());
+        let reconciler = Reconciler::new(Arc::clone(&nodes), home_route, intake, node_events);
+        self.tasks.spawn("reconciler", reconciler.run(self.tasks.token()));
+        Ok(Cluster {
+            local_node,
+            nodes,
+            placement,
+            joins,
+            machines,
+            control_messages,
+            child_events,
+        })
+    }
+
+    /// Returns the supervisor of child nodes on all machines, and the receiver of their events.
+    fn children(
+        &self,
+        machines: Option<Arc<MachineRegistry>>,
+    ) -> anyhow::Result<(Children, mpsc::Receiver<ChildEvent>)> {
+        let (command, policy) = (NodeCommand::current_binary()?, RestartPolicy::default());
+        let clock = self.recorder.clock().clone();
+        let (children, events) = Children::new(command, policy, self.tasks.child(), clock);
+        let children = match machines {
+            Some(machines) => children.with_remote(machines as Arc<dyn ProcessStarter>),
+            None => children,
+        };
+        Ok((children.with_epoch(self.epoch()), events))
+    }
+
+    /// Starts home's own runtime and endpoint. Also returns the receiver of messages from other nodes.
+    fn start_local_node(
+        &self,
+        built_ins: BuiltIns,
+        sockets: &Path,
+    ) -> anyhow::Result<(Arc<LocalNode>, ControlMessages)> {
+        let dispatcher: Dispatcher = Arc::clone(&self.router) as Dispatcher;
+        let runtime = Runtime::new(&self.code_cache(), dispatcher, Arc::clone(self.recorder))?;
+        let runtime = runtime.with_faults(Arc::clone(self.router.faults()));
+        let runtime = Arc::new(match self.config.cluster.listen {
+            Some(_) => runtime.with_component_store(),
+            None => runtime,
+        });
+        runtime.start_maintenance(self.tasks);
+        let local = LocalDispatch::dispatcher(Arc::clone(&runtime), Some(built_ins));
+        let (control, control_messages) = mpsc::channel(CONTROL_QUEUE_MAX);
+        let endpoint = transport::Config {
+            socket_directory: Some(sockets.to_owned()),
+            ..self.endpoint_config()?
+        };
+        let quic = PeerTransport::bind(endpoint, Arc::clone(&local), control, self.tasks.child());
+        let quic = match self.config.cluster.listen {
+            Some(address) => quic.with_context(|| unusable_address(address))?,
+            None => quic?,
+        };
+        let local_node = Arc::new(LocalNode {
+            node: NodeName::home(),
+            runtime,
+            router: Arc::clone(&self.router),
+            quic,
+            codec_loopback: CodecLoopback::wrap(Arc::clone(&local)),
+            local,
+            tasks: self.tasks.child(),
+            built_in_exports: Mutex::new(built_in_exports()),
+            routes: Mutex::default(),
+            access: AccessControl::default(),
+            assigned: Mutex::default(),
+        });
+        local_node.route_built_ins(&Routes::default());
+        Ok((local_node, control_messages))
+    }
+
+    /// Returns the configuration of home's endpoint, which is on loopback if there are no other machines.
+    fn endpoint_config(&self) -> anyhow::Result<transport::Config> {
+        let any_port = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
+        let listen = self.config.cluster.listen;
+        let identity = self.authority.issue(&NodeName::home())?;
+        let incarnation = incarnation(self.epoch(), 1);
+        let config = transport::Config::new(listen.unwrap_or(any_port), identity, incarnation);
+        if listen.is_none() {
+            return Ok(config);
+        }
+        let lost_after = self.config.cluster.lost_after;
+        Ok(transport::Config {
+            connections_max: CONNECTIONS_MAX,
+            // A silent connection ends before its machine counts as lost.
+            idle_timeout: lost_after / 2,
+            keep_alive: lost_after / 8,
+            ..config
+        })
+    }
+
+    /// Returns the epoch of the cluster, or 0 if there are no other machines.
+    fn epoch(&self) -> u32 {
+        self.store.as_ref().map_or(0, |store| store.data().epoch)
+    }
+
+    /// Returns the directory of compiled code.
+    fn code_cache(&self) -> PathBuf {
+        self.data.join("code")
+    }
+}
+
+/// Opens the document of the cluster and begins a new epoch. Returns `None` if home has no address for other machines and
+/// cannot be replaced.
+pub(super) async fn open_cluster_store(
+    data: &Path,
+    config: &Config,
+    clock: &Clock,
+    home: Option<&Arc<ClusterHome>>,
+) -> anyhow::Result<Option<ClusterStore>> {
+    if let Some(home) = home {
+        // The machines of a cluster that had only one home node before.
+        if home.load().await?.is_none()
+            && let Some(former) = cluster_document(data).load().await?
+        {
+            let revision = 1;
+            home.replace(Document { revision, ..former }).await?;
+        }
+        let store = ClusterStore::open(Arc::clone(home) as Arc<dyn DocumentStorage>).await?;
+        // The database has assigned the epoch.
+        let epoch = home.lease.epoch();
+        let begin = |data: &mut ClusterData| {
+            data.epoch = epoch;
+            Ok(())
+        };
+        store.update(begin).await?;
+        return Ok(Some(store));
+    }
+    if config.cluster.listen.is_none() {
+        return Ok(None);
+    }
+    let store = ClusterStore::open(cluster_document(data)).await?;
+    store.begin_epoch(clock.now_ms()).await?;
+    Ok(Some(store))
+}
+
+/// Returns the storage of the document in the data directory.
+pub(super) fn cluster_document(data: &Path) -> Arc<dyn DocumentStorage> {
+    Arc::new(FileStorage::new(&data.join("identity/cluster.json")))
+}
+
+/// Returns the message for an address that home or an agent cannot use for other machines.
+pub(super) fn unusable_address(address: SocketAddr) -> String {
+    format!("cannot use {address} for other machines; choose another address of this machine with --listen")
+}
+
+/// Returns the first and the last port for the nodes of a machine, whose home or agent has this port.
+pub(super) fn node_ports(port: u16) -> (u16, u16) {
+    (port.saturating_add(1), port.saturating_add(NODE_PORTS))
+}
+
+/// Returns the directory for Unix sockets, without the sockets that killed processes left behind. They can be deleted,
+/// because this process holds the lock of the data directory.
+pub(super) fn clean_socket_directory(data: &Path) -> std::io::Result<PathBuf> {
+    let sockets = std::path::absolute(data.join("sockets"))?;
+    let _ = std::fs::remove_dir_all(&sockets);
+    Ok(sockets)
+}
+
+/// Returns the built-in functions that home serves to its children. Their types are fixed, so the type hash is zero.
+pub(super) fn built_in_exports() -> Vec<ExportEntry> {
+    let state = builtin::state::Function::ALL.map(|function| (builtin::state::INTERFACE, function.as_str()));
+    let blobs = builtin::blobs::Function::ALL.map(|function| (builtin::blobs::INTERFACE, function.as_str()));
+    let settings = (builtin::settings::INTERFACE, builtin::settings::LOAD);
+    let queue = builtin::queue::Function::ALL.map(|function| (builtin::queue::INTERFACE, function.as_str()));
+    let export = |handler: HandlerName, (interface, function): (&str, &str)| {
+        let interface = InterfaceName::parse(interface).expect("the constant is an interface name");
+        ExportEntry {
+            handler,
+            function: FunctionPath::new(interface, function),
+            type_hash: TypeHash([0; 16]),
+        }
+    };
+    let state = state
+        .into_iter()
+        .chain(blobs)
+        .chain([settings])
+        .map(|function| export(HandlerName::state(), function));
+    let queue = queue
+        .into_iter()
+        .map(|function| export(HandlerName::queue(), function));
+    state.chain(queue).collect()
+}

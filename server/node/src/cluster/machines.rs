@@ -1,0 +1,267 @@
+//! `MachineRegistry`: the other machines of the cluster, as home sees them.
+//!
+//! Home keeps a connection to the agent of each machine that the cluster document contains. The registry starts
+//! processes there, and gives every machine the components of all handlers. It decides nothing about the placement.
+
+mod api;
+mod certificates;
+mod clock;
+mod components;
+mod link;
+mod probe;
+mod process;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cleave_core::dispatch::Dispatcher;
+use cleave_placement::children::{self, NodeProcess, ProcessStarter};
+use cleave_placement::cluster::{ClusterData, ClusterStore};
+use cleave_transport::CertificateAuthority;
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
+use protocol::api::machines::{Machine, MachineState};
+use protocol::control::{Control, NodeBootstrap};
+use protocol::machine::{MachineReply, MachineRequest};
+use protocol::{MachineName, NodeName};
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+
+use self::components::KnownComponents;
+use self::link::{LinkContext, MachineLink, Timing};
+use self::process::RemoteProcess;
+use super::join::MachineJoins;
+use super::machine_monitor::MachineMonitor;
+use crate::event_log::EventLog;
+use crate::local_node::LocalNode;
+
+/// Input of [`MachineRegistry::start`].
+pub(crate) struct MachineRegistryConfig {
+    pub(crate) joins: MachineJoins,
+    pub(crate) local_node: Arc<LocalNode>,
+    pub(crate) event_log: Arc<EventLog>,
+    /// Longest time until a machine that does not respond counts as lost.
+    pub(crate) lost_after: Duration,
+}
+
+/// Registry of the other machines.
+pub(crate) struct MachineRegistry {
+    store: ClusterStore,
+    authority: Arc<CertificateAuthority>,
+    local_node: Arc<LocalNode>,
+    monitor: MachineMonitor,
+    context: Arc<LinkContext>,
+    members: Mutex<BTreeMap<MachineName, Member>>,
+    components: watch::Sender<KnownComponents>,
+}
+
+/// A machine of the cluster.
+struct Member {
+    link: Arc<MachineLink>,
+    /// Ends the tasks of the link.
+    removed: CancellationToken,
+}
+
+impl fmt::Debug for MachineRegistry {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("MachineRegistry").finish_non_exhaustive()
+    }
+}
+
+impl MachineRegistry {
+    /// Connects to all machines, and follows changes of the cluster document.
+    pub(crate) fn start(config: MachineRegistryConfig) -> Arc<Self> {
+        let MachineJoins {
+            store,
+            authority,
+            clock,
+            ..
+        } = config.joins;
+        let quic = Arc::clone(&config.local_node.quic);
+        let connect =
+            move |agent: &NodeName, address: SocketAddr| quic.client(agent, address, 0) as Dispatcher;
+        let context = LinkContext {
+            connect: Box::new(connect),
+            clock: clock.clone(),
+            epoch: store.data().epoch,
+            timing: Timing::new(config.lost_after),
+            event_log: config.event_log,
+            changes: watch::Sender::new(0),
+        };
+        let registry = Arc::new(Self {
+            store,
+            authority,
+            local_node: config.local_node,
+            monitor: MachineMonitor::new(clock),
+            context: Arc::new(context),
+            members: Mutex::default(),
+            components: watch::Sender::default(),
+        });
+        let tasks = &registry.local_node.tasks;
+        let following = Arc::clone(&registry).follow_members();
+        tasks.spawn(
+            "machine registry",
+            tasks.token().run_until_cancelled_owned(following),
+        );
+        registry
+    }
+
+    /// Returns a counter that increases when a machine joins or changes its state.
+    pub(crate) fn changes(&self) -> watch::Receiver<u64> {
+        self.context.changes.subscribe()
+    }
+
+    /// Returns all machines, home's first.
+    pub(crate) fn list(&self) -> Vec<Machine> {
+        let data = self.store.data();
+        let routes = Arc::clone(&self.local_node.routes.lock());
+        let nodes_on = |machine: Option<&MachineName>| {
+            let names = routes.nodes.iter().map(|node| &node.name);
+            let names = names.filter(|name| name.machine().as_ref() == machine);
+            names.cloned().collect()
+        };
+        let home = Machine {
+            name: MachineName::home(),
+            is_home: true,
+            state: MachineState::Ready,
+            address: Some(self.local_node.quic.local_addr().to_string()),
+            status: Some(self.monitor.status()),
+            clock_offset_ns: 0,
+            clock_error_ns: 0,
+            nodes: nodes_on(None),
+            last_error: None,
+        };
+        let members = self.members.lock();
+        let others = members.iter().map(|(name, member)| {
+            let is_draining = data.machines.get(name).is_some_and(|record| record.draining);
+            member.link.describe(is_draining, nodes_on(Some(name)))
+        });
+        std::iter::once(home).chain(others).collect()
+    }
+
+    /// Sends a request to the agent of a machine.
+    pub(crate) async fn request(
+        &self,
+        machine: &MachineName,
+        request: &MachineRequest,
+        within: Duration,
+    ) -> Result<MachineReply, String> {
+        let reply = self.link(machine)?.request(request, within).await;
+        reply.map_err(|reason| format!("machine `{machine}`: {reason}"))
+    }
+
+    /// Sets the components of all handlers, which every machine gets.
+    pub(crate) fn set_components(&self, hashes: impl IntoIterator<Item = String>) {
+        let known = Some(Arc::new(hashes.into_iter().collect()));
+        self.components.send_if_modified(|current| {
+            let is_new = *current != known;
+            if is_new {
+                *current = known;
+            }
+            is_new
+        });
+    }
+
+    /// Waits until the machine of a node has compiled these components.
+    pub(crate) async fn ensure_components(&self, node: &NodeName, hashes: &[String]) -> Result<(), String> {
+        let Some(machine) = node.machine() else {
+            return Ok(());
+        };
+        let link = self.link(&machine)?;
+        let known = self.components.borrow().clone().unwrap_or_default();
+        let sent = link
+            .send_components(&self.local_node.runtime, &known, hashes)
+            .await;
+        sent.map_err(|reason| format!("machine `{machine}`: {reason}"))
+    }
+
+    /// Moves the spans and log lines of a node to home's clock.
+    pub(crate) fn correct_clock(&self, node: &NodeName, message: &mut Control) {
+        if let Some(link) = node.machine().and_then(|machine| self.link(&machine).ok()) {
+            clock::correct(message, link.clock_offset());
+        }
+    }
+
+    /// Returns the CPU time in seconds and the resident memory in bytes of a node on another machine.
+    pub(crate) fn usage(&self, node: &NodeName) -> Option<(f64, u64)> {
+        self.link(&node.machine()?).ok()?.usage(node)
+    }
+
+    fn link(&self, machine: &MachineName) -> Result<Arc<MachineLink>, String> {
+        let members = self.members.lock();
+        let member = members.get(machine).map(|member| Arc::clone(&member.link));
+        member.ok_or_else(|| format!("machine `{machine}` does not belong to the cluster"))
+    }
+
+    async fn follow_members(self: Arc<Self>) {
+        let mut changes = self.store.changes();
+        loop {
+            let data = Arc::clone(&changes.borrow_and_update());
+            self.update_members(&data);
+            if changes.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    fn update_members(&self, data: &ClusterData) {
+        let mut members = self.members.lock();
+        members.retain(|name, member| {
+            let is_member = data.machines.contains_key(name);
+            if !is_member {
+                member.removed.cancel();
+                member.link.set_lost("it was removed from the cluster");
+            }
+            is_member
+        });
+        for (name, record) in &data.machines {
+            match members.get(name) {
+                Some(member) => member.link.set_address(record.address),
+                None => {
+                    let link = MachineLink::new(name.clone(), record.address, Arc::clone(&self.context));
+                    members.insert(name.clone(), self.connect(link));
+                }
+            }
+        }
+        drop(members);
+        self.context.changes.send_modify(|count| *count += 1);
+    }
+
+    /// Starts the tasks of a link.
+    fn connect(&self, link: MachineLink) -> Member {
+        let (link, tasks) = (Arc::new(link), &self.local_node.tasks);
+        let removed = tasks.token().child_token();
+        let running = {
+            let (link, runtime) = (Arc::clone(&link), Arc::clone(&self.local_node.runtime));
+            let components = self.components.subscribe();
+            async move {
+                tokio::join!(link.watch(), link.run_kills(), link.prepare(&runtime, components));
+            }
+        };
+        tasks.spawn("machine", removed.clone().run_until_cancelled_owned(running));
+        Member { link, removed }
+    }
+}
+
+impl ProcessStarter for MachineRegistry {
+    fn start<'a>(
+        &'a self,
+        bootstrap: &'a NodeBootstrap,
+    ) -> BoxFuture<'a, Result<Box<dyn NodeProcess>, children::Error>> {
+        async move {
+            let failed = |reason| children::Error::Remote { reason };
+            let machine = bootstrap.node.machine().unwrap_or_else(MachineName::home);
+            let link = self.link(&machine).map_err(failed)?;
+            let process = RemoteProcess::start(&link, bootstrap).await;
+            let process = process.map_err(|reason| failed(format!("machine `{machine}`: {reason}")))?;
+            Ok(Box::new(process) as Box<dyn NodeProcess>)
+        }
+        .boxed()
+    }
+}

@@ -1,0 +1,286 @@
+//! The keys `settings` and `secrets` in `[handler.NAME]`, and the section `[tls]`.
+//!
+//! A configuration has only the sources of secrets and certificates. [`Config::read_settings`] reads them when a node
+//! starts, so commands like `cleave check` need none of them.
+
+use std::collections::BTreeMap;
+use std::env::{self, VarError};
+use std::fs::File;
+use std::io::Read as _;
+use std::path::{Path, PathBuf};
+
+use bytes::Bytes;
+use cleave_core::text::{Error as TextError, read as read_text};
+use protocol::HandlerName;
+use protocol::builtin::settings::{HandlerSettings, RootCertificates, Setting};
+use rustls::RootCertStore;
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
+
+use super::reader::{Located, Section, secret, text};
+use super::{Config, Error, Problem};
+
+/// Maximum length of a name.
+const NAME_BYTES_MAX: usize = 128;
+/// Maximum length of a value. All values of a handler are in the environment of each instance.
+const VALUE_BYTES_MAX: usize = 64 << 10;
+/// Minimum length of a secret. Shorter ones are part of many other words, so they cannot be hidden in log lines.
+const SECRET_BYTES_MIN: usize = 4;
+/// Maximum size of a file with certificates.
+const CERTIFICATES_BYTES_MAX: u64 = 4 << 20;
+/// Entry of `roots` for the authorities of the operating system.
+const SYSTEM: &str = "system";
+
+/// A setting or a secret, with the place of its value.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SettingSource {
+    name: String,
+    source: Source,
+    is_secret: bool,
+    origin: Origin,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum Source {
+    Text(String),
+    Variable(String),
+    File(PathBuf),
+}
+
+/// Position of a value in the configuration file.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Origin {
+    line: usize,
+    key: String,
+    written: Option<String>,
+}
+
+impl Origin {
+    fn new<T>(found: &Located<T>) -> Self {
+        Self {
+            line: found.line,
+            key: found.key.clone(),
+            written: found.written.clone(),
+        }
+    }
+
+    fn problem(&self, reason: String) -> Problem {
+        Problem {
+            key: self.key.clone(),
+            value: self.written.clone(),
+            ..Problem::new(self.line, reason)
+        }
+    }
+}
+
+/// `[tls]`: the authorities that handlers trust in outgoing requests.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Tls {
+    system: bool,
+    files: Vec<(PathBuf, Origin)>,
+}
+
+impl Default for Tls {
+    fn default() -> Self {
+        Self {
+            system: true,
+            files: Vec::new(),
+        }
+    }
+}
+
+/// Reads the settings and secrets of one handler.
+pub(super) fn read_handler(section: &mut Section<'_, '_>) -> Vec<SettingSource> {
+    let mut sources = Vec::<SettingSource>::new();
+    for is_secret in [false, true] {
+        let entries = match is_secret {
+            false => section.entries("settings", text(source)),
+            true => section.entries("secrets", secret(text(secret_source))),
+        };
+        for (name, source) in entries {
+            if sources.iter().any(|other| other.name == name.value) {
+                let reason = "`settings` has the same name; a handler could not tell them apart";
+                section.report_at(&name, reason.to_owned());
+            } else if is_name(&name.value) {
+                sources.push(SettingSource {
+                    origin: Origin::new(&name),
+                    name: name.value,
+                    source,
+                    is_secret,
+                });
+            } else {
+                let reason = format!(
+                    "not a name of a setting; use letters, digits, `_`, `-` and `.`, at most {NAME_BYTES_MAX}"
+                );
+                section.report_at(&name, reason);
+            }
+        }
+    }
+    sources
+}
+
+/// Reads the section `[tls]`.
+pub(super) fn read_tls(root: &mut Section<'_, '_>, config: &mut Config) {
+    let Some(mut section) = root.section("tls") else {
+        return;
+    };
+    if section.has("roots") {
+        let roots = section.located_names("roots", text(|entry: &str| Ok(entry.to_owned())));
+        let (system, files): (Vec<_>, Vec<_>) = roots.into_iter().partition(|root| root.value == SYSTEM);
+        let files = files.into_iter().map(|file| {
+            let origin = Origin::new(&file);
+            (PathBuf::from(file.value), origin)
+        });
+        config.tls = Tls {
+            system: !system.is_empty(),
+            files: files.collect(),
+        };
+    }
+    section.report_unknown_keys();
+}
+
+fn is_name(name: &str) -> bool {
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '-' | '.');
+    (1..=NAME_BYTES_MAX).contains(&name.len()) && name.chars().all(is_allowed)
+}
+
+fn source(value: &str) -> Result<Source, String> {
+    if let Some(name) = value.strip_prefix("env:") {
+        let is_allowed = |c: char| c.is_ascii_alphanumeric() || c == '_';
+        return match !name.is_empty() && name.chars().all(is_allowed) {
+            true => Ok(Source::Variable(name.to_owned())),
+            false => Err("write `env:` and the name of a variable, such as `env:API_KEY`".to_owned()),
+        };
+    }
+    match value.strip_prefix("file:") {
+        Some("") => Err("write `file:` and a path, such as `file:/run/secrets/api_key`".to_owned()),
+        Some(path) => Ok(Source::File(path.into())),
+        None => Ok(Source::Text(value.to_owned())),
+    }
+}
+
+/// Refuses secrets in the configuration file, which is often shared. The error does not contain the value.
+fn secret_source(value: &str) -> Result<Source, String> {
+    match source(value)? {
+        Source::Text(_) => Err(
+            "a secret does not belong in this file; write `env:NAME` or `file:PATH` for the place that has it"
+                .to_owned(),
+        ),
+        source => Ok(source),
+    }
+}
+
+impl Config {
+    /// Reads the values of all settings and secrets, and the certificates of `[tls]`. The error lists all that are
+    /// missing. The result has the handlers whose [`Grants::settings`](protocol::Grants::settings) is true.
+    pub fn read_settings(&self) -> Result<BTreeMap<HandlerName, HandlerSettings>, Error> {
+        let mut problems = Vec::new();
+        let roots = self.read_roots(&mut problems);
+        let mut all = BTreeMap::new();
+        for handler in self.handlers.keys().filter(|name| self.grants(name).settings) {
+            let mut settings = Vec::new();
+            for source in self.settings.get(handler).into_iter().flatten() {
+                match self.read_value(source) {
+                    Ok(value) => settings.push(Setting {
+                        name: source.name.clone(),
+                        value,
+                        is_secret: source.is_secret,
+                    }),
+                    Err(reason) => problems.push(source.origin.problem(reason)),
+                }
+            }
+            settings.sort_by(|a, b| a.name.cmp(&b.name));
+            let roots = roots.clone();
+            all.insert(handler.clone(), HandlerSettings { settings, roots });
+        }
+        self.check_problems(problems)?;
+        Ok(all)
+    }
+
+    /// Reads one value. The error never contains it.
+    fn read_value(&self, setting: &SettingSource) -> Result<String, String> {
+        let value = match &setting.source {
+            Source::Text(text) => text.clone(),
+            Source::Variable(name) => env::var(name).map_err(|error| match error {
+                VarError::NotPresent => {
+                    format!("the environment variable `{name}` is not set; set it and start Cleave again")
+                }
+                VarError::NotUnicode(_) => format!("the environment variable `{name}` is not text in UTF-8"),
+            })?,
+            Source::File(path) => read_file(&self.resolve_path(path))?,
+        };
+        if setting.is_secret && value.len() < SECRET_BYTES_MIN {
+            return Err(format!(
+                "the secret has fewer than {SECRET_BYTES_MIN} characters, so it could not be hidden in log lines; use \
+                 a longer one"
+            ));
+        }
+        if value.len() > VALUE_BYTES_MAX || value.contains('\0') {
+            let kib = VALUE_BYTES_MAX >> 10;
+            return Err(format!("the value is longer than {kib} KiB or has a zero byte"));
+        }
+        Ok(value)
+    }
+
+    /// Returns a path of the configuration, which is relative to its file.
+    pub fn resolve_path(&self, path: &Path) -> PathBuf {
+        let folder = self.file.as_ref().and_then(|(file, _)| file.parent());
+        folder.map_or_else(|| path.to_owned(), |folder| folder.join(path))
+    }
+
+    fn read_roots(&self, problems: &mut Vec<Problem>) -> RootCertificates {
+        let mut others = Vec::new();
+        for (file, origin) in &self.tls.files {
+            match read_certificates(&self.resolve_path(file)) {
+                Ok(certificates) => others.extend(certificates),
+                Err(reason) => problems.push(origin.problem(reason)),
+            }
+        }
+        RootCertificates {
+            system: self.tls.system,
+            others,
+        }
+    }
+}
+
+/// Returns the text of a file, without the line end that editors add.
+fn read_file(path: &Path) -> Result<String, String> {
+    let shown = path.display();
+    let file = File::open(path).map_err(TextError::Read);
+    let value = file.and_then(|file| read_text(file, VALUE_BYTES_MAX as u64 + 2));
+    let value = value.map_err(|error| match error {
+        TextError::Read(error) => {
+            format!("`{shown}` cannot be read: {error}; check its path and its permissions")
+        }
+        TextError::TooLong { .. } => format!("`{shown}` is longer than {} KiB", VALUE_BYTES_MAX >> 10),
+        TextError::Encoding { .. } => format!("`{shown}` is not text in UTF-8"),
+    })?;
+    let line = value.strip_suffix('\n').unwrap_or(&value);
+    Ok(line.strip_suffix('\r').unwrap_or(line).to_owned())
+}
+
+/// Returns the certificates in a PEM file, in DER.
+fn read_certificates(path: &Path) -> Result<Vec<Bytes>, String> {
+    let shown = path.display();
+    let mut pem = Vec::new();
+    File::open(path)
+        .and_then(|file| file.take(CERTIFICATES_BYTES_MAX + 1).read_to_end(&mut pem))
+        .map_err(|error| format!("`{shown}` cannot be read: {error}; check its path and its permissions"))?;
+    if pem.len() as u64 > CERTIFICATES_BYTES_MAX {
+        let mib = CERTIFICATES_BYTES_MAX >> 20;
+        return Err(format!(
+            "`{shown}` is larger than {mib} MiB; keep only the certificates that handlers need"
+        ));
+    }
+    let mut certificates = Vec::new();
+    for certificate in CertificateDer::pem_slice_iter(&pem) {
+        let certificate = certificate.map_err(|error| format!("`{shown}` is damaged: {error}"))?;
+        let added = RootCertStore::empty().add(certificate.clone());
+        added.map_err(|error| format!("`{shown}` has a certificate that cannot be used: {error}"))?;
+        certificates.push(Bytes::copy_from_slice(&certificate));
+    }
+    match certificates.is_empty() {
+        true => Err(format!("`{shown}` has no certificate in PEM format")),
+        false => Ok(certificates),
+    }
+}

@@ -1,0 +1,142 @@
+//! The section `[store]`: the database of a cluster whose home node can be replaced by another one.
+
+use std::fmt;
+use std::time::Duration;
+
+use cleave_storage::queue::EngineAddress;
+
+use super::reader::{Located, Section, secret, text};
+use super::{Config, quantity};
+
+/// Minimum length of the secret. The stored key can be guessed as easily as the secret.
+const SECRET_CHARS_MIN: usize = 32;
+/// Range of `takeover_after`. Below a second, a busy server would end the home node.
+const TAKEOVER_AFTER: std::ops::RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(60);
+
+/// Database of a cluster.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Store {
+    /// Address of the Postgres server.
+    pub engine: EngineAddress,
+    /// Seals the key of the cluster in the database.
+    pub secret: Secret,
+    /// Time after which another node takes over if the home node is silent.
+    pub takeover_after: Duration,
+}
+
+/// A secret, or the variable that has it.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Secret(String);
+
+impl Secret {
+    fn parse(text: &str) -> Result<Self, String> {
+        let secret = Self(text.to_owned());
+        match text.starts_with("env:") {
+            true => Ok(secret),
+            false => secret.resolve().map(|_| secret),
+        }
+    }
+
+    /// Returns the secret. Reads the variable if there is one. The error never contains the secret.
+    pub fn resolve(&self) -> Result<String, String> {
+        let text = match self.0.strip_prefix("env:") {
+            Some(name) => std::env::var(name)
+                .map_err(|_| format!("the environment variable `{name}` is not set; set it to the secret"))?,
+            None => self.0.clone(),
+        };
+        match text.chars().count() >= SECRET_CHARS_MIN {
+            true => Ok(text),
+            false => Err(format!(
+                "the secret needs at least {SECRET_CHARS_MIN} characters; create one with `openssl rand -base64 32`"
+            )),
+        }
+    }
+}
+
+impl fmt::Debug for Secret {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Secret")
+    }
+}
+
+/// Reads the section.
+pub(super) fn read(root: &mut Section<'_, '_>, config: &mut Config) {
+    let Some(mut section) = root.section("store") else {
+        return;
+    };
+    let engine = section.find("engine", secret(text(postgres)));
+    let sealing = section.find("secret", secret(text(Secret::parse)));
+    // Problems show the text of a value.
+    let sealing = sealing.map(|found| Located {
+        written: None,
+        ..found
+    });
+    let takeover_after = section.find("takeover_after", text(quantity::duration(TAKEOVER_AFTER)));
+    section.report_unknown_keys();
+    if let Some(engine) = &engine
+        && !section.has("secret")
+    {
+        let reason =
+            "needs `secret`, which protects the key of the cluster; write the same one for all home nodes";
+        section.report_at(engine, reason.to_owned());
+    }
+    if let Some(sealing) = &sealing
+        && !section.has("engine")
+    {
+        let reason = "needs `engine`, the URL of the database, such as `postgres://cleave@db.example/cleave`";
+        section.report_at(sealing, reason.to_owned());
+    }
+    config.store = engine.zip(sealing).map(|(engine, sealing)| Store {
+        engine: engine.value,
+        secret: sealing.value,
+        takeover_after: takeover_after.map_or(Duration::from_secs(4), |found| found.value),
+    });
+}
+
+/// Parses the address of a Postgres server. A variable is read when the node starts.
+fn postgres(text: &str) -> Result<EngineAddress, String> {
+    let address = EngineAddress::parse(text)?;
+    if !matches!(address, EngineAddress::Variable(_)) {
+        address.postgres_url()?;
+    }
+    Ok(address)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn problem(text: &str) -> String {
+        let problems = Config::parse(text).expect_err("the section has a problem");
+        assert_eq!(problems.len(), 1);
+        problems[0].to_string()
+    }
+
+    #[test]
+    fn store_needs_a_server_and_a_strong_secret() {
+        let secret = "s".repeat(SECRET_CHARS_MIN);
+        let engine = "[store]\nengine = \"postgres://me:hunter2@db/cleave\"\n";
+        let config = Config::parse(&format!("{engine}secret = \"{secret}\"")).unwrap();
+        let store = config.store.as_ref().unwrap();
+        assert_eq!(store.secret.resolve(), Ok(secret.clone()));
+        assert_eq!(store.takeover_after, Duration::from_secs(4));
+        let shown = format!("{config:?}");
+        assert!(!shown.contains("hunter2") && !shown.contains(&secret), "{shown}");
+        for (text, expected) in [
+            (engine.to_owned(), "needs `secret`"),
+            (format!("[store]\nsecret = \"{secret}\""), "needs `engine`"),
+            (format!("{engine}secret = \"weak\""), "at least 32 characters"),
+            (
+                format!("[store]\nengine = \"redis://db\"\nsecret = \"{secret}\""),
+                "only Postgres",
+            ),
+        ] {
+            let problem = problem(&text);
+            assert!(problem.contains(expected), "{problem}");
+            assert!(
+                !problem.contains("weak") && !problem.contains(&secret),
+                "{problem}"
+            );
+        }
+    }
+}

@@ -1,0 +1,45 @@
+//! `Content`: the handlers and the configuration of a demo.
+
+use std::borrow::Cow;
+
+use cleave_embedded as embedded;
+
+use super::labs;
+
+/// The files of a demo.
+#[derive(Debug, Clone)]
+pub struct Content {
+    /// File names and components of the handlers.
+    pub handlers: Vec<(String, Cow<'static, [u8]>)>,
+    /// The configuration, in the format of `cleave.toml`.
+    pub config: Cow<'static, str>,
+}
+
+impl Content {
+    /// Returns the labs or the shop.
+    pub fn new(labs: bool) -> Self {
+        match labs {
+            true => Self::labs(),
+            false => Self::shop(),
+        }
+    }
+
+    /// Returns the shop.
+    pub(super) fn shop() -> Self {
+        let handlers = embedded::components().iter();
+        Self {
+            handlers: handlers
+                .map(|file| (file.path.to_owned(), file.bytes()))
+                .collect(),
+            config: embedded::demo_config().into(),
+        }
+    }
+
+    /// Returns the labs: each component once for each participant.
+    fn labs() -> Self {
+        Self {
+            handlers: labs::handlers(),
+            config: labs::config().into(),
+        }
+    }
+}

@@ -1,0 +1,196 @@
+//! The labs: which component is deployed under which names, and the configuration of the participants.
+
+use std::borrow::Cow;
+use std::fmt::Write as _;
+
+use cleave_embedded as embedded;
+use protocol::HandlerName;
+use protocol::api::placement::{Mode, Placement};
+
+/// Maximum number of processes for the participants of a role. If there are more participants, several share one.
+const PROCESSES_MAX: usize = 10;
+
+/// A role of a protocol.
+struct Role {
+    /// Name of the component.
+    component: &'static str,
+    /// Names of the participants without their numbers, and how many there are.
+    participants: &'static [(&'static str, usize)],
+    /// Interfaces of the participants that it calls.
+    callees: &'static [&'static str],
+    /// True if the participants also send messages to each other, through a queue for each of them.
+    has_inbox: bool,
+}
+
+static ROLES: [Role; 6] = [
+    Role {
+        component: "lab-coordinator",
+        participants: &[("checkout", 2)],
+        callees: &["cleave:labs/resource-manager"],
+        has_inbox: true,
+    },
+    Role {
+        component: "lab-manager",
+        participants: &[("payment", 1), ("shipping", 1)],
+        callees: &["cleave:labs/coordinator"],
+        has_inbox: true,
+    },
+    Role {
+        component: "lab-proposer",
+        participants: &[("proposer", 2)],
+        callees: &["cleave:labs/acceptor"],
+        has_inbox: false,
+    },
+    Role {
+        component: "lab-acceptor",
+        participants: &[("acceptor", 5)],
+        callees: &[],
+        has_inbox: false,
+    },
+    Role {
+        component: "lab-raft",
+        participants: &[("raft", 5)],
+        callees: &["cleave:labs/raft"],
+        has_inbox: false,
+    },
+    Role {
+        component: "lab-gossip",
+        participants: &[("gossip", 50)],
+        callees: &["cleave:labs/gossip"],
+        has_inbox: false,
+    },
+];
+
+impl Role {
+    /// Returns the handlers that run the component: `raft-1`, or `gossip-01` if there are ten or more.
+    fn handlers(&self) -> Vec<String> {
+        let mut handlers = Vec::new();
+        for (name, count) in self.participants {
+            let digits = count.to_string().len();
+            handlers.extend((1..=*count).map(|number| format!("{name}-{number:0digits$}")));
+        }
+        handlers
+    }
+}
+
+/// Returns the requested placement. In the mode `apart`, a role has at most [`PROCESSES_MAX`] processes.
+pub(super) fn placement(requested: Placement) -> Placement {
+    if requested.mode != Mode::Apart {
+        return requested;
+    }
+    let groups = ROLES.iter().flat_map(|role| {
+        let handlers = role.handlers();
+        let size = handlers.len().div_ceil(PROCESSES_MAX);
+        let names = handlers.iter().map(|name| HandlerName::parse(name));
+        let names: Vec<_> = names
+            .map(|name| name.expect("the table has valid names"))
+            .collect();
+        names.chunks(size).map(<[_]>::to_vec).collect::<Vec<_>>()
+    });
+    Placement {
+        mode: Mode::Groups,
+        groups: groups.collect(),
+        ..requested
+    }
+}
+
+/// Returns the file name and the component of each participant. Components that are not embedded are left out.
+pub(super) fn handlers() -> Vec<(String, Cow<'static, [u8]>)> {
+    let mut handlers = Vec::new();
+    for role in &ROLES {
+        let file_name = format!("{}.wasm", role.component);
+        let Some(file) = embedded::labs().iter().find(|file| file.path == file_name) else {
+            continue;
+        };
+        let bytes = file.bytes();
+        let names = role.handlers().into_iter();
+        handlers.extend(names.map(|name| (format!("{name}.wasm"), bytes.clone())));
+    }
+    handlers
+}
+
+/// Returns the configuration of the participants.
+pub(super) fn config() -> String {
+    let mut config = String::from(
+        "\
+# Configuration of the labs. The timer of a participant is a delayed message to the queue with its name. What it writes
+# then must be on disk before it calls others, so there are no transactions. Calls between participants have a short
+# timeout, so that one that does not answer cannot stop the others. Orders with an outbox need no calls: their messages
+# go to inboxes, which have transactions.
+",
+    );
+    let receivers = ROLES.iter().filter(|role| role.has_inbox);
+    let inboxes = receivers.flat_map(Role::handlers);
+    let inboxes: Vec<_> = inboxes.map(|name| format!("{name}-inbox")).collect();
+    for role in &ROLES {
+        for name in role.handlers() {
+            let mut queues = vec![name.clone()];
+            if role.has_inbox {
+                queues.extend_from_slice(&inboxes);
+            }
+            let _ = write!(
+                config,
+                "
+[handler.{name}]
+queues = {queues:?}
+
+[queue.{name}]
+handler = \"{name}\"
+tries = 1000
+backoff = \"1s\"
+backoff_growth = \"fixed\"
+keep_done = \"1min\"
+transaction = false
+"
+            );
+            if role.has_inbox {
+                let _ = write!(
+                    config,
+                    "
+[queue.{name}-inbox]
+handler = \"{name}\"
+tries = 100
+backoff = \"1s\"
+backoff_growth = \"fixed\"
+"
+                );
+            }
+            for interface in role.callees {
+                let _ = write!(config, "\n[edge.\"{name} -> {interface}\"]\ntimeout = \"1s\"\n");
+            }
+        }
+    }
+    config
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::Config;
+
+    #[test]
+    fn every_participant_has_a_component_and_a_timer() {
+        let handlers = handlers();
+        let config = Config::parse(&config()).unwrap();
+        let names: Vec<_> = ROLES.iter().flat_map(Role::handlers).collect();
+        assert_eq!(names.len(), handlers.len(), "run `cargo xtask build --guests`");
+        let has_grant = |name: &String| config.grants.keys().any(|handler| handler.as_str() == name);
+        assert!(names.iter().all(has_grant));
+    }
+
+    #[test]
+    fn fifty_participants_share_ten_processes() {
+        let apart = Placement {
+            mode: Mode::Apart,
+            ..Placement::default()
+        };
+        let groups = placement(apart).groups;
+        let of = |name: &str| {
+            let mut sizes = groups.iter().filter(|group| group[0].as_str().starts_with(name));
+            (sizes.clone().count(), sizes.all(|group| group.len() == 5))
+        };
+        assert_eq!(of("gossip"), (10, true));
+        assert_eq!(of("raft"), (5, false));
+        assert_eq!(placement(Placement::default()), Placement::default());
+    }
+}

@@ -1,0 +1,311 @@
+//! `Handlers`: the components in the handlers directory, loaded for placement and the API.
+//!
+//! Each file loads in a task of its own, see `loading.rs`. After each change, all imports are resolved again.
+//!
+//! If a new file is rejected or incompatible with its callers, the previous version stays active. A file whose name
+//! cannot be a handler name is listed as rejected, under a similar valid name.
+
+mod delivery;
+mod describe;
+mod loading;
+mod stop;
+mod upload;
+
+use std::collections::{BTreeMap, HashSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use cleave_core::clock::Clock;
+use cleave_core::rejection::Rejection;
+use cleave_placement::{DeployedHandler, Inventory, plan};
+use cleave_runtime::artifact::Artifact;
+use cleave_runtime::catalog::{self, Artifacts, Resolution, compat};
+use cleave_runtime::compile_queue::CompileQueue;
+use cleave_runtime::load_component::LoadedComponent;
+use cleave_runtime::{HandlerPolicy, Runtime, grants};
+use parking_lot::RwLock;
+use protocol::api::event_log::EventKind;
+use protocol::control::{InstancePolicy, Limits};
+use protocol::{HandlerName, InterfaceName};
+use tokio::sync::{Notify, Semaphore, watch};
+
+use super::event_log::EventLog;
+use crate::config::{Config, EdgeName, EdgeRule};
+use loading::{Loading, READS_MAX};
+
+/// A component that can be served.
+#[derive(Clone)]
+pub(super) struct Version {
+    pub(super) accepted: Arc<LoadedComponent>,
+    since_unix_ms: u64,
+}
+
+impl Version {
+    pub(super) fn artifact(&self) -> &Arc<Artifact> {
+        &self.accepted.artifact
+    }
+
+    /// Returns the version's name in the API: the first 12 characters of the content hash.
+    fn short_hash(&self) -> &str {
+        &self.artifact().hash[..12]
+    }
+}
+
+#[derive(Default)]
+struct Entry {
+    version: Option<Version>,
+    /// Version in the directory that cannot replace the active one yet.
+    pending_version: Option<Version>,
+    /// Reason why the current file cannot be used.
+    rejection: Option<Rejection>,
+    /// True if the user stopped the handler.
+    is_stopped: bool,
+    /// Latest load of the file, until it ends.
+    loading: Option<Loading>,
+}
+
+impl Entry {
+    /// Returns the instance policy of the active version.
+    fn policy(&self, limits: Limits) -> Option<InstancePolicy> {
+        let engine = self.version.as_ref()?.artifact().engine;
+        Some(limits.policy.unwrap_or_else(|| engine.default_policy()))
+    }
+}
+
+#[derive(Default)]
+struct HandlerTable {
+    entries: BTreeMap<HandlerName, Entry>,
+    /// Files whose names cannot be handler names, with the reason.
+    invalid_file_names: BTreeMap<String, Rejection>,
+    resolution: Resolution,
+    /// Last known provider of each import, kept after the provider was removed.
+    last_providers: BTreeMap<(HandlerName, InterfaceName), HandlerName>,
+}
+
+impl HandlerTable {
+    /// Returns the active versions, without stopped handlers.
+    fn serving(&self) -> Artifacts {
+        let versions = self
+            .entries
+            .iter()
+            .filter(|(_, entry)| !entry.is_stopped)
+            .filter_map(|(name, entry)| Some((name, entry.version.as_ref()?)));
+        versions
+            .map(|(name, version)| (name.clone(), Arc::clone(version.artifact())))
+            .collect()
+    }
+
+    /// Returns the versions that wait for activation.
+    fn pending_versions(&self) -> Artifacts {
+        let versions = self
+            .entries
+            .iter()
+            .filter_map(|(name, entry)| Some((name, entry.pending_version.as_ref()?)));
+        versions
+            .map(|(name, version)| (name.clone(), Arc::clone(version.artifact())))
+            .collect()
+    }
+
+    fn incompatible_versions(&self, newer: &Artifacts, config: &Config) -> BTreeMap<HandlerName, Rejection> {
+        if newer.is_empty() {
+            return BTreeMap::new();
+        }
+        compat::incompatible_versions(&self.serving(), newer, &config.interfaces, &config.ingress.root)
+    }
+
+    /// Activates the pending versions that fit, and finds the provider of each import.
+    fn resolve(&mut self, config: &Config, event_log: &EventLog) {
+        self.activate_compatible(config, event_log);
+        self.resolution = catalog::resolve(&self.serving(), &config.interfaces);
+        let Self {
+            entries,
+            resolution,
+            last_providers,
+            ..
+        } = self;
+        last_providers.retain(|(importer, _), _| entries.contains_key(importer));
+        last_providers.extend(resolution.served_by.clone());
+    }
+
+    /// Activates all pending versions that are compatible with their callers, in one step.
+    fn activate_compatible(&mut self, config: &Config, event_log: &EventLog) {
+        let mut refused = self.incompatible_versions(&self.pending_versions(), config);
+        for (name, entry) in &mut self.entries {
+            let Some(newer) = entry.pending_version.take() else {
+                continue;
+            };
+            let rejection = refused.remove(name);
+            let version = newer.short_hash();
+            match &rejection {
+                None => {
+                    tracing::info!(handler = %name, version, "handler `{name}` has a new version");
+                    event_log.record_handler(
+                        name,
+                        EventKind::HandlerServes,
+                        format!("version {version} replaced the previous one"),
+                    );
+                }
+                Some(reason) if entry.rejection.as_ref() != Some(reason) => {
+                    tracing::warn!(handler = %name, version, "`{name}.wasm` cannot replace the running version: {reason}");
+                    let text = format!("version {version} cannot replace the running version: {reason}");
+                    event_log.record_handler(name, EventKind::HandlerRefused, text);
+                }
+                Some(_) => {}
+            }
+            if rejection.is_none() {
+                entry.version = Some(newer);
+            } else {
+                entry.pending_version = Some(newer);
+            }
+            entry.rejection = rejection;
+        }
+    }
+}
+
+/// All handlers of a home node.
+pub(super) struct Handlers {
+    runtime: Arc<Runtime>,
+    config: Arc<Config>,
+    clock: Clock,
+    event_log: Arc<EventLog>,
+    table: RwLock<HandlerTable>,
+    changes: watch::Sender<u64>,
+    /// Rules of edges, initially those of the configuration.
+    edge_rules: RwLock<BTreeMap<EdgeName, EdgeRule>>,
+    /// Notified when a handler was loaded, removed, stopped or started, or the delivery of an edge changed.
+    switched: Notify,
+    /// True once all files that existed at startup are loaded and known to the placement.
+    is_initial_scan_done: AtomicBool,
+    compilations: CompileQueue,
+    /// Permits to read files.
+    reads: Semaphore,
+}
+
+impl Handlers {
+    pub(super) fn new(
+        runtime: Arc<Runtime>,
+        config: Arc<Config>,
+        clock: Clock,
+        event_log: Arc<EventLog>,
+    ) -> Self {
+        let changes = watch::Sender::new(0);
+        let edge_rules = RwLock::new(config.edges.clone());
+        Self {
+            edge_rules,
+            runtime,
+            config,
+            clock,
+            event_log,
+            table: RwLock::default(),
+            changes,
+            switched: Notify::new(),
+            is_initial_scan_done: AtomicBool::new(false),
+            compilations: CompileQueue::default(),
+            reads: Semaphore::new(READS_MAX),
+        }
+    }
+
+    /// Returns a counter that increases with each change.
+    pub(super) fn changes(&self) -> watch::Receiver<u64> {
+        self.changes.subscribe()
+    }
+
+    /// Marks the initial scan as done: all files are loaded and known to the placement.
+    pub(super) fn set_initial_scan_done(&self) {
+        self.is_initial_scan_done.store(true, Ordering::Release);
+    }
+
+    pub(super) fn is_initial_scan_done(&self) -> bool {
+        self.is_initial_scan_done.load(Ordering::Acquire)
+    }
+
+    /// Notifies subscribers of a change that the API shows with the handlers.
+    pub(super) fn notify_changed(&self) {
+        self.changes.send_modify(|count| *count += 1);
+    }
+
+    fn resolve(&self) {
+        self.table.write().resolve(&self.config, &self.event_log);
+        self.notify_changed();
+    }
+
+    /// Returns the names of all handlers.
+    pub(super) fn names(&self) -> Vec<HandlerName> {
+        let table = self.table.read();
+        table.entries.keys().cloned().collect()
+    }
+
+    /// Returns the content hashes of all active and pending versions.
+    pub(super) fn hashes(&self) -> HashSet<String> {
+        let table = self.table.read();
+        let versions = table.entries.values();
+        let versions = versions.flat_map(|entry| entry.version.iter().chain(&entry.pending_version));
+        versions.map(|version| version.artifact().hash.clone()).collect()
+    }
+
+    /// Returns the active version of a handler.
+    pub(super) fn version(&self, name: &HandlerName) -> Option<Version> {
+        let table = self.table.read();
+        table.entries.get(name)?.version.clone()
+    }
+
+    /// Returns the provider of each import.
+    pub(super) fn resolution(&self) -> Resolution {
+        let table = self.table.read();
+        table.resolution.clone()
+    }
+
+    /// Returns the current provider of an import.
+    pub(super) fn provider(&self, importer: &HandlerName, import: &InterfaceName) -> Option<HandlerName> {
+        let table = self.table.read();
+        let key = (importer.clone(), import.clone());
+        table.resolution.served_by.get(&key).cloned()
+    }
+
+    /// Returns the last known provider of an import.
+    pub(super) fn last_provider(
+        &self,
+        importer: &HandlerName,
+        import: &InterfaceName,
+    ) -> Option<HandlerName> {
+        let table = self.table.read();
+        let key = (importer.clone(), import.clone());
+        table.last_providers.get(&key).cloned()
+    }
+
+    /// Returns the input of the placement. `queued_edges` adds the queued edges.
+    pub(super) fn inventory(&self) -> Inventory {
+        let listed = self.list();
+        let bound = plan::members(&listed);
+        let table = self.table.read();
+        let mut inventory = Inventory {
+            interfaces: table.resolution.interfaces.clone(),
+            edge_providers: table.resolution.edge_providers.clone(),
+            ..Inventory::default()
+        };
+        let stopped = table.entries.iter().filter(|(_, entry)| entry.is_stopped);
+        inventory.stopped = stopped.map(|(name, _)| name.clone()).collect();
+        for (name, entry) in table.entries.iter().filter(|(_, entry)| !entry.is_stopped) {
+            let Some(version) = &entry.version else { continue };
+            let member = bound.iter().find(|member| member.name == *name);
+            inventory.handlers.push(DeployedHandler {
+                name: name.clone(),
+                artifact: version.artifact().hash.clone(),
+                http: version.artifact().http,
+                limits: self.config.limits(name),
+                calls: grants::allowed_functions(version.artifact(), &self.config.grants(name)),
+                grants: self.config.grants(name),
+                local_edges: member.map(|member| member.bound_to.clone()).unwrap_or_default(),
+            });
+        }
+        inventory
+    }
+}
+
+/// Returns the limits and grants of a handler in `cleave.toml`.
+fn configured_terms(config: &Config, name: &HandlerName) -> HandlerPolicy {
+    HandlerPolicy {
+        limits: config.limits(name),
+        grants: config.grants(name),
+    }
+}

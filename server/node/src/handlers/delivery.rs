@@ -1,0 +1,86 @@
+//! Delivery of edges: the rules of `cleave.toml`, and changes to them while Cleave runs.
+
+use std::collections::BTreeMap;
+
+use cleave_core::rejection::Rejection;
+use protocol::api::edges::Delivery;
+use protocol::{HandlerName, InterfaceName};
+
+use super::Handlers;
+use crate::config::{EdgeName, EdgeRule, Via};
+use crate::queued_edges;
+
+impl Handlers {
+    /// Returns the current rules of all edges that have one.
+    pub(crate) fn edge_rules(&self) -> BTreeMap<EdgeName, EdgeRule> {
+        self.edge_rules.read().clone()
+    }
+
+    /// Returns true if a handler's calls to an interface go through a queue.
+    pub(super) fn is_queued(&self, caller: &HandlerName, interface: &InterfaceName) -> bool {
+        let rules = self.edge_rules.read();
+        EdgeName::find_rule(&rules, caller, interface).is_some_and(|(_, rule)| rule.via == Via::Queue)
+    }
+
+    /// Changes the delivery of an edge until the home node restarts. Messages that already wait are delivered when the
+    /// edge is queued again.
+    pub(crate) fn set_delivery(&self, edge: &EdgeName, delivery: Delivery) -> Result<(), Rejection> {
+        let via = match delivery {
+            Delivery::Call => Via::Call,
+            Delivery::Queue => Via::Queue,
+        };
+        let import = queued_edges::check(self, edge, via)
+            .map_err(|reason| Rejection::new(reason, "see its imports with `cleave ls handlers`"))?;
+        if set_via(&mut self.edge_rules.write(), edge, &import, via) {
+            tracing::info!(edge = %edge, "calls of `{edge}` now use a {}", delivery.as_str());
+            self.notify_changed();
+            self.switched.notify_one();
+        }
+        Ok(())
+    }
+}
+
+/// Changes the delivery in the rule that applies to an import, or adds a rule. Returns true if the delivery changed.
+fn set_via(
+    rules: &mut BTreeMap<EdgeName, EdgeRule>,
+    edge: &EdgeName,
+    import: &InterfaceName,
+    via: Via,
+) -> bool {
+    // It can name the interface with another version or without one.
+    let applied = EdgeName::find_rule(rules, &edge.caller, import).map(|(name, _)| name.clone());
+    let rule = rules.entry(applied.unwrap_or_else(|| edge.clone())).or_default();
+    std::mem::replace(&mut rule.via, via) != via
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_import_has_one_rule_however_its_version_is_written() {
+        let edge = |text: &str| text.parse::<EdgeName>().unwrap();
+        let configured = EdgeRule {
+            tries: 7,
+            ..EdgeRule::default()
+        };
+        let mut rules = BTreeMap::from([(edge("checkout -> shop:email/email"), configured.clone())]);
+        let import = InterfaceName::parse("shop:email/email@0.1.2").unwrap();
+        for (name, via) in [
+            ("checkout -> shop:email/email@0.1.0", Via::Queue),
+            ("checkout -> shop:email/email", Via::Call),
+            ("checkout -> shop:email/email@0.1.2", Via::Queue),
+        ] {
+            assert!(set_via(&mut rules, &edge(name), &import, via));
+            assert!(!set_via(&mut rules, &edge(name), &import, via));
+            let rule = EdgeRule {
+                via,
+                ..configured.clone()
+            };
+            assert_eq!(
+                rules,
+                BTreeMap::from([(edge("checkout -> shop:email/email"), rule)])
+            );
+        }
+    }
+}

@@ -1,0 +1,228 @@
+//! `Loading`: a file of the handlers directory that is being read, compiled and started once.
+//!
+//! Files load at the same time, so that a large component delays no other one. If a file changes while it loads, the
+//! earlier load is cancelled.
+
+use std::path::{Path, PathBuf};
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cleave_core::rejection::Rejection;
+use cleave_runtime::compile_queue::CompileProgress;
+use cleave_runtime::folder;
+use cleave_runtime::load_component::ComponentFile;
+use protocol::HandlerName;
+use protocol::api::event_log::EventKind;
+use tokio::task::spawn_blocking;
+use tokio_util::sync::{CancellationToken, DropGuard};
+
+use super::{Handlers, Version, configured_terms};
+
+/// Interval at which subscribers are notified of the progress.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
+/// Maximum number of files that are read at a time. More would not be faster.
+pub(super) const READS_MAX: usize = 4;
+
+/// The latest load of a handler's file, in the table.
+pub(super) struct Loading {
+    /// Cancels the load when another one replaces it or the file is deleted.
+    _replaced: DropGuard,
+    /// Progress of the compilation. `None` while the file is read, and if its code is cached.
+    pub(super) compiling: Option<Arc<CompileProgress>>,
+}
+
+/// A file to load.
+pub(crate) struct FileLoad {
+    path: PathBuf,
+    name: HandlerName,
+    replaced: CancellationToken,
+}
+
+impl Handlers {
+    /// Lists a file that was created or changed as loading. Returns `None` if there is nothing to load: the file was
+    /// deleted, or its name is invalid.
+    pub(crate) fn begin_load(&self, path: PathBuf) -> Option<FileLoad> {
+        let name = match folder::handler_name(&path) {
+            Ok(name) => name,
+            Err(rejection) => {
+                self.record_invalid_file_name(&path, &rejection);
+                return None;
+            }
+        };
+        // A dangling link counts as existing, because its target may be about to be built again.
+        if path.symlink_metadata().is_err() {
+            self.remove(&name);
+            return None;
+        }
+        let replaced = CancellationToken::new();
+        let loading = Loading {
+            _replaced: replaced.clone().drop_guard(),
+            compiling: None,
+        };
+        let mut table = self.table.write();
+        table.entries.entry(name.clone()).or_default().loading = Some(loading);
+        drop(table);
+        self.notify_changed();
+        Some(FileLoad { path, name, replaced })
+    }
+
+    /// Loads a file, and activates its version if its callers can use it.
+    pub(crate) async fn finish_load(&self, load: FileLoad) {
+        let loaded = self.load(&load.path, &load.name, Some(&load));
+        let loaded = load.replaced.run_until_cancelled(loaded).await;
+        if let Some(outcome) = loaded {
+            self.record_load_result(&load, outcome);
+        }
+    }
+
+    /// Loads a version without activating it. `listed` is the load whose progress is shown.
+    pub(super) async fn load(
+        &self,
+        path: &Path,
+        name: &HandlerName,
+        listed: Option<&FileLoad>,
+    ) -> Result<Version, Rejection> {
+        let file = self.read(path).await?;
+        let terms = configured_terms(&self.config, name);
+        let progress = file.compile_progress();
+        let (runtime, own_name, own_terms) = (Arc::clone(&self.runtime), name.clone(), terms.clone());
+        let compile = move || file.compile(&runtime, &own_name, own_terms);
+        let compiled = match progress {
+            None => spawn_blocking(compile).await.ok(),
+            Some(progress) => {
+                if let Some(load) = listed {
+                    self.set_compiling(load, &progress);
+                }
+                self.compile(&progress, compile).await
+            }
+        };
+        let accepted = compiled.unwrap_or_else(|| Err(unexpected_failure()))?;
+        let artifact = &accepted.artifact;
+        self.runtime.try_start(name, artifact, terms).await?;
+        Ok(Version {
+            accepted: Arc::new(accepted),
+            since_unix_ms: self.clock.now_ms(),
+        })
+    }
+
+    async fn read(&self, path: &Path) -> Result<ComponentFile, Rejection> {
+        let _permit = self.reads.acquire().await;
+        let (runtime, path) = (Arc::clone(&self.runtime), path.to_owned());
+        let read = spawn_blocking(move || ComponentFile::read(&runtime, &path));
+        read.await.unwrap_or_else(|_| Err(unexpected_failure()))
+    }
+
+    /// Runs a compilation, and notifies subscribers of its progress.
+    async fn compile<T: Send + 'static>(
+        &self,
+        progress: &CompileProgress,
+        compile: impl FnOnce() -> T + Send + 'static,
+    ) -> Option<T> {
+        let mut compiled = pin!(self.compilations.run(progress, compile));
+        let mut interval = tokio::time::interval(PROGRESS_INTERVAL);
+        loop {
+            tokio::select! {
+                biased;
+                compiled = &mut compiled => return compiled,
+                _ = interval.tick() => self.notify_changed(),
+            }
+        }
+    }
+
+    fn set_compiling(&self, load: &FileLoad, progress: &Arc<CompileProgress>) {
+        let mut table = self.table.write();
+        let entry = table.entries.get_mut(&load.name);
+        let loading = entry.and_then(|entry| entry.loading.as_mut());
+        if let Some(loading) = loading.filter(|_| !load.replaced.is_cancelled()) {
+            loading.compiling = Some(Arc::clone(progress));
+        }
+    }
+
+    /// Records the result of a load, unless another load has replaced it.
+    fn record_load_result(&self, load: &FileLoad, outcome: Result<Version, Rejection>) {
+        let name = &load.name;
+        let mut table = self.table.write();
+        let entry = table.entries.get_mut(name);
+        // Loads are cancelled while the table is locked.
+        let Some(entry) = entry.filter(|_| !load.replaced.is_cancelled()) else {
+            return;
+        };
+        entry.loading = None;
+        entry.pending_version = None;
+        entry.rejection = None;
+        match (outcome, &entry.version) {
+            // The file is the active version again.
+            (Ok(version), Some(serving)) if serving.artifact().hash == version.artifact().hash => {}
+            (Ok(version), Some(_)) => entry.pending_version = Some(version),
+            (Ok(version), None) => {
+                let text = format!("version {} deployed", version.short_hash());
+                self.event_log
+                    .record_handler(name, EventKind::HandlerServes, text);
+                entry.version = Some(version);
+            }
+            (Err(rejection), _) => {
+                tracing::warn!(handler = %name, "`{name}.wasm` is rejected: {rejection}");
+                self.event_log
+                    .record_handler(name, EventKind::HandlerRefused, rejection.to_string());
+                entry.rejection = Some(rejection);
+            }
+        }
+        // Under the same lock, so that nobody sees a loaded handler without its routes.
+        table.resolve(&self.config, &self.event_log);
+        drop(table);
+        self.notify_changed();
+    }
+
+    /// Removes a handler whose file was deleted.
+    fn remove(&self, name: &HandlerName) {
+        let removed = self.table.write().entries.remove(name);
+        if removed.is_some() {
+            tracing::info!(handler = %name, "handler `{name}` was removed");
+            self.event_log
+                .record_handler(name, EventKind::HandlerGone, "its file was deleted");
+            self.resolve();
+        }
+    }
+
+    fn record_invalid_file_name(&self, path: &Path, rejection: &Rejection) {
+        let Some(file) = path.file_name() else { return };
+        let file = file.to_string_lossy().into_owned();
+        let mut table = self.table.write();
+        if path.symlink_metadata().is_ok() {
+            tracing::warn!("`{file}` is rejected: {rejection}");
+            table.invalid_file_names.insert(file, rejection.clone());
+        } else {
+            table.invalid_file_names.remove(&file);
+        }
+        drop(table);
+        self.notify_changed();
+    }
+
+    /// Returns the handlers whose files are being loaded.
+    pub(crate) fn loading(&self) -> Vec<HandlerName> {
+        let table = self.table.read();
+        let loading = table.entries.iter().filter(|(_, entry)| entry.loading.is_some());
+        loading.map(|(name, _)| name.clone()).collect()
+    }
+
+    /// Waits until each file is loaded, or is being compiled and `may_remain`.
+    pub(crate) async fn wait_for_loads(&self, may_remain: impl Fn(&CompileProgress) -> bool) {
+        let mut changes = self.changes();
+        let is_awaited = |loading: &Loading| !loading.compiling.as_deref().is_some_and(&may_remain);
+        loop {
+            let is_done = {
+                let table = self.table.read();
+                let mut loading = table.entries.values().filter_map(|entry| entry.loading.as_ref());
+                !loading.any(is_awaited)
+            };
+            if is_done || changes.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+}
+
+fn unexpected_failure() -> Rejection {
+    Rejection::new("loading the file failed unexpectedly", "report this as a bug")
+}

@@ -1,0 +1,575 @@
+//! Home: the node that the user starts. It has the listeners, the databases and the placement. In the mode *together*
+//! it runs all handlers.
+//!
+//! Startup order: databases, runtime, router, endpoint, listeners, handlers, placement. At the shutdown, requests in
+//! progress finish, consumers stop, children drain, spans are flushed, databases are closed.
+
+pub(crate) mod args;
+mod context;
+mod failover;
+mod initial_scan;
+mod inventory;
+mod listeners;
+
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use anyhow::{Context as _, bail};
+use cleave_core::clock::Clock;
+use cleave_core::console::{self, print_line};
+use cleave_core::dispatch::Dispatcher;
+use cleave_core::shutdown::Tasks;
+use cleave_core::shutdown_signals::ShutdownSignals;
+use cleave_core::telemetry::Sampler;
+use cleave_http as http;
+use cleave_placement::cluster::ClusterStore;
+use cleave_placement::cluster::access::Access;
+use cleave_placement::{ChildEvent, PlacementController};
+use cleave_router::Router;
+use cleave_router::edges::Edges;
+use cleave_runtime::folder::Folder;
+use cleave_storage::blobs::BlobDispatch;
+use cleave_storage::queue::{ConsumerConfig, Consumers, QueueDispatch, QueueEdge, ScheduleRunner};
+use cleave_storage::settings::SettingsDispatch;
+use cleave_storage::state::StateDispatch;
+use cleave_transport::CertificateAuthority;
+use protocol::NodeName;
+use protocol::api::placement::Placement;
+use protocol::control::Control;
+use tokio::sync::mpsc;
+
+use super::data_lock::DataLock;
+use super::handlers::Handlers;
+use super::listen::{Addresses, Sockets, bind_for_proxies, open_certificate};
+use super::local_dispatch::BuiltIns;
+use super::local_node::LocalNode;
+use super::nodes::NodeRegistry;
+use super::otlp::{OtlpEndpoints, OtlpListeners};
+use super::queued_edges::error_formatter;
+use super::stores::Stores;
+use super::{browser, code_cleanup, placement_events};
+use crate::cluster::home::ClusterHome;
+use crate::cluster::join::MachineJoins;
+use crate::cluster::machine_placement::MachinePlacement;
+use crate::cluster::machines::MachineRegistry;
+use crate::cluster::{ClusterConfig, open_cluster_store};
+use crate::config::{self, Config};
+use args::UpArgs;
+
+use failover::Standby;
+
+/// Maximum time for listeners to finish requests in progress.
+const LISTENER_DRAIN_MAX: Duration = Duration::from_secs(10);
+/// Maximum time for each further step of the shutdown.
+const BACKEND_DRAIN_MAX: Duration = Duration::from_secs(10);
+
+/// Runs home until Ctrl-C. A second Ctrl-C exits immediately.
+pub async fn up(args: UpArgs) -> ExitCode {
+    match Box::pin(run(args)).await {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            console::print(&format!("cleave up: {error:#}"));
+            ExitCode::FAILURE
+        }
+    }
+}
+
+async fn run(args: UpArgs) -> anyhow::Result<()> {
+    let mut config = load_config(&args)?;
+    if args.otlp {
+        config.otlp.open();
+    }
+    config.cluster.listen = args.listen.or(config.cluster.listen);
+    let placement = initial_placement(&config, args.node.placement.as_deref())?;
+    let _lock = DataLock::acquire(&args.data)?;
+    let standby = Box::pin(failover::stand_by(&args.data, &config)).await?;
+    let (home, interrupts) = match standby {
+        Standby::NotNeeded => {
+            let home = Box::pin(start(&args, config, placement, None)).await?;
+            // Before the addresses are printed, because the user may press Ctrl-C from then on.
+            (home, ShutdownSignals::listen()?.with_hangup()?)
+        }
+        Standby::Ended(cluster, mut interrupts) => {
+            let starting = Box::pin(start(&args, config, placement, Some(Arc::clone(&cluster))));
+            match failover::finish_or_release(starting, &cluster, interrupts.next()).await? {
+                Some(home) => (home, interrupts),
+                None => return Ok(()),
+            }
+        }
+        Standby::Interrupted => return Ok(()),
+    };
+    home.print_addresses().await;
+    if args.open {
+        home.open_browser("");
+    }
+    home.run(interrupts).await
+}
+
+/// Binds the listeners and starts the node.
+async fn start(
+    args: &UpArgs,
+    config: Config,
+    placement: Placement,
+    cluster: Option<Arc<ClusterHome>>,
+) -> anyhow::Result<Arc<Home>> {
+    let ui = Sockets::bind(args.node.ui.unwrap_or(config.ui.listen), "--ui").await?;
+    let ingress = Sockets::bind(args.node.ingress.unwrap_or(config.ingress.listen), "--ingress").await?;
+    let start = HomeConfig {
+        data: args.data.clone(),
+        config,
+        placement,
+        ui,
+        ingress,
+        cluster,
+    };
+    Box::pin(start.run()).await
+}
+
+fn load_config(args: &UpArgs) -> anyhow::Result<Config> {
+    let default = Path::new("cleave.toml");
+    match &args.config {
+        Some(path) => Ok(Config::load(path)?),
+        None if default.exists() => Ok(Config::load(default)?),
+        None => Ok(Config::default()),
+    }
+}
+
+/// Returns the initial placement: that of `--placement`, with missing parts from the configuration.
+pub(super) fn initial_placement(config: &Config, argument: Option<&str>) -> anyhow::Result<Placement> {
+    let Some(text) = argument else {
+        return Ok(config.placement.clone());
+    };
+    let requested = config::placement_argument(text)?;
+    let edges = match requested.edges.is_empty() {
+        true => config.placement.edges.clone(),
+        false => requested.edges.clone(),
+    };
+    Ok(Placement {
+        replicas: config.placement.replicas.clone(),
+        edges,
+        ..requested
+    })
+}
+
+/// Input for starting a home node.
+pub(super) struct HomeConfig {
+    pub(super) data: PathBuf,
+    pub(super) config: Config,
+    pub(super) placement: Placement,
+    pub(super) ui: Sockets,
+    pub(super) ingress: Sockets,
+    /// Set if another node can replace this one.
+    pub(super) cluster: Option<Arc<ClusterHome>>,
+}
+
+impl HomeConfig {
+    /// Builds the node, loads its handlers and starts its listeners.
+    pub(super) async fn run(self) -> anyhow::Result<Arc<Home>> {
+        let otlp = OtlpListeners::listen(&self.config.otlp).await?;
+        let config = Arc::new(self.config);
+        let addresses = Addresses::new(&self.ui, &self.ingress, &config);
+        let ui_certificate = open_certificate(config.ui.certificate.as_ref())?;
+        let certificate = open_certificate(config.ingress.certificate.as_ref())?;
+        let ingress = self.ingress.into_listener(certificate, &config.ingress.proxies)?;
+        let proxy_socket = bind_for_proxies(config.ui.proxy_listen).await?;
+        let home = Home::build(
+            &self.data,
+            Arc::clone(&config),
+            self.placement,
+            addresses,
+            &otlp,
+            self.cluster,
+        )
+        .await?;
+        home.start_access().await?;
+        let ui = http::Listener {
+            proxy_socket,
+            ..home.ui_listener(self.ui, ui_certificate)?
+        };
+        home.open(ui, ingress, otlp).await?;
+        Ok(home)
+    }
+}
+
+/// A running home node.
+pub(super) struct Home {
+    data: PathBuf,
+    config: Arc<Config>,
+    clock: Clock,
+    listener_tasks: Tasks,
+    background_tasks: Tasks,
+    stores: Stores,
+    sampler: Arc<Sampler>,
+    edges: Arc<Edges>,
+    queue_edge: Arc<QueueEdge>,
+    local_node: Arc<LocalNode>,
+    handlers: Arc<Handlers>,
+    nodes: Arc<NodeRegistry>,
+    placement: PlacementController,
+    /// Set if another node can replace this one.
+    cluster: Option<Arc<ClusterHome>>,
+    /// The document of the cluster, if there are other machines or home nodes.
+    cluster_store: Option<ClusterStore>,
+    joins: Option<MachineJoins>,
+    /// The other machines of the cluster, if there is one.
+    machines: Option<Arc<MachineRegistry>>,
+    consumers: Consumers,
+    pub(super) addresses: Addresses,
+    /// Users on other machines, if they can reach the UI. Set before the listeners start.
+    access: OnceLock<Arc<Access>>,
+    otlp: Arc<OtlpEndpoints>,
+}
+
+impl Home {
+    async fn build(
+        data: &Path,
+        config: Arc<Config>,
+        placement: Placement,
+        addresses: Addresses,
+        otlp: &OtlpListeners,
+        cluster_home: Option<Arc<ClusterHome>>,
+    ) -> anyhow::Result<Arc<Self>> {
+        let clock = Clock::system();
+        let settings = SettingsDispatch::new(config.read_settings()?);
+        let authority = CertificateAuthority::open(&data.join("identity"), &clock)?;
+        let cluster_store = open_cluster_store(data, &config, &clock, cluster_home.as_ref()).await?;
+        let placement = failover::placement_to_start(cluster_store.as_ref(), placement, &config);
+        let stores = Stores::open(data, &config, &clock, cluster_home.as_deref()).await?;
+        stores.recorder.hide_secrets(settings.secrets());
+        let background_tasks = Tasks::new();
+        let edges = Arc::new(Edges::new(clock.clone()));
+        let queue_edge = QueueEdge::new(stores.queues.clone(), Arc::clone(&stores.recorder));
+        let queue_edge = Arc::new(queue_edge);
+        let built_ins = built_ins(data, &config, &stores, settings, &queue_edge);
+        let router = Router::new(Arc::clone(&stores.recorder), Arc::clone(&edges));
+        let cluster_config = ClusterConfig {
+            data,
+            config: &config,
+            authority: Arc::new(authority),
+            store: cluster_store.clone(),
+            recorder: &stores.recorder,
+            router: Arc::new(router.with_recorded_args(config.traces.arguments)),
+            tasks: &background_tasks,
+        };
+        let cluster = match cluster_config.start(built_ins, placement) {
+            Ok(cluster) => cluster,
+            Err(error) => {
+                stores.close().await;
+                return Err(error);
+            }
+        };
+        let handlers = Arc::new(Handlers::new(
+            Arc::clone(&cluster.local_node.runtime),
+            Arc::clone(&config),
+            clock.clone(),
+            Arc::clone(&cluster.nodes.event_log),
+        ));
+        let listener_tasks = Tasks::new();
+        let home = Arc::new(Self {
+            data: data.to_owned(),
+            otlp: Arc::new(OtlpEndpoints::new(&stores, &config.otlp, otlp, &clock)),
+            consumers: spawn_consumers(&stores, &cluster.local_node, &handlers, &listener_tasks),
+            handlers,
+            sampler: Arc::new(Sampler::new(config.traces.sampling)),
+            config,
+            clock,
+            listener_tasks,
+            background_tasks,
+            stores,
+            edges,
+            queue_edge,
+            local_node: cluster.local_node,
+            nodes: cluster.nodes,
+            placement: cluster.placement,
+            cluster: cluster_home,
+            cluster_store,
+            joins: cluster.joins,
+            machines: cluster.machines,
+            addresses,
+            access: OnceLock::new(),
+        });
+        home.start_loops(cluster.control_messages, cluster.child_events);
+        Ok(home)
+    }
+
+    /// Starts the loops of the queues and edges, and those for messages and events of children. They end with the
+    /// background tasks. Messages that children sent before their exit are handled first.
+    fn start_loops(
+        self: &Arc<Self>,
+        mut inbox: mpsc::Receiver<(NodeName, Control)>,
+        mut child_events: mpsc::Receiver<ChildEvent>,
+    ) {
+        self.stores.queues.spawn_sweeper(&self.background_tasks);
+        self.stores.queues.spawn_outbox(&self.background_tasks);
+        self.edges.start(&self.background_tasks);
+        let home = Arc::clone(self);
+        self.background_tasks.spawn("control", async move {
+            let ended = home.background_tasks.token();
+            while let Some(Some((node, message))) = ended.run_until_cancelled(inbox.recv()).await {
+                home.handle_control(&node, message);
+            }
+            inbox.close();
+            while let Some((node, message)) = inbox.recv().await {
+                home.handle_control(&node, message);
+            }
+        });
+        let sampling = Arc::clone(&self.nodes).sample_usage();
+        let ended = self.background_tasks.token();
+        self.background_tasks
+            .spawn("usage", ended.run_until_cancelled_owned(sampling));
+        let (nodes, ended) = (Arc::clone(&self.nodes), self.background_tasks.token());
+        self.background_tasks.spawn("children", async move {
+            while let Some(Some(event)) = ended.run_until_cancelled(child_events.recv()).await {
+                nodes.handle_child(event).await;
+            }
+        });
+    }
+
+    fn handle_control(&self, node: &NodeName, mut message: Control) {
+        if let Some(machines) = &self.machines {
+            machines.correct_clock(node, &mut message);
+        }
+        match message {
+            Control::Spans(mut spans) => {
+                let recorder = &self.stores.recorder;
+                spans.iter_mut().for_each(|span| recorder.redact_span(span));
+                self.stores.traces.ingest(spans);
+            }
+            Control::Logs(lines) => lines
+                .into_iter()
+                .for_each(|line| self.stores.recorder.record_log(line)),
+            Control::Metrics(metrics) => {
+                let incarnation = self.nodes.incarnation(node);
+                self.edges.merge(node, incarnation, metrics.edges.clone());
+                let (finished, dropped) = (metrics.spans_finished, metrics.spans_dropped);
+                self.stores
+                    .traces
+                    .record_node_counts(node, incarnation, finished, dropped);
+                self.nodes.handle_control(node, Control::Metrics(metrics));
+            }
+            other => self.nodes.handle_control(node, other),
+        }
+    }
+
+    async fn open(
+        self: &Arc<Self>,
+        ui: http::Listener,
+        ingress: http::Listener,
+        otlp: OtlpListeners,
+    ) -> anyhow::Result<()> {
+        let folder_path = self.data.join("handlers");
+        let mut folder = Folder::open(&folder_path)
+            .with_context(|| format!("cannot watch `{}`", folder_path.display()))?;
+        let context = self.http_context();
+        // The listeners start first. While handlers load, the UI shows the progress, and the ingress replies that the
+        // node is starting.
+        self.listener_tasks.spawn(
+            "ingress",
+            http::serve_ingress(ingress, Arc::clone(&context), self.listener_tasks.clone()),
+        );
+        self.listener_tasks
+            .spawn("ui", http::serve_ui(ui, context, self.listener_tasks.clone()));
+        otlp.serve(&self.otlp.receiver, &self.listener_tasks);
+        // Before the first handlers are placed.
+        self.start_machine_placement();
+        self.load_existing(folder.files()).await?;
+        self.start_schedules();
+        let former = self.config.code.former_versions;
+        let (handlers, local_node) = (Arc::clone(&self.handlers), Arc::clone(&self.local_node));
+        let cleanup =
+            code_cleanup::run_code_cleanup(former, handlers, local_node, self.listener_tasks.token());
+        self.listener_tasks.spawn("code-cleanup", cleanup);
+        self.listener_tasks
+            .spawn("folder", Arc::clone(self).watch_handlers(folder));
+        self.forward_changes();
+        self.store_for_successor();
+        if let Some(directory) = self.local_node.runtime.unmapped_code_directory() {
+            tracing::warn!(
+                "compiled code in `{}` cannot be mapped (is it mounted `noexec`?), so each process keeps its own copy in \
+                 memory; to avoid that, choose another directory with --data",
+                directory.display()
+            );
+        }
+        Ok(())
+    }
+
+    /// Passes the machines of the cluster to the placement until the listeners stop.
+    fn start_machine_placement(&self) {
+        let rules = self.config.machines.clone();
+        let mut machine_placement = MachinePlacement::new(self.placement.clone(), rules);
+        let Some(machines) = self.machines.clone() else {
+            return machine_placement.update(&[]);
+        };
+        machine_placement.update(&machines.list());
+        let following = machine_placement.follow(machines, Arc::clone(&self.handlers));
+        let following = self.listener_tasks.token().run_until_cancelled_owned(following);
+        self.listener_tasks.spawn("machine placement", following);
+    }
+
+    /// Sends the messages of schedules until the listeners stop.
+    fn start_schedules(&self) {
+        let runner = ScheduleRunner::new(
+            self.stores.queues.clone(),
+            Arc::clone(&self.stores.recorder),
+            Arc::clone(&self.sampler),
+            &self.data.join("schedules.sent"),
+        );
+        let running = self
+            .listener_tasks
+            .token()
+            .run_until_cancelled_owned(runner.run());
+        self.listener_tasks.spawn("schedules", running);
+    }
+
+    /// Waits until every handler is placed.
+    pub(super) async fn wait_until_settled(&self) {
+        let mut changes = self.placement.changes();
+        while !self.placement.status().settled {
+            if changes.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Runs until it is interrupted, then shuts down. Fails if another node becomes home.
+    pub(super) async fn run(self: Arc<Self>, mut interrupts: ShutdownSignals) -> anyhow::Result<()> {
+        let successor = tokio::select! {
+            () = interrupts.next() => return self.shut_down(interrupts).await,
+            successor = self.successor() => successor,
+        };
+        self.step_down(&successor).await
+    }
+
+    /// Finishes requests in progress, unless a second signal arrives.
+    pub(super) async fn shut_down(self: Arc<Self>, mut interrupts: ShutdownSignals) -> anyhow::Result<()> {
+        interrupts.skip_duplicates().await;
+        print_line("draining; press Ctrl-C again to exit immediately");
+        tokio::select! {
+            () = self.stop_and_hand_over() => Ok(()),
+            () = interrupts.next() => bail!("stopped by a second Ctrl-C before all requests were finished"),
+        }
+    }
+
+    /// Forwards changes of nodes and placement to subscribers of the handlers, because the API shows them together.
+    fn forward_changes(self: &Arc<Self>) {
+        let home = Arc::clone(self);
+        self.listener_tasks.spawn("changes", async move {
+            let (mut nodes, mut placement) = (home.nodes.changes(), home.placement.changes());
+            let mut event_logger = placement_events::PlacementEventLogger::default();
+            loop {
+                tokio::select! {
+                    biased;
+                    () = home.listener_tasks.cancelled() => return,
+                    changed = nodes.changed() => if changed.is_err() { return },
+                    changed = placement.changed() => {
+                        if changed.is_err() { return }
+                        home.consumers.routes_changed();
+                        event_logger.observe(&home.placement.status(), &home.nodes.event_log);
+                    }
+                }
+                home.handlers.notify_changed();
+            }
+        });
+    }
+
+    async fn stop(self: Arc<Self>) {
+        log_unfinished(
+            "listener tasks",
+            LISTENER_DRAIN_MAX,
+            self.listener_tasks.drain(LISTENER_DRAIN_MAX).await,
+        );
+        self.nodes.drain_all().await;
+        if let Err(error) = self.local_node.quic.drain(BACKEND_DRAIN_MAX).await {
+            tracing::warn!("{error}");
+        }
+        log_unfinished(
+            "background tasks",
+            BACKEND_DRAIN_MAX,
+            self.background_tasks.drain(BACKEND_DRAIN_MAX).await,
+        );
+        self.stores.close().await;
+    }
+
+    /// Opens a page of the UI in a browser, in the background. An empty path is the first page.
+    pub(super) fn open_browser(&self, path: &str) {
+        let page = format!("http://{}{path}", self.addresses.ui);
+        let opened = self
+            .listener_tasks
+            .token()
+            .run_until_cancelled_owned(browser::open(page));
+        self.listener_tasks.spawn("browser", opened);
+    }
+
+    async fn print_addresses(&self) {
+        print_line(&format!("Cleave   http://{}", self.addresses.ui));
+        self.print_access();
+        print_line(&format!("ingress  http://{}", self.addresses.ingress));
+        if let Some(url) = &self.addresses.public_ingress {
+            print_line(&format!("         {url}"));
+        }
+        self.otlp.addresses().iter().for_each(|line| print_line(line));
+        if let Some(joins) = &self.joins {
+            joins
+                .instructions()
+                .await
+                .iter()
+                .for_each(|line| print_line(line));
+        }
+        let count = self.handlers.names().len();
+        let folder = self.data.join("handlers");
+        print_line(&format!("handlers {count} in {}", folder.display()));
+        if count == 0 {
+            args::next_steps(&folder).iter().for_each(|line| print_line(line));
+        }
+        for name in self.handlers.loading() {
+            print_line(&format!("compiling {name}; `cleave ls` shows the progress"));
+        }
+    }
+}
+
+/// Returns the services that home provides to handlers.
+fn built_ins(
+    data: &Path,
+    config: &Config,
+    stores: &Stores,
+    settings: SettingsDispatch,
+    edge: &Arc<QueueEdge>,
+) -> BuiltIns {
+    let recorder = &stores.recorder;
+    let queues = stores.queues.clone();
+    BuiltIns {
+        state: StateDispatch::new(
+            stores.state.clone(),
+            queues.transactions().clone(),
+            Arc::clone(recorder),
+        ),
+        blobs: BlobDispatch::new(data.join("blobs"), config.blobs.max_bytes, Arc::clone(recorder)),
+        settings,
+        queue: QueueDispatch::new(queues, Arc::clone(recorder), config.grants.clone()),
+        edge: Arc::clone(edge),
+    }
+}
+
+/// Starts the consumers of the queues, which end with `tasks`.
+fn spawn_consumers(
+    stores: &Stores,
+    local_node: &LocalNode,
+    handlers: &Arc<Handlers>,
+    tasks: &Tasks,
+) -> Consumers {
+    let config = ConsumerConfig {
+        dispatcher: Arc::clone(&local_node.router) as Dispatcher,
+        recorder: Arc::clone(&stores.recorder),
+        format_error: error_formatter(Arc::clone(handlers)),
+    };
+    Consumers::spawn(stores.queues.clone(), config, tasks)
+}
+
+/// Logs the tasks that did not end in time.
+fn log_unfinished(tasks: &str, within: Duration, outcome: Result<(), Vec<&'static str>>) {
+    if let Err(names) = outcome {
+        tracing::warn!("{tasks} still running after {within:?}: {}", names.join(", "));
+    }
+}

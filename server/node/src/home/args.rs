@@ -1,0 +1,107 @@
+//! `cleave up`: starts a node with its listeners and runs it until Ctrl-C.
+
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+
+use crate::config::cluster_address;
+
+/// Arguments of `cleave up`.
+#[derive(Debug, Clone, Args)]
+#[command(after_help = "\
+Components in DATA/handlers are served as soon as they are dropped there. Ctrl-C finishes the
+requests in progress, then exits; press it again to exit immediately.
+
+EXAMPLES:
+  cleave up                                   everything in one process
+  cleave up --placement apart                 one process per handler
+  cleave up --listen 10.0.0.1:7443            a cluster that other machines can join
+  cleave up --data /tmp/try --ui 127.0.0.1:0  another data directory, any free port")]
+pub struct UpArgs {
+    /// Configuration file [default: ./cleave.toml, if it exists]
+    #[arg(long, value_name = "FILE")]
+    pub config: Option<PathBuf>,
+
+    /// Directory for handlers, queues, state and traces
+    #[arg(long, value_name = "DIR", default_value = "./data")]
+    pub data: PathBuf,
+
+    #[command(flatten)]
+    pub node: NodeArgs,
+
+    /// Address for the other machines of a cluster, such as 10.0.0.1:7443. They join with the printed command
+    #[arg(long, value_name = "ADDR", value_parser = cluster_address)]
+    pub listen: Option<SocketAddr>,
+
+    /// Accept OpenTelemetry spans from other programs on ports 4318 and 4317, or as set in [otlp]
+    #[arg(long)]
+    pub otlp: bool,
+
+    /// Open the UI in a browser
+    #[arg(long)]
+    pub open: bool,
+}
+
+/// Arguments that `cleave up`, `cleave demo` and `cleave dev` share.
+#[derive(Debug, Clone, Args)]
+pub struct NodeArgs {
+    /// Handlers that share a process: `together`, `apart`, or a file with a [placement] section. Transport options can
+    /// follow, e.g. `apart+uds+2ms`
+    #[arg(long, value_name = "together|apart|FILE")]
+    pub placement: Option<String>,
+
+    /// Address of the UI and the API. Other machines need HTTPS and an access token [default: 127.0.0.1:7070]
+    #[arg(long, value_name = "ADDR")]
+    pub ui: Option<SocketAddr>,
+
+    /// Address for incoming HTTP traffic [default: 127.0.0.1:8080]
+    #[arg(long, value_name = "ADDR")]
+    pub ingress: Option<SocketAddr>,
+}
+
+/// Returns the lines that are logged if the handlers folder is empty.
+pub(crate) fn next_steps(folder: &Path) -> [String; 2] {
+    // Absolute, because the user types it in another terminal.
+    let folder = std::path::absolute(folder).unwrap_or_else(|_| folder.to_owned());
+    [
+        "no handlers yet; start a demo shop with `cleave demo`, or copy a component into the handlers directory:"
+            .to_owned(),
+        format!("    cp my-handler.wasm {}", quoted(&folder.join(""))),
+    ]
+}
+
+/// Quotes a path as one word of a shell command that is not taken for an option.
+pub fn quoted(path: &Path) -> String {
+    let text = path.to_string_lossy();
+    let text = match text.starts_with('-') {
+        true => format!("./{text}"),
+        false => text.into_owned(),
+    };
+    let is_plain = |char: char| char.is_alphanumeric() || "/._-+,:@%=".contains(char);
+    if !text.is_empty() && text.chars().all(is_plain) {
+        return text;
+    }
+    format!("'{}'", text.replace('\'', r"'\''"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn quotes_paths_for_the_shell() {
+        for (path, word) in [
+            ("data/handlers", "data/handlers"),
+            ("my data", "'my data'"),
+            ("it's", r"'it'\''s'"),
+            ("$HOME", "'$HOME'"),
+            ("~", "'~'"),
+            ("-x", "./-x"),
+            ("Käse", "Käse"),
+            ("", "''"),
+        ] {
+            assert_eq!(quoted(Path::new(path)), word);
+        }
+    }
+}

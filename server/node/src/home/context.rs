@@ -1,0 +1,67 @@
+//! The parts of home that its listeners use.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use cleave_http as http;
+use cleave_http::load_tests::LoadTests;
+
+use super::Home;
+use crate::api_backend::ApiBackend;
+
+impl Home {
+    /// Returns the shared state of the listeners.
+    pub(super) fn http_context(&self) -> Arc<http::Context> {
+        Arc::new(http::Context {
+            router: Arc::clone(&self.local_node.router),
+            recorder: Arc::clone(&self.stores.recorder),
+            sampler: Arc::clone(&self.sampler),
+            traces: self.stores.traces.clone(),
+            load_tests: LoadTests::new(
+                &self.data,
+                &self.config.resolve_path(Path::new("")),
+                self.addresses.ingress,
+                self.addresses.ui,
+                self.clock.clone(),
+                self.listener_tasks.clone(),
+            ),
+            logs: self.stores.logs.clone(),
+            edges: Arc::clone(&self.edges),
+            placement: self.placement.clone(),
+            queues: self.stores.queues.clone(),
+            consumers: self.consumers.clone(),
+            home: Arc::new(self.api_backend()),
+            machines: self
+                .machines
+                .clone()
+                .map(|machines| machines as Arc<dyn http::MachineApi>),
+            access: self.access.get().cloned(),
+            intake: Arc::clone(&self.otlp.intake),
+            ingress_routes: self.config.ingress.handler_routes(),
+            ingress_timeout: self.config.ingress.timeout,
+            ingress_body_bytes_max: self.config.ingress.body_bytes_max,
+        })
+    }
+
+    /// Returns the API's handle on home, which does not own it.
+    fn api_backend(&self) -> ApiBackend {
+        ApiBackend {
+            data: self.data.clone(),
+            sampling: self.sampler.mode(),
+            edges: Arc::clone(&self.edges),
+            traces: self.stores.traces.clone(),
+            local_node: Arc::clone(&self.local_node),
+            handlers: Arc::clone(&self.handlers),
+            nodes: Arc::clone(&self.nodes),
+            placement: self.placement.clone(),
+            ui: self.addresses.ui,
+            ingress: self.addresses.ingress,
+            ui_url: self.addresses.public_ui.clone(),
+            ingress_url: self.addresses.public_ingress.clone(),
+            start_id: format!("{:032x}", rand::random::<u128>()),
+            otlp: Arc::clone(&self.otlp),
+            cluster: self.cluster.clone(),
+            is_ready: Default::default(),
+        }
+    }
+}

@@ -1,0 +1,104 @@
+//! Loads the handlers at the start, and again when their files change.
+//!
+//! Handlers with compiled code serve first, then those that compile in a few seconds. Large components compile in the
+//! background while the others serve. The node is ready when all files are loaded.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use cleave_runtime::compile_queue::CompileProgress;
+use cleave_runtime::folder::Folder;
+
+use super::Home;
+use crate::affinity::resolve_affinities;
+use crate::config::Problem;
+use crate::former_names;
+use crate::queued_edges::resolve_queued_edges;
+
+impl Home {
+    /// Loads the files that exist at the start. Returns while large components still compile. Fails if the
+    /// configuration does not fit the loaded handlers; problems with the large ones are only logged later.
+    pub(super) async fn load_existing(self: &Arc<Self>, files: Vec<PathBuf>) -> anyhow::Result<()> {
+        self.load_files(files);
+        self.handlers.wait_for_loads(|_| true).await;
+        // Problems are reported when all but the large components are loaded, so that the list is complete.
+        if !self.handlers.loading().is_empty() && self.check_config().is_ok() {
+            self.publish_inventory();
+        }
+        self.handlers.wait_for_loads(CompileProgress::is_large).await;
+        for problem in self.check_config()? {
+            tracing::warn!("{problem}");
+        }
+        self.publish_loaded();
+        Ok(())
+    }
+
+    /// Loads each file in a task of its own.
+    fn load_files(self: &Arc<Self>, files: Vec<PathBuf>) {
+        for file in files {
+            let Some(load) = self.handlers.begin_load(file) else {
+                // A deleted handler needs no loading, but its routes end.
+                self.handlers.notify_switched();
+                continue;
+            };
+            let home = Arc::clone(self);
+            self.listener_tasks.spawn("load-handler", async move {
+                let token = home.listener_tasks.token();
+                let loaded = home.handlers.finish_load(load);
+                if token.run_until_cancelled(loaded).await.is_some() {
+                    home.handlers.notify_switched();
+                }
+            });
+        }
+    }
+
+    /// Follows changes in the handlers directory, and loaded, stopped and started handlers. Passes each to the
+    /// placement.
+    pub(super) async fn watch_handlers(self: Arc<Self>, mut folder: Folder) {
+        let token = self.listener_tasks.token();
+        loop {
+            tokio::select! {
+                biased;
+                () = token.cancelled() => return,
+                () = self.handlers.switched() => self.publish_loaded(),
+                changed = folder.changed() => self.load_files(changed),
+            }
+        }
+    }
+
+    /// Publishes the current handlers. The node is ready from the first time on at which no file is being loaded.
+    fn publish_loaded(&self) {
+        let is_complete = self.handlers.loading().is_empty();
+        self.publish_inventory();
+        if is_complete {
+            self.handlers.set_initial_scan_done();
+        }
+    }
+
+    /// Checks names and edges of the configuration against the loaded handlers. Returns the names of deleted handlers,
+    /// which do not prevent the start.
+    fn check_config(&self) -> anyhow::Result<Vec<Problem>> {
+        let known = self.handlers.names().into_iter().collect();
+        let folder = self.data.join("handlers");
+        let placement = self.placement.status().desired;
+        let former = former_names::read(&self.data);
+        let unknown = self.config.unknown_handlers(&placement, &known, &former, &folder);
+        // A name without a similar one is not a typing error: its file was deleted, and the other handlers can run
+        // without it.
+        let (mut problems, gone): (Vec<_>, Vec<_>) =
+            unknown.into_iter().partition(|problem| problem.nearest.is_some());
+        let queued = resolve_queued_edges(&self.handlers).problems.into_iter();
+        problems.extend(queued.map(|(edge, reason)| self.config.edge_problem(&edge, reason)));
+        let unknown = resolve_affinities(&self.config, &self.handlers).unknown_parameters;
+        problems.extend(unknown.iter().filter_map(|(handler, parameters)| {
+            let parameters = parameters.iter().map(String::as_str).collect();
+            self.config.affinity_problem(handler, &parameters)
+        }));
+        if problems.is_empty() {
+            return Ok(gone);
+        }
+        problems.extend(gone);
+        self.config.check_problems(problems)?;
+        Ok(Vec::new())
+    }
+}

@@ -1,0 +1,47 @@
+//! Home's handlers for others: passes them to the placement, the queues, the machines and the peers.
+
+use cleave_placement::Inventory;
+
+use super::Home;
+use crate::affinity::resolve_affinities;
+use crate::cluster::built_in_exports;
+use crate::former_names;
+use crate::queue_consumers::{handler_problems, receivers};
+use crate::queued_edges::{edge_timeouts, resolve_queued_edges};
+
+impl Home {
+    /// Sends the current handlers to the placement, the queues and the peers.
+    pub(super) fn publish_inventory(&self) {
+        former_names::record(&self.data, &self.handlers.names());
+        let queued = resolve_queued_edges(&self.handlers);
+        for (edge, reason) in &queued.problems {
+            tracing::error!("{}", self.config.edge_problem(edge, reason.clone()));
+        }
+        self.queue_edge.set_edges(queued.settings);
+        {
+            let mut exports = self.local_node.built_in_exports.lock();
+            *exports = built_in_exports();
+            exports.extend(queued.exports);
+        }
+        self.local_node.publish_exports();
+        let affinities = resolve_affinities(&self.config, &self.handlers);
+        for handler in affinities.unknown_parameters.keys() {
+            tracing::warn!(handler = %handler, "no function of `{handler}` has its `affinity` parameter; its replicas are selected by load");
+        }
+        let inventory = Inventory {
+            affinities: affinities.routes,
+            queued: queued.edges,
+            edge_timeouts: edge_timeouts(&self.handlers),
+            ..self.handlers.inventory()
+        };
+        if let Some(machines) = &self.machines {
+            let components = inventory.handlers.iter().map(|handler| handler.artifact.clone());
+            machines.set_components(components);
+        }
+        self.placement.set_inventory(inventory);
+        let problems = handler_problems(&self.config.queue, &self.handlers);
+        self.stores.queues.set_handler_problems(problems);
+        self.stores.queues.set_receivers(receivers(&self.handlers));
+        self.consumers.routes_changed();
+    }
+}

@@ -1,0 +1,44 @@
+//! The node: builds its parts in dependency order, owns them, and stops them in reverse order.
+//!
+//! `home` is the node that the user starts, with listeners, databases and placement. `child` is a node that home
+//! starts; it only runs handlers. Both follow home's routes with the same code, `local_node`. `cluster` is home's side
+//! of the other machines, and `agent` is the node on each of them. [`config`] reads `cleave.toml`.
+//!
+//! Invariants:
+//! - This is the only crate that knows more than one implementation of `Dispatch`.
+//! - All problems of a configuration are reported together, each with its line and the nearest known name.
+//! - A deployed handler is stored for the next home node before its user gets an answer.
+//! - The key of a cluster is never in a database without encryption.
+
+mod access_control;
+mod affinity;
+mod agent;
+mod api_backend;
+mod browser;
+mod cert_rotation;
+mod child;
+mod cluster;
+mod code_cleanup;
+pub mod config;
+mod data_lock;
+pub mod demo;
+pub mod dev;
+mod event_log;
+mod former_names;
+mod handlers;
+mod home;
+mod listen;
+mod local_dispatch;
+mod local_node;
+mod nodes;
+mod otlp;
+mod placement_events;
+mod queue_consumers;
+mod queued_edges;
+mod stores;
+
+pub use agent::args::JoinArgs;
+pub use agent::join;
+pub use child::child;
+pub use home::args::{NodeArgs, UpArgs, quoted};
+pub use home::up;

@@ -1,0 +1,235 @@
+//! `LocalNode`: applies home's routes on one node. Home and its children use the same code.
+//!
+//! A change has two phases, so that no call fails. *Prepare* loads the handlers that the new routes assign to this
+//! node, beside the current ones. *Apply* switches to the new routes. Handlers that are no longer assigned are unloaded
+//! later, because calls by the old routes may still arrive.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use cleave_core::dispatch::Dispatcher;
+use cleave_core::shutdown::Tasks;
+use cleave_router::{RouteTable, Router, Target};
+use cleave_runtime::grants::has_settings;
+use cleave_runtime::{HandlerPolicy, Runtime};
+use cleave_transport::{ExportEntry, PeerTransport};
+use parking_lot::Mutex;
+use protocol::control::Routes;
+use protocol::transport::TransportConfig;
+use protocol::{Grants, HandlerName, NodeName, TransportChoice, TypeHash, http_call};
+
+use super::access_control::{ACCESS_GRACE, AccessControl};
+
+/// Time for which a handler stays loaded after it moved to another node.
+const UNLOAD_GRACE: Duration = Duration::from_secs(5);
+
+/// The runtime, router and endpoint of one node.
+pub(super) struct LocalNode {
+    pub(super) node: NodeName,
+    pub(super) runtime: Arc<Runtime>,
+    pub(super) router: Arc<Router>,
+    pub(super) quic: Arc<PeerTransport>,
+    pub(super) local: Dispatcher,
+    /// Like `local`, but through the wire encoding.
+    pub(super) codec_loopback: Dispatcher,
+    pub(super) tasks: Tasks,
+    /// Built-in functions and queued edges that home serves to its children.
+    pub(super) built_in_exports: Mutex<Vec<ExportEntry>>,
+    pub(super) routes: Mutex<Arc<Routes>>,
+    /// Permissions of callers on this node.
+    pub(super) access: AccessControl,
+    /// Handlers that the last prepared routes assign to this node, applied or not. They must not be unloaded. The lock
+    /// is held while handlers are loaded or unloaded.
+    pub(super) assigned: Mutex<HashSet<HandlerName>>,
+}
+
+impl LocalNode {
+    /// Makes only the built-in services of home reachable. A new node needs them before it applies its first routes,
+    /// because instances start with their settings.
+    pub(super) fn route_built_ins(&self, routes: &Routes) {
+        let routes = Routes {
+            nodes: routes.nodes.clone(),
+            transport: routes.transport,
+            ..Routes::default()
+        };
+        let table = RouteTable::build(&routes, |node, config| {
+            self.dispatch_target(&routes, node, config)
+        });
+        self.router.swap(table);
+    }
+
+    /// Loads the handlers that the routes assign to this node. Returns those that failed, with the reason.
+    pub(super) fn prepare(&self, routes: &Routes) -> Vec<(HandlerName, String)> {
+        if self.generation() == 0 {
+            self.route_built_ins(routes);
+        }
+        self.access.prepare(&self.quic, routes);
+        let mut prepared = self.assigned.lock();
+        *prepared = assigned_handlers(routes, &self.node);
+        let deployed: HashMap<_, _> = self
+            .runtime
+            .deployed()
+            .into_iter()
+            .map(|(name, artifact, policy)| (name, (artifact.hash.clone(), policy)))
+            .collect();
+        let permissions = routes.permissions.iter();
+        let with_settings: HashSet<&HandlerName> = permissions
+            .filter(|permission| has_settings(&permission.functions))
+            .map(|permission| &permission.caller)
+            .collect();
+        let mut failed = Vec::new();
+        for handler in routes.handlers.iter().filter(|handler| handler.node == self.node) {
+            let policy = HandlerPolicy {
+                limits: handler.limits,
+                grants: Grants {
+                    settings: with_settings.contains(&handler.name),
+                    ..handler.grants.clone()
+                },
+            };
+            let wanted = (handler.artifact.clone(), policy);
+            if deployed.get(&handler.name) == Some(&wanted) {
+                continue;
+            }
+            let outcome = match self.runtime.cached_artifact(&handler.artifact) {
+                Some(artifact) => self
+                    .runtime
+                    .deploy(&handler.name, &artifact, wanted.1)
+                    .map_err(|error| error.to_string()),
+                None => Err("its compiled code is neither on disk nor in home's memory".to_owned()),
+            };
+            if let Err(reason) = outcome {
+                tracing::warn!(handler = %handler.name, "cannot load handler `{}`: {reason}", handler.name);
+                failed.push((handler.name.clone(), reason));
+            }
+        }
+        self.publish_exports();
+        failed
+    }
+
+    /// Switches to these routes. Handlers that they do not assign are unloaded later.
+    pub(super) fn apply(self: &Arc<Self>, routes: &Arc<Routes>) {
+        *self.routes.lock() = Arc::clone(routes);
+        self.access.apply(&self.quic, routes);
+        let table = RouteTable::build(routes, |node, config| self.dispatch_target(routes, node, config));
+        self.router.swap(table);
+        self.router.edges().set_routes(routes);
+        self.schedule_unload(routes.generation);
+    }
+
+    /// Reports that the process of another node has ended. Calls to it fail, and replaced routes grant it nothing more.
+    pub(super) fn peer_down(&self, node: &NodeName, incarnation: u64) {
+        self.quic.peer_down(node, incarnation);
+        self.access.withdraw_ended(&self.quic);
+    }
+
+    /// Returns true if the current routes assign a handler to this node.
+    pub(super) fn serves(&self, handler: &HandlerName) -> bool {
+        let routes = Arc::clone(&self.routes.lock());
+        assigned_handlers(&routes, &self.node).contains(handler)
+    }
+
+    /// Ends the instances of a handler on this node, as a crash would. Further calls get new instances.
+    pub(super) fn kill(&self, handler: &HandlerName) {
+        // With the lock, no other version is deployed meanwhile.
+        let _assigned = self.assigned.lock();
+        if let Err(error) = self.runtime.kill(handler) {
+            tracing::error!(handler = %handler, "cannot kill `{handler}`, because it would not start again: {error}");
+        }
+    }
+
+    /// Returns the generation of the current routes.
+    pub(super) fn generation(&self) -> u64 {
+        self.routes.lock().generation
+    }
+
+    /// Returns the dispatcher for calls to a node: within this process, or over the network.
+    fn dispatch_target(&self, routes: &Routes, node: &NodeName, config: &TransportConfig) -> Option<Target> {
+        if *node == self.node {
+            let dispatcher = match config.in_process {
+                TransportChoice::Codec => &self.codec_loopback,
+                _ => &self.local,
+            };
+            return Some(Target {
+                dispatcher: Arc::clone(dispatcher),
+                transport: config.in_process.transport(),
+            });
+        }
+        let route = routes.nodes.iter().find(|route| route.name == *node)?;
+        let by = (config.between_nodes, config.emulation);
+        let client = self
+            .quic
+            .client_with_transport(by, &route.name, route.address, route.incarnation);
+        let transport = self.quic.transport_to(route.address, config.between_nodes);
+        Some(Target {
+            dispatcher: client,
+            transport: transport.transport(),
+        })
+    }
+
+    fn schedule_unload(self: &Arc<Self>, generation: u64) {
+        let local_node = Arc::clone(self);
+        let token = self.tasks.token();
+        self.tasks.spawn("unload", async move {
+            tokio::select! {
+                () = token.cancelled() => return,
+                () = tokio::time::sleep(UNLOAD_GRACE) => {}
+            }
+            let routes = Arc::clone(&local_node.routes.lock());
+            if routes.generation != generation {
+                return;
+            }
+            local_node.unload_unassigned(&assigned_handlers(&routes, &local_node.node));
+            // `UNLOAD_GRACE` has passed already.
+            let rest = ACCESS_GRACE.saturating_sub(UNLOAD_GRACE);
+            if token
+                .run_until_cancelled(tokio::time::sleep(rest))
+                .await
+                .is_some()
+            {
+                local_node.access.prune_expired(&local_node.quic);
+            }
+        });
+    }
+
+    /// Unloads handlers that neither `assigned` nor the routes in preparation contain.
+    fn unload_unassigned(&self, assigned: &HashSet<HandlerName>) {
+        let prepared = self.assigned.lock();
+        for (name, ..) in self.runtime.deployed() {
+            if !assigned.contains(&name) && !prepared.contains(&name) {
+                self.runtime.undeploy(&name);
+            }
+        }
+        self.publish_exports();
+    }
+
+    /// Sends the list of functions on this node to the peers.
+    pub(super) fn publish_exports(&self) {
+        let mut exports = self.built_in_exports.lock().clone();
+        for (handler, artifact, _) in self.runtime.deployed() {
+            for function in artifact.exports.iter().flat_map(|interface| &interface.functions) {
+                exports.push(ExportEntry {
+                    handler: handler.clone(),
+                    function: (*function.path).clone(),
+                    type_hash: function.hash,
+                });
+            }
+            if artifact.http {
+                exports.push(ExportEntry {
+                    handler,
+                    function: http_call::function(),
+                    type_hash: TypeHash([0; 16]),
+                });
+            }
+        }
+        if let Err(error) = self.quic.set_exports(exports) {
+            tracing::error!(%error, "cannot send the list of exports to the peers");
+        }
+    }
+}
+
+/// Returns the handlers that the routes assign to a node.
+fn assigned_handlers(routes: &Routes, node: &NodeName) -> HashSet<HandlerName> {
+    let own = routes.handlers.iter().filter(|handler| handler.node == *node);
+    own.map(|handler| handler.name.clone()).collect()
+}

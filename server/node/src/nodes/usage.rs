@@ -1,0 +1,133 @@
+//! `UsageHistory`: CPU usage and memory of every node over the last minutes, for charts.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use protocol::NodeName;
+use protocol::api::nodes::{Node, NodeUsage, UsageHistory as History};
+use tokio::time::{Instant, MissedTickBehavior};
+
+use super::NodeRegistry;
+
+/// Time between two samples.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// Number of samples that are kept for each node.
+const SAMPLES_MAX: usize = 120;
+
+/// Samples of one node.
+#[derive(Debug, Default)]
+struct Samples {
+    incarnation: u64,
+    cpu_seconds: f64,
+    /// CPU usage as a share of one core, and resident memory in bytes, oldest first.
+    values: VecDeque<(f64, u64)>,
+}
+
+/// Samples of all nodes.
+#[derive(Debug, Default)]
+pub(super) struct UsageHistory(Mutex<BTreeMap<NodeName, Samples>>);
+
+impl UsageHistory {
+    /// Adds a sample of each node. `elapsed` is the time since the previous one. Nodes that no longer exist are
+    /// forgotten.
+    fn add(&self, nodes: &[Node], elapsed: Duration) {
+        let mut history = self.0.lock();
+        history.retain(|name, _| nodes.iter().any(|node| node.name == *name));
+        for node in nodes {
+            let is_new = !history.contains_key(&node.name);
+            let samples = history.entry(node.name.clone()).or_default();
+            // A new process starts at zero.
+            let is_same = !is_new && samples.incarnation == node.incarnation;
+            let used = node.cpu_seconds - if is_same { samples.cpu_seconds } else { 0.0 };
+            (samples.incarnation, samples.cpu_seconds) = (node.incarnation, node.cpu_seconds);
+            // The CPU time before the first sample belongs to an unknown period.
+            let share = if is_new {
+                0.0
+            } else {
+                (used / elapsed.as_secs_f64()).max(0.0)
+            };
+            if samples.values.len() == SAMPLES_MAX {
+                samples.values.pop_front();
+            }
+            samples.values.push_back((share, node.resident_bytes));
+        }
+    }
+
+    fn snapshot(&self) -> History {
+        let history = self.0.lock();
+        let node = |(name, samples): (&NodeName, &Samples)| NodeUsage {
+            name: name.clone(),
+            cpu: samples.values.iter().map(|(cpu, _)| *cpu).collect(),
+            resident_bytes: samples.values.iter().map(|(_, memory)| *memory).collect(),
+        };
+        History {
+            interval_ms: INTERVAL.as_millis() as u64,
+            nodes: history.iter().map(node).collect(),
+        }
+    }
+}
+
+impl NodeRegistry {
+    /// Returns the usage of the last two minutes.
+    pub(crate) fn usage(&self) -> History {
+        self.usage.snapshot()
+    }
+
+    /// Samples the usage of all nodes until the task is cancelled.
+    pub(crate) async fn sample_usage(self: Arc<Self>) {
+        let mut ticks = tokio::time::interval(INTERVAL);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut before = ticks.tick().await;
+        loop {
+            self.usage.add(
+                &self.list(Vec::new()),
+                before.elapsed().max(Duration::from_millis(1)),
+            );
+            before = Instant::now();
+            ticks.tick().await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::api::nodes::NodeState;
+
+    use super::*;
+
+    fn node(name: &str, incarnation: u64, cpu_seconds: f64) -> Node {
+        Node {
+            name: NodeName::parse(name).unwrap(),
+            state: NodeState::Ready,
+            pid: 1,
+            address: None,
+            incarnation,
+            handlers: Vec::new(),
+            started_unix_ms: 0,
+            cpu_seconds,
+            resident_bytes: 64,
+            network_bytes_sent: 0,
+            network_bytes_received: 0,
+            certificate: None,
+            last_error: None,
+        }
+    }
+
+    #[test]
+    fn usage_is_measured_between_samples_of_one_process() {
+        let (history, second) = (UsageHistory::default(), Duration::from_secs(1));
+        history.add(&[node("cart", 1, 40.0), node("ad", 1, 1.0)], second);
+        history.add(&[node("cart", 1, 40.5)], second);
+        history.add(&[node("cart", 2, 0.25)], second);
+        let found = history.snapshot();
+        assert_eq!(found.nodes.len(), 1, "`ad` is gone");
+        assert_eq!(found.nodes[0].cpu, [0.0, 0.5, 0.25]);
+        assert_eq!(found.nodes[0].resident_bytes, [64; 3]);
+        for _ in 0..SAMPLES_MAX {
+            history.add(&[node("cart", 2, 0.25)], second);
+        }
+        assert_eq!(history.snapshot().nodes[0].cpu, [0.0; SAMPLES_MAX]);
+    }
+}

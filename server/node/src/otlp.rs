@@ -1,0 +1,143 @@
+//! `OtlpEndpoints`: home's OTLP listeners and export, with their status and the health of the databases.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use cleave_core::clock::Clock;
+use cleave_core::shutdown::Tasks;
+use cleave_http::{OtlpReceiver, serve_otlp};
+use cleave_storage::queue::Queues;
+use cleave_traces::ExportSubscription;
+use cleave_traces::otlp::SpanConverter;
+use cleave_traces::otlp::export::ExportStats;
+use http::Uri;
+use protocol::api::{self, StoreFault};
+use tokio::net::TcpListener;
+
+use super::listen::bind_on_loopback;
+use super::stores::{Stores, StoresHealth};
+use crate::config::Otlp;
+
+/// Open sockets of the enabled listeners.
+#[derive(Debug, Default)]
+pub(super) struct OtlpListeners {
+    http: Option<TcpListener>,
+    grpc: Option<TcpListener>,
+}
+
+impl OtlpListeners {
+    pub(super) async fn listen(otlp: &Otlp) -> anyhow::Result<Self> {
+        let mut listeners = Self::default();
+        if let Some(address) = otlp.listen {
+            listeners.http = Some(bind_on_loopback(address, "`listen` of [otlp]").await?);
+        }
+        if let Some(address) = otlp.grpc {
+            listeners.grpc = Some(bind_on_loopback(address, "`grpc` of [otlp]").await?);
+        }
+        Ok(listeners)
+    }
+
+    /// Serves both listeners until the tasks are cancelled.
+    pub(super) fn serve(self, receiver: &Arc<OtlpReceiver>, tasks: &Tasks) {
+        if let Some(listener) = self.http {
+            tasks.spawn(
+                "otlp",
+                serve_otlp(listener, Arc::clone(receiver), false, tasks.clone()),
+            );
+        }
+        if let Some(listener) = self.grpc {
+            tasks.spawn(
+                "otlp-grpc",
+                serve_otlp(listener, Arc::clone(receiver), true, tasks.clone()),
+            );
+        }
+    }
+}
+
+/// Export to a collector.
+#[derive(Debug)]
+struct Export {
+    to: Uri,
+    stats: Arc<ExportStats>,
+    span_stream: Arc<ExportSubscription>,
+}
+
+/// OTLP endpoints of a home node.
+#[derive(Debug)]
+pub(super) struct OtlpEndpoints {
+    pub(super) intake: Arc<SpanConverter>,
+    pub(super) receiver: Arc<OtlpReceiver>,
+    http: Option<SocketAddr>,
+    grpc: Option<SocketAddr>,
+    export: Option<Export>,
+    stores: StoresHealth,
+    queues: Queues,
+}
+
+impl OtlpEndpoints {
+    pub(super) fn new(stores: &Stores, otlp: &Otlp, listeners: &OtlpListeners, clock: &Clock) -> Self {
+        let intake = Arc::new(SpanConverter::new(clock.clone()));
+        let address = |listener: &Option<TcpListener>| {
+            listener.as_ref().and_then(|listener| listener.local_addr().ok())
+        };
+        let export = otlp.export.as_ref().and_then(|to| {
+            let (stats, subscription) = stores.start_export(to)?;
+            Some(Export {
+                to: to.clone(),
+                stats,
+                span_stream: subscription,
+            })
+        });
+        Self {
+            receiver: Arc::new(OtlpReceiver::new(stores.traces.clone(), Arc::clone(&intake))),
+            intake,
+            http: address(&listeners.http),
+            grpc: address(&listeners.grpc),
+            export,
+            stores: stores.health(),
+            queues: stores.queues.clone(),
+        }
+    }
+
+    /// Returns the databases and queue engines that have a fault.
+    pub(super) fn store_faults(&self) -> Vec<StoreFault> {
+        let databases = self.stores.faults().into_iter();
+        let databases = databases.map(|(store, reason)| StoreFault {
+            store: store.to_owned(),
+            reason,
+            is_server: false,
+        });
+        let servers = self.queues.server_problems().into_iter();
+        let servers = servers.map(|(store, reason)| StoreFault {
+            store,
+            reason,
+            is_server: true,
+        });
+        databases.chain(servers).collect()
+    }
+
+    /// Returns the lines that are printed at startup.
+    pub(super) fn addresses(&self) -> Vec<String> {
+        let http = self
+            .http
+            .map(|address| format!("OTLP     http://{address}/v1/traces"));
+        let grpc = self.grpc.map(|address| format!("OTLP     {address} (gRPC)"));
+        http.into_iter().chain(grpc).collect()
+    }
+
+    /// Returns the status for the API, or `None` if OTLP is disabled.
+    pub(super) fn status(&self) -> Option<api::Otlp> {
+        let is_on = self.http.is_some() || self.grpc.is_some() || self.export.is_some();
+        let (received, refused) = self.receiver.counts();
+        is_on.then(|| api::Otlp {
+            listen: self.http.map(|address| address.to_string()),
+            grpc: self.grpc.map(|address| address.to_string()),
+            received,
+            refused,
+            export: self.export.as_ref().map(|export| {
+                let (waiting, dropped) = export.span_stream.counts();
+                export.stats.to_api(&export.to, waiting, dropped)
+            }),
+        })
+    }
+}

@@ -1,0 +1,165 @@
+//! `Stores`: home's databases, opened together and closed in order. The queues and the state share one.
+//!
+//! Invariants: if one database cannot be opened, the others are closed before the error is returned, so that no
+//! write-ahead log is left. Closing first writes everything that was accepted.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cleave_core::clock::Clock;
+use cleave_core::shutdown::Tasks;
+use cleave_core::telemetry::Recorder;
+use cleave_db::Health;
+use cleave_storage::queue::Queues;
+use cleave_storage::state::StateStore;
+use cleave_traces::logs::Logs;
+use cleave_traces::otlp::export::{ExportStats, Exporter};
+use cleave_traces::{ExportSubscription, Traces};
+use http::Uri;
+use protocol::NodeName;
+
+use crate::cluster::home::ClusterHome;
+use crate::config::Config;
+
+/// Maximum time for the writers to finish.
+const CLOSE_MAX: Duration = Duration::from_secs(10);
+
+/// The databases for traces, log lines, queues and state, and the recorder that feeds the first two.
+pub(super) struct Stores {
+    pub(super) recorder: Arc<Recorder>,
+    pub(super) traces: Traces,
+    pub(super) logs: Logs,
+    pub(super) queues: Queues,
+    pub(super) state: StateStore,
+    writers: Tasks,
+}
+
+impl Stores {
+    /// Opens all databases in `data`, or none. Queues and state are in the database of the cluster, if this node is home
+    /// of one.
+    pub(super) async fn open(
+        data: &Path,
+        config: &Config,
+        clock: &Clock,
+        cluster: Option<&ClusterHome>,
+    ) -> anyhow::Result<Self> {
+        let writers = Tasks::new();
+        let opened = Self::open_with(data, config, clock, cluster, &writers).await;
+        if opened.is_err() {
+            let _ = writers.drain(CLOSE_MAX).await;
+        }
+        opened
+    }
+
+    async fn open_with(
+        data: &Path,
+        config: &Config,
+        clock: &Clock,
+        cluster: Option<&ClusterHome>,
+        writers: &Tasks,
+    ) -> anyhow::Result<Self> {
+        let (recorder, spans) = Recorder::channel(NodeName::home(), clock.clone());
+        let (database, settings) = (data.join("queue.db"), config.queue.clone());
+        let queues = match cluster {
+            Some(cluster) => {
+                Queues::open_in_cluster(&cluster.lease, &database, settings, clock.clone(), writers).await?
+            }
+            None => Queues::open(&database, settings, clock.clone(), writers).await?,
+        };
+        let state = queues.state(config.state.synchronous);
+        let traces = Traces::open(
+            &data.join("traces.db"),
+            config.traces.retention,
+            Arc::clone(&recorder),
+            spans,
+            writers,
+        )
+        .await?;
+        let log_file = data.join("logs.db");
+        let has_logs = log_file.exists();
+        let logs = Logs::open(&log_file, config.logs.retention, recorder.log_lines(), writers).await?;
+        if !has_logs {
+            let started_ms = clock.now_ms();
+            let import = import_log_lines(traces.clone(), Arc::clone(&recorder), started_ms);
+            writers.spawn("log-import", writers.token().run_until_cancelled_owned(import));
+        }
+        Ok(Self {
+            recorder,
+            traces,
+            logs,
+            queues,
+            state,
+            writers: writers.clone(),
+        })
+    }
+
+    /// Exports stored spans to a collector until the databases are closed.
+    pub(super) fn start_export(&self, to: &Uri) -> Option<(Arc<ExportStats>, Arc<ExportSubscription>)> {
+        let (subscription, spans) = self.traces.subscribe_export()?;
+        let exporter = Exporter::new(to.clone());
+        let stats = exporter.stats();
+        let counter = Arc::clone(&subscription);
+        let run = exporter.run(
+            spans,
+            move |count| counter.mark_received(count),
+            self.writers.token(),
+        );
+        self.writers.spawn("export", run);
+        Some((stats, subscription))
+    }
+
+    /// Returns the health of all databases.
+    pub(super) fn health(&self) -> StoresHealth {
+        StoresHealth {
+            state: self.state.clone(),
+            traces: self.traces.health().clone(),
+            logs: self.logs.health().clone(),
+        }
+    }
+
+    /// Writes all accepted data and closes the databases.
+    pub(super) async fn close(&self) {
+        let _ = self.traces.flush().await;
+        // The queues close the database in which the state is.
+        self.state.close().await;
+        self.queues.close().await;
+        self.logs.close().await;
+        if let Err(names) = self.writers.drain(CLOSE_MAX).await {
+            tracing::warn!("still writing after {CLOSE_MAX:?}: {}", names.join(", "));
+        }
+    }
+}
+
+/// Health of the databases. The state is in that of the queues.
+#[derive(Debug)]
+pub(super) struct StoresHealth {
+    state: StateStore,
+    traces: Health,
+    logs: Health,
+}
+
+impl StoresHealth {
+    /// Returns the databases that cannot be written, with the reason. Their names are those of the files without `.db`.
+    pub(super) fn faults(&self) -> Vec<(&'static str, String)> {
+        let stores = [
+            ("queue", self.state.fault()),
+            ("traces", self.traces.fault()),
+            ("logs", self.logs.fault()),
+        ];
+        let faults = stores
+            .into_iter()
+            .filter_map(|(name, fault)| Some((name, fault?)));
+        faults.collect()
+    }
+}
+
+/// Copies log lines into a new log store. Earlier versions stored the lines of sampled calls only in their spans.
+///
+/// Runs in the background, because it can take seconds. The lines of traces since `started_ms` arrive by themselves.
+async fn import_log_lines(traces: Traces, recorder: Arc<Recorder>, started_ms: u64) {
+    match traces.log_records(started_ms).await {
+        Ok(records) => records.into_iter().for_each(|record| recorder.record_log(record)),
+        Err(error) => tracing::warn!(%error, "the log lines of earlier traces cannot be read"),
+    }
+}

@@ -1,0 +1,162 @@
+//! `ClusterStore`: the machines of a cluster, its tokens and its epoch, in one small document.
+//!
+//! Each change replaces the document if nobody else has replaced it meanwhile. So two home nodes never overwrite each
+//! other's changes, wherever the document is stored. Fields that a later release has added are kept.
+//!
+//! Not here: the state of machines, which only the running home node knows.
+
+pub mod access;
+mod document;
+mod file_storage;
+#[cfg(test)]
+mod tests;
+mod token;
+
+use std::sync::Arc;
+
+use cleave_core::clock::Clock;
+use tokio::sync::watch;
+
+pub use document::{ClusterData, Document, DocumentStorage, MachineRecord};
+pub use file_storage::FileStorage;
+pub use token::{NewToken, Role, Token, TokenError, TokenRecord};
+
+/// Start of the epochs that follow the clock (2026-01-01), in seconds since the Unix epoch.
+const EPOCHS_BEGIN_S: u64 = 1_767_225_600;
+/// Maximum number of attempts for a change, of which all but the last were overtaken by other changes.
+const ATTEMPTS_MAX: u32 = 10;
+
+/// Reason for which the document cannot be read or changed.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// The storage failed.
+    #[error("cannot use {place} for the state of the cluster: {reason}")]
+    Storage {
+        /// The file or the server.
+        place: String,
+        /// The reason.
+        reason: String,
+    },
+    /// The document is damaged.
+    #[error(
+        "the stored state of the cluster is damaged ({reason}); restore it from a backup, or delete it and let all \
+         machines join again"
+    )]
+    Damaged {
+        /// The reason.
+        reason: String,
+    },
+    /// Other home nodes changed the document all the time.
+    #[error("the state of the cluster changed too often; try again")]
+    Busy,
+    /// A token does not permit the change.
+    #[error(transparent)]
+    Token(#[from] TokenError),
+    /// The change is not possible in the current state.
+    #[error("{0}")]
+    Refused(String),
+}
+
+/// The document of a cluster. Clones share it.
+#[derive(Debug, Clone)]
+pub struct ClusterStore {
+    storage: Arc<dyn DocumentStorage>,
+    data: Arc<watch::Sender<Arc<ClusterData>>>,
+}
+
+impl ClusterStore {
+    /// Reads the document. It is empty if there is none yet.
+    pub async fn open(storage: Arc<dyn DocumentStorage>) -> Result<Self, Error> {
+        let data = document::load(&*storage).await?;
+        Ok(Self {
+            storage,
+            data: Arc::new(watch::Sender::new(Arc::new(data))),
+        })
+    }
+
+    /// Returns the document as this process last read or wrote it.
+    pub fn data(&self) -> Arc<ClusterData> {
+        Arc::clone(&self.data.borrow())
+    }
+
+    /// Returns a receiver of each new version of the document.
+    pub fn changes(&self) -> watch::Receiver<Arc<ClusterData>> {
+        self.data.subscribe()
+    }
+
+    /// Changes the document. The change is stored when this returns. `change` runs again if another process was faster,
+    /// and nothing is stored if it fails.
+    pub async fn update<T: Send>(
+        &self,
+        change: impl Fn(&mut ClusterData) -> Result<T, Error> + Send + Sync,
+    ) -> Result<T, Error> {
+        for _ in 0..ATTEMPTS_MAX {
+            let mut data = ClusterData::clone(&self.data());
+            let outcome = change(&mut data)?;
+            data.revision += 1;
+            if self.replace(data).await? {
+                return Ok(outcome);
+            }
+            let current = document::load(&*self.storage).await?;
+            self.publish(current);
+        }
+        Err(Error::Busy)
+    }
+
+    /// Stores a version of the document, and uses it from then on. Returns false if another process was faster.
+    async fn replace(&self, data: ClusterData) -> Result<bool, Error> {
+        let store = self.clone();
+        #[expect(
+            clippy::disallowed_methods,
+            reason = "the caller can drop its future, and a stored change must have its effect"
+        )]
+        let replacing = tokio::spawn(async move {
+            let is_stored = store.storage.replace(data.to_document()).await?;
+            if is_stored {
+                store.publish(data);
+            }
+            Ok::<_, Error>(is_stored)
+        });
+        // The task ends without a result only if the runtime stops.
+        let stopped = |error: tokio::task::JoinError| Error::Storage {
+            place: "the document".to_owned(),
+            reason: error.to_string(),
+        };
+        replacing.await.map_err(stopped)?
+    }
+
+    fn publish(&self, data: ClusterData) {
+        self.data.send_if_modified(|current| {
+            let is_newer = data.revision > current.revision;
+            if is_newer {
+                *current = Arc::new(data);
+            }
+            is_newer
+        });
+    }
+
+    /// Begins a new epoch, with a higher number than all before. It follows the clock, so that a document from a backup
+    /// cannot lead to an old number.
+    pub async fn begin_epoch(&self, now_ms: u64) -> Result<u32, Error> {
+        let seconds = (now_ms / 1_000).saturating_sub(EPOCHS_BEGIN_S);
+        let from_clock = u32::try_from(seconds).unwrap_or(u32::MAX);
+        self.update(|data| {
+            data.epoch = data.epoch.saturating_add(1).max(from_clock);
+            Ok(data.epoch)
+        })
+        .await
+    }
+
+    /// Creates a token. Only its hash is stored, so the caller must show it now.
+    pub async fn create_token(&self, new: NewToken) -> Result<Token, Error> {
+        let now_ms = Clock::system().now_ms();
+        let (token, record) = Token::create(new, now_ms);
+        self.update(|data| data.add_token(record.clone(), now_ms)).await?;
+        Ok(token)
+    }
+
+    /// Returns the record of a valid token. This does not use it up; see [`ClusterData::use_token`].
+    pub fn verify(&self, token: &Token, now_ms: u64) -> Result<TokenRecord, TokenError> {
+        self.data().find_token(token, now_ms).cloned()
+    }
+}

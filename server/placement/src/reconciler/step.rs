@@ -1,0 +1,213 @@
+//! Long operations of the reconciler: starting, preparing and draining nodes, each with a timeout. It handles events
+//! meanwhile.
+
+use std::future::Future;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::stream::FuturesUnordered;
+use protocol::control::{NodeRoute, Routes};
+use protocol::{HandlerName, NodeName};
+use tokio_util::sync::CancellationToken;
+
+use super::{DRAIN_TIMEOUT, NodeHealth, PREPARE_TIMEOUT, PendingNode, Reconciler, START_TIMEOUT, StartPhase};
+use crate::node_manager::NodeManager;
+use crate::plan::NodeSpec;
+use crate::routes;
+
+/// Operations in progress.
+pub(super) type RunningSteps = FuturesUnordered<Pin<Box<dyn Future<Output = StepOutcome> + Send>>>;
+
+/// Handlers that could not be loaded, with the reasons, or the reason why loading failed altogether.
+pub(super) type LoadResult = Result<Vec<(HandlerName, String)>, String>;
+
+/// Outcome of an operation.
+pub(super) enum StepOutcome {
+    /// It was cancelled.
+    Cancelled,
+    /// A new node's process has started, or failed to.
+    Started {
+        name: NodeName,
+        outcome: Result<NodeRoute, String>,
+    },
+    /// A node of the transition has loaded its handlers, or failed to.
+    Prepared { name: NodeName, outcome: LoadResult },
+    /// A restarted node has loaded its handlers, or failed to.
+    Reloaded { name: NodeName, outcome: LoadResult },
+    /// An old node has ended.
+    Drained(NodeName),
+}
+
+impl<F: NodeManager> Reconciler<F> {
+    /// Starts a node's process, after an older one with the same name has ended.
+    pub(super) fn launch_start(&mut self, spec: NodeSpec) {
+        let name = spec.name.clone();
+        let cancel = CancellationToken::new();
+        let mut phase = StartPhase::WaitingForDrain;
+        if !self.draining.contains(&name) {
+            phase = StartPhase::Starting;
+            let (node_manager, spec, cancel, name) = (
+                Arc::clone(&self.nodes),
+                spec.clone(),
+                cancel.clone(),
+                name.clone(),
+            );
+            self.running_steps.push(Box::pin(async move {
+                match with_timeout(&cancel, "start", START_TIMEOUT, node_manager.start(spec)).await {
+                    Some(outcome) => StepOutcome::Started { name, outcome },
+                    None => StepOutcome::Cancelled,
+                }
+            }));
+        }
+        let pending = PendingNode {
+            spec,
+            phase,
+            is_serving: false,
+            died_early: None,
+            cancel,
+        };
+        self.pending.insert(name, pending);
+    }
+
+    /// Starts loading the handlers on every node of the transition that is ready for it.
+    pub(super) fn launch_prepares(&mut self) {
+        let Some(transition) = &self.transition else {
+            return;
+        };
+        let is_started = |pending: &PendingNode| matches!(pending.phase, StartPhase::Started(_));
+        if !self.pending.values().any(is_started) {
+            return;
+        }
+        let started = self.pending.values().filter_map(|pending| match &pending.phase {
+            StartPhase::Started(route) | StartPhase::Preparing(route) | StartPhase::Ready(route) => {
+                Some(route.clone())
+            }
+            _ => None,
+        });
+        let others = self
+            .serving
+            .iter()
+            .filter(|(name, _)| !self.pending.contains_key(*name));
+        let nodes = started
+            .chain(others.map(|(_, node)| node.route.clone()))
+            .collect();
+        let places = routes::nodes_by_handler(&transition.plan.nodes);
+        self.routes_generation += 1;
+        let placement = &transition.placement;
+        let inventory = &transition.desired.inventory;
+        let routes = Arc::new(routes::build_routes(
+            self.routes_generation,
+            placement,
+            nodes,
+            &places,
+            inventory,
+        ));
+        for (name, pending) in &mut self.pending {
+            if let StartPhase::Started(route) = &pending.phase {
+                let route = route.clone();
+                pending.phase = StartPhase::Preparing(route.clone());
+                let work = prepare_node(&self.nodes, route, Arc::clone(&routes), pending.cancel.clone());
+                let name = name.clone();
+                self.running_steps.push(Box::pin(async move {
+                    match work.await {
+                        Some(outcome) => StepOutcome::Prepared { name, outcome },
+                        None => StepOutcome::Cancelled,
+                    }
+                }));
+            }
+        }
+    }
+
+    /// Starts loading the handlers on a node whose process has restarted.
+    pub(super) fn launch_reload(&mut self, route: NodeRoute) {
+        let (Some(node), Some(applied)) = (self.serving.get_mut(&route.name), &self.applied) else {
+            return;
+        };
+        if let NodeHealth::Restoring(_, cancel) = &node.health {
+            cancel.cancel();
+        }
+        let cancel = CancellationToken::new();
+        node.health = NodeHealth::Restoring(route.clone(), cancel.clone());
+        let others = self.serving.values().filter(|node| node.route.name != route.name);
+        let others = others.map(|node| node.route.clone());
+        let nodes = [self.home.clone(), route.clone()]
+            .into_iter()
+            .chain(others)
+            .collect();
+        self.routes_generation += 1;
+        let placement = &applied.placement;
+        let routes = routes::build_routes(
+            self.routes_generation,
+            placement,
+            nodes,
+            &applied.places,
+            &applied.inventory,
+        );
+        let name = route.name.clone();
+        let work = prepare_node(&self.nodes, route, Arc::new(routes), cancel);
+        self.running_steps.push(Box::pin(async move {
+            match work.await {
+                Some(outcome) => StepOutcome::Reloaded { name, outcome },
+                None => StepOutcome::Cancelled,
+            }
+        }));
+    }
+
+    /// Starts draining a node, which ends its process.
+    pub(super) fn launch_drain(&mut self, name: NodeName) {
+        self.draining.insert(name.clone());
+        let node_manager = Arc::clone(&self.nodes);
+        self.running_steps.push(Box::pin(async move {
+            if tokio::time::timeout(DRAIN_TIMEOUT, node_manager.drain(name.clone()))
+                .await
+                .is_err()
+            {
+                tracing::warn!(node.name = %name, "node `{name}` did not drain in time");
+            }
+            StepOutcome::Drained(name)
+        }));
+    }
+}
+
+fn prepare_node<F: NodeManager>(
+    node_manager: &Arc<F>,
+    route: NodeRoute,
+    routes: Arc<Routes>,
+    cancel: CancellationToken,
+) -> impl Future<Output = Option<LoadResult>> + Send + use<F> {
+    let node_manager = Arc::clone(node_manager);
+    async move {
+        with_timeout(
+            &cancel,
+            "load its handlers",
+            PREPARE_TIMEOUT,
+            node_manager.prepare(route, routes),
+        )
+        .await
+    }
+}
+
+/// Runs an operation with a timeout. Returns `None` if it was cancelled; its outcome is then ignored.
+async fn with_timeout<T>(
+    cancel: &CancellationToken,
+    operation: &str,
+    limit: Duration,
+    work: impl Future<Output = Result<T, String>>,
+) -> Option<Result<T, String>> {
+    tokio::select! {
+        biased;
+        () = cancel.cancelled() => None,
+        outcome = tokio::time::timeout(limit, work) => Some(outcome.unwrap_or_else(|_| {
+            Err(format!("did not {operation} within {}", humantime::format_duration(limit)))
+        })),
+    }
+}
+
+/// Formats handlers that could not be loaded, for messages.
+pub(super) fn describe_failures(failures: &[(HandlerName, String)]) -> String {
+    let failures = failures
+        .iter()
+        .map(|(handler, reason)| format!("handler `{handler}`: {reason}"));
+    failures.collect::<Vec<_>>().join("; ")
+}

@@ -1,0 +1,282 @@
+//! `Edges`: counts all calls along each edge (caller handler → callee interface), sampled or not: calls, bytes and
+//! latency.
+//!
+//! Recording is part of every call. A caller that holds its [`EdgeCounters`] takes no lock, allocates nothing and reads
+//! no clock. Counters only grow. A child sends [`Edges::export_counters`], totals since its start, and the home node
+//! merges them. They remain when the child restarts or ends. Rates cover the last ten seconds.
+//!
+//! `history` keeps the last hour, and `costs` breaks down the latency of calls. Not here: queues of edges, which the
+//! API adds.
+
+mod active_routes;
+mod aggregate;
+pub mod costs;
+mod counters;
+mod histogram;
+mod history;
+mod rate;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use cleave_core::clock::Clock;
+use cleave_core::shutdown::Tasks;
+use parking_lot::{Mutex, MutexGuard, RwLock};
+use protocol::api::edges::Edge;
+use protocol::api::history::{History as PastHour, PlacementSnapshot};
+use protocol::api::nodes::Node;
+use protocol::api::placement::PlacementStatus;
+use protocol::builtin::settings;
+use protocol::control::{EdgeMetrics, Routes};
+use protocol::{HandlerName, InterfaceName, NodeName, Transport, edge_name};
+use rustc_hash::FxHashMap;
+
+use active_routes::ActiveRoutes;
+use aggregate::Aggregate;
+pub use counters::EdgeCounters;
+use history::History;
+
+/// Maximum number of edges: fifty handlers that each call eighty interfaces. Calls along further edges are not counted,
+/// and a warning is logged once.
+pub const EDGES_MAX: usize = 4_096;
+
+/// Interval at which the counters are sampled for the rates.
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Identifies an edge.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub struct EdgeKey {
+    pub caller: HandlerName,
+    pub callee: HandlerName,
+    pub interface: InterfaceName,
+}
+
+impl EdgeKey {
+    /// Returns the name that spans use: `checkout -> shop:email/email`.
+    pub fn name(&self) -> String {
+        edge_name(&self.caller, &self.interface)
+    }
+}
+
+impl From<&Edge> for EdgeKey {
+    fn from(edge: &Edge) -> Self {
+        Self {
+            caller: edge.caller.clone(),
+            callee: edge.callee.clone(),
+            interface: edge.interface.clone(),
+        }
+    }
+}
+
+/// Outcome of a call.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum CallStatus {
+    /// The call returned a value.
+    Ok,
+    /// The callee returned `err`.
+    Err,
+    /// The call failed.
+    Failed,
+}
+
+/// Latencies in ns with their counts, ascending. Each value is within 1.6 % of the latencies that it represents.
+pub type Latencies = Vec<(u64, u64)>;
+
+/// A completed call to record.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct CompletedCall {
+    pub transport: Transport,
+    pub outcome: CallStatus,
+    /// Latency as measured by the caller.
+    pub latency_ns: u64,
+    /// Size of the encoded arguments.
+    pub bytes_in: u64,
+    /// Size of the encoded result.
+    pub bytes_out: u64,
+}
+
+/// Counters of the edges of this node. On the home node they include those of all nodes.
+#[derive(Debug)]
+pub struct Edges {
+    clock: Clock,
+    counters: RwLock<FxHashMap<EdgeKey, Arc<EdgeCounters>>>,
+    aggregate: Mutex<Aggregate>,
+    routes: Mutex<ActiveRoutes>,
+    history: Mutex<History>,
+    is_full: AtomicBool,
+}
+
+impl Edges {
+    /// Creates empty counters.
+    pub fn new(clock: Clock) -> Self {
+        Self {
+            clock,
+            counters: RwLock::default(),
+            aggregate: Mutex::default(),
+            routes: Mutex::default(),
+            history: Mutex::default(),
+            is_full: AtomicBool::new(false),
+        }
+    }
+
+    /// Starts sampling for the rates and the history. Only the home node needs it, which calls [`Edges::snapshot`].
+    pub fn start(self: &Arc<Self>, tasks: &Tasks) {
+        let edges = Arc::clone(self);
+        let token = tasks.token();
+        tasks.spawn("edges", async move {
+            let mut ticks = tokio::time::interval(SAMPLE_INTERVAL);
+            ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+            loop {
+                tokio::select! {
+                    biased;
+                    () = token.cancelled() => break,
+                    _ = ticks.tick() => edges.sample(),
+                }
+            }
+        });
+    }
+
+    /// Returns the counters of an edge, which callers can keep. Beyond [`EDGES_MAX`] edges the result is not part of
+    /// any total.
+    pub fn counters(&self, key: &EdgeKey) -> Arc<EdgeCounters> {
+        if let Some(counters) = self.counters.read().get(key) {
+            return Arc::clone(counters);
+        }
+        // Nodes load the settings of a handler before it runs, so these calls are not its own.
+        if key.interface.as_str() == settings::INTERFACE {
+            return Arc::new(EdgeCounters::new());
+        }
+        let mut all = self.counters.write();
+        if all.len() >= EDGES_MAX && !all.contains_key(key) {
+            if !self.is_full.swap(true, Ordering::Relaxed) {
+                tracing::warn!(
+                    edges.max = EDGES_MAX,
+                    "too many edges; calls along further ones are not counted"
+                );
+            }
+            return Arc::new(EdgeCounters::new());
+        }
+        Arc::clone(
+            all.entry(key.clone())
+                .or_insert_with(|| Arc::new(EdgeCounters::new())),
+        )
+    }
+
+    /// Returns this node's counters, as totals since its start, to be sent to the home node.
+    pub fn export_counters(&self) -> Vec<EdgeMetrics> {
+        let mut metrics: Vec<EdgeMetrics> = self
+            .local_counters()
+            .into_iter()
+            .map(|(key, counters)| {
+                let totals = counters.totals();
+                EdgeMetrics {
+                    caller: key.caller,
+                    callee: key.callee,
+                    interface: key.interface,
+                    transport: counters.transport(),
+                    calls: totals.calls(),
+                    errors: totals.errors,
+                    returned_errors: totals.errs,
+                    bytes_in: totals.bytes_in,
+                    bytes_out: totals.bytes_out,
+                    latency_ns: totals.latency.non_empty(),
+                }
+            })
+            .filter(|metrics| metrics.calls > 0)
+            .collect();
+        metrics
+            .sort_by(|a, b| (&a.caller, &a.callee, &a.interface).cmp(&(&b.caller, &b.callee, &b.interface)));
+        metrics
+    }
+
+    /// Merges the counters of another node. A new incarnation adds to the totals of the earlier ones; late counters of
+    /// an earlier incarnation are ignored.
+    pub fn merge(&self, node: &NodeName, incarnation: u64, metrics: Vec<EdgeMetrics>) {
+        let mut aggregate = self.aggregate.lock();
+        aggregate.merge_node(node, incarnation, metrics);
+    }
+
+    /// Returns all edges that were called since the start, sorted by caller, callee and interface. Includes merged
+    /// nodes. An edge has the transport of its next call.
+    pub fn snapshot(&self) -> Vec<Edge> {
+        let local = self.local_counters();
+        let mut edges = self.aggregate.lock().snapshot(&local, self.clock.steady_ns());
+        let routes = self.routes.lock();
+        for edge in &mut edges {
+            edge.transport = routes.transport(&EdgeKey::from(&*edge)).unwrap_or(edge.transport);
+        }
+        edges
+    }
+
+    /// Records the routes that this node has applied.
+    pub fn set_routes(&self, routes: &Arc<Routes>) {
+        self.routes.lock().replace(routes, self.clock.steady_ns());
+    }
+
+    /// Returns the time of the last change of the placement, in ns since the Unix epoch.
+    pub fn placed_since_unix_ns(&self) -> u64 {
+        let Some(since_ns) = self.routes.lock().since_ns() else {
+            return 0;
+        };
+        // The wall clock may have been set since then.
+        let age_ns = self.clock.steady_ns().saturating_sub(since_ns);
+        self.clock.unix_ns().saturating_sub(age_ns)
+    }
+
+    /// Returns the latencies of all edges. Includes merged nodes.
+    pub fn latencies(&self) -> Vec<(EdgeKey, Latencies)> {
+        let local = self.local_counters();
+        let mut aggregate = self.aggregate.lock();
+        aggregate.latencies(&local, self.clock.steady_ns())
+    }
+
+    fn sample(&self) {
+        let local = self.local_counters();
+        let mut aggregate = self.aggregate.lock();
+        aggregate.sample(&local, self.clock.steady_ns());
+        let now = self.clock.now_ms();
+        let mut history = self.history();
+        if history.is_due(now) {
+            history.close(now, aggregate.totals_by_edge(&local));
+        }
+    }
+
+    /// Records changes of nodes and of the placement for the history. To be called about once a second.
+    pub fn record_topology(&self, nodes: &[Node], status: &PlacementStatus) {
+        self.history().record_topology(self.clock.now_ms(), nodes, status);
+    }
+
+    /// Returns the history of the last minutes, at most sixty.
+    pub fn recent_history(&self, minutes: u32) -> PastHour {
+        self.history().recent(minutes.into())
+    }
+
+    /// Returns the calls per second of an edge between two times, given in ms since the Unix epoch. They cover only the
+    /// last hour. Returns `None` for an earlier period.
+    pub fn rate_between(&self, key: &EdgeKey, since_ms: Option<u64>, until_ms: Option<u64>) -> Option<f64> {
+        self.history().rate_between(key, since_ms, until_ms)
+    }
+
+    /// Returns the placement at a time within the last hour.
+    pub fn placement_at(&self, unix_ms: u64) -> Option<PlacementSnapshot> {
+        self.history().placement_at(unix_ms)
+    }
+
+    fn history(&self) -> MutexGuard<'_, History> {
+        let mut history = self.history.lock();
+        history.apply_clock_adjustment(self.clock.adjustment().total_ms);
+        history
+    }
+
+    fn local_counters(&self) -> BTreeMap<EdgeKey, Arc<EdgeCounters>> {
+        let counters = self.counters.read();
+        counters
+            .iter()
+            .map(|(key, edge)| (key.clone(), Arc::clone(edge)))
+            .collect()
+    }
+}

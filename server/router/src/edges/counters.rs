@@ -1,0 +1,193 @@
+//! `EdgeCounters`: counters of one edge, which many threads update at the same time.
+//!
+//! Each thread uses one of a few stripes, so that cores do not compete for a cache line. No update is lost. A
+//! concurrent reader may see a call in some counters and not yet in others.
+
+use std::fmt;
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicU8, AtomicU64, AtomicUsize, Ordering};
+
+use parking_lot::Mutex;
+use protocol::Transport;
+
+use super::histogram::{BUCKETS, Histogram, bucket, upper};
+use super::{CallStatus, CompletedCall};
+
+/// Number of stripes. Each takes 10 KiB and is allocated when its first thread records a call.
+const STRIPES: usize = 4;
+
+/// Number of calls between two updates of the slow-call threshold, and the minimum for an update. The threshold follows
+/// a change of placement within that many calls.
+const SLOW_THRESHOLD_CALLS: u64 = 1_000;
+
+/// Counters of one edge.
+pub struct EdgeCounters {
+    stripes: [OnceLock<Box<Stripe>>; STRIPES],
+    transport: AtomicU8,
+    /// Threshold for slow calls: the p99 before the last update, `u64::MAX` before the first one.
+    slow_ns: AtomicU64,
+    /// Histogram buckets at the last update of the threshold.
+    previous_buckets: Mutex<Vec<u64>>,
+}
+
+#[repr(align(128))]
+struct Stripe {
+    calls: AtomicU64,
+    errors: AtomicU64,
+    errs: AtomicU64,
+    bytes_in: AtomicU64,
+    bytes_out: AtomicU64,
+    max_ns: AtomicU64,
+    buckets: [AtomicU64; BUCKETS],
+}
+
+/// Sum of the counters of one edge.
+#[derive(Debug, Clone, Default)]
+pub(super) struct CounterTotals {
+    pub(super) errors: u64,
+    pub(super) errs: u64,
+    pub(super) bytes_in: u64,
+    pub(super) bytes_out: u64,
+    pub(super) latency: Histogram,
+}
+
+impl CounterTotals {
+    /// Returns the number of calls. It comes from the histogram, so that the two always agree.
+    pub(super) fn calls(&self) -> u64 {
+        self.latency.total()
+    }
+}
+
+impl EdgeCounters {
+    pub(super) fn new() -> Self {
+        Self {
+            stripes: [const { OnceLock::new() }; STRIPES],
+            transport: AtomicU8::new(Transport::Direct as u8),
+            slow_ns: AtomicU64::new(u64::MAX),
+            previous_buckets: Mutex::new(Vec::new()),
+        }
+    }
+
+    /// Records a completed call.
+    pub fn record(&self, call: CompletedCall) {
+        // Storing an unchanged value would still invalidate the cache line on other cores.
+        if self.transport.load(Ordering::Relaxed) != call.transport as u8 {
+            self.transport.store(call.transport as u8, Ordering::Relaxed);
+        }
+        let stripe = self.stripe();
+        stripe.buckets[bucket(call.latency_ns)].fetch_add(1, Ordering::Relaxed);
+        stripe.bytes_in.fetch_add(call.bytes_in, Ordering::Relaxed);
+        stripe.bytes_out.fetch_add(call.bytes_out, Ordering::Relaxed);
+        match call.outcome {
+            CallStatus::Ok => {}
+            CallStatus::Err => drop(stripe.errs.fetch_add(1, Ordering::Relaxed)),
+            CallStatus::Failed => drop(stripe.errors.fetch_add(1, Ordering::Relaxed)),
+        }
+        if stripe.max_ns.load(Ordering::Relaxed) < call.latency_ns {
+            stripe.max_ns.fetch_max(call.latency_ns, Ordering::Relaxed);
+        }
+        let calls = stripe.calls.fetch_add(1, Ordering::Relaxed) + 1;
+        if calls.is_multiple_of(SLOW_THRESHOLD_CALLS) {
+            self.update_slow_threshold();
+        }
+    }
+
+    /// Adds data of a reply that arrived after its call was recorded.
+    pub fn add_bytes_out(&self, bytes: u64) {
+        self.stripe().bytes_out.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    /// Returns true if a call took longer than 99 % of recent ones. Always false before the first thousand calls.
+    pub fn is_slow(&self, latency_ns: u64) -> bool {
+        latency_ns > self.slow_ns.load(Ordering::Relaxed)
+    }
+
+    /// Returns the transport of the last call.
+    pub fn transport(&self) -> Transport {
+        let number = self.transport.load(Ordering::Relaxed);
+        Transport::from_number(number.into()).unwrap_or(Transport::Direct)
+    }
+
+    /// Returns the numbers of calls and failed calls, without summing the histogram.
+    pub(super) fn calls_and_errors(&self) -> (u64, u64) {
+        self.initialized_stripes()
+            .fold((0, 0), |(calls, errors), stripe| {
+                (
+                    calls + stripe.calls.load(Ordering::Relaxed),
+                    errors + stripe.errors.load(Ordering::Relaxed),
+                )
+            })
+    }
+
+    /// Sums all counters over the stripes.
+    pub(super) fn totals(&self) -> CounterTotals {
+        let mut totals = CounterTotals::default();
+        for stripe in self.initialized_stripes() {
+            totals.errors += stripe.errors.load(Ordering::Relaxed);
+            totals.errs += stripe.errs.load(Ordering::Relaxed);
+            totals.bytes_in += stripe.bytes_in.load(Ordering::Relaxed);
+            totals.bytes_out += stripe.bytes_out.load(Ordering::Relaxed);
+            for (sum, bucket) in totals.latency.buckets.iter_mut().zip(&stripe.buckets) {
+                *sum += bucket.load(Ordering::Relaxed);
+            }
+            totals.latency.max = totals.latency.max.max(stripe.max_ns.load(Ordering::Relaxed));
+        }
+        totals
+    }
+
+    fn initialized_stripes(&self) -> impl Iterator<Item = &Stripe> {
+        self.stripes.iter().filter_map(OnceLock::get).map(Box::as_ref)
+    }
+
+    fn stripe(&self) -> &Stripe {
+        static THREADS: AtomicUsize = AtomicUsize::new(0);
+        thread_local! {
+            static INDEX: usize = THREADS.fetch_add(1, Ordering::Relaxed) % STRIPES;
+        }
+        let index = INDEX.with(|index| *index);
+        self.stripes[index].get_or_init(|| Box::new(Stripe::new()))
+    }
+
+    /// Sets the threshold to the p99 of the calls since the last update. Does nothing while another thread updates it.
+    fn update_slow_threshold(&self) {
+        let Some(mut previous) = self.previous_buckets.try_lock() else {
+            return;
+        };
+        let current = self.totals().latency;
+        let mut since = current.clone();
+        for (now, before) in since.buckets.iter_mut().zip(previous.iter()) {
+            *now -= before;
+        }
+        if since.total() < SLOW_THRESHOLD_CALLS {
+            return;
+        }
+        if let Some(bucket) = since.bucket_at(990) {
+            self.slow_ns.store(upper(bucket), Ordering::Relaxed);
+        }
+        *previous = current.buckets;
+    }
+}
+
+impl Stripe {
+    fn new() -> Self {
+        Self {
+            calls: AtomicU64::new(0),
+            errors: AtomicU64::new(0),
+            errs: AtomicU64::new(0),
+            bytes_in: AtomicU64::new(0),
+            bytes_out: AtomicU64::new(0),
+            max_ns: AtomicU64::new(0),
+            buckets: [const { AtomicU64::new(0) }; BUCKETS],
+        }
+    }
+}
+
+impl fmt::Debug for EdgeCounters {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let previous = self.previous_buckets.lock();
+        f.debug_struct("EdgeCounters")
+            .field("calls", &self.calls_and_errors().0)
+            .field("calls_at_last_update", &previous.iter().sum::<u64>())
+            .finish_non_exhaustive()
+    }
+}

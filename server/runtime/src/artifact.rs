@@ -1,0 +1,264 @@
+//! `Artifact`: a compiled component with its exports and imports, read from the component's own types.
+//!
+//! Home creates it from a file, a child from the cache of compiled code. Both get the same information. It is not
+//! linked yet.
+
+use std::sync::Arc;
+
+use cleave_core::wit_type::FunctionType;
+use protocol::api::handlers::ImportKind;
+use protocol::builtin::program::is_run;
+use protocol::{FunctionPath, InterfaceName, TypeHash};
+use wasmtime::Engine;
+use wasmtime::component::types::{ComponentFunc, ComponentItem};
+use wasmtime::component::{Component, ComponentExportIndex};
+
+use super::cache::InMemory;
+use super::engine::EngineKind;
+use super::{host, program};
+
+/// The interface that an HTTP handler exports.
+pub const INCOMING_HANDLER: &str = "wasi:http/incoming-handler@0.2";
+/// The interface that an HTTP handler of WASI 0.3 exports.
+const ASYNC_HANDLER: &str = "wasi:http/handler@0.3";
+
+/// The interface with the plain functions of a handler, which its world exports without an interface.
+pub const PLAIN_FUNCTIONS: &str = "cleave:handler/functions";
+
+/// A compiled component.
+pub struct Artifact {
+    /// The BLAKE3 hash of the component, in hexadecimal.
+    pub hash: String,
+    /// The engine that the code was compiled for.
+    pub engine: EngineKind,
+    pub(super) component: Component,
+    /// The compiled code for child processes, if it could not be written to disk.
+    pub(super) in_memory: Option<InMemory>,
+    /// Interfaces that other handlers can call.
+    pub exports: Vec<ExportedInterface>,
+    /// The imported interfaces.
+    pub imports: Vec<ImportedInterface>,
+    /// True if the component serves HTTP.
+    pub http: bool,
+    /// True if it does so through the interface of WASI 0.3.
+    pub(super) http_async: bool,
+}
+
+/// An exported interface.
+#[derive(Debug)]
+pub struct ExportedInterface {
+    /// The name with version.
+    pub name: InterfaceName,
+    /// The exported functions.
+    pub functions: Vec<ExportedFunction>,
+}
+
+/// A function of an exported interface.
+#[derive(Debug)]
+pub struct ExportedFunction {
+    /// The interface and the function name.
+    pub path: Arc<FunctionPath>,
+    /// The function's type.
+    pub ty: FunctionType,
+    /// The type's hash.
+    pub hash: TypeHash,
+    /// What prevents that a guest gets the encoded arguments as they are, if anything.
+    pub call_obstacle: Option<&'static str>,
+    pub(super) index: ComponentExportIndex,
+}
+
+/// An imported interface.
+#[derive(Debug)]
+pub struct ImportedInterface {
+    /// The name with version.
+    pub name: InterfaceName,
+    /// The kind of provider.
+    pub kind: ImportKind,
+    /// The imported functions, also for host capabilities.
+    pub functions: Vec<ImportedFunction>,
+    /// True if the interface has resources.
+    pub resources: bool,
+}
+
+/// A function of an imported interface.
+#[derive(Debug)]
+pub struct ImportedFunction {
+    /// The interface and the function name.
+    pub path: Arc<FunctionPath>,
+    /// The function's type as the component expects it.
+    pub ty: FunctionType,
+    /// The type's hash.
+    pub hash: TypeHash,
+}
+
+impl Artifact {
+    /// Reads the exports and imports of a compiled component. Skips interfaces without a package (internals of some
+    /// toolchains), because no handler can call them.
+    pub fn from_component(engine: &Engine, kind: EngineKind, component: Component, hash: String) -> Self {
+        let ty = component.component_type();
+        let mut exports = Vec::new();
+        let mut plain = ExportedInterface {
+            name: InterfaceName::parse(PLAIN_FUNCTIONS).expect("the constant is an interface name"),
+            functions: Vec::new(),
+        };
+        let (mut http, mut http_async) = (false, false);
+        for (name, item) in ty.exports(engine) {
+            http_async |= name.starts_with(ASYNC_HANDLER);
+            http |= http_async || name.starts_with(INCOMING_HANDLER);
+            let instance = match item.ty {
+                ComponentItem::ComponentInstance(instance) => instance,
+                ComponentItem::ComponentFunc(ty) => {
+                    plain.add(&component, None, name, &ty);
+                    continue;
+                }
+                _ => continue,
+            };
+            let Ok(interface) = InterfaceName::parse(name) else {
+                continue;
+            };
+            let is_platform = name.starts_with("wasi:http/") || name.starts_with("wasi:cli/");
+            if is_platform && !is_run(&interface) {
+                continue;
+            }
+            let Some(instance_index) = component.get_export_index(None, name) else {
+                continue;
+            };
+            let mut exported = ExportedInterface {
+                name: interface,
+                functions: Vec::new(),
+            };
+            for (function, item) in instance.exports(engine) {
+                if let ComponentItem::ComponentFunc(ty) = item.ty {
+                    exported.add(&component, Some(&instance_index), function, &ty);
+                }
+            }
+            exports.push(exported);
+        }
+        if !plain.functions.is_empty() {
+            exports.push(plain);
+        }
+        let imports = imports(engine, &component);
+        Self {
+            hash,
+            engine: kind,
+            component,
+            in_memory: None,
+            exports,
+            imports,
+            http,
+            http_async,
+        }
+    }
+
+    /// Finds a function by its exact path, or else by its semver range.
+    pub fn find_function(&self, path: &FunctionPath) -> Option<&ExportedFunction> {
+        let (interface, function) = self.function_position(path)?;
+        self.exports.get(interface)?.functions.get(function)
+    }
+
+    /// Returns the index of the function's interface, and the index of the function within it.
+    pub(super) fn function_position(&self, path: &FunctionPath) -> Option<(usize, usize)> {
+        let positions = || {
+            let exports = self.exports.iter().enumerate();
+            exports.flat_map(|(at, interface)| {
+                let functions = interface.functions.iter().enumerate();
+                functions.map(move |(position, function)| ((at, position), &function.path))
+            })
+        };
+        let exact = positions().find(|(_, exported)| exported.as_ref() == path);
+        let found = exact.or_else(|| {
+            positions().find(|(_, exported)| {
+                exported.function == path.function && exported.interface.is_compatible_with(&path.interface)
+            })
+        });
+        found.map(|(position, _)| position)
+    }
+}
+
+impl ExportedInterface {
+    /// Adds a function. `instance` is the export that contains it, or `None` for a plain function.
+    fn add(
+        &mut self,
+        component: &Component,
+        instance: Option<&ComponentExportIndex>,
+        name: &str,
+        ty: &ComponentFunc,
+    ) {
+        let Some(index) = component.get_export_index(instance, name) else {
+            return;
+        };
+        let is_program = is_run(&self.name);
+        let ty = match is_program {
+            true => program::run_type(),
+            false => crate::reflect::function_type(ty),
+        };
+        let own_obstacle = is_program.then_some("the input of a program");
+        self.functions.push(ExportedFunction {
+            path: Arc::new(FunctionPath::new(self.name.clone(), name)),
+            hash: ty.hash(),
+            call_obstacle: own_obstacle.or_else(|| ty.remote_call_obstacle()),
+            ty,
+            index,
+        });
+    }
+}
+
+fn imports(engine: &Engine, component: &Component) -> Vec<ImportedInterface> {
+    let ty = component.component_type();
+    let mut imports = Vec::new();
+    for (name, item) in ty.imports(engine) {
+        let ComponentItem::ComponentInstance(instance) = item.ty else {
+            continue;
+        };
+        let Ok(interface) = InterfaceName::parse(name) else {
+            continue;
+        };
+        let mut functions = Vec::new();
+        let mut resources = false;
+        for (function, item) in instance.exports(engine) {
+            match item.ty {
+                ComponentItem::ComponentFunc(ty) => {
+                    let ty = crate::reflect::function_type(&ty);
+                    let path = Arc::new(FunctionPath::new(interface.clone(), function));
+                    functions.push(ImportedFunction {
+                        path,
+                        hash: ty.hash(),
+                        ty,
+                    });
+                }
+                ComponentItem::Resource(_) => resources = true,
+                _ => {}
+            }
+        }
+        let kind = if host::is_capability(name) {
+            ImportKind::Capability
+        } else if name.starts_with("cleave:state/") || name.starts_with("cleave:queue/queue@") {
+            if functions.is_empty() {
+                ImportKind::Types
+            } else {
+                ImportKind::BuiltIn
+            }
+        } else if functions.is_empty() && !resources {
+            ImportKind::Types
+        } else {
+            ImportKind::Handler
+        };
+        imports.push(ImportedInterface {
+            name: interface,
+            kind,
+            functions,
+            resources,
+        });
+    }
+    imports
+}
+
+impl std::fmt::Debug for Artifact {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Artifact")
+            .field("hash", &self.hash)
+            .field("exports", &self.exports)
+            .field("in_memory", &self.in_memory)
+            .finish_non_exhaustive()
+    }
+}

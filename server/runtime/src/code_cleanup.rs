@@ -1,0 +1,121 @@
+//! Removes compiled code of replaced versions, with everything that is stored beside it.
+//!
+//! The most recently used versions are kept, so that a rollback does not have to compile again. The modification time
+//! of a file is the time at which its version was last in use.
+
+use std::collections::HashSet;
+use std::fs::{self, DirEntry, File};
+use std::io;
+use std::time::{Duration, SystemTime};
+
+use super::cache::CodeCache;
+use super::component_store::COMPONENT_SUFFIX;
+use super::single_use::MARKER_EXTENSION;
+
+/// The age after which a temporary file is stale, because its writer was killed.
+const STALE_TEMP_FILE_AGE: Duration = Duration::from_secs(60 * 60);
+
+/// Removes the code of unused versions, except the `keep` most recently used ones. Returns the number of removed files.
+pub(super) fn remove_unused(
+    cache: &CodeCache,
+    in_use: &HashSet<String>,
+    keep: usize,
+    now: SystemTime,
+) -> io::Result<usize> {
+    let mut removed = 0;
+    let mut former = Vec::new();
+    for entry in fs::read_dir(cache.directory())? {
+        let entry = entry?;
+        let name = entry.file_name().to_string_lossy().into_owned();
+        let used = entry
+            .metadata()
+            .and_then(|metadata| metadata.modified())
+            .unwrap_or(now);
+        if name.starts_with('.') {
+            let is_left = now
+                .duration_since(used)
+                .is_ok_and(|since| since > STALE_TEMP_FILE_AGE);
+            removed += usize::from(is_left && try_remove(&entry));
+            continue;
+        }
+        let hash = name.split(['-', '.']).next().unwrap_or_default().to_owned();
+        // Markers and components do not depend on the engine.
+        let is_current = name.ends_with(MARKER_EXTENSION)
+            || name.ends_with(COMPONENT_SUFFIX)
+            || cache.is_compatible(&name);
+        if is_current && in_use.contains(&hash) {
+            // If the time cannot be set, this code may be removed too early once it is unused.
+            let _ = File::open(entry.path()).and_then(|file| file.set_modified(now));
+        } else {
+            former.push((used, hash, entry));
+        }
+    }
+    former.sort_by_key(|(used, ..)| std::cmp::Reverse(*used));
+    let mut last = HashSet::new();
+    for (_, hash, entry) in former {
+        if last.len() < keep || last.contains(&hash) {
+            last.insert(hash);
+        } else {
+            removed += usize::from(try_remove(&entry));
+        }
+    }
+    Ok(removed)
+}
+
+/// Removes a file. Processes that have mapped it are not affected.
+fn try_remove(entry: &DirEntry) -> bool {
+    fs::remove_file(entry.path()).is_ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::engine::{EngineKind, Executor};
+
+    #[test]
+    fn keeps_recently_used_versions() {
+        let directory = tempfile::tempdir().unwrap();
+        let executor = Executor::new(EngineKind::Sync).unwrap();
+        let cache = CodeCache::open(&directory.path().join("code"), executor.engine()).unwrap();
+        let component =
+            wasmtime::component::Component::new(executor.engine(), wat::parse_str("(component)").unwrap())
+                .unwrap();
+        let path = |name: &str| cache.directory().join(name);
+        // Whole seconds, which every file system can store.
+        let now = SystemTime::UNIX_EPOCH + Duration::from_secs(1_800_000_000);
+        for (age, hash) in ["a", "b", "c", "d", "e"].into_iter().enumerate() {
+            assert!(
+                cache.store_or_keep_in_memory(hash, &component).is_none(),
+                "the code is written to disk"
+            );
+            fs::write(path(&format!("{hash}.{MARKER_EXTENSION}")), b"").unwrap();
+            fs::write(path(&format!("{hash}{COMPONENT_SUFFIX}")), b"").unwrap();
+            let used = now - Duration::from_secs(60 * (1 + age as u64));
+            for file in fs::read_dir(cache.directory()).unwrap().flatten() {
+                if file.file_name().to_string_lossy().starts_with(hash) {
+                    File::open(file.path()).unwrap().set_modified(used).unwrap();
+                }
+            }
+        }
+        fs::write(path(".x.1"), b"being written").unwrap();
+        File::open(path(".x.1")).unwrap().set_modified(now).unwrap();
+        fs::write(path("e-0123456789abcdef.cwasm"), b"of another engine").unwrap();
+        let old = now - Duration::from_secs(60 * 60 * 2);
+        File::open(path("e-0123456789abcdef.cwasm"))
+            .unwrap()
+            .set_modified(old)
+            .unwrap();
+
+        let in_use = HashSet::from(["e".to_owned()]);
+        assert_eq!(remove_unused(&cache, &in_use, 2, now).unwrap(), 7);
+        let is_cached = |hash: &str| cache.has(hash) && path(&format!("{hash}.{MARKER_EXTENSION}")).exists();
+        assert_eq!(
+            ["a", "b", "c", "d", "e"].map(is_cached),
+            [true, true, false, false, true]
+        );
+        assert!(path(".x.1").exists());
+        // The version that was in use is now the most recent of the unused ones.
+        assert_eq!(remove_unused(&cache, &HashSet::new(), 1, now).unwrap(), 6);
+        assert_eq!(["a", "b", "e"].map(is_cached), [false, false, true]);
+    }
+}

@@ -1,0 +1,314 @@
+//! `Deployed`: one version of a handler, linked and callable, with its pool of instances.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Instant;
+
+use cleave_core::dispatch::Dispatcher;
+use cleave_core::faults::Faults;
+use cleave_core::shutdown::Tasks;
+use cleave_core::telemetry::Recorder;
+use protocol::control::InstanceMetrics;
+use protocol::{FunctionPath, HandlerName};
+use rustc_hash::FxHashMap;
+use tokio::sync::Notify;
+use wasmtime::component::{InstancePre, Linker};
+use wasmtime_wasi_http::p2::bindings::ProxyIndices;
+
+use super::artifact::{Artifact, ExportedFunction};
+use super::engine::{EngineKind, Executor};
+use super::grants::HandlerPolicy;
+use super::host::DeniedHosts;
+use super::imports;
+use super::instance_stats::InstanceStats;
+use super::kill_switch::KillSwitch;
+use super::pool::InstancePool;
+use super::scheduling::LoadScore;
+use super::settings::SettingsSource;
+use super::shared::{self, HttpExport, InstanceSpec, SharedPool};
+use super::single_use::SingleUse;
+use super::store_state::StoreState;
+
+/// A linked version of a handler.
+pub(super) struct Deployed {
+    pub(super) name: HandlerName,
+    pub(super) artifact: Arc<Artifact>,
+    pub(super) policy: Arc<HandlerPolicy>,
+    /// The hosts that outgoing requests of the handler were denied.
+    pub(super) denials: Arc<DeniedHosts>,
+    pub(super) settings: Arc<SettingsSource>,
+    pub(super) pre: InstancePre<StoreState>,
+    pub(super) proxy: Option<ProxyIndices>,
+    pub(super) pool: InstancePool,
+    /// The score of recent long or failed calls.
+    pub(super) load_score: Arc<LoadScore>,
+    /// The pool of shared instances, used instead of `pool` if the component has async functions.
+    pub(super) shared: Option<SharedPool>,
+    pub(super) executor: Arc<Executor>,
+    pub(super) router: Dispatcher,
+    pub(super) recorder: Arc<Recorder>,
+    /// The injected faults of this node.
+    pub(super) faults: Arc<Faults>,
+    pub(super) kill_switch: Arc<KillSwitch>,
+    pub(super) tasks: Tasks,
+    single_use: Arc<SingleUse>,
+    /// True if an instance has answered more than one HTTP request.
+    is_reused: AtomicBool,
+    functions: FxHashMap<Arc<FunctionPath>, ExportedEntry>,
+    /// True if another version has replaced this one or the handler was undeployed.
+    is_replaced: AtomicBool,
+}
+
+/// The name, policy and counters of a handler, for its guests and their errors.
+#[derive(Clone, Copy)]
+pub(super) struct HandlerContext<'d> {
+    pub(super) handler: &'d HandlerName,
+    pub(super) policy: &'d Arc<HandlerPolicy>,
+    /// The denied hosts. Each is logged once.
+    pub(super) denials: &'d Arc<DeniedHosts>,
+    /// The counters of the handler's instances.
+    pub(super) stats: &'d Arc<InstanceStats>,
+    pub(super) kill_switch: &'d Arc<KillSwitch>,
+}
+
+/// The position of an exported function in its artifact.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct FunctionIndex {
+    interface: usize,
+    function: usize,
+}
+
+/// The shared dependencies for linking a version.
+pub(super) struct LinkContext<'r> {
+    pub(super) base: &'r Linker<StoreState>,
+    pub(super) executor: &'r Arc<Executor>,
+    pub(super) router: &'r Dispatcher,
+    pub(super) recorder: &'r Arc<Recorder>,
+    pub(super) tasks: &'r Tasks,
+    pub(super) prewarm_needed: &'r Arc<Notify>,
+    pub(super) single_use: &'r Arc<SingleUse>,
+    pub(super) faults: &'r Arc<Faults>,
+}
+
+impl LinkContext<'_> {
+    fn instance_spec(
+        &self,
+        handler_context: HandlerContext<'_>,
+        settings: &Arc<SettingsSource>,
+        pre: &InstancePre<StoreState>,
+        http: Option<HttpExport>,
+    ) -> InstanceSpec {
+        InstanceSpec {
+            handler: handler_context.handler.clone(),
+            policy: Arc::clone(handler_context.policy),
+            denials: Arc::clone(handler_context.denials),
+            stats: Arc::clone(handler_context.stats),
+            kill_switch: Arc::clone(handler_context.kill_switch),
+            settings: Arc::clone(settings),
+            pre: pre.clone(),
+            http,
+            executor: Arc::clone(self.executor),
+            router: Arc::clone(self.router),
+            recorder: Arc::clone(self.recorder),
+            tasks: self.tasks.clone(),
+            prewarm_needed: Arc::clone(self.prewarm_needed),
+        }
+    }
+}
+
+/// The index and the span name of an exported function.
+struct ExportedEntry {
+    index: FunctionIndex,
+    /// The name of its spans, formatted once for all calls.
+    name: Arc<str>,
+}
+
+impl Deployed {
+    pub(super) fn context(&self) -> HandlerContext<'_> {
+        HandlerContext {
+            handler: &self.name,
+            policy: &self.policy,
+            denials: &self.denials,
+            stats: self.stats(),
+            kill_switch: &self.kill_switch,
+        }
+    }
+
+    /// Links an artifact. The engine provides the capabilities; the router serves all other imports.
+    pub(super) fn link(
+        link_context: &LinkContext<'_>,
+        name: HandlerName,
+        artifact: Arc<Artifact>,
+        policy: HandlerPolicy,
+        stats: Arc<InstanceStats>,
+    ) -> wasmtime::Result<Self> {
+        let mut linker = link_context.base.clone();
+        match artifact.engine {
+            EngineKind::Sync => imports::define(&mut linker, &artifact, &name, link_context.router)?,
+            EngineKind::Concurrent => {
+                shared::define(
+                    &mut linker,
+                    &artifact,
+                    &name,
+                    link_context.router,
+                    link_context.tasks,
+                )?;
+            }
+        }
+        let pre = linker.instantiate_pre(&artifact.component)?;
+        let is_shared = artifact.engine == EngineKind::Concurrent;
+        let has_proxy = artifact.http && !is_shared;
+        let proxy = has_proxy.then(|| ProxyIndices::new(&pre)).transpose()?;
+        let pool = InstancePool::new(
+            name.clone(),
+            policy.limits,
+            Arc::clone(&stats),
+            Arc::clone(link_context.prewarm_needed),
+        );
+        if link_context.single_use.is_single_use(&artifact.hash) {
+            pool.set_single_use();
+        }
+        let settings = SettingsSource::new(&name, &policy.grants, link_context.router);
+        let (policy, denials) = (Arc::new(policy), Arc::default());
+        let kill_switch = Arc::new(KillSwitch::new(link_context.tasks));
+        let handler_context = HandlerContext {
+            handler: &name,
+            policy: &policy,
+            denials: &denials,
+            stats: &stats,
+            kill_switch: &kill_switch,
+        };
+        let shared = match is_shared {
+            true => {
+                let http = HttpExport::find(&artifact, &pre)?;
+                let spec = link_context.instance_spec(handler_context, &settings, &pre, http);
+                Some(SharedPool::new(spec, Arc::clone(&stats)))
+            }
+            false => None,
+        };
+        Ok(Self {
+            name,
+            functions: index_functions(&artifact),
+            artifact,
+            policy,
+            denials,
+            settings,
+            pre,
+            proxy,
+            pool,
+            load_score: Arc::default(),
+            shared,
+            executor: Arc::clone(link_context.executor),
+            router: Arc::clone(link_context.router),
+            recorder: Arc::clone(link_context.recorder),
+            faults: Arc::clone(link_context.faults),
+            kill_switch,
+            tasks: link_context.tasks.clone(),
+            single_use: Arc::clone(link_context.single_use),
+            is_reused: AtomicBool::new(false),
+            is_replaced: AtomicBool::new(false),
+        })
+    }
+
+    /// Returns the counters of the handler's instances, which the next version continues.
+    pub(super) fn stats(&self) -> &Arc<InstanceStats> {
+        self.shared
+            .as_ref()
+            .map_or_else(|| self.pool.stats(), SharedPool::stats)
+    }
+
+    pub(super) fn instance_stats(&self) -> InstanceMetrics {
+        self.shared
+            .as_ref()
+            .map_or_else(|| self.pool.instance_stats(), SharedPool::instance_stats)
+    }
+
+    /// Drops idle instances and updates the number of instances to prewarm.
+    pub(super) fn maintain(&self, now: Instant) {
+        if let Some(shared) = &self.shared {
+            shared.update_demand();
+            shared.drop_idle(now);
+        } else {
+            self.pool.update_demand();
+            self.pool.drop_idle(now);
+        }
+    }
+
+    /// Returns the index of a function, by its exact path or else by its semver range.
+    pub(super) fn function_index(&self, path: &FunctionPath) -> Option<FunctionIndex> {
+        if let Some(entry) = self.functions.get(path) {
+            return Some(entry.index);
+        }
+        let (interface, function) = self.artifact.function_position(path)?;
+        Some(FunctionIndex { interface, function })
+    }
+
+    /// Returns the function with an index of this version.
+    pub(super) fn function(&self, index: FunctionIndex) -> Option<&ExportedFunction> {
+        let interface = self.artifact.exports.get(index.interface)?;
+        interface.functions.get(index.function)
+    }
+
+    /// Returns true if an instance has answered more than one HTTP request.
+    pub(super) fn is_reused(&self) -> bool {
+        self.is_reused.load(Ordering::Relaxed)
+    }
+
+    /// Records that an instance answered a further HTTP request after its first.
+    pub(super) fn record_reuse(&self) {
+        // Storing an unchanged value would still invalidate the cache line on other cores.
+        if !self.is_reused() {
+            self.is_reused.store(true, Ordering::Relaxed);
+        }
+    }
+
+    /// Records that a reused instance failed and a new one answered the same request. If no instance has ever answered
+    /// two requests, each request gets its own instance from now on.
+    pub(super) fn record_single_use(&self) {
+        if self.is_reused() || self.pool.is_single_use() {
+            return;
+        }
+        let name = &self.name;
+        tracing::info!(handler = %name, "an instance of `{name}` can answer only one request; using a new one for each");
+        self.single_use.mark_single_use(&self.artifact.hash);
+        self.pool.set_single_use();
+    }
+
+    /// Marks this version as replaced. Active calls finish.
+    pub(super) fn set_replaced(&self) {
+        self.is_replaced.store(true, Ordering::Release);
+    }
+
+    pub(super) fn is_replaced(&self) -> bool {
+        self.is_replaced.load(Ordering::Acquire)
+    }
+
+    /// Ends all instances and fails their calls, as a crash of the process would.
+    pub(super) fn kill(&self) {
+        self.kill_switch.kill();
+        self.executor.wake_waiting_guests();
+    }
+
+    /// Returns the span name of a function.
+    pub(super) fn span_name_for(&self, path: &FunctionPath) -> Arc<str> {
+        match self.functions.get(path) {
+            Some(entry) => Arc::clone(&entry.name),
+            None => path.to_string().into(),
+        }
+    }
+}
+
+/// Returns the exported functions of an artifact by their paths.
+fn index_functions(artifact: &Artifact) -> FxHashMap<Arc<FunctionPath>, ExportedEntry> {
+    let mut functions = FxHashMap::default();
+    for (interface, exported) in artifact.exports.iter().enumerate() {
+        for (function, export) in exported.functions.iter().enumerate() {
+            let entry = ExportedEntry {
+                index: FunctionIndex { interface, function },
+                name: export.path.to_string().into(),
+            };
+            functions.insert(Arc::clone(&export.path), entry);
+        }
+    }
+    functions
+}

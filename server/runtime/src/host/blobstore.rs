@@ -1,0 +1,152 @@
+//! `wasi:blobstore@0.2.0-draft` (types, container, blobstore): resources are kept here, operations become calls of
+//! `cleave:state/blobs`.
+//!
+//! Home serves these calls. Contents are their streamed bodies, so objects can be larger than the memory of a handler.
+
+mod container;
+mod incoming_value;
+mod outgoing_value;
+
+use std::time::{Duration, Instant};
+
+use cleave_core::dispatch::{Call, Reply};
+use futures_util::FutureExt as _;
+use protocol::CallError;
+use protocol::builtin::blobs::{INTERFACE, ObjectId, Request, Response, decode_reply};
+use wasmtime::component::{ComponentType, Lift, Linker, Resource};
+
+use super::HostCallHook;
+use super::interface::Interface;
+use crate::store_state::StoreState;
+
+use container::Container;
+
+/// The interfaces that this module implements.
+const TYPES: &str = "wasi:blobstore/types@0.2.0-draft";
+const CONTAINER: &str = "wasi:blobstore/container@0.2.0-draft";
+const BLOBSTORE: &str = "wasi:blobstore/blobstore@0.2.0-draft";
+
+/// Minimum time that the content of an object may make no progress. The deadline of a call could be too short.
+const TRANSFER_PAUSE: Duration = Duration::from_secs(60);
+
+/// The result of a function that can trap, or return an error of its interface.
+type Fallible<T> = wasmtime::Result<Result<T, String>>;
+
+#[derive(ComponentType, Lift)]
+#[component(record)]
+struct ObjectName {
+    container: String,
+    object: String,
+}
+
+impl From<ObjectName> for ObjectId {
+    fn from(ObjectName { container, object }: ObjectName) -> Self {
+        Self {
+            container,
+            name: object,
+        }
+    }
+}
+
+/// Returns true if this module implements the interface.
+pub(super) fn serves(interface: &str) -> bool {
+    [TYPES, CONTAINER, BLOBSTORE].contains(&interface)
+}
+
+pub(super) fn add_to_linker(linker: &mut Linker<StoreState>, enter: HostCallHook) -> wasmtime::Result<()> {
+    let mut types = Interface::new(linker, TYPES, enter)?;
+    outgoing_value::define(&mut types)?;
+    incoming_value::define(&mut types)?;
+    container::define(&mut Interface::new(linker, CONTAINER, enter)?)?;
+    let mut store = Interface::new(linker, BLOBSTORE, enter)?;
+    store.function("create-container", |guest, args| {
+        create_container(guest, args).boxed()
+    })?;
+    store.function("get-container", |guest, args| get_container(guest, args).boxed())?;
+    store.function("delete-container", |guest, (container,)| {
+        change(guest, Request::DeleteContainer { container }).boxed()
+    })?;
+    store.function("container-exists", |guest, args| {
+        container_exists(guest, args).boxed()
+    })?;
+    store.function("copy-object", |guest, (from, to)| {
+        let (from, to) = (ObjectName::into(from), ObjectName::into(to));
+        change(guest, Request::CopyObject { from, to }).boxed()
+    })?;
+    store.function("move-object", |guest, (from, to)| {
+        let (from, to) = (ObjectName::into(from), ObjectName::into(to));
+        change(guest, Request::MoveObject { from, to }).boxed()
+    })
+}
+
+async fn create_container(guest: &mut StoreState, (name,): (String,)) -> Fallible<Resource<Container>> {
+    let container = name.clone();
+    match call_store(guest, &Request::CreateContainer { container }).await {
+        Ok(_) => Ok(Ok(guest.table.push(Container { name })?)),
+        Err(reason) => Ok(Err(reason)),
+    }
+}
+
+async fn get_container(guest: &mut StoreState, (name,): (String,)) -> Fallible<Resource<Container>> {
+    match container::created_at(guest, &name).await {
+        Ok(_) => Ok(Ok(guest.table.push(Container { name })?)),
+        Err(reason) => Ok(Err(reason)),
+    }
+}
+
+async fn container_exists(guest: &mut StoreState, (container,): (String,)) -> Fallible<bool> {
+    Ok(
+        match call_store(guest, &Request::GetContainer { container }).await {
+            Ok(Response::Container(created_at)) => Ok(created_at.is_some()),
+            Ok(other) => Err(unexpected(&other)),
+            Err(reason) => Err(reason),
+        },
+    )
+}
+
+/// Executes a request whose reply has no value.
+async fn change(guest: &mut StoreState, request: Request) -> Fallible<()> {
+    Ok(call_store(guest, &request).await.map(|_| ()))
+}
+
+/// Executes a request as a call through the router.
+async fn call_store(guest: &mut StoreState, request: &Request) -> Result<Response, String> {
+    let function = request.function().as_str();
+    let decode = |value: &[u8]| decode_response(request, value);
+    let called = guest.call_built_in(INTERFACE, function, request.encode(), decode);
+    called.await.map_err(|error| error.to_string())?
+}
+
+fn read_reply(request: &Request, outcome: &Result<Reply, CallError>) -> Result<Response, String> {
+    let reply = outcome.as_ref().map_err(ToString::to_string)?;
+    decode_response(request, &reply.value)
+}
+
+fn decode_response(request: &Request, value: &[u8]) -> Result<Response, String> {
+    decode_reply(request.function(), value).unwrap_or_else(|error| {
+        Err(format!(
+            "the reply of the object store cannot be decoded: {error}"
+        ))
+    })
+}
+
+fn unexpected(response: &Response) -> String {
+    format!("unexpected reply of the object store: {response:?}")
+}
+
+/// Creates the call that transfers the content of an object. It can take longer than the call of the guest.
+fn transfer_call(guest: &mut StoreState, request: &Request) -> Call {
+    let began = Instant::now();
+    let mut call = guest.built_in_call(INTERFACE, request.function().as_str(), request.encode(), began);
+    call.deadline = call.deadline.max(began + TRANSFER_PAUSE);
+    call
+}
+
+/// Waits for the store. This counts as time in outgoing calls.
+async fn wait<T>(guest: &mut StoreState, result: impl Future<Output = T> + Send) -> T {
+    let _waiting = guest.call.outgoing_time.begin(None);
+    result.await
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,195 @@
+//! `wasi:keyvalue` (store, atomics, batch): resources are kept here, operations become calls of `cleave:state/store`.
+//!
+//! Home serves these calls, so a handler's state does not move with the handler. They are traced and counted like other
+//! calls. `watch` is not supported.
+//!
+//! There are two versions: `0.2.0-draft2` of Spin and the SDK, and the older `0.2.0-draft` of wasmCloud (`draft.rs`).
+
+mod atomics;
+mod batch;
+mod draft;
+
+use std::future::ready;
+
+use cleave_core::dispatch::Reply;
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+use protocol::CallError;
+use protocol::builtin::state::{self, Entry, Function, Operation, Request, Response};
+use wasmtime::component::{ComponentType, Linker, Lower, Resource};
+
+use super::HostCallHook;
+use super::interface::Interface;
+use crate::store_state::StoreState;
+
+/// The interfaces of the package that this module implements.
+const INTERFACES: [&str; 3] = ["store", "atomics", "batch"];
+
+/// The name of the store that a guest opens with an empty identifier.
+const DEFAULT_BUCKET: &str = "default";
+
+/// A bucket of the handler's state.
+struct Bucket {
+    /// The name that the guest chose.
+    name: String,
+    /// The end of the last page of keys that the guest listed with the older version.
+    page_end: Option<draft::PageEnd>,
+}
+
+#[derive(ComponentType, Lower)]
+#[component(variant)]
+enum StoreError {
+    #[component(name = "no-such-store")]
+    NoSuchStore,
+    #[component(name = "access-denied")]
+    #[expect(
+        dead_code,
+        reason = "the interface has the case; a handler may access all its buckets"
+    )]
+    AccessDenied,
+    #[component(name = "other")]
+    Other(String),
+}
+
+#[derive(ComponentType, Lower)]
+#[component(record)]
+struct KeyResponse {
+    keys: Vec<String>,
+    cursor: Option<String>,
+}
+
+/// The result of a function that can trap, or return an error of its interface.
+type Fallible<T> = wasmtime::Result<Result<T, StoreError>>;
+
+/// Returns true if this module implements the interface.
+pub(super) fn serves(interface: &str) -> bool {
+    let name = interface.strip_prefix("wasi:keyvalue/");
+    let name = name.and_then(|name| name.split_once('@'));
+    name.is_some_and(|(name, _)| INTERFACES.contains(&name))
+}
+
+pub(super) fn add_to_linker(linker: &mut Linker<StoreState>, enter: HostCallHook) -> wasmtime::Result<()> {
+    let mut store = Interface::new(linker, "wasi:keyvalue/store@0.2.0-draft2", enter)?;
+    define_buckets(&mut store)?;
+    store.function("[method]bucket.list-keys", |guest, (bucket, cursor)| {
+        run(
+            guest,
+            bucket,
+            Operation::ListKeys { cursor },
+            |reply| match reply {
+                Response::Keys(page) => Ok(KeyResponse {
+                    keys: page.keys,
+                    cursor: page.cursor,
+                }),
+                other => Err(other),
+            },
+        )
+    })?;
+    atomics::define(&mut Interface::new(
+        linker,
+        "wasi:keyvalue/atomics@0.2.0-draft2",
+        enter,
+    )?)?;
+    let mut batch = Interface::new(linker, "wasi:keyvalue/batch@0.2.0-draft2", enter)?;
+    batch::define_changes(&mut batch)?;
+    batch.function("get-many", |guest, args| batch::get_many(guest, args).boxed())?;
+    draft::add_to_linker(linker, enter)
+}
+
+/// Defines the functions of `store` that are the same in all versions.
+fn define_buckets(store: &mut Interface<'_>) -> wasmtime::Result<()> {
+    store.resource::<Bucket>("bucket")?;
+    store.function("open", |guest, args| ready(open(guest, args)).boxed())?;
+    store.function("[method]bucket.get", |guest, (bucket, key)| {
+        run(guest, bucket, Operation::Get { key }, |reply| match reply {
+            Response::Entry(entry) => Ok(to_vec(entry)),
+            other => Err(other),
+        })
+    })?;
+    store.function("[method]bucket.set", |guest, (bucket, key, value)| {
+        let value = <Vec<u8>>::into(value);
+        run(guest, bucket, Operation::Set { key, value }, |_| Ok(()))
+    })?;
+    store.function("[method]bucket.delete", |guest, (bucket, key)| {
+        run(guest, bucket, Operation::Delete { key }, |_| Ok(()))
+    })?;
+    store.function("[method]bucket.exists", |guest, (bucket, key)| {
+        run(guest, bucket, Operation::Exists { key }, |reply| match reply {
+            Response::Exists(exists) => Ok(exists),
+            other => Err(other),
+        })
+    })
+}
+
+/// Executes an operation on a bucket. `read` returns the result in the reply, or an unexpected reply.
+fn run<T: 'static>(
+    guest: &mut StoreState,
+    bucket: Resource<Bucket>,
+    operation: Operation,
+    read: fn(Response) -> Result<T, Response>,
+) -> BoxFuture<'_, Fallible<T>> {
+    async move {
+        let bucket = guest.table.get(&bucket)?.name.clone();
+        let reply = call_store(guest, &bucket, operation).await;
+        Ok(reply.and_then(|reply| read(reply).map_err(|other| unexpected(&other))))
+    }
+    .boxed()
+}
+
+/// Executes an operation as a call through the router.
+async fn call_store(
+    guest: &mut StoreState,
+    bucket: &str,
+    operation: Operation,
+) -> Result<Response, StoreError> {
+    let request = Request {
+        bucket: bucket.to_owned(),
+        operation,
+    };
+    let function = request.function();
+    let decode = |value: &[u8]| decode_reply(function, value);
+    let called = guest.call_built_in(state::INTERFACE, function.as_str(), request.encode(), decode);
+    let reply = called.await;
+    reply.map_err(|error| StoreError::Other(error.to_string()))?
+}
+
+fn read_reply(function: Function, outcome: Result<Reply, CallError>) -> Result<Response, StoreError> {
+    let reply = outcome.map_err(|error| StoreError::Other(error.to_string()))?;
+    reply.read(|value| decode_reply(function, value))
+}
+
+fn decode_reply(function: Function, value: &[u8]) -> Result<Response, StoreError> {
+    match state::decode_reply(function, value) {
+        Ok(Ok(answer)) => Ok(answer),
+        Ok(Err(fault)) => Err(StoreError::Other(fault.to_string())),
+        Err(error) => Err(StoreError::Other(format!(
+            "the reply of the state store cannot be decoded: {error}"
+        ))),
+    }
+}
+
+fn unexpected(answer: &Response) -> StoreError {
+    StoreError::Other(format!("unexpected reply of the state store: {answer:?}"))
+}
+
+fn to_vec(entry: Option<Entry>) -> Option<Vec<u8>> {
+    entry.map(|entry| entry.value.to_vec())
+}
+
+fn open(guest: &mut StoreState, (identifier,): (String,)) -> Fallible<Resource<Bucket>> {
+    match bucket_name(identifier) {
+        Some(name) => Ok(Ok(guest.table.push(Bucket { name, page_end: None })?)),
+        None => Ok(Err(StoreError::NoSuchStore)),
+    }
+}
+
+/// Returns the name of the bucket that an identifier opens, or `None` if it can name no bucket.
+fn bucket_name(identifier: String) -> Option<String> {
+    if identifier.is_empty() {
+        return Some(DEFAULT_BUCKET.to_owned());
+    }
+    (identifier.len() <= state::KEY_BYTES_MAX).then_some(identifier)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,57 @@
+//! `wasi:logging/logging@0.1.0-draft`: adds a guest's log lines to the span of its call.
+
+use protocol::api::logs::Severity;
+use wasmtime::StoreContextMut;
+use wasmtime::component::{ComponentType, Lift, Linker};
+
+use super::HostCallHook;
+use crate::store_state::StoreState;
+
+#[derive(ComponentType, Lift, Clone, Copy)]
+#[component(enum)]
+#[repr(u8)]
+#[expect(dead_code, reason = "guests create these through `Lift`")]
+enum Level {
+    #[component(name = "trace")]
+    Trace,
+    #[component(name = "debug")]
+    Debug,
+    #[component(name = "info")]
+    Info,
+    #[component(name = "warn")]
+    Warn,
+    #[component(name = "error")]
+    Error,
+    #[component(name = "critical")]
+    Critical,
+}
+
+impl From<Level> for Severity {
+    fn from(level: Level) -> Self {
+        match level {
+            Level::Trace => Self::Trace,
+            Level::Debug => Self::Debug,
+            Level::Info => Self::Info,
+            Level::Warn => Self::Warn,
+            Level::Error => Self::Error,
+            Level::Critical => Self::Critical,
+        }
+    }
+}
+
+pub(super) fn add_to_linker(linker: &mut Linker<StoreState>, enter: HostCallHook) -> wasmtime::Result<()> {
+    linker.instance("wasi:logging/logging@0.1.0-draft")?.func_wrap(
+        "log",
+        move |mut store: StoreContextMut<'_, StoreState>,
+              (level, context, message): (Level, String, String)| {
+            let line = if context.is_empty() {
+                message
+            } else {
+                format!("{context}: {message}")
+            };
+            enter(&mut store)?;
+            store.data_mut().log(Severity::from(level).as_str(), &line);
+            Ok(())
+        },
+    )
+}

@@ -1,0 +1,67 @@
+//! `wasi:config/store`: a handler's settings and secrets. Guests also have them as environment variables.
+
+use wasmtime::StoreContextMut;
+use wasmtime::component::{ComponentType, Linker, Lower};
+
+use crate::store_state::StoreState;
+
+/// Names of the interface in WASI, Spin and wasmCloud. All have the same functions.
+const INTERFACES: [&str; 3] = [
+    "wasi:config/store@0.2.0-rc.1",
+    "wasi:config/store@0.2.0-draft-2024-09-27",
+    "wasi:config/store@0.2.0-draft",
+];
+
+#[derive(ComponentType, Lower)]
+#[component(variant)]
+enum ConfigError {
+    #[component(name = "upstream")]
+    #[expect(
+        dead_code,
+        reason = "the interface has the case; an absent setting is not an error"
+    )]
+    Upstream(String),
+    #[component(name = "io")]
+    #[expect(
+        dead_code,
+        reason = "the interface has the case; an absent setting is not an error"
+    )]
+    Io(String),
+}
+
+pub(super) fn add_to_linker(linker: &mut Linker<StoreState>) -> wasmtime::Result<()> {
+    for interface in INTERFACES {
+        let mut store = linker.instance(interface)?;
+        store.func_wrap(
+            "get",
+            |store: StoreContextMut<'_, StoreState>, (key,): (String,)| {
+                let value = store.data().settings.get(&key).map(str::to_owned);
+                Ok((Ok::<_, ConfigError>(value),))
+            },
+        )?;
+        store.func_wrap("get-all", |store: StoreContextMut<'_, StoreState>, (): ()| {
+            let settings = store.data().settings.environment().to_vec();
+            Ok((Ok::<_, ConfigError>(settings),))
+        })?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::INTERFACES;
+    use crate::host::interface::tests::assert_both_engines_define;
+
+    #[test]
+    fn both_engines_define_every_version() {
+        for interface in INTERFACES {
+            assert_both_engines_define(&format!(
+                r#"(component (import "{interface}" (instance
+                    (type $errors (variant (case "upstream" string) (case "io" string)))
+                    (export "error" (type $error (eq $errors)))
+                    (export "get" (func (param "key" string) (result (result (option string) (error $error)))))
+                    (export "get-all" (func (result (result (list (tuple string string)) (error $error))))))))"#
+            ));
+        }
+    }
+}

@@ -1,0 +1,259 @@
+//! `wasi:cli/stdout` and `stderr`: records each line as soon as it is complete.
+//!
+//! So the output of a call is visible while it runs, and that of an instance that does not start. Long lines are split,
+//! but not within a secret, because its parts would not be found. At the end of a call, unfinished lines are complete.
+
+use std::collections::VecDeque;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Poll};
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use protocol::TraceContext;
+use protocol::span::LOG_BYTES_MAX;
+use tokio::io::AsyncWrite;
+use wasmtime_wasi::async_trait;
+use wasmtime_wasi::cli::{IsTerminal, StdoutStream};
+use wasmtime_wasi::p2::{OutputStream, Pollable, StreamResult};
+
+use crate::line_recorder::{LineRecorder, SpanLogs};
+use crate::store_state::CallName;
+
+/// The number of bytes that are split into lines at once.
+const WRITE_BYTES_MAX: usize = 64 << 10;
+/// The number of lines on stderr that are kept to explain a trap.
+const ERROR_LINES_MAX: usize = 64;
+
+/// The output streams of one instance.
+pub(crate) struct Stdio(Arc<Output>);
+
+struct Output {
+    state: Mutex<OutputState>,
+    /// True if the current call has printed something. A call without output takes no lock.
+    has_output: AtomicBool,
+}
+
+struct OutputState {
+    recorder: LineRecorder,
+    /// The call that prints.
+    name: CallName,
+    trace: TraceContext,
+    /// The unfinished lines.
+    stdout: Vec<u8>,
+    stderr: Vec<u8>,
+    printed: PrintedLines,
+}
+
+/// The lines that a call has printed.
+#[derive(Default)]
+pub(crate) struct PrintedLines {
+    /// The lines for its span.
+    pub(crate) logs: SpanLogs,
+    /// The last lines on stderr.
+    pub(crate) errors: VecDeque<String>,
+}
+
+impl Stdio {
+    /// Creates the streams for a call.
+    pub(crate) fn new(recorder: LineRecorder, name: CallName, trace: TraceContext) -> Self {
+        Self(Arc::new(Output {
+            state: Mutex::new(OutputState {
+                recorder,
+                name,
+                trace,
+                stdout: Vec::new(),
+                stderr: Vec::new(),
+                printed: PrintedLines::default(),
+            }),
+            has_output: AtomicBool::new(false),
+        }))
+    }
+
+    pub(crate) fn stdout(&self) -> PrintStream {
+        self.stream(StreamKind::Stdout)
+    }
+
+    pub(crate) fn stderr(&self) -> PrintStream {
+        self.stream(StreamKind::Stderr)
+    }
+
+    fn stream(&self, kind: StreamKind) -> PrintStream {
+        PrintStream {
+            output: Arc::clone(&self.0),
+            kind,
+        }
+    }
+
+    /// Assigns all further lines to a call.
+    pub(crate) fn select_call(&self, name: CallName, trace: TraceContext) {
+        let mut state = self.0.state.lock();
+        state.name = name;
+        state.trace = trace;
+    }
+
+    /// Removes and returns the lines for the span of the current call.
+    pub(crate) fn take_logs(&self) -> SpanLogs {
+        match self.has_output() {
+            true => std::mem::take(&mut self.0.state.lock().printed.logs),
+            false => SpanLogs::default(),
+        }
+    }
+
+    /// Completes the unfinished lines. Returns what was printed, if anything.
+    pub(crate) fn end_call(&self) -> Option<PrintedLines> {
+        if !self.has_output() {
+            return None;
+        }
+        self.0.has_output.store(false, Ordering::Release);
+        let mut state = self.0.state.lock();
+        for kind in [StreamKind::Stdout, StreamKind::Stderr] {
+            state.write(kind, b"\n");
+        }
+        Some(std::mem::take(&mut state.printed))
+    }
+
+    fn has_output(&self) -> bool {
+        self.0.has_output.load(Ordering::Acquire)
+    }
+}
+
+#[derive(Clone, Copy)]
+enum StreamKind {
+    Stdout,
+    Stderr,
+}
+
+impl OutputState {
+    fn unfinished(&mut self, kind: StreamKind) -> &mut Vec<u8> {
+        match kind {
+            StreamKind::Stdout => &mut self.stdout,
+            StreamKind::Stderr => &mut self.stderr,
+        }
+    }
+
+    fn write(&mut self, kind: StreamKind, bytes: &[u8]) {
+        let mut line = std::mem::take(self.unfinished(kind));
+        for part in bytes.split_inclusive(|byte| *byte == b'\n') {
+            line.extend_from_slice(part);
+            let is_complete = part.ends_with(b"\n");
+            let secrets = self.recorder.settings.secrets();
+            // The end of a secret can still arrive.
+            let length_max = LOG_BYTES_MAX + if is_complete { 0 } else { secrets.longest() };
+            if line.len() > length_max && !secrets.is_empty() {
+                line = secrets.redact_bytes(&line);
+            }
+            while line.len() > length_max {
+                let rest = line.split_off(char_boundary(&line, LOG_BYTES_MAX));
+                self.record(kind, &line);
+                line = rest;
+            }
+            if is_complete {
+                self.record(kind, &line);
+                line.clear();
+            }
+        }
+        *self.unfinished(kind) = line;
+    }
+
+    /// Records a line, unless it is blank.
+    fn record(&mut self, kind: StreamKind, line: &[u8]) {
+        let text = String::from_utf8_lossy(line);
+        let text = self.recorder.settings.redact(text.trim_end());
+        if text.is_empty() {
+            return;
+        }
+        let level = match kind {
+            StreamKind::Stdout => "stdout",
+            StreamKind::Stderr => "stderr",
+        };
+        if let Some(log) = self.recorder.record(level, &text, &self.name, &self.trace) {
+            self.printed.logs.push(log);
+        }
+        if level == "stderr" {
+            let errors = &mut self.printed.errors;
+            if errors.len() == ERROR_LINES_MAX {
+                errors.pop_front();
+            }
+            errors.push_back(text.into_owned());
+        }
+    }
+}
+
+/// Returns the last position up to `at` that does not divide a character. Invalid UTF-8 has no such positions, so it is
+/// divided at `at`.
+fn char_boundary(bytes: &[u8], at: usize) -> usize {
+    let is_boundary = |at: &usize| bytes.get(*at).is_none_or(|byte| byte & 0xc0 != 0x80);
+    (at.saturating_sub(3)..=at).rev().find(is_boundary).unwrap_or(at)
+}
+
+/// One of the streams. Guests can open it repeatedly.
+#[derive(Clone)]
+pub(crate) struct PrintStream {
+    output: Arc<Output>,
+    kind: StreamKind,
+}
+
+impl PrintStream {
+    fn print(&self, bytes: &[u8]) {
+        let mut state = self.output.state.lock();
+        self.output.has_output.store(true, Ordering::Release);
+        for bytes in bytes.chunks(WRITE_BYTES_MAX) {
+            state.write(self.kind, bytes);
+        }
+    }
+}
+
+impl IsTerminal for PrintStream {
+    fn is_terminal(&self) -> bool {
+        false
+    }
+}
+
+impl StdoutStream for PrintStream {
+    fn async_stream(&self) -> Box<dyn AsyncWrite + Send + Sync> {
+        Box::new(self.clone())
+    }
+
+    fn p2_stream(&self) -> Box<dyn OutputStream> {
+        Box::new(self.clone())
+    }
+}
+
+/// Writing never waits, so that a line is recorded before the guest can trap.
+#[async_trait]
+impl Pollable for PrintStream {
+    async fn ready(&mut self) {}
+}
+
+#[async_trait]
+impl OutputStream for PrintStream {
+    fn write(&mut self, bytes: Bytes) -> StreamResult<()> {
+        self.print(&bytes);
+        Ok(())
+    }
+
+    fn flush(&mut self) -> StreamResult<()> {
+        Ok(())
+    }
+
+    fn check_write(&mut self) -> StreamResult<usize> {
+        Ok(WRITE_BYTES_MAX)
+    }
+}
+
+impl AsyncWrite for PrintStream {
+    fn poll_write(self: Pin<&mut Self>, _: &mut Context<'_>, bytes: &[u8]) -> Poll<std::io::Result<usize>> {
+        self.print(bytes);
+        Poll::Ready(Ok(bytes.len()))
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<std::io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<std::io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+}

@@ -1,0 +1,96 @@
+//! Background tasks of the runtime: drop idle instances, and create instances before calls need them.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use cleave_core::shutdown::Tasks;
+
+use super::deployed::Deployed;
+use super::instance::Instance;
+use super::prewarm::PREWARMED_MAX;
+use super::store_state::CallContext;
+use super::{Runtime, shared};
+
+/// The interval between two checks for idle instances.
+const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(5);
+
+impl Runtime {
+    /// Starts the background tasks.
+    pub fn start_maintenance(self: &Arc<Self>, tasks: &Tasks) {
+        // Shared instances also use this registry. No handler is deployed yet, so it is not set.
+        let _ = self.tasks.set(tasks.clone());
+        let runtime = Arc::clone(self);
+        let token = tasks.token();
+        tasks.spawn("idle-instances", async move {
+            let mut interval = tokio::time::interval(MAINTENANCE_INTERVAL);
+            interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+            loop {
+                tokio::select! {
+                    biased;
+                    () = token.cancelled() => break,
+                    _ = interval.tick() => {
+                        runtime.drop_idle(Instant::now());
+                        runtime.recorder.report_lost_log_lines();
+                    }
+                }
+            }
+        });
+        let runtime = Arc::clone(self);
+        let token = tasks.token();
+        tasks.spawn("warm-instances", async move {
+            loop {
+                tokio::select! {
+                    biased;
+                    () = token.cancelled() => break,
+                    () = runtime.prewarm_needed.notified() => runtime.prewarm().await,
+                }
+            }
+        });
+    }
+
+    pub(super) fn drop_idle(&self, now: Instant) {
+        for deployed in self.deployed.load().values() {
+            deployed.maintain(now);
+        }
+        self.prewarm_needed.notify_one();
+    }
+
+    /// Creates the wanted instances, one after the other.
+    async fn prewarm(&self) {
+        let table = Arc::clone(&self.deployed.load());
+        let mut free: u64 = table
+            .values()
+            .map(|deployed| deployed.instance_stats().idle)
+            .sum();
+        for deployed in table.values() {
+            while free < PREWARMED_MAX && self.prewarm_one(deployed).await {
+                free += 1;
+            }
+        }
+    }
+
+    /// Creates one instance of a handler if its pool wants more. Returns true if it was created.
+    async fn prewarm_one(&self, deployed: &Deployed) -> bool {
+        if let Some(shared) = &deployed.shared {
+            return shared.prewarm_one();
+        }
+        let Some(permit) = deployed.pool.try_prewarm() else {
+            return false;
+        };
+        let began = Instant::now();
+        let context = CallContext::without_caller(began + shared::START_MAX);
+        permit.count_started();
+        match Box::pin(Instance::create(deployed, context)).await {
+            Ok(instance) => {
+                deployed.stats().record_start_time(began.elapsed());
+                permit.release(instance);
+                true
+            }
+            Err(failed) => {
+                tracing::debug!(handler = %deployed.name, error = %failed.error, "cannot prewarm an instance");
+                permit.mark_failed();
+                false
+            }
+        }
+    }
+}

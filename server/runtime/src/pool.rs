@@ -1,0 +1,388 @@
+//! `InstancePool`: instances of one handler, each checked out by one call at a time.
+//!
+//! - A call waits for a free instance until its deadline. If too many calls wait, further ones fail with `Overloaded`.
+//! - An instance returns to the pool only after a successful call. After a trap, a timeout or a cancelled call its
+//!   store is dropped. If that takes long, it needs a CPU permit, so that it does not delay short calls.
+//! - An instance is replaced after a maximum number of calls or memory growth, which limits the effect of leaks in a
+//!   guest.
+//! - An instance that is idle for [`IDLE_FOR_MAX`] is dropped, which frees its memory after a peak.
+//! - The instances of a `fresh` handler never return to the pool.
+//!
+//! The pool has no timer of its own; the runtime's maintenance task checks all pools.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
+
+use parking_lot::{Mutex, MutexGuard};
+use protocol::control::{InstanceMetrics, InstancePolicy, Limits};
+use protocol::format::plural;
+use protocol::{CallError, ErrorCode, HandlerName};
+use tokio::sync::{Notify, Semaphore, SemaphorePermit};
+
+use super::deployed::Deployed;
+use super::instance::Instance;
+use super::instance_stats::{InstanceStats, TerminationReason};
+use super::prewarm::PrewarmTarget;
+
+/// The number of calls that one instance serves before it is replaced.
+pub const USES_MAX: u32 = 1_024;
+/// The maximum memory growth since the start, in bytes, of an instance that returns to the pool. Guest memory never
+/// shrinks, so one call with a large value would otherwise keep its memory allocated.
+pub const GROWTH_BYTES_MAX: usize = 16 << 20;
+/// The maximum number of idle instances: enough for two busy cores and a chain of calls through the same handler.
+const IDLE_MAX: usize = 32;
+/// The time for which an idle instance is kept, from the first check that finds it idle.
+pub const IDLE_FOR_MAX: Duration = Duration::from_secs(30);
+
+/// The instances of one version of a handler.
+pub(super) struct InstancePool {
+    handler: HandlerName,
+    policy: InstancePolicy,
+    /// True if each instance can answer only one request.
+    is_single_use: AtomicBool,
+    permits: Semaphore,
+    /// The maximum number of calls that run at the same time.
+    limit: u32,
+    /// The maximum number of waiting calls.
+    waiting_max: usize,
+    /// Used as a stack, so that the first entries are idle for the longest time.
+    idle: Mutex<Vec<IdleInstance>>,
+    waiting: AtomicUsize,
+    /// The number of calls that waited for a new instance since the last check.
+    cold_starts: AtomicU32,
+    stats: Arc<InstanceStats>,
+    prewarm_target: PrewarmTarget,
+}
+
+struct IdleInstance {
+    instance: Instance,
+    /// The time of the first check that found it idle. Checking in an instance does not read the clock.
+    idle_since: Option<Instant>,
+}
+
+impl InstancePool {
+    /// Creates a pool that counts its instances in `stats`.
+    pub(super) fn new(
+        handler: HandlerName,
+        limits: Limits,
+        stats: Arc<InstanceStats>,
+        prewarm_needed: Arc<Notify>,
+    ) -> Self {
+        let limit = limits.instances_max.min(limits.calls_max);
+        Self {
+            cold_starts: AtomicU32::new(0),
+            prewarm_target: PrewarmTarget::new(limits, prewarm_needed),
+            handler,
+            policy: limits.policy.unwrap_or_default(),
+            is_single_use: AtomicBool::new(false),
+            permits: Semaphore::new(limit as usize),
+            limit,
+            waiting_max: (limits.calls_max - limit) as usize,
+            idle: Mutex::new(Vec::new()),
+            waiting: AtomicUsize::new(0),
+            stats,
+        }
+    }
+
+    /// Returns the counters of the handler's instances, which the next version continues.
+    pub(super) fn stats(&self) -> &Arc<InstanceStats> {
+        &self.stats
+    }
+
+    /// Takes a permit if one is free, with a warm instance if there is one.
+    pub(super) fn try_check_out(deployed: &Arc<Deployed>) -> Option<Checkout> {
+        let pool = &deployed.pool;
+        // `Checkout` returns the permit when it is dropped.
+        pool.permits.try_acquire().ok()?.forget();
+        Some(pool.take_idle(deployed))
+    }
+
+    /// Waits for a permit, and takes a warm instance if there is one.
+    pub(super) async fn check_out(
+        deployed: &Arc<Deployed>,
+        deadline: Instant,
+    ) -> Result<Checkout, CallError> {
+        if let Some(checkout) = Self::try_check_out(deployed) {
+            return Ok(checkout);
+        }
+        Box::pin(deployed.pool.wait(deadline)).await?;
+        Ok(deployed.pool.take_idle(deployed))
+    }
+
+    fn take_idle(&self, deployed: &Arc<Deployed>) -> Checkout {
+        let warm = self.idle().pop();
+        Checkout {
+            deployed: Arc::clone(deployed),
+            instance: warm.map_or(CheckedOut::Empty, |idle| CheckedOut::Instance(idle.instance)),
+        }
+    }
+
+    async fn wait(&self, deadline: Instant) -> Result<(), CallError> {
+        let _waiting =
+            WaitingCall::begin(&self.waiting, self.waiting_max).ok_or_else(|| self.overloaded())?;
+        match tokio::time::timeout_at(deadline.into(), self.permits.acquire()).await {
+            Ok(Ok(permit)) => {
+                permit.forget();
+                Ok(())
+            }
+            _ => Err(CallError::new(
+                ErrorCode::Deadline,
+                format!(
+                    "no instance of `{}` became free before the deadline; a recursive call needs \
+                     another instance: raise `instances` in [handler.{}], which is {}",
+                    self.handler, self.handler, self.limit
+                ),
+            )),
+        }
+    }
+
+    fn overloaded(&self) -> CallError {
+        let Self { handler, limit, .. } = self;
+        let calls = self.waiting_max as u64 + u64::from(*limit);
+        CallError::new(
+            ErrorCode::Overloaded,
+            format!(
+                "`{handler}` has {} here, {limit} of them in instances, which is the maximum; raise `concurrency` or \
+                 `instances` in [handler.{handler}], or send less",
+                plural(calls, "active call", "active calls")
+            ),
+        )
+    }
+
+    /// Returns an instance to the pool, or the reason why it cannot be reused.
+    fn try_reuse(&self, instance: Instance) -> Option<TerminationReason> {
+        if self.policy == InstancePolicy::Fresh || self.is_single_use() {
+            return Some(TerminationReason::FreshPolicy);
+        }
+        if instance.uses() >= USES_MAX {
+            return Some(TerminationReason::UseLimit);
+        }
+        if instance.grown_bytes() > GROWTH_BYTES_MAX {
+            return Some(TerminationReason::MemoryGrowth);
+        }
+        let mut idle = self.idle();
+        if idle.len() >= IDLE_MAX {
+            return Some(TerminationReason::Surplus);
+        }
+        idle.push(IdleInstance {
+            instance,
+            idle_since: None,
+        });
+        None
+    }
+
+    pub(super) fn is_single_use(&self) -> bool {
+        self.is_single_use.load(Ordering::Relaxed)
+    }
+
+    /// Gives each call its own instance from now on.
+    pub(super) fn set_single_use(&self) {
+        self.is_single_use.store(true, Ordering::Relaxed);
+        let used: Vec<_> = self
+            .idle()
+            .extract_if(.., |idle| idle.instance.uses() > 0)
+            .collect();
+        self.stats
+            .count_ended(TerminationReason::FreshPolicy, used.len() as u64);
+    }
+
+    /// Returns a permit to prewarm an instance if there are fewer idle ones than wanted.
+    pub(super) fn try_prewarm(&self) -> Option<PrewarmPermit<'_>> {
+        let permit = self.permits.try_acquire().ok()?;
+        let free = self.idle().len();
+        let in_use = self.limit as usize - self.permits.available_permits();
+        let has_capacity = free + in_use <= self.limit as usize && free < IDLE_MAX;
+        (has_capacity && self.prewarm_target.should_prewarm(free)).then_some(PrewarmPermit {
+            pool: self,
+            _permit: permit,
+        })
+    }
+
+    /// Updates the prewarm target with the number of cold starts since the last update.
+    pub(super) fn update_demand(&self) {
+        self.prewarm_target
+            .update_demand(self.cold_starts.swap(0, Ordering::Relaxed));
+    }
+
+    /// Drops instances that were idle for [`IDLE_FOR_MAX`], except the minimum that is kept warm.
+    pub(super) fn drop_idle(&self, now: Instant) {
+        let mut idle = self.idle();
+        let spare = idle.len().saturating_sub(self.prewarm_target.min_idle());
+        let is_old = |seen: Option<Instant>| {
+            seen.is_some_and(|seen| now.saturating_duration_since(seen) >= IDLE_FOR_MAX)
+        };
+        let keep_from = idle.partition_point(|idle| is_old(idle.idle_since)).min(spare);
+        let dropped: Vec<_> = idle.drain(..keep_from).collect();
+        for idle in idle.iter_mut().filter(|idle| idle.idle_since.is_none()) {
+            idle.idle_since = Some(now);
+        }
+        // Release the lock first, because unmapping memory is slow.
+        drop(idle);
+        self.stats
+            .count_ended(TerminationReason::Idle, dropped.len() as u64);
+        drop(dropped);
+    }
+
+    fn idle(&self) -> MutexGuard<'_, Vec<IdleInstance>> {
+        self.idle.lock()
+    }
+
+    pub(super) fn instance_stats(&self) -> InstanceMetrics {
+        let idle = self.idle().len() as u64;
+        let busy = u64::from(self.limit).saturating_sub(self.permits.available_permits() as u64);
+        InstanceMetrics {
+            idle,
+            busy,
+            ..self.stats.snapshot()
+        }
+    }
+}
+
+impl Drop for InstancePool {
+    fn drop(&mut self) {
+        let idle = self.idle().len() as u64;
+        self.stats.count_ended(TerminationReason::Undeployed, idle);
+    }
+}
+
+/// A permit for one call, with its instance. If it is dropped with an instance, the call was cancelled.
+pub(super) struct Checkout {
+    deployed: Arc<Deployed>,
+    instance: CheckedOut,
+}
+
+enum CheckedOut {
+    Empty,
+    /// An instance that is being created.
+    Starting,
+    Instance(Instance),
+    /// An instance whose call has ended, and that needs a CPU permit to be dropped.
+    Ended(Instance),
+}
+
+impl Checkout {
+    /// Returns the version and the instance, if there is one.
+    pub(super) fn parts(&mut self) -> (&Arc<Deployed>, Option<&mut Instance>) {
+        let instance = match &mut self.instance {
+            CheckedOut::Instance(instance) => Some(instance),
+            CheckedOut::Empty | CheckedOut::Starting | CheckedOut::Ended(_) => None,
+        };
+        (&self.deployed, instance)
+    }
+
+    /// Returns the number of calls that the instance has served, or 0 without an instance.
+    pub(super) fn uses(&self) -> u32 {
+        match &self.instance {
+            CheckedOut::Instance(instance) => instance.uses(),
+            CheckedOut::Empty | CheckedOut::Starting | CheckedOut::Ended(_) => 0,
+        }
+    }
+
+    /// Records that an instance is being created.
+    pub(super) fn mark_starting(&mut self) {
+        let pool = &self.deployed.pool;
+        pool.stats.count_made(true);
+        pool.cold_starts.fetch_add(1, Ordering::Relaxed);
+        self.instance = CheckedOut::Starting;
+    }
+
+    /// Sets the created instance.
+    pub(super) fn set_instance(&mut self, instance: Instance) {
+        self.instance = CheckedOut::Instance(instance);
+    }
+
+    /// Returns the instance to the pool after a successful call.
+    pub(super) fn check_in(mut self) {
+        if let CheckedOut::Instance(instance) = std::mem::replace(&mut self.instance, CheckedOut::Empty)
+            && let Some(end) = self.deployed.pool.try_reuse(instance)
+        {
+            self.deployed.pool.stats.count_ended(end, 1);
+            self.deployed.pool.prewarm_target.notify_removed();
+        }
+    }
+
+    /// Drops the instance and counts the reason.
+    pub(super) fn end(&mut self, end: TerminationReason) {
+        self.deployed.pool.stats.count_ended(end, 1);
+        self.discard_instance();
+        self.deployed.pool.prewarm_target.notify_removed();
+    }
+
+    fn discard_instance(&mut self) {
+        if let CheckedOut::Instance(instance) = std::mem::replace(&mut self.instance, CheckedOut::Empty)
+            && instance.needs_permit_to_drop()
+        {
+            self.instance = CheckedOut::Ended(instance);
+        }
+    }
+}
+
+/// A permit to create an instance that no call waits for.
+pub(super) struct PrewarmPermit<'p> {
+    pool: &'p InstancePool,
+    _permit: SemaphorePermit<'p>,
+}
+
+impl PrewarmPermit<'_> {
+    /// Counts the instance that is about to be created.
+    pub(super) fn count_started(&self) {
+        self.pool.stats.count_made(false);
+    }
+
+    /// Adds the created instance to the pool.
+    pub(super) fn release(self, instance: Instance) {
+        self.pool.idle().push(IdleInstance {
+            instance,
+            idle_since: None,
+        });
+    }
+
+    /// Records that the instance did not start. No other one is prewarmed until the next check.
+    pub(super) fn mark_failed(self) {
+        self.pool.stats.count_ended(TerminationReason::StartFailed, 1);
+        self.pool.prewarm_target.mark_failed();
+    }
+}
+
+impl Drop for Checkout {
+    fn drop(&mut self) {
+        if matches!(self.instance, CheckedOut::Starting | CheckedOut::Instance(_)) {
+            self.deployed
+                .pool
+                .stats
+                .count_ended(TerminationReason::Cancelled, 1);
+            self.discard_instance();
+        }
+        // Return the permit last, so that the instance is dropped before another call creates one. Without a runtime,
+        // the process is ending.
+        if let CheckedOut::Ended(instance) = std::mem::replace(&mut self.instance, CheckedOut::Empty)
+            && tokio::runtime::Handle::try_current().is_ok()
+        {
+            let deployed = Arc::clone(&self.deployed);
+            self.deployed.tasks.spawn("ended instance", async move {
+                instance.drop_with_permit(&deployed.executor).await;
+                deployed.pool.permits.add_permits(1);
+            });
+        } else {
+            self.deployed.pool.permits.add_permits(1);
+        }
+    }
+}
+
+/// The registration of a waiting call. Dropping it ends the registration.
+pub(super) struct WaitingCall<'a>(&'a AtomicUsize);
+
+impl<'a> WaitingCall<'a> {
+    pub(super) fn begin(count: &'a AtomicUsize, max: usize) -> Option<Self> {
+        let before = count.fetch_add(1, Ordering::AcqRel);
+        let waiting = Self(count);
+        (before < max).then_some(waiting)
+    }
+}
+
+impl Drop for WaitingCall<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::AcqRel);
+    }
+}

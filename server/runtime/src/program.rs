@@ -1,0 +1,116 @@
+//! Runs programs: handlers that export `wasi:cli/run`.
+//!
+//! Each run gets an instance that no other call uses, with its own arguments and standard input. What the program
+//! prints becomes log lines. Its exit code is the result, also if it ends by `wasi:cli/exit`.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use bytes::Bytes;
+use cleave_core::dispatch::Call;
+use cleave_core::telemetry::OpenSpan;
+use cleave_core::wit_type::{FunctionType, WitType};
+use protocol::builtin::program::{ProgramInput, encode_exit_code};
+use protocol::{CallError, HandlerName};
+use wasmtime_wasi::p2::pipe::MemoryInputPipe;
+use wasmtime_wasi::{I32Exit, WasiCtxBuilder};
+
+use super::Runtime;
+use super::deployed::{Deployed, FunctionIndex};
+use super::instance_stats::TerminationReason;
+use super::pool::InstancePool;
+use super::serve::{Completed, add_logs, begin_call, handler_unloaded};
+use super::store_state::CallContext;
+
+/// The function of a program, and the input for one run.
+pub(super) struct ProgramCall {
+    pub(super) function: FunctionIndex,
+    pub(super) input: Arc<ProgramInput>,
+}
+
+/// Returns the type of `run` with the input as parameters and the exit code as result.
+pub(super) fn run_type() -> FunctionType {
+    let list = |ty| WitType::List(Box::new(ty));
+    FunctionType {
+        params: vec![
+            ("arguments".to_owned(), list(WitType::String)),
+            ("stdin".to_owned(), list(WitType::U8)),
+        ],
+        result: Some(WitType::Result(None, Some(Box::new(WitType::U32)))),
+        is_async: false,
+    }
+}
+
+/// Provides the input of a program to its instance. Like a shell, it passes the name as the first argument.
+pub(super) fn set_input(wasi: &mut WasiCtxBuilder, handler: &HandlerName, input: &ProgramInput) {
+    wasi.arg(handler.as_str())
+        .args(&input.arguments)
+        .stdin(MemoryInputPipe::new(input.stdin.clone()));
+}
+
+/// Returns the result of a program that has ended by `wasi:cli/exit`. wasmtime reports this as an error.
+pub(super) fn exit_result(error: &wasmtime::Error, call: &CallContext) -> Option<Bytes> {
+    let I32Exit(code) = error.downcast_ref::<I32Exit>()?;
+    call.program.as_ref()?;
+    Some(encode_exit_code(code.cast_unsigned()))
+}
+
+impl Runtime {
+    /// Runs a program to its end.
+    pub(super) async fn run_program(
+        &self,
+        deployed: &Arc<Deployed>,
+        program: ProgramCall,
+        call: Call,
+        arrived: Option<Instant>,
+        mut span: Option<&mut OpenSpan>,
+    ) -> Result<Completed, CallError> {
+        let parsed = arrived.map(|arrived| arrived.elapsed());
+        let function = deployed.function(program.function);
+        let function = function.ok_or_else(handler_unloaded)?;
+        let mut checkout = InstancePool::check_out(deployed, call.deadline).await?;
+        if let Err(error) = deployed.inject_fault(&call, span.as_deref_mut()).await {
+            checkout.check_in();
+            return Err(error);
+        }
+        if checkout.uses() > 0 {
+            checkout.end(TerminationReason::FreshPolicy);
+        }
+        let context = CallContext {
+            program: Some(program.input),
+            ..CallContext::from_call(&call)
+        };
+        let cold = begin_call(&mut checkout, context).await?;
+        let (_, Some(instance)) = checkout.parts() else {
+            return Err(handler_unloaded());
+        };
+        let since = arrived.map(|_| Instant::now());
+        let run = instance.call(&self.executor, deployed, function, Bytes::new(), since);
+        let outcome = Box::pin(run).await;
+        match outcome {
+            Ok(mut finished) => {
+                if *finished.value == [1] {
+                    // In WIT, `run` returns an error without a code.
+                    finished.value = encode_exit_code(1);
+                }
+                finished.measure(arrived, parsed, since);
+                checkout.end(TerminationReason::FreshPolicy);
+                Ok(Completed {
+                    finished,
+                    returns_result: true,
+                    cold,
+                })
+            }
+            Err(error) => {
+                let own = instance.take_call();
+                let end = own.termination_reason;
+                if let Some(span) = span {
+                    add_logs(span, own.logs);
+                }
+                deployed.load_score.record_failure();
+                checkout.end(end.unwrap_or_else(|| TerminationReason::from_error(&error)));
+                Err(error)
+            }
+        }
+    }
+}

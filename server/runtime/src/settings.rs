@@ -1,0 +1,209 @@
+//! `Settings`: the settings and secrets of a handler, as its instances see them.
+//!
+//! Home has them. A node asks once per version, before it starts the first instance. Secrets are removed from log lines
+//! and error messages, and no type here has `Debug` output with them.
+
+use std::borrow::Cow;
+use std::fmt;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use cleave_core::dispatch::{Call, Dispatcher};
+use cleave_core::telemetry::{Secrets, unsampled_context};
+use protocol::builtin::settings::{HandlerSettings, INTERFACE, LOAD};
+use protocol::{CallError, ErrorCode, FunctionPath, Grants, HandlerName, InterfaceName};
+use tokio::sync::OnceCell;
+use tokio::time::{sleep, timeout_at};
+
+use super::host::TlsClient;
+
+/// Pause before home is asked again. It can be unreachable while a node joins.
+const RETRY_PAUSE: Duration = Duration::from_millis(20);
+
+/// The settings and secrets of one handler.
+#[derive(Default)]
+pub(super) struct Settings {
+    /// Names and values, sorted by name.
+    values: Vec<(String, String)>,
+    secrets: Secrets,
+    tls: TlsClient,
+}
+
+impl Settings {
+    /// Returns names and values, which are also the environment variables of the guest.
+    pub(super) fn environment(&self) -> &[(String, String)] {
+        &self.values
+    }
+
+    /// Returns the value of a setting or secret.
+    pub(super) fn get(&self, key: &str) -> Option<&str> {
+        let found = self.values.binary_search_by(|(name, _)| name.as_str().cmp(key));
+        let (_, value) = self.values.get(found.ok()?)?;
+        Some(value)
+    }
+
+    /// Returns a text without the handler's secrets. Call it before a text is cut, because a part of a secret is not
+    /// found.
+    pub(super) fn redact<'t>(&self, text: &'t str) -> Cow<'t, str> {
+        self.secrets.redact(text)
+    }
+
+    /// Returns the secrets, for text that arrives in parts.
+    pub(super) fn secrets(&self) -> &Secrets {
+        &self.secrets
+    }
+
+    /// Returns the client for outgoing HTTPS requests.
+    pub(super) fn tls(&self) -> &TlsClient {
+        &self.tls
+    }
+}
+
+impl From<HandlerSettings> for Settings {
+    fn from(loaded: HandlerSettings) -> Self {
+        let secrets = loaded.settings.iter().filter(|setting| setting.is_secret);
+        let secrets = Secrets::new(secrets.map(|setting| setting.value.as_str()));
+        let values = loaded.settings.into_iter();
+        let mut values: Vec<_> = values.map(|setting| (setting.name, setting.value)).collect();
+        values.sort();
+        Self {
+            values,
+            secrets,
+            tls: TlsClient::new(loaded.roots),
+        }
+    }
+}
+
+impl fmt::Debug for Settings {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Settings").finish_non_exhaustive()
+    }
+}
+
+/// Loads the settings of one version of a handler.
+pub(super) struct SettingsSource {
+    handler: HandlerName,
+    router: Dispatcher,
+    loaded: OnceCell<Arc<Settings>>,
+}
+
+impl SettingsSource {
+    /// Creates a source that asks home through `router`, if there is anything to load.
+    pub(super) fn new(handler: &HandlerName, grants: &Grants, router: &Dispatcher) -> Arc<Self> {
+        let loaded = match grants.settings {
+            true => OnceCell::new(),
+            false => OnceCell::new_with(Some(Arc::default())),
+        };
+        Arc::new(Self {
+            handler: handler.clone(),
+            router: Arc::clone(router),
+            loaded,
+        })
+    }
+
+    /// Returns the settings. The first call loads them from home.
+    pub(super) async fn load(&self, deadline: Instant) -> Result<Arc<Settings>, CallError> {
+        if let Some(settings) = self.loaded.get() {
+            return Ok(Arc::clone(settings));
+        }
+        let loading = Box::pin(self.loaded.get_or_try_init(|| self.ask_home(deadline)));
+        match timeout_at(deadline.into(), loading).await {
+            Ok(loaded) => loaded.map(Arc::clone),
+            Err(_) => Err(self.load_error(ErrorCode::Deadline, "home did not answer in time")),
+        }
+    }
+
+    async fn ask_home(&self, deadline: Instant) -> Result<Arc<Settings>, CallError> {
+        let interface = InterfaceName::parse(INTERFACE).expect("the constant is an interface name");
+        let function = Arc::new(FunctionPath::new(interface, LOAD));
+        loop {
+            let call = Call {
+                caller: self.handler.clone(),
+                handler: None,
+                function: Arc::clone(&function),
+                type_hash: None,
+                args: Bytes::new(),
+                deadline,
+                // Never sampled, because the reply has secrets.
+                trace: unsampled_context(),
+                hop: 0,
+                lift_ns: 0,
+                body: None,
+            };
+            match self.router.dispatch(call).await {
+                Ok(reply) => {
+                    let loaded = HandlerSettings::decode(&reply.value)
+                        .map_err(|error| self.load_error(ErrorCode::Internal, &error.to_string()))?;
+                    return Ok(Arc::new(loaded.into()));
+                }
+                Err(error) if error.is_retryable() => sleep(RETRY_PAUSE).await,
+                Err(error) => return Err(self.load_error(error.code, &error.message)),
+            }
+        }
+    }
+
+    fn load_error(&self, code: ErrorCode, reason: &str) -> CallError {
+        let message = format!("the settings of `{}` cannot be loaded: {reason}", self.handler);
+        CallError::new(code, message)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicU32, Ordering};
+
+    use protocol::builtin::settings::Setting;
+
+    use super::*;
+    use cleave_core::dispatch::{Dispatch, Reply, ReplyFuture};
+
+    /// Home, which can be reached from the second attempt on.
+    #[derive(Default)]
+    struct Home(AtomicU32);
+
+    impl Dispatch for Home {
+        fn dispatch(&self, call: Call) -> ReplyFuture<'_> {
+            let is_first = self.0.fetch_add(1, Ordering::SeqCst) == 0;
+            let setting = |name: &str, value: &str| Setting {
+                name: name.to_owned(),
+                value: value.to_owned(),
+                is_secret: name == "key",
+            };
+            let settings = HandlerSettings {
+                settings: vec![setting("user", call.caller.as_str()), setting("key", "hunter2")],
+                ..HandlerSettings::default()
+            };
+            Box::pin(async move {
+                match is_first {
+                    true => Err(CallError::new(ErrorCode::NotFound, "no routes yet")),
+                    false => Ok(Reply::new(settings.encode())),
+                }
+            })
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn settings_are_loaded_once_and_hide_secrets() {
+        let home = Arc::new(Home::default());
+        let router: Dispatcher = Arc::<Home>::clone(&home);
+        let mailer = HandlerName::parse("mailer").unwrap();
+        let deadline = Instant::now() + Duration::from_secs(60);
+        let grants = Grants {
+            settings: true,
+            ..Grants::default()
+        };
+        let source = SettingsSource::new(&mailer, &grants, &router);
+        for _ in 0..2 {
+            let settings = source.load(deadline).await.unwrap();
+            assert_eq!(settings.get("user"), Some("mailer"));
+            assert_eq!(settings.get("key"), Some("hunter2"));
+            assert_eq!(settings.get("other"), None);
+            assert_eq!(settings.redact("hunter2 and mailer"), "[secret] and mailer");
+            assert!(!format!("{settings:?}").contains("hunter2"));
+        }
+        let none = SettingsSource::new(&mailer, &Grants::default(), &router);
+        assert!(none.load(deadline).await.unwrap().environment().is_empty());
+        assert_eq!(home.0.load(Ordering::SeqCst), 2);
+    }
+}

@@ -1,0 +1,157 @@
+//! `ActiveCalls`: the active calls of one shared store, by their guest tasks.
+//!
+//! wasmtime reports the guest task that calls the host, and the outermost call that this task belongs to. Deadline,
+//! trace, hop, log lines and outgoing time can therefore be kept per call. A host function that acts for a guest first
+//! uses [`enter_current_call`], which selects that call as the store's current one. A task may continue after it has
+//! returned its result; its actions then belong to no call.
+
+use std::time::Instant;
+
+use protocol::CallError;
+use rustc_hash::FxHashMap;
+use tokio::sync::oneshot;
+use tokio_util::sync::CancellationToken;
+use wasmtime::StoreContextMut;
+use wasmtime::component::GuestTaskId;
+
+use super::job::JobResult;
+use crate::failure;
+use crate::imports::FailedCall;
+use crate::store_state::{CallContext, CallName, StoreState};
+
+/// The calls of one store.
+#[derive(Default)]
+pub(crate) struct ActiveCalls {
+    by_task: FxHashMap<GuestTaskId, ActiveCall>,
+    /// The task whose context is in `StoreState::call`. Its entry in `by_task` contains the store's idle context
+    /// meanwhile.
+    current: Option<GuestTaskId>,
+    /// The call that ended the store, if known.
+    pub(super) culprit: Option<GuestTaskId>,
+    /// The number of consecutive ticks in which a task without a call was running.
+    pub(super) stray_ticks: u32,
+}
+
+/// An active call in a shared store.
+pub(super) struct ActiveCall {
+    /// Its name in errors.
+    pub(super) name: CallName,
+    pub(super) call: CallContext,
+    /// The sender of the result, until it is used.
+    pub(super) answer: Option<oneshot::Sender<JobResult>>,
+    /// Cancelled when the caller no longer waits for the result.
+    pub(super) cancelled: CancellationToken,
+    /// Fails the call if its guest cannot continue.
+    failed: Option<oneshot::Sender<CallError>>,
+}
+
+impl ActiveCall {
+    pub(super) fn new(
+        call: CallContext,
+        answer: oneshot::Sender<JobResult>,
+        cancelled: CancellationToken,
+        failed: oneshot::Sender<CallError>,
+    ) -> Self {
+        Self {
+            name: call.name.clone(),
+            call,
+            answer: Some(answer),
+            cancelled,
+            failed: Some(failed),
+        }
+    }
+}
+
+impl ActiveCalls {
+    /// Adds a call when its task starts.
+    pub(super) fn begin(&mut self, task: GuestTaskId, call: ActiveCall) {
+        self.stray_ticks = 0;
+        self.by_task.insert(task, call);
+    }
+
+    /// Returns the deadline of a task's call, if it has one.
+    pub(super) fn deadline(&self, task: GuestTaskId, in_progress: &CallContext) -> Option<Instant> {
+        if self.current == Some(task) {
+            return Some(in_progress.current_deadline());
+        }
+        self.by_task
+            .get(&task)
+            .map(|active_call| active_call.call.current_deadline())
+    }
+
+    pub(super) fn get_mut(&mut self, task: GuestTaskId) -> Option<&mut ActiveCall> {
+        self.by_task.get_mut(&task)
+    }
+}
+
+/// Selects the call of the running guest task as the store's current call. Returns `None` if the task has no call.
+pub(crate) fn enter_current_call(
+    store: &mut StoreContextMut<'_, StoreState>,
+) -> wasmtime::Result<Option<GuestTaskId>> {
+    let root = store.async_call_stack()?.last();
+    Ok(switch_to(store.data_mut(), root))
+}
+
+/// Selects a task's call as the store's current call.
+pub(super) fn switch_to(guest: &mut StoreState, task: Option<GuestTaskId>) -> Option<GuestTaskId> {
+    let task = task.filter(|task| guest.active_calls.by_task.contains_key(task));
+    if guest.active_calls.current == task {
+        return task;
+    }
+    guest.leave_call();
+    let StoreState {
+        active_calls: calls,
+        call,
+        ..
+    } = guest;
+    for task in [calls.current, task].into_iter().flatten() {
+        if let Some(active_call) = calls.by_task.get_mut(&task) {
+            std::mem::swap(call, &mut active_call.call);
+        }
+    }
+    calls.current = task;
+    task
+}
+
+/// Selects the call that prints as the store's current call. wasmtime does not tell which task that is, so with several
+/// active calls, the output belongs to none of them. Does nothing in a store that is not shared.
+pub(crate) fn select_printing_call(guest: &mut StoreState) {
+    let mut tasks = guest.active_calls.by_task.keys().copied();
+    if let Some(first) = tasks.next() {
+        let only = tasks.next().is_none().then_some(first);
+        switch_to(guest, only);
+    }
+}
+
+/// Removes and returns a call with its context.
+pub(super) fn take(guest: &mut StoreState, task: GuestTaskId) -> Option<ActiveCall> {
+    if guest.active_calls.current == Some(task) {
+        switch_to(guest, None);
+    }
+    guest.active_calls.by_task.remove(&task)
+}
+
+/// Removes and returns all calls.
+pub(super) fn take_all(guest: &mut StoreState) -> Vec<(GuestTaskId, ActiveCall)> {
+    switch_to(guest, None);
+    guest.active_calls.by_task.drain().collect()
+}
+
+/// Fails a call whose guest cannot report the failure of an outgoing call. The guest's task remains suspended.
+pub(super) fn fail_call(guest: &mut StoreState, task: GuestTaskId, failed: FailedCall) {
+    let Some(active_call) = guest.active_calls.by_task.get(&task) else {
+        return;
+    };
+    let what = active_call.name.to_text();
+    switch_to(guest, Some(task));
+    let error = failure::callee_error(&guest.handler.clone(), &what, guest, &failed);
+    let failed = guest
+        .active_calls
+        .by_task
+        .get_mut(&task)
+        .and_then(|call| call.failed.take());
+    if let Some(failed) = failed {
+        // The caller may have cancelled the call.
+        let _ = failed.send(error);
+    }
+}

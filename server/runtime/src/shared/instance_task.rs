@@ -1,0 +1,403 @@
+//! `InstanceTask`: the task of one shared instance. It creates the store, runs its calls and sends their results.
+//!
+//! All calls run in one `run_concurrent`, whose error ends the store. The ticker runs only while the store is polled,
+//! so an instance whose calls all wait uses no CPU time.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Instant;
+
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
+use protocol::{CallError, ErrorCode};
+use tokio::sync::mpsc;
+use wasmtime::component::{Accessor, GuestTaskId};
+use wasmtime::{AsContextMut as _, Store, UpdateDeadline};
+
+use super::active_calls::{self, ActiveCall};
+use super::job::{EndedCall, JobOutput, JobResult};
+use super::started_job::StartedJob;
+use super::{AssignedJob, InstanceState, PoolState};
+use crate::codec::timing;
+use crate::failure;
+use crate::instance::{FinishedCall, stages};
+use crate::instance_stats::TerminationReason;
+use crate::pool::GROWTH_BYTES_MAX;
+use crate::store_state::{CallContext, CallName, StoreState};
+
+/// The number of ticks for which a guest may run after its call has ended. Returning takes much less.
+const TICKS_AFTER_RETURN_MAX: u32 = 100;
+
+/// The task of one instance.
+pub(super) struct InstanceTask {
+    pool: Arc<PoolState>,
+    id: u64,
+    state: Arc<InstanceState>,
+    jobs: mpsc::Receiver<AssignedJob>,
+}
+
+impl InstanceTask {
+    pub(super) fn new(
+        pool: Arc<PoolState>,
+        id: u64,
+        state: Arc<InstanceState>,
+        jobs: mpsc::Receiver<AssignedJob>,
+    ) -> Self {
+        Self {
+            pool,
+            id,
+            state,
+            jobs,
+        }
+    }
+
+    /// Creates the instance and runs it until it is retired and its calls have ended.
+    pub(super) async fn run(mut self, deadline: Instant) {
+        let pool = Arc::clone(&self.pool);
+        let end = match self.instantiate(deadline).await {
+            Ok((mut store, instance)) => {
+                self.state.is_ready.store(true, Ordering::Release);
+                self.serve_jobs(&mut store, &instance).await
+            }
+            Err(error) => {
+                self.reject_waiting(&error);
+                TerminationReason::StartFailed
+            }
+        };
+        pool.instance_ended(self.id, end);
+        // Return the jobs that were assigned before the instance retired but did not start.
+        self.jobs.close();
+        while let Ok(assigned) = self.jobs.try_recv() {
+            drop(assigned.permit);
+            let _ = assigned.job.answer.send(JobResult::NotStarted);
+        }
+    }
+
+    async fn instantiate(
+        &self,
+        deadline: Instant,
+    ) -> Result<(Store<StoreState>, wasmtime::component::Instance), CallError> {
+        let spec = &self.pool.spec;
+        let began = Instant::now();
+        let context = CallContext::without_caller(deadline);
+        let settings = spec.settings.load(deadline).await?;
+        let guest = StoreState::new(
+            spec.context(),
+            settings,
+            Arc::clone(&spec.router),
+            Arc::clone(&spec.recorder),
+            context,
+        );
+        let mut store = Store::new(spec.executor.engine(), guest);
+        store.limiter(|guest| &mut guest.limiter);
+        store.set_hostcall_fuel(spec.policy.limits.host_call_bytes_max as usize);
+        store.set_epoch_deadline(1);
+        store.epoch_deadline_callback(|store| Ok(start_tick(store.data())));
+        let making = spec.pre.instantiate_async(&mut store);
+        let made = tokio::time::timeout_at(deadline.into(), with_ticker(&self.pool, making)).await;
+        match made {
+            Ok(Ok(instance)) => {
+                store.data_mut().limiter.mark_started();
+                store.epoch_deadline_callback(|mut store| {
+                    let task = store.async_call_stack()?.last();
+                    Ok(tick(store.data_mut(), task))
+                });
+                self.pool.stats.record_start_time(began.elapsed());
+                Ok((store, instance))
+            }
+            Ok(Err(error)) => Err(failure::start_error(spec.context(), store.data_mut(), &error)),
+            Err(_) => Err(failure::interrupted(spec.context(), "its start")),
+        }
+    }
+
+    /// Fails the calls that wait for an instance that did not start.
+    fn reject_waiting(&mut self, error: &CallError) {
+        self.pool.retire(self.id, TerminationReason::StartFailed);
+        self.jobs.close();
+        while let Ok(AssignedJob { job, permit, .. }) = self.jobs.try_recv() {
+            drop(permit);
+            let ended = EndedCall {
+                outcome: Err(error.clone()),
+                context: None,
+                started_at: None,
+                cold: true,
+            };
+            ended.send_to(job.answer);
+        }
+    }
+
+    async fn serve_jobs(
+        &mut self,
+        store: &mut Store<StoreState>,
+        instance: &wasmtime::component::Instance,
+    ) -> TerminationReason {
+        let (pool, id) = (Arc::clone(&self.pool), self.id);
+        let jobs = &mut self.jobs;
+        let kill_switch = &pool.spec.kill_switch;
+        let serving = store.run_concurrent(async |accessor| {
+            let mut calls = FuturesUnordered::new();
+            let mut is_open = true;
+            let mut is_stopping = false;
+            while is_open || !calls.is_empty() {
+                tokio::select! {
+                    biased;
+                    () = kill_switch.stopped(), if !is_stopping => {
+                        if kill_switch.is_killed() {
+                            return;
+                        }
+                        is_stopping = true;
+                        pool.retire(id, TerminationReason::Undeployed);
+                    }
+                    Some(after) = calls.next(), if !calls.is_empty() => {
+                        if let Some(end) = after {
+                            pool.retire(id, end);
+                        }
+                    }
+                    assigned = jobs.recv(), if is_open => match assigned {
+                        Some(assigned) => calls.push(serve(accessor, instance, assigned, &pool)),
+                        None => is_open = false,
+                    },
+                }
+            }
+        });
+        let outcome = with_ticker(&pool, serving).await;
+        match outcome {
+            Ok(()) => {
+                end_killed(&pool, store);
+                TerminationReason::Undeployed
+            }
+            Err(error) => end_all(&pool, id, store, &error),
+        }
+    }
+}
+
+/// Decides at a tick whether a starting instance continues or is interrupted. Its start runs in a task without a call.
+fn start_tick(guest: &StoreState) -> UpdateDeadline {
+    if Instant::now() < guest.call.current_deadline() {
+        UpdateDeadline::Yield(1)
+    } else {
+        UpdateDeadline::Interrupt
+    }
+}
+
+/// Decides at a tick whether a running guest task continues or is interrupted.
+fn tick(guest: &mut StoreState, task: Option<GuestTaskId>) -> UpdateDeadline {
+    let deadline = task.and_then(|task| guest.active_calls.deadline(task, &guest.call));
+    match deadline {
+        Some(deadline) if Instant::now() < deadline => {
+            guest.active_calls.stray_ticks = 0;
+            UpdateDeadline::Yield(1)
+        }
+        Some(_) => {
+            guest.active_calls.culprit = task;
+            UpdateDeadline::Interrupt
+        }
+        None if guest.active_calls.stray_ticks < TICKS_AFTER_RETURN_MAX => {
+            guest.active_calls.stray_ticks += 1;
+            UpdateDeadline::Yield(1)
+        }
+        None => UpdateDeadline::Interrupt,
+    }
+}
+
+/// Polls a store's future with the ticker and the codec's timing enabled.
+async fn with_ticker<F: Future>(pool: &PoolState, future: F) -> F::Output {
+    let mut future = pin!(future);
+    std::future::poll_fn(|context| {
+        let _running = pool.spec.executor.enter_guest();
+        timing::with_timing(true, || future.as_mut().poll(context))
+    })
+    .await
+}
+
+/// Runs one call in the store. Returns a reason if the instance must be retired.
+async fn serve(
+    accessor: &Accessor<StoreState>,
+    instance: &wasmtime::component::Instance,
+    assigned: AssignedJob,
+    pool: &PoolState,
+) -> Option<TerminationReason> {
+    let AssignedJob { job, permit, cold } = assigned;
+    let (token, deadline) = (job.cancelled.clone(), job.call.moving_deadline());
+    if token.is_cancelled() {
+        return None;
+    }
+    let name = job.call.name.clone();
+    let mut started = StartedJob::new(accessor, instance, job, cold, &pool.spec)?;
+    let mut timeout = pin!(deadline.passed());
+    let outcome = tokio::select! {
+        biased;
+        output = &mut started.result => Some(output),
+        Ok(error) = &mut started.failed => {
+            end(accessor, &started, Err(error));
+            None
+        }
+        () = &mut timeout => {
+            end(accessor, &started, Err(failure::interrupted(pool.spec.context(), &name.to_text())));
+            None
+        }
+        () = token.cancelled() => {
+            // The guest may still end by itself; until then the call keeps its capacity.
+            tokio::select! {
+                biased;
+                output = &mut started.result => Some(output),
+                _ = &mut started.failed => None,
+                () = &mut timeout => None,
+            }
+        }
+    };
+    let after = match outcome {
+        Some(output) => finish(accessor, &started, output, &name, pool),
+        None => {
+            accessor.with(|mut access| active_calls::take(access.data_mut(), started.task));
+            Some(if Instant::now() >= deadline.time() {
+                TerminationReason::Deadline
+            } else if token.is_cancelled() {
+                TerminationReason::Cancelled
+            } else {
+                TerminationReason::Trap
+            })
+        }
+    };
+    drop(permit);
+    after
+}
+
+/// Ends a call without a result from its guest.
+fn end(accessor: &Accessor<StoreState>, started: &StartedJob<'_>, outcome: Result<FinishedCall, CallError>) {
+    let active_call = accessor.with(|mut access| active_calls::take(access.data_mut(), started.task));
+    if let Some(active_call) = active_call {
+        send_result(active_call, outcome, started.started_at, started.is_cold);
+    }
+}
+
+/// Ends a call with the result of its guest.
+fn finish(
+    accessor: &Accessor<StoreState>,
+    started: &StartedJob<'_>,
+    output: wasmtime::Result<JobOutput>,
+    name: &CallName,
+    pool: &PoolState,
+) -> Option<TerminationReason> {
+    let now = started.started_at.map(|_| Instant::now());
+    // A failed HTTP request has its own error.
+    let output = output.map_err(|error| {
+        error.downcast().unwrap_or_else(|error| {
+            let (handler, name) = (&pool.spec.handler, name.to_text());
+            let message = format!("`{handler}` returned no result of `{name}`: {error:#}");
+            CallError::new(ErrorCode::Internal, message)
+        })
+    });
+    let (active_call, grown) = accessor.with(|mut access| {
+        let guest = access.data_mut();
+        active_calls::switch_to(guest, Some(started.task));
+        guest.end_output();
+        if let Err(error) = &output
+            && error.code != ErrorCode::Cancelled
+        {
+            guest.record_log("error", &error.message);
+        }
+        let grown = guest.limiter.grown_bytes();
+        (active_calls::take(guest, started.task), grown)
+    });
+    let mut active_call = active_call?;
+    let outcome = output.map(|output| {
+        let stages = started.started_at.zip(now).map(|(since, now)| {
+            let lowered = started.stopwatch.as_ref().and_then(|watch| watch.lowered_at());
+            let began = output.lifted_at.unwrap_or(now);
+            stages(
+                since,
+                lowered.unwrap_or(since),
+                began,
+                now,
+                active_call.call.outgoing_time.total(),
+            )
+        });
+        FinishedCall {
+            value: output.value,
+            stages,
+            logs: started
+                .started_at
+                .map(|_| std::mem::take(&mut active_call.call.logs)),
+            http_status: None,
+            body: None,
+        }
+    });
+    send_result(active_call, outcome, started.started_at, started.is_cold);
+    (grown > GROWTH_BYTES_MAX).then_some(TerminationReason::MemoryGrowth)
+}
+
+/// Fails the calls that are still active because their handler was killed.
+fn end_killed(pool: &PoolState, store: &mut Store<StoreState>) {
+    for (_, active_call) in active_calls::take_all(store.data_mut()) {
+        let error = failure::interrupted(pool.spec.context(), &active_call.name.to_text());
+        send_result(active_call, Err(error), None, false);
+    }
+}
+
+/// Fails all active calls of a store that ended with an error.
+fn end_all(
+    pool: &PoolState,
+    id: u64,
+    store: &mut Store<StoreState>,
+    error: &wasmtime::Error,
+) -> TerminationReason {
+    let handler = &pool.spec.handler;
+    let running = match store.as_context_mut().async_call_stack() {
+        Ok(stack) => stack.last(),
+        Err(_) => None,
+    };
+    let guest = store.data_mut();
+    let culprit = guest.active_calls.culprit.or(running);
+    active_calls::switch_to(guest, culprit);
+    guest.end_output();
+    let named = culprit.and_then(|task| guest.active_calls.get_mut(task));
+    let what = named.map_or_else(
+        || "a task without a call".to_owned(),
+        |call| call.name.to_text().to_string(),
+    );
+    let culprit_error = failure::call_error(pool.spec.context(), &what, guest, error);
+    let end = match culprit_error.code {
+        ErrorCode::Deadline => TerminationReason::Deadline,
+        _ => TerminationReason::Trap,
+    };
+    // Retire the instance before the results are sent, so that a retry gets another one.
+    pool.retire(id, end);
+    let other_error = CallError::new(
+        ErrorCode::Trapped,
+        format!(
+            "`{handler}` failed with a call in the same instance: {}; `policy = \"pooled\"` in [handler.{handler}] \
+             gives each call its own instance",
+            culprit_error.message
+        ),
+    );
+    for (task, active_call) in active_calls::take_all(guest) {
+        let error = if culprit == Some(task) {
+            &culprit_error
+        } else {
+            &other_error
+        };
+        send_result(active_call, Err(error.clone()), None, false);
+    }
+    end
+}
+
+fn send_result(
+    mut active_call: ActiveCall,
+    outcome: Result<FinishedCall, CallError>,
+    since: Option<Instant>,
+    cold: bool,
+) {
+    let Some(sender) = active_call.answer.take() else {
+        return;
+    };
+    let context = (outcome.is_err() && active_call.call.trace.sampled).then_some(active_call.call);
+    let ended = EndedCall {
+        outcome,
+        context,
+        started_at: since,
+        cold,
+    };
+    ended.send_to(sender);
+}

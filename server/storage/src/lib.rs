@@ -1,0 +1,22 @@
+//! What home stores for handlers: messages, keys and values, objects, and settings.
+//!
+//! Handlers reach all of them by ordinary calls. The package `messaging` has the contract of queue engines, and the
+//! engines that several machines share.
+//!
+//! Invariants:
+//! - [`queue`]: a confirmed message is as durable as the engine promises. A node does not use an engine that promises
+//!   less than is configured. A lease is settled at most once. No log, error or response has the password of an engine.
+//!   With SQLite, sending, leasing and settling do not get slower with the number of waiting messages.
+//! - [`transactions`]: what a handler writes and sends during an attempt is stored together with the end of the message,
+//!   or not at all. A call belongs to an attempt only if the attempt's handler makes it, never because of a header. An
+//!   attempt never waits for another one that waits for it.
+//! - [`state`]: each handler has its own key space. A version is never used twice. A read sees every acknowledged write,
+//!   and no write before its commit.
+//! - [`blobs`]: an object appears completely or not at all. The objects of a handler have a limit in size.
+//! - [`settings`]: a handler gets only its own. Types with secrets have no `Debug` output.
+
+pub mod blobs;
+pub mod queue;
+pub mod settings;
+pub mod state;
+pub mod transactions;

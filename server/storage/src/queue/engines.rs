@@ -1,0 +1,453 @@
+//! `Engines`: the connected engines, selected by the name of a queue or topic.
+//!
+//! Queues with the same address share a connection. A topic is on the engine of the queues that subscribe to it. If the
+//! configuration needs a feature that an engine lacks, opening fails and names the key.
+//!
+//! Only the server of the default engine must be there at the start. `deferred` connects to the others later.
+//!
+//! The database with the state of the handlers is always open ([`HomeEngine`]).
+
+mod deferred;
+mod features;
+mod plan;
+mod routes;
+
+use std::collections::{BTreeMap, HashMap};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cleave_core::clock::Clock;
+use cleave_core::shutdown::Tasks;
+use futures_util::future::join_all;
+use messaging::{Engine, EngineKind, EngineOptions, Error, Guarantee};
+use protocol::QueueName;
+use protocol::format::plural;
+use tokio::sync::watch;
+
+use super::engine_address::{EngineAddress, EngineUrl};
+use super::home_engine::{HomeEngine, HomeStorage};
+use super::moves::{MOVES_FILE, MoveRecord};
+use super::schedule::Destination;
+use super::settings::{QueueSettings, full_key};
+
+pub(super) use features::check_queue;
+pub(super) use routes::{OldRoute, Routes};
+
+use deferred::DeferredEngine;
+use plan::{EnginePlan, options_without_topics};
+
+/// Maximum time to connect to a server.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
+/// The same at the start of the node for a server that does not have to be there.
+const OPTIONAL_CONNECT_TIMEOUT: Duration = Duration::from_secs(if cfg!(test) { 1 } else { 5 });
+/// Time that a server has to finish accepted operations. A node must also stop while a server does not answer.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Reason why an engine cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub enum OpenError {
+    /// A setting cannot be applied.
+    #[error("`{key}` in cleave.toml: {reason}")]
+    Setting {
+        key: String,
+        /// Reason and remedy, without secrets.
+        reason: String,
+    },
+    /// A queue was moved, and one of its engines cannot be used.
+    #[error(
+        "an engine of the moved queue `{queue}`: {reason}; to give its messages up, delete its entry in `{}` in the data \
+         directory",
+        MOVES_FILE
+    )]
+    Moved {
+        queue: QueueName,
+        /// Reason and remedy, without secrets.
+        reason: String,
+    },
+    /// The file that records the moves cannot be read.
+    #[error("`{}`: {reason}", file.display())]
+    Moves {
+        file: PathBuf,
+        /// Reason and remedy.
+        reason: String,
+    },
+    /// The node was alone before, and its messages cannot move to the database of its new cluster.
+    #[error(
+        "`{}` has {}, which cannot move to the database of [store]; start once without [store] until they are processed, \
+         or delete them with `cleave queue purge`",
+        file.display(),
+        plural(*messages, "message", "messages")
+    )]
+    FormerMessages {
+        file: PathBuf,
+        /// Number of messages.
+        messages: u64,
+    },
+    /// The state of a node that was alone before cannot be read.
+    #[error("the state of the handlers cannot move to the database of [store]: {0}")]
+    FormerState(String),
+    /// The database with the state of the handlers cannot be used.
+    #[error(transparent)]
+    Database(#[from] Error),
+}
+
+/// All engines of a node.
+#[derive(Debug)]
+pub(super) struct Engines {
+    routes: watch::Sender<Arc<Routes>>,
+    tasks: Tasks,
+    /// The engine that also has the state of the handlers.
+    home: HomeEngine,
+}
+
+/// An engine and the URL whose secrets its texts must not show.
+#[derive(Debug)]
+pub(super) struct ConnectedEngine {
+    pub(super) engine: Arc<dyn Engine>,
+    url: Option<EngineUrl>,
+}
+
+impl ConnectedEngine {
+    /// `url` is `None` for the engine that also has the state of the handlers.
+    pub(super) fn new(engine: Arc<dyn Engine>, url: Option<EngineUrl>) -> Self {
+        Self { engine, url }
+    }
+
+    /// Returns true for the engine that also has the state of the handlers.
+    pub(super) fn is_home(&self) -> bool {
+        self.url.is_none()
+    }
+
+    /// Returns false if the server has never answered. Then only its kind and its address are known.
+    pub(super) fn is_known(&self) -> bool {
+        !self.engine.guarantee().version.is_empty()
+    }
+
+    /// Returns the reason why the engine cannot store messages at the moment.
+    pub(super) fn problem(&self) -> Option<String> {
+        let problem = self.engine.problem()?;
+        Some(self.hide_secrets(&problem))
+    }
+
+    pub(super) fn hide_secrets(&self, text: &str) -> String {
+        match &self.url {
+            Some(url) => url.hide_secrets(text),
+            None => text.to_owned(),
+        }
+    }
+
+    /// Names the server in the error of an operation, and hides secrets, because it gets into logs and responses.
+    pub(super) fn clean<T>(&self, outcome: Result<T, Error>) -> Result<T, Error> {
+        outcome.map_err(|error| match error {
+            Error::Failed { engine, source } if engine != EngineKind::Sqlite => {
+                let reason = self.hide_secrets(&source.to_string());
+                let address = &self.engine.guarantee().address;
+                let source = match reason.contains(address.as_str()) {
+                    true => reason,
+                    false => format!("{address}: {reason}"),
+                };
+                Error::Failed {
+                    engine,
+                    source: source.into(),
+                }
+            }
+            error => error,
+        })
+    }
+
+    /// Finishes accepted operations, as far as the server answers, and closes the connections.
+    pub(super) async fn close(&self) {
+        if tokio::time::timeout(CLOSE_TIMEOUT, self.engine.close())
+            .await
+            .is_err()
+        {
+            let Guarantee { engine, address, .. } = self.engine.guarantee();
+            tracing::warn!("{engine} at {address} did not finish its operations within {CLOSE_TIMEOUT:?}");
+        }
+    }
+}
+
+impl Engines {
+    /// Opens all engines that the settings and the moves name. `storage` is the database with the state of the handlers.
+    /// Its tasks run in `tasks`.
+    pub(super) async fn open(
+        storage: HomeStorage<'_>,
+        settings: &QueueSettings,
+        moves: &BTreeMap<QueueName, MoveRecord>,
+        clock: &Clock,
+        tasks: &Tasks,
+    ) -> Result<Self, OpenError> {
+        let plan = Arc::new(EnginePlan::new(settings, moves)?);
+        let home = HomeEngine::open(storage, plan.home_options(&settings.options), clock, tasks).await?;
+        if plan.addresses.iter().all(|(url, _)| url.is_some())
+            && let Err(error) = warn_of_unused_messages(&home).await
+        {
+            tracing::warn!(%error, "`{}` cannot be searched for messages", home.engine().guarantee().address);
+        }
+        let mut engines = Vec::new();
+        let opened = connect_all(&plan, settings, &home, tasks, &mut engines).await;
+        let checked = opened.and_then(|()| {
+            let routes = to_routes(&plan, &engines);
+            features::check(settings, |destination| guarantee(&routes, destination))?;
+            Ok(routes)
+        });
+        match checked {
+            Ok(routes) => Ok(Self {
+                routes: watch::Sender::new(Arc::new(routes)),
+                tasks: tasks.clone(),
+                home,
+            }),
+            Err(error) => {
+                close_servers(&engines).await;
+                home.close().await;
+                Err(error)
+            }
+        }
+    }
+
+    /// Returns the engine that also has the state of the handlers.
+    pub(super) fn home(&self) -> &HomeEngine {
+        &self.home
+    }
+
+    /// Returns which engine has which queue. Keep the result while a message is sent, so that a move does not miss it.
+    pub(super) fn routes(&self) -> Arc<Routes> {
+        Arc::clone(&self.routes.borrow())
+    }
+
+    /// Returns the routes and their changes.
+    pub(super) fn watch(&self) -> watch::Receiver<Arc<Routes>> {
+        self.routes.subscribe()
+    }
+
+    /// Returns the engine with this address. Connects to it if necessary, with the settings of all queues. The error has
+    /// no secrets.
+    pub(super) async fn connect(
+        &self,
+        address: &EngineAddress,
+        settings: &QueueSettings,
+    ) -> Result<Arc<ConnectedEngine>, String> {
+        let url = address.resolve()?;
+        let routes = self.routes();
+        if let Some(known) = routes.engines().iter().find(|known| known.url == url) {
+            return match known.problem().filter(|_| !known.is_known()) {
+                Some(problem) => Err(problem),
+                None => Ok(Arc::clone(known)),
+            };
+        }
+        let engine: Arc<dyn Engine> = match &url {
+            Some(url) => {
+                let options = options_without_topics(&settings.options, |_| false);
+                let connected = connect(url, options, settings, CONNECT_TIMEOUT).await;
+                connected.map_err(ConnectError::into_reason)?
+            }
+            None => self.home.engine(),
+        };
+        Ok(Arc::new(ConnectedEngine::new(engine, url)))
+    }
+
+    /// Gives a queue to another engine. Returns the routes before, which operations can still use.
+    pub(super) fn switch(&self, queue: &QueueName, target: &Arc<ConnectedEngine>) -> Arc<Routes> {
+        let before = self.routes();
+        self.replace(|routes| {
+            let old = OldRoute::new(queue.clone(), Arc::clone(routes.of_queue(queue)));
+            if !routes.engines.iter().any(|known| Arc::ptr_eq(known, target)) {
+                routes.engines.push(Arc::clone(target));
+            }
+            routes.queues.insert(queue.clone(), Arc::clone(target));
+            routes.moving.insert(queue.clone(), Arc::new(old));
+        });
+        before
+    }
+
+    /// Ends the move of a queue, and closes the old engine if nothing else uses it.
+    pub(super) async fn end_move(&self, queue: &QueueName) {
+        let mut old = None;
+        self.replace(|routes| old = routes.moving.remove(queue));
+        if let Some(old) = old {
+            self.disconnect(&old.engine).await;
+        }
+    }
+
+    /// Closes an engine unless it is used. The one with the state of the handlers stays open.
+    pub(super) async fn disconnect(&self, engine: &Arc<ConnectedEngine>) {
+        if engine.is_home() || self.routes().uses(engine) {
+            return;
+        }
+        self.replace(|routes| routes.engines.retain(|known| !Arc::ptr_eq(known, engine)));
+        engine.close().await;
+    }
+
+    /// Replaces the routes.
+    fn replace(&self, change: impl FnOnce(&mut Routes)) {
+        self.routes.send_modify(|routes| {
+            let mut changed = Routes::clone(routes);
+            change(&mut changed);
+            *routes = Arc::new(changed);
+        });
+    }
+
+    /// Starts a task that ends with the engines.
+    pub(super) fn spawn(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
+        let token = self.tasks.token();
+        self.tasks.spawn(name, async move {
+            token.run_until_cancelled(task).await;
+        });
+    }
+
+    /// Finishes accepted operations and closes all connections.
+    pub(super) async fn close(&self) {
+        close_servers(self.routes().engines()).await;
+        self.home.close().await;
+    }
+}
+
+/// Closes all engines except the one with the state of the handlers.
+async fn close_servers(engines: &[Arc<ConnectedEngine>]) {
+    let mut closing = Vec::new();
+    for connected in engines.iter().filter(|connected| !connected.is_home()) {
+        closing.push(connected.close());
+    }
+    join_all(closing).await;
+}
+
+/// Opens the engines of a plan. The first one must be there, the others can follow.
+async fn connect_all(
+    plan: &Arc<EnginePlan>,
+    settings: &QueueSettings,
+    home: &HomeEngine,
+    tasks: &Tasks,
+    engines: &mut Vec<Arc<ConnectedEngine>>,
+) -> Result<(), OpenError> {
+    for (index, (url, origin)) in plan.addresses.iter().enumerate() {
+        let engine: Arc<dyn Engine> = match url {
+            Some(url) => {
+                let timeout = match index {
+                    0 => CONNECT_TIMEOUT,
+                    _ => OPTIONAL_CONNECT_TIMEOUT,
+                };
+                let options = plan.options(index, &settings.options);
+                match connect(url, options, settings, timeout).await {
+                    Ok(engine) => engine,
+                    Err(ConnectError::Unavailable(reason)) if index > 0 => {
+                        tracing::warn!(
+                            "{}; its queues wait until the server can be used",
+                            origin.error(reason.clone())
+                        );
+                        let attempt = deferred::attempt(plan, index, url, settings);
+                        DeferredEngine::start(url, reason, tasks, attempt)
+                    }
+                    Err(error) => return Err(origin.error(error.into_reason())),
+                }
+            }
+            None => home.engine(),
+        };
+        engines.push(Arc::new(ConnectedEngine::new(engine, url.clone())));
+    }
+    Ok(())
+}
+
+fn to_routes(plan: &EnginePlan, engines: &[Arc<ConnectedEngine>]) -> Routes {
+    let to_engines = |indexes: &HashMap<QueueName, usize>| -> HashMap<QueueName, Arc<ConnectedEngine>> {
+        let indexes = indexes.iter();
+        indexes
+            .map(|(name, index)| (name.clone(), Arc::clone(&engines[*index])))
+            .collect()
+    };
+    let moving = to_engines(&plan.sources).into_iter();
+    Routes {
+        engines: engines.to_vec(),
+        queues: to_engines(&plan.queues),
+        topics: to_engines(&plan.topics),
+        moving: moving
+            .map(|(queue, engine)| (queue.clone(), Arc::new(OldRoute::new(queue, engine))))
+            .collect(),
+    }
+}
+
+/// Returns the promise of the engine of a queue or topic, or of the default engine.
+fn guarantee<'r>(routes: &'r Routes, destination: Option<&Destination>) -> &'r Guarantee {
+    let connected = match destination {
+        Some(Destination::Queue(queue)) => routes.of_queue(queue),
+        Some(Destination::Topic(topic)) => routes.of_topic(topic),
+        None => &routes.engines[0],
+    };
+    connected.engine.guarantee()
+}
+
+/// Why there is no connection to a server. The texts have no secrets.
+#[derive(Debug)]
+enum ConnectError {
+    /// The server does not answer, or refuses the connection.
+    Unavailable(String),
+    /// It does not suit the settings.
+    Unsuitable(String),
+}
+
+impl ConnectError {
+    fn into_reason(self) -> String {
+        match self {
+            Self::Unavailable(reason) | Self::Unsuitable(reason) => reason,
+        }
+    }
+}
+
+/// Connects to a server within a time.
+async fn connect(
+    url: &EngineUrl,
+    options: EngineOptions,
+    settings: &QueueSettings,
+    timeout: Duration,
+) -> Result<Arc<dyn Engine>, ConnectError> {
+    let required = settings.durability;
+    let connecting = async {
+        match url.kind() {
+            EngineKind::Redis => messaging::redis::open(url.as_str(), options, required).await,
+            EngineKind::Postgres => messaging::postgres::open(url.as_str(), options, required).await,
+            EngineKind::Nats => messaging::nats::open(url.as_str(), options, required).await,
+            EngineKind::Sqlite => unreachable!("a URL never selects SQLite"),
+        }
+    };
+    match tokio::time::timeout(timeout, connecting).await {
+        Ok(Ok(engine)) => Ok(engine),
+        Ok(Err(Error::Failed { source, .. })) => {
+            let reason = format!("{}: {source}", url.server());
+            Err(ConnectError::Unavailable(url.hide_secrets(&reason)))
+        }
+        Ok(Err(error)) => Err(ConnectError::Unsuitable(url.hide_secrets(&error.to_string()))),
+        Err(_) => Err(ConnectError::Unavailable(format!(
+            "{} did not answer within {} s; check the address and whether the server runs",
+            url.server(),
+            timeout.as_secs()
+        ))),
+    }
+}
+
+/// Warns if the engine with the state of the handlers has messages although no queue uses it. They would otherwise wait
+/// unnoticed.
+async fn warn_of_unused_messages(home: &HomeEngine) -> Result<(), Error> {
+    let engine = home.engine();
+    // If another node can become home, queues cannot move.
+    let alternative = match home.is_shared() {
+        true => "",
+        false => ", or until `cleave queue move` has moved them",
+    };
+    for (queue, status) in engine.status().await? {
+        let waiting = status.ready + status.waiting + status.leased;
+        if waiting > 0 {
+            tracing::warn!(
+                queue.name = %queue,
+                "{} of `{queue}` in `{}` will not be processed, because the queue has another engine now; set `{} = \"sqlite\"` \
+                 until they are done{alternative}",
+                plural(waiting, "message", "messages"),
+                engine.guarantee().address,
+                full_key("queue", queue.as_str(), "engine")
+            );
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,393 @@
+//! `SqliteEngine`: the queue engine for one machine. It stores queues and topics in one SQLite file.
+//!
+//! - An operation is on disk before it is answered. Operations that arrive together share one write.
+//! - Only the writer (`writer.rs`) changes the database, and only `store` contains SQL. Lists and searches use their own
+//!   connections, so nothing waits for them.
+//! - No operation gets slower with the number of waiting messages: the numbers of messages are stored, and leases read
+//!   from an index.
+//!
+//! The file also has the state of the handlers, so that what a handler writes and sends during an attempt is stored
+//! together with the end of the message (`commit`).
+//!
+//! `sweeper` ends leases and delays, `waiting_consumer` gets new messages at once, `selections` finds and changes messages
+//! for people, and `subscriptions` has the positions of the queues in their topics.
+
+mod commit;
+mod selections;
+mod shared;
+mod store;
+mod subscriptions;
+mod sweeper;
+mod waiting_consumer;
+mod writer;
+
+use std::collections::HashMap;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cleave_core::clock::Clock;
+use cleave_core::shutdown::Tasks;
+use cleave_db::group_commit::{self, OPS_QUEUED_MAX, Request};
+use cleave_db::{self as db, Db, Synchronous, Writer};
+use futures_util::future::BoxFuture;
+use messaging::{
+    Durability, Edit, Engine, EngineKind, EngineOptions, Error, Features, Fence, Guarantee, Lease, MessageId,
+    NewMessage, QueueStatus, ReplayFrom, Result, Selection, Settled, Settlement, StoredMessage, TopicStatus,
+    WatchedQueues,
+};
+use parking_lot::Mutex;
+use protocol::QueueName;
+use protocol::format::plural;
+use tokio::sync::{mpsc, watch};
+use tokio::task::JoinHandle;
+use tokio_util::sync::CancellationToken;
+
+use crate::state;
+
+use shared::Shared;
+use waiting_consumer::WaitingConsumer;
+use writer::{ClockChange, EditRequest, LeaseRequest, Op, QueueBatchWriter, SweepResult};
+
+pub(super) use writer::{Commit, Sent};
+
+/// Maximum number of queues with settings or messages.
+const QUEUES_MAX: usize = 1_000;
+/// Maximum number of all queues. The name of an unused one stays in the database.
+const QUEUE_NAMES_MAX: usize = 10 * QUEUES_MAX;
+/// Maximum number of messages in one lease. With the largest bodies, they need 128 MiB.
+const LEASES_MAX: u32 = 128;
+
+/// An open database of queues and topics. Clones share it.
+#[derive(Debug, Clone)]
+pub struct SqliteEngine {
+    db: Db,
+    /// The same file with readers for searches, which can take long. Nothing else waits for them.
+    searches: Db,
+    ops: mpsc::Sender<Op>,
+    shared: Arc<Shared>,
+    guarantee: Arc<Guarantee>,
+    /// Stops the writer after the accepted operations.
+    closing: CancellationToken,
+    /// The writer, until somebody waits for its end.
+    writer: Arc<Mutex<Option<JoinHandle<Option<()>>>>>,
+}
+
+impl SqliteEngine {
+    /// Opens the file and creates it if it is missing. Leases of the previous process end at once. Imports the file in
+    /// which earlier versions had the state of the handlers.
+    ///
+    /// The writer runs in `tasks` and also ends with them, so drain them after all users of the engine.
+    pub async fn open(path: &Path, options: EngineOptions, clock: Clock, tasks: &Tasks) -> Result<Self> {
+        let opened = Db::open(path, store::MIGRATIONS, Synchronous::Full).await;
+        let (db, mut writer) = opened.map_err(failed)?;
+        let (clock_change, version) = match prepare(&mut writer, &options, &clock).await {
+            Ok(prepared) => prepared,
+            Err(error) => {
+                // Otherwise the write-ahead log would be left.
+                db.close().await;
+                let _ = writer.close().await;
+                return Err(failed(error));
+            }
+        };
+        let shared = Arc::new(Shared::new(clock, options));
+        let (ops, receiver) = mpsc::channel(OPS_QUEUED_MAX);
+        let closing = tasks.token().child_token();
+        tasks.spawn("queue-check", db.clone().check_integrity(closing.clone()));
+        let batch_writer = QueueBatchWriter::new(Arc::clone(&shared), clock_change);
+        let writing = tasks.spawn(
+            "queue-writer",
+            group_commit::run(writer, batch_writer, receiver, closing.clone()),
+        );
+        let engine = Self {
+            searches: db.with_own_readers(),
+            db,
+            ops,
+            shared,
+            guarantee: Arc::new(guarantee(path, version)),
+            closing,
+            writer: Arc::new(Mutex::new(Some(writing))),
+        };
+        // This also publishes all queues.
+        let swept = engine.sweep().await?;
+        if let Some(due_ms) = swept.next_due_ms {
+            engine.shared.schedule_sweep(due_ms);
+        }
+        Ok(engine)
+    }
+
+    /// Ends expired leases and delays, and deletes messages and keys past their retention.
+    async fn sweep(&self) -> Result<SweepResult> {
+        self.submit((), Op::Sweep).await
+    }
+
+    /// Sends an operation to the writer and waits for its result.
+    async fn submit<In, Out>(&self, input: In, wrap: impl FnOnce(Request<In, Out>) -> Op) -> Result<Out> {
+        let submitted = group_commit::submit(&self.ops, input, wrap, || {});
+        submitted.await.map_err(failed)
+    }
+
+    /// Like [`SqliteEngine::submit`], but calls `sent` as soon as the writer has the operation.
+    async fn submit_then<In, Out>(
+        &self,
+        input: In,
+        wrap: impl FnOnce(Request<In, Out>) -> Op,
+        sent: impl FnOnce(),
+    ) -> Result<Out> {
+        let submitted = group_commit::submit(&self.ops, input, wrap, sent);
+        submitted.await.map_err(failed)
+    }
+
+    /// Waits for messages, or returns `None` as soon as the writer accepts no more operations. Consumers that wake earlier
+    /// would send it further ones, which it must finish first.
+    async fn until_closed<T>(&self, messages: impl Future<Output = T>) -> Option<T> {
+        tokio::select! {
+            biased;
+            arrived = messages => Some(arrived),
+            () = self.ops.closed() => None,
+        }
+    }
+
+    /// Converts the error of a read connection.
+    fn read_error(&self, error: sqlx::Error) -> Error {
+        match error {
+            sqlx::Error::PoolClosed => Error::Closed,
+            error => failed(self.db.error(error)),
+        }
+    }
+}
+
+/// Makes the data of the previous process usable. Returns the state of the clock and the version of SQLite.
+async fn prepare(
+    writer: &mut Writer,
+    options: &EngineOptions,
+    clock: &Clock,
+) -> std::result::Result<(ClockChange, String), db::Error> {
+    state::prepare(writer).await?;
+    let prepared = prepare_queues(writer, options, clock).await;
+    prepared.map_err(|error| writer.error(error))
+}
+
+/// Corrects the times of the previous process, ends its leases, and creates topics and subscribed queues.
+async fn prepare_queues(
+    writer: &mut Writer,
+    options: &EngineOptions,
+    clock: &Clock,
+) -> std::result::Result<(ClockChange, String), sqlx::Error> {
+    let connection = writer.begin_blocking(Synchronous::Full).await?;
+    // Times in the database are not shifted by clock changes before this moment.
+    let applied = clock.adjustment();
+    let now_ms = clock.unix_ms();
+    let clock_change = ClockChange::start(connection, applied, now_ms, options).await?;
+    let ended = store::end_leases(connection, now_ms).await?;
+    subscriptions::create(connection, options, now_ms).await?;
+    store::retry_refused(connection).await?;
+    let version = store::sqlite_version(connection).await?;
+    connection.commit()?;
+    if ended > 0 {
+        tracing::info!(
+            messages = ended,
+            "{} being processed when the node stopped; retrying",
+            plural(ended, "message was", "messages were")
+        );
+    }
+    Ok((clock_change, version))
+}
+
+fn guarantee(path: &Path, version: String) -> Guarantee {
+    let settings = [("journal_mode", "wal"), ("synchronous", "full")];
+    Guarantee {
+        engine: EngineKind::Sqlite,
+        address: path.display().to_string(),
+        version,
+        durability: Durability::Disk,
+        settings: settings
+            .map(|(name, value)| (name.to_owned(), value.to_owned()))
+            .into(),
+        advice: None,
+        features: Features::ALL,
+    }
+}
+
+fn failed(error: db::Error) -> Error {
+    match error {
+        db::Error::Closed => Error::Closed,
+        error => Error::Failed {
+            engine: EngineKind::Sqlite,
+            source: error.into(),
+        },
+    }
+}
+
+impl Engine for SqliteEngine {
+    fn guarantee(&self) -> &Guarantee {
+        &self.guarantee
+    }
+
+    fn problem(&self) -> Option<String> {
+        self.db.health().fault()
+    }
+
+    fn watch(&self) -> watch::Receiver<WatchedQueues> {
+        self.shared.watch()
+    }
+
+    fn enqueue(&self, message: NewMessage) -> BoxFuture<'_, Result<MessageId>> {
+        Box::pin(async move {
+            message.check()?;
+            let queue = message.queue.clone();
+            let is_ready = message.delay.is_zero();
+            let announce = || {
+                if is_ready {
+                    self.shared.announce(&queue);
+                }
+            };
+            let outcome = self.submit_then(message, Op::Enqueue, announce).await?;
+            outcome.map_err(|reason| Error::Refused { queue, reason })
+        })
+    }
+
+    fn lease<'a>(
+        &'a self,
+        queue: &'a QueueName,
+        count: u32,
+        length: Duration,
+    ) -> BoxFuture<'a, Result<Vec<Lease>>> {
+        let request = LeaseRequest {
+            queue: queue.clone(),
+            count: count.min(LEASES_MAX),
+            length,
+        };
+        Box::pin(self.submit(request, Op::Lease))
+    }
+
+    fn ready<'a>(&'a self, queue: &'a QueueName) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let signal = self.shared.signal(queue);
+            self.until_closed(signal.compete(&self.shared)).await;
+        })
+    }
+
+    fn lease_when_ready<'a>(
+        &'a self,
+        queue: &'a QueueName,
+        count: u32,
+        length: Duration,
+    ) -> BoxFuture<'a, Vec<Lease>> {
+        Box::pin(async move {
+            let signal = self.shared.signal(queue);
+            let (consumer, offer) = WaitingConsumer::new(count.min(LEASES_MAX), length, &self.ops);
+            signal.add_consumer(consumer);
+            let leases = async {
+                if let Ok(offer) = offer.await {
+                    return offer.accept();
+                }
+                signal.wait(&self.shared).await;
+                Vec::new()
+            };
+            self.until_closed(leases).await.unwrap_or_default()
+        })
+    }
+
+    fn extend(&self, fence: Fence, length: Duration) -> BoxFuture<'_, Result<bool>> {
+        Box::pin(self.submit((fence, length), Op::Extend))
+    }
+
+    fn settle(&self, fence: Fence, settlement: Settlement) -> BoxFuture<'_, Result<Settled>> {
+        Box::pin(self.submit((fence, settlement), Op::Settle))
+    }
+
+    fn status(&self) -> BoxFuture<'_, Result<HashMap<QueueName, QueueStatus>>> {
+        Box::pin(async move {
+            let status = store::status(self.db.readers()).await;
+            status.map_err(|error| self.read_error(error))
+        })
+    }
+
+    fn messages<'a>(
+        &'a self,
+        selection: &'a Selection,
+        before: Option<MessageId>,
+        limit: u32,
+    ) -> BoxFuture<'a, Result<Vec<StoredMessage>>> {
+        Box::pin(self.list(selection, before, limit))
+    }
+
+    fn message<'a>(
+        &'a self,
+        queue: &'a QueueName,
+        id: MessageId,
+    ) -> BoxFuture<'a, Result<Option<StoredMessage>>> {
+        Box::pin(self.find_message(queue, id))
+    }
+
+    fn ids_after<'a>(
+        &'a self,
+        queue: &'a QueueName,
+        after: MessageId,
+        limit: u32,
+    ) -> BoxFuture<'a, Result<Vec<MessageId>>> {
+        Box::pin(self.find_after(queue, after, limit))
+    }
+
+    fn count<'a>(&'a self, selection: &'a Selection) -> BoxFuture<'a, Result<u64>> {
+        Box::pin(self.count_selected(selection))
+    }
+
+    fn retry<'a>(&'a self, selection: &'a Selection) -> BoxFuture<'a, Result<u64>> {
+        Box::pin(self.retry_selected(selection))
+    }
+
+    fn delete<'a>(&'a self, selection: &'a Selection) -> BoxFuture<'a, Result<u64>> {
+        Box::pin(self.delete_selected(selection))
+    }
+
+    fn edit<'a>(&'a self, queue: &'a QueueName, id: MessageId, edit: Edit) -> BoxFuture<'a, Result<bool>> {
+        Box::pin(async move {
+            edit.check(queue)?;
+            let queue = queue.clone();
+            self.submit(EditRequest { queue, id, edit }, Op::Edit).await
+        })
+    }
+
+    fn pause<'a>(&'a self, queue: &'a QueueName, paused: bool) -> BoxFuture<'a, Result<bool>> {
+        Box::pin(self.submit((queue.clone(), paused), Op::Pause))
+    }
+
+    fn publish(&self, message: NewMessage) -> BoxFuture<'_, Result<i64>> {
+        Box::pin(async move {
+            message.check()?;
+            let topic = message.queue.clone();
+            let announce = || {
+                for (queue, _) in self.shared.options.subscribers(&topic) {
+                    self.shared.announce(queue);
+                }
+            };
+            let outcome = self.submit_then(message, Op::Publish, announce).await?;
+            outcome.map_err(|reason| Error::Refused { queue: topic, reason })
+        })
+    }
+
+    fn topics(&self) -> BoxFuture<'_, Result<Vec<TopicStatus>>> {
+        Box::pin(self.topic_status())
+    }
+
+    fn replay<'a>(&'a self, queue: &'a QueueName, from: ReplayFrom) -> BoxFuture<'a, Result<Option<u64>>> {
+        Box::pin(self.replay_from(queue, from))
+    }
+
+    fn close(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            // The readers close first, so that the writer can remove the write-ahead log.
+            tokio::join!(self.db.close(), self.searches.close());
+            self.closing.cancel();
+            let writer = self.writer.lock().take();
+            if let Some(writer) = writer {
+                let _ = writer.await;
+            }
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests;

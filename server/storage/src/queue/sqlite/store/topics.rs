@@ -1,0 +1,221 @@
+//! SQL statements about topics: their messages, and the positions of the queues that receive them.
+
+use std::ops::RangeInclusive;
+
+use cleave_db::{BlockingConnection, Value};
+use protocol::QueueName;
+use sqlx::Row;
+use sqlx::sqlite::{SqliteConnection, SqliteExecutor, SqlitePool};
+
+use super::{Result, parse_name};
+
+/// Offsets of a topic lie between two multiples of this number in the ids of `publications`.
+const OFFSETS_PER_TOPIC: i64 = 1 << 40;
+/// Number of body bytes after which [`publications`] returns no further message.
+const PUBLICATION_BYTES_MAX: i64 = 4 << 20;
+
+/// Returns the row id of a topic's message.
+pub(crate) fn publication_id(topic: i64, offset: i64) -> i64 {
+    topic * OFFSETS_PER_TOPIC + offset
+}
+
+/// Row of a topic.
+#[derive(Debug, Clone)]
+pub(crate) struct TopicRow {
+    pub id: i64,
+    pub name: QueueName,
+    /// Offset of the oldest kept message, or the next one if there is none.
+    pub first_offset: i64,
+    /// Offset of the newest message, 0 if there never was one.
+    pub last_offset: i64,
+}
+
+impl TopicRow {
+    /// Returns the number of kept messages.
+    pub(crate) fn messages(&self) -> u64 {
+        (self.last_offset - self.first_offset + 1).unsigned_abs()
+    }
+
+    /// Returns the cursor, or the nearest possible one if the next message is deleted or was never published.
+    pub(crate) fn clamp_cursor(&self, cursor: i64) -> i64 {
+        cursor.clamp(self.first_offset - 1, self.last_offset)
+    }
+}
+
+/// Returns all topics.
+pub(crate) async fn topics(executor: impl SqliteExecutor<'_>) -> Result<Vec<TopicRow>> {
+    let rows = sqlx::query("SELECT id, name, first_offset, last_offset FROM topics")
+        .fetch_all(executor)
+        .await?;
+    rows.iter()
+        .map(|row| {
+            Ok(TopicRow {
+                id: row.try_get(0)?,
+                name: parse_name(row, 1, QueueName::parse)?,
+                first_offset: row.try_get(2)?,
+                last_offset: row.try_get(3)?,
+            })
+        })
+        .collect()
+}
+
+/// Creates a topic unless it exists.
+pub(crate) async fn insert_topic(connection: &mut SqliteConnection, name: &QueueName) -> Result<()> {
+    sqlx::query("INSERT INTO topics (name) VALUES (?) ON CONFLICT (name) DO NOTHING")
+        .bind(name.as_str())
+        .execute(connection)
+        .await
+        .map(drop)
+}
+
+/// Saves the offsets of topics.
+pub(crate) fn save_topics(connection: &mut BlockingConnection, topics: &[TopicRow]) -> Result<()> {
+    let rows = topics.iter().map(|topic| {
+        [
+            Value::from(topic.first_offset),
+            topic.last_offset.into(),
+            topic.id.into(),
+        ]
+    });
+    connection.execute_each(
+        "UPDATE topics SET first_offset = ?, last_offset = ? WHERE id = ?",
+        rows,
+    )
+}
+
+/// Returns the publication times of the oldest kept messages of topics, as pairs of topic and time.
+pub(crate) async fn topic_times(pool: &SqlitePool) -> Result<Vec<(i64, i64)>> {
+    sqlx::query_as(
+        "SELECT t.id, p.published_at FROM topics t CROSS JOIN publications p ON p.id = t.id * ?1 + t.first_offset",
+    )
+    .bind(OFFSETS_PER_TOPIC)
+    .fetch_all(pool)
+    .await
+}
+
+/// Returns all cursors as (queue, topic, offset).
+pub(crate) async fn cursors(executor: impl SqliteExecutor<'_>) -> Result<Vec<(i64, i64, i64)>> {
+    sqlx::query_as("SELECT queue, topic, offset FROM cursors")
+        .fetch_all(executor)
+        .await
+}
+
+/// Stores the offset of the last message that a queue has received from a topic.
+pub(crate) fn save_cursor(
+    connection: &mut BlockingConnection,
+    queue: i64,
+    topic: i64,
+    offset: i64,
+) -> Result<()> {
+    let saved = connection.execute(
+        "INSERT INTO cursors (queue, topic, offset) VALUES (?, ?, ?) \
+         ON CONFLICT (queue, topic) DO UPDATE SET offset = excluded.offset",
+        &[queue.into(), topic.into(), offset.into()],
+    );
+    saved.map(drop)
+}
+
+/// A stored message of a topic. Trace and headers are copied as they are stored.
+#[derive(Debug)]
+pub(crate) struct Publication {
+    id: i64,
+    pub due_ms: i64,
+    pub priority: i32,
+    pub type_id: i64,
+    pub order_key: Option<String>,
+    pub trace: Option<String>,
+    pub headers: Option<String>,
+    pub body: Vec<u8>,
+}
+
+/// Returns messages of a topic from the start of the range on: at least one, and fewer than asked for if they are large.
+pub(crate) fn publications(
+    connection: &mut BlockingConnection,
+    topic: i64,
+    offsets: &RangeInclusive<i64>,
+) -> Result<Vec<Publication>> {
+    let mut publications = connection.query(
+        "SELECT p.id, p.due_at, p.priority, p.type, p.order_key, p.trace, p.headers, p.body \
+         FROM (SELECT id, sum(bytes) OVER (ORDER BY id) - bytes AS bytes_before \
+           FROM (SELECT id, length(body) AS bytes FROM publications WHERE id BETWEEN ?1 AND ?2)) s \
+         CROSS JOIN publications p ON p.id = s.id WHERE s.bytes_before < ?3",
+        &[
+            publication_id(topic, *offsets.start()).into(),
+            publication_id(topic, *offsets.end()).into(),
+            PUBLICATION_BYTES_MAX.into(),
+        ],
+        |row| {
+            Ok(Publication {
+                id: row.get(0)?,
+                due_ms: row.get(1)?,
+                priority: row.get(2)?,
+                type_id: row.get(3)?,
+                order_key: row.get(4)?,
+                trace: row.get(5)?,
+                headers: row.get(6)?,
+                body: row.get(7)?,
+            })
+        },
+    )?;
+    // Sorting in the statement would copy the bodies.
+    publications.sort_by_key(|publication| publication.id);
+    Ok(publications)
+}
+
+/// Deletes messages of a topic.
+pub(crate) fn delete_publications(
+    connection: &mut BlockingConnection,
+    topic: i64,
+    offsets: &RangeInclusive<i64>,
+) -> Result<()> {
+    let (first, last) = (*offsets.start(), *offsets.end());
+    let deleted = connection.execute(
+        "DELETE FROM publications WHERE id BETWEEN ? AND ?",
+        &[
+            publication_id(topic, first).into(),
+            publication_id(topic, last).into(),
+        ],
+    );
+    deleted.map(drop)
+}
+
+/// Returns the offset of the last message in the range that was published before `before_ms`, if there is one.
+pub(crate) async fn expired_publications(
+    connection: &mut SqliteConnection,
+    topic: i64,
+    offsets: &RangeInclusive<i64>,
+    before_ms: i64,
+) -> Result<Option<i64>> {
+    let last: Option<i64> =
+        sqlx::query_scalar("SELECT max(id) FROM publications WHERE id BETWEEN ? AND ? AND published_at < ?")
+            .bind(publication_id(topic, *offsets.start()))
+            .bind(publication_id(topic, *offsets.end()))
+            .bind(before_ms)
+            .fetch_one(connection)
+            .await?;
+    Ok(last.map(|id| id - publication_id(topic, 0)))
+}
+
+/// Returns the offset of the first kept message that was published at `time_ms` or later, or the next offset if there is
+/// none.
+pub(crate) async fn offset_since(
+    executor: impl SqliteExecutor<'_>,
+    topic: &TopicRow,
+    time_ms: i64,
+) -> Result<i64> {
+    let id: i64 = sqlx::query_scalar(
+        "WITH RECURSIVE search (low, high) AS ( \
+           SELECT ?1, ?2 + 1 \
+           UNION ALL \
+           SELECT CASE WHEN p.published_at < ?3 THEN (low + high) / 2 + 1 ELSE low END, \
+             CASE WHEN p.published_at < ?3 THEN high ELSE (low + high) / 2 END \
+           FROM search CROSS JOIN publications p ON p.id = (low + high) / 2 WHERE low < high) \
+         SELECT low FROM search WHERE low >= high",
+    )
+    .bind(publication_id(topic.id, topic.first_offset))
+    .bind(publication_id(topic.id, topic.last_offset))
+    .bind(time_ms)
+    .fetch_one(executor)
+    .await?;
+    Ok(id - publication_id(topic.id, 0))
+}

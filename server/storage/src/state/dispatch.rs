@@ -1,0 +1,85 @@
+//! `StateDispatch`: serves `cleave:state/store` as ordinary calls. Each caller sees only its own state.
+//!
+//! Calls of a handler that processes a message belong to the transaction of this attempt.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use cleave_core::dispatch::{Call, Dispatch, ReplyFuture, ServerSpan};
+use cleave_core::telemetry::{Recorder, new_span_id};
+use protocol::builtin::state::{Function, Request, StateFault, encode_reply};
+use protocol::{CallError, ErrorCode, HandlerName, SpanKind};
+
+use super::{Error, StateStore};
+use crate::transactions::{self, Transactions};
+
+#[derive(Debug)]
+pub struct StateDispatch {
+    store: StateStore,
+    transactions: Transactions,
+    recorder: Arc<Recorder>,
+}
+
+impl StateDispatch {
+    pub fn new(store: StateStore, transactions: Transactions, recorder: Arc<Recorder>) -> Self {
+        Self {
+            store,
+            transactions,
+            recorder,
+        }
+    }
+
+    async fn serve(&self, call: &Call) -> Result<(Bytes, bool), CallError> {
+        let Some(function) = Function::parse(&call.function.function) else {
+            let message = format!("there is no function `{}`", call.function);
+            return Err(CallError::new(ErrorCode::NotFound, message));
+        };
+        let request = Request::decode(function, &call.args).map_err(|error| {
+            CallError::new(
+                ErrorCode::Invalid,
+                format!("arguments of `{}`: {error}", call.function),
+            )
+        })?;
+        let transaction = self.transactions.of_call(call);
+        let reply = self
+            .store
+            .execute(&call.caller, transaction.as_deref(), request)
+            .await
+            .map_err(|error| fault(&call.caller, error));
+        Ok((encode_reply(&reply), reply.is_err()))
+    }
+}
+
+/// Converts an error for the guest. Internal errors are only logged; the guest gets their id.
+fn fault(caller: &HandlerName, error: Error) -> StateFault {
+    match error {
+        Error::Invalid(reason) => StateFault::Invalid(reason),
+        Error::NotANumber { .. } => StateFault::NotANumber(error.to_string()),
+        Error::Attempt(transactions::Error::TooLarge | transactions::Error::TooManyChanges) => {
+            StateFault::Invalid(error.to_string())
+        }
+        Error::Attempt(reason) => StateFault::Storage(reason.to_string()),
+        Error::Db(_) | Error::Server(_) => {
+            let id = new_span_id();
+            tracing::error!(handler.name = %caller, error.id = %id, %error, "state of `{caller}` failed");
+            StateFault::Storage(format!(
+                "the state could not be read or written; see the log for {id}"
+            ))
+        }
+    }
+}
+
+impl Dispatch for StateDispatch {
+    fn dispatch(&self, call: Call) -> ReplyFuture<'_> {
+        Box::pin(async move {
+            let name: Arc<str> = call.function.to_string().into();
+            let callee = HandlerName::state();
+            let serving = ServerSpan::begin(&self.recorder, &call, SpanKind::Server, &callee, &name);
+            let outcome = match tokio::time::timeout_at(call.deadline.into(), self.serve(&call)).await {
+                Ok(outcome) => outcome,
+                Err(_) => Err(call.deadline_error()),
+            };
+            serving.end(outcome)
+        })
+    }
+}

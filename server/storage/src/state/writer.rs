@@ -1,0 +1,200 @@
+//! `StateWriter`: writes the state in the transactions of the database that it shares with the queues.
+//!
+//! A write sees the earlier writes of its transaction. Versions are assigned in memory and stored once per transaction.
+//! After the commit, the new entries are in the cache of the readers.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use cleave_db::{BlockingConnection, Synchronous};
+use protocol::HandlerName;
+use protocol::builtin::state::{Change, Entry, WriteKind, WriteOutcome};
+
+use super::cache::{ChangedEntries, PendingCommit, StateCache, StateKey};
+use super::store::{self, NewEntry};
+use crate::transactions::{Effects, EntryKey};
+
+/// A write of a handler, outside of the attempts of queues.
+#[derive(Debug)]
+pub struct Write {
+    pub handler: HandlerName,
+    pub bucket: String,
+    pub key: String,
+    pub kind: WriteKind,
+    /// Durability that it needs before its reply.
+    pub synchronous: Synchronous,
+}
+
+impl Write {
+    /// Returns the approximate size.
+    pub fn bytes(&self) -> usize {
+        self.kind.value_bytes() + self.bucket.len() + self.key.len() + 64
+    }
+}
+
+/// Writes the state in the transactions of its database.
+#[derive(Debug)]
+pub struct StateWriter {
+    cache: Arc<StateCache>,
+    /// Last assigned version. `None` until it is read from the database.
+    last_version: Option<u64>,
+    /// True if the version must be stored.
+    is_changed: bool,
+    /// Entries that the open transaction has changed.
+    changed: ChangedEntries,
+    /// The same while the transaction is being committed.
+    pending: Option<PendingCommit>,
+}
+
+impl StateWriter {
+    /// Creates the writer of a database. Its readers use the same cache.
+    pub fn new(cache: Arc<StateCache>) -> Self {
+        Self {
+            cache,
+            last_version: None,
+            is_changed: false,
+            changed: ChangedEntries::new(),
+            pending: None,
+        }
+    }
+
+    /// Applies a write.
+    pub fn write(
+        &mut self,
+        connection: &mut BlockingConnection,
+        write: &Write,
+        now_ms: i64,
+    ) -> Result<WriteOutcome, sqlx::Error> {
+        let Write {
+            handler,
+            bucket,
+            key,
+            kind,
+            ..
+        } = write;
+        let current = match kind.reads_entry() {
+            true => store::get_in_transaction(connection, handler, bucket, key)?,
+            false => None,
+        };
+        let version = self.next_version(connection)?;
+        let (outcome, change) = kind.apply(current.as_ref(), version);
+        let value = match &change {
+            Change::Keep => return Ok(outcome),
+            Change::Delete => None,
+            Change::Put(value) => Some(value),
+        };
+        let entry = EntryKey {
+            bucket: bucket.clone(),
+            key: key.clone(),
+        };
+        self.change_entry(connection, (handler.clone(), entry), value, now_ms)?;
+        Ok(outcome)
+    }
+
+    /// Returns the first key that has changed since an attempt has read it, if the attempt also writes it.
+    pub fn find_conflict(
+        &self,
+        connection: &mut BlockingConnection,
+        effects: &Effects,
+    ) -> Result<Option<String>, sqlx::Error> {
+        let Some((handler, writes)) = effects.writes() else {
+            return Ok(None);
+        };
+        for write in writes {
+            let Some(expected) = write.expected else { continue };
+            let (bucket, key) = (&write.entry.bucket, &write.entry.key);
+            if store::version(connection, handler, bucket, key)? != expected {
+                return Ok(Some(key.clone()));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Stores the entries that an attempt has written.
+    pub fn write_effects(
+        &mut self,
+        connection: &mut BlockingConnection,
+        effects: &Effects,
+        now_ms: i64,
+    ) -> Result<(), sqlx::Error> {
+        let Some((handler, writes)) = effects.writes() else {
+            return Ok(());
+        };
+        for write in writes {
+            let key = (handler.clone(), write.entry.clone());
+            self.change_entry(connection, key, write.value, now_ms)?;
+        }
+        Ok(())
+    }
+
+    /// Writes what is left to write for the whole transaction, right before the commit.
+    pub fn finish(&mut self, connection: &mut BlockingConnection) -> Result<(), sqlx::Error> {
+        if !self.changed.is_empty() {
+            let changed = std::mem::take(&mut self.changed);
+            self.pending = Some(self.cache.begin_commit(changed));
+        }
+        let is_changed = std::mem::take(&mut self.is_changed);
+        match self.last_version.filter(|_| is_changed) {
+            Some(version) => store::set_last_version(connection, version),
+            None => Ok(()),
+        }
+    }
+
+    /// Shows the committed entries to readers. Call it before the operations of the transaction are answered.
+    pub fn committed(&mut self) {
+        if let Some(pending) = self.pending.take() {
+            pending.finish();
+        }
+    }
+
+    /// Forgets what belongs to a transaction that was rolled back.
+    pub fn rolled_back(&mut self) {
+        *self = Self::new(Arc::clone(&self.cache));
+    }
+
+    fn next_version(&mut self, connection: &mut BlockingConnection) -> Result<u64, sqlx::Error> {
+        let last = match self.last_version {
+            Some(last) => last,
+            None => store::last_version(connection)?,
+        };
+        self.last_version = Some(last);
+        Ok(last + 1)
+    }
+
+    /// Stores a value with the next version, or deletes the entry if there is no value.
+    fn change_entry(
+        &mut self,
+        connection: &mut BlockingConnection,
+        key: StateKey,
+        value: Option<&Bytes>,
+        now_ms: i64,
+    ) -> Result<(), sqlx::Error> {
+        let (handler, EntryKey { bucket, key: name }) = &key;
+        let entry = match value {
+            None => {
+                store::delete(connection, handler, bucket, name)?;
+                None
+            }
+            Some(value) => {
+                let version = self.next_version(connection)?;
+                let entry = NewEntry {
+                    handler,
+                    bucket,
+                    key: name,
+                    version,
+                    written_at: now_ms,
+                    value,
+                };
+                store::put(connection, &entry)?;
+                self.last_version = Some(version);
+                self.is_changed = true;
+                Some(Entry {
+                    value: value.clone(),
+                    version,
+                })
+            }
+        };
+        self.changed.insert(key, entry);
+        Ok(())
+    }
+}

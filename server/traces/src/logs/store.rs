@@ -1,0 +1,166 @@
+//! All SQL statements about log lines, one function each.
+//!
+//! A search reads lines by number, or by handler or trace and number. In the worst case it reads all lines once, which
+//! the maximum size of the store limits.
+
+use cleave_db::{BlockingConnection, Migration, Value};
+use protocol::api::logs::{LogLine, LogQuery, Severity};
+use protocol::log_record::LogRecord;
+use protocol::{HandlerName, NodeName, SpanId, TraceId};
+use sqlx::sqlite::{SqlitePool, SqliteRow};
+use sqlx::{QueryBuilder, Row, Sqlite};
+
+pub(super) const MIGRATIONS: &[Migration] = &[
+    Migration {
+        version: 2_026_122_101,
+        sql: include_str!("../../../../migrations/logs/2026122101_create_lines.sql"),
+    },
+    Migration {
+        version: 2_026_122_403,
+        sql: include_str!("../../../../migrations/logs/2026122403_index_traces.sql"),
+    },
+];
+
+/// Approximate size of a stored line without its message and function, including indexes.
+const LINE_OVERHEAD_BYTES: u64 = 160;
+
+type Result<T> = std::result::Result<T, sqlx::Error>;
+
+/// Returns the approximate size of a stored line.
+pub(super) fn line_bytes(line: &LogRecord) -> u64 {
+    (line.message.len() + line.function.len()) as u64 + LINE_OVERHEAD_BYTES
+}
+
+pub(super) fn total_bytes(connection: &mut BlockingConnection) -> Result<u64> {
+    let bytes: Vec<i64> = connection.query("SELECT bytes FROM sizes WHERE id = 1", &[], |row| row.get(0))?;
+    let bytes = bytes.first().ok_or(sqlx::Error::RowNotFound)?;
+    Ok(bytes.unsigned_abs())
+}
+
+pub(super) fn set_total_bytes(connection: &mut BlockingConnection, bytes: u64) -> Result<()> {
+    let updated = connection.execute("UPDATE sizes SET bytes = ? WHERE id = 1", &[bytes.into()]);
+    updated.map(drop)
+}
+
+pub(super) fn insert(connection: &mut BlockingConnection, lines: &[LogRecord]) -> Result<()> {
+    for line in lines {
+        let trace_id = line.trace_id.0.to_be_bytes();
+        let parameters = [
+            Value::from(line.unix_ns),
+            (Severity::from_level(&line.level) as i64).into(),
+            (&*line.level).into(),
+            line.handler.as_str().into(),
+            line.node.as_str().into(),
+            (&*line.function).into(),
+            trace_id.as_slice().into(),
+            line.span_id.0.into(),
+            line.sampled.into(),
+            line.message.as_str().into(),
+        ];
+        connection.execute(
+            "INSERT INTO lines (logged_at, severity, level, handler, node, function, trace_id, span_id, sampled, \
+             message) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
+            &parameters,
+        )?;
+    }
+    Ok(())
+}
+
+/// Deletes the oldest lines, but never the newest one, so that no number is used twice. Returns their size.
+pub(super) fn delete_oldest(connection: &mut BlockingConnection, lines: i64) -> Result<u64> {
+    let sizes: Vec<i64> = connection.query(
+        "DELETE FROM lines WHERE id IN (SELECT id FROM lines ORDER BY id LIMIT ?) \
+         AND id < (SELECT max(id) FROM lines) RETURNING octet_length(message) + octet_length(function)",
+        &[lines.into()],
+        |row| row.get(0),
+    )?;
+    Ok(sizes
+        .iter()
+        .map(|bytes| bytes.unsigned_abs() + LINE_OVERHEAD_BYTES)
+        .sum())
+}
+
+/// Returns the number of the newest line, or 0 if there is none.
+pub(super) async fn newest(pool: &SqlitePool) -> Result<u64> {
+    let newest: i64 = sqlx::query_scalar("SELECT coalesce(max(id), 0) FROM lines")
+        .fetch_one(pool)
+        .await?;
+    Ok(newest.unsigned_abs())
+}
+
+pub(super) async fn search(pool: &SqlitePool, query: &LogQuery, limit: u32) -> Result<Vec<LogLine>> {
+    let mut sql = QueryBuilder::<Sqlite>::new(
+        "SELECT id, logged_at, level, handler, node, function, trace_id, span_id, sampled, message FROM lines \
+         WHERE true",
+    );
+    if let Some(handler) = &query.handler {
+        sql.push(" AND handler = ").push_bind(handler.as_str());
+    }
+    if let Some(trace) = query.trace {
+        sql.push(" AND trace_id = ")
+            .push_bind(trace.0.to_be_bytes().to_vec());
+    }
+    if let Some(node) = &query.node {
+        sql.push(" AND node = ").push_bind(node.as_str());
+    }
+    if let Some(level) = query.level {
+        sql.push(" AND severity >= ").push_bind(level as i64);
+    }
+    if let Some(text) = &query.q {
+        sql.push(" AND message LIKE ")
+            .push_bind(format!("%{}%", escape_pattern(text)))
+            .push(" ESCAPE '\\'");
+    }
+    if let Some(from) = query.from {
+        sql.push(" AND logged_at >= ").push_bind(ms_to_ns(from));
+    }
+    if let Some(to) = query.to {
+        sql.push(" AND logged_at < ").push_bind(ms_to_ns(to));
+    }
+    if let Some(before) = query.before {
+        sql.push(" AND id < ")
+            .push_bind(before.min(i64::MAX as u64).cast_signed());
+    }
+    match query.after {
+        Some(after) => sql
+            .push(" AND id > ")
+            .push_bind(after.min(i64::MAX as u64).cast_signed())
+            .push(" ORDER BY id"),
+        None => sql.push(" ORDER BY id DESC"),
+    };
+    sql.push(" LIMIT ").push_bind(i64::from(limit));
+    let rows = sql.build().persistent(false).fetch_all(pool).await?;
+    rows.iter().map(read_line).collect()
+}
+
+/// Escapes the wildcards of `LIKE`.
+fn escape_pattern(text: &str) -> String {
+    text.replace('\\', r"\\").replace('%', r"\%").replace('_', r"\_")
+}
+
+fn ms_to_ns(ms: u64) -> i64 {
+    i64::try_from(ms.saturating_mul(1_000_000)).unwrap_or(i64::MAX)
+}
+
+fn read_line(row: &SqliteRow) -> Result<LogLine> {
+    let invalid = |error: &dyn std::fmt::Display| sqlx::Error::Decode(error.to_string().into());
+    let trace_id: Vec<u8> = row.try_get("trace_id")?;
+    let trace_id: [u8; 16] = trace_id
+        .try_into()
+        .map_err(|_| invalid(&"a trace id that is not 16 bytes long"))?;
+    let record = LogRecord {
+        unix_ns: row.try_get::<i64, _>("logged_at")?.unsigned_abs(),
+        level: row.try_get::<&str, _>("level")?.into(),
+        message: row.try_get("message")?,
+        handler: HandlerName::parse(row.try_get("handler")?).map_err(|error| invalid(&error))?,
+        node: NodeName::parse(row.try_get("node")?).map_err(|error| invalid(&error))?,
+        function: row.try_get::<&str, _>("function")?.into(),
+        trace_id: TraceId(u128::from_be_bytes(trace_id)),
+        span_id: SpanId(row.try_get::<i64, _>("span_id")?.cast_unsigned()),
+        sampled: row.try_get("sampled")?,
+    };
+    Ok(LogLine {
+        id: row.try_get::<i64, _>("id")?.unsigned_abs(),
+        record,
+    })
+}

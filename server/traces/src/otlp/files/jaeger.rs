@@ -1,0 +1,333 @@
+//! Traces as saved by Jaeger's UI and by Grafana from Jaeger: `{"data": [{"spans": […], "processes": {…}}]}`.
+//!
+//! Times are in whole microseconds. Jaeger stores a span's kind, status and scope as tags. They are converted back to
+//! fields, so that a trace of Cleave can be read again.
+
+use std::collections::HashMap;
+use std::fmt;
+
+use cleave_core::telemetry::fields;
+use serde::de::{IgnoredAny, MapAccess, Visitor};
+use serde::{Deserialize, Deserializer};
+
+use super::super::json::{
+    self, Fields, Groups, Json, Name, Number, OrDefault, Plain, Values, decode_hex, fields,
+};
+use super::super::model::{
+    AnyValue, Event, InstrumentationScope, KeyValue, Link, Resource, ResourceSpans, ScopeSpans, Span,
+    SpanKind, Status, StatusCode, Value, find_text, text_attribute,
+};
+use super::super::{Error, budget};
+
+/// Content of a file. A single trace may appear without the `data` list.
+#[derive(Default)]
+struct JaegerFile {
+    data: Vec<Trace>,
+    single_trace: Trace,
+}
+
+#[derive(Default)]
+struct Trace {
+    spans: Vec<JaegerSpan>,
+    processes: HashMap<String, Process>,
+}
+
+#[derive(Default)]
+struct Process {
+    name: String,
+    tags: Vec<Tag>,
+}
+
+#[derive(Default)]
+struct JaegerSpan {
+    trace: String,
+    id: String,
+    name: String,
+    references: Vec<Reference>,
+    start_us: u64,
+    duration_us: u64,
+    tags: Vec<Tag>,
+    logs: Vec<Log>,
+    process: String,
+}
+
+#[derive(Default)]
+struct Reference {
+    kind: String,
+    trace: String,
+    span: String,
+}
+
+#[derive(Default)]
+struct Log {
+    at_us: u64,
+    fields: Vec<Tag>,
+}
+
+#[derive(Default)]
+struct Tag {
+    key: String,
+    kind: String,
+    value: Option<AnyValue>,
+}
+
+impl Fields for JaegerFile {
+    fn read<'de, A: MapAccess<'de>>(&mut self, field: &str, map: &mut A) -> Result<bool, A::Error> {
+        if field != "data" {
+            return self.single_trace.read(field, map);
+        }
+        self.data = map.next_value::<Groups<_>>()?.0;
+        Ok(true)
+    }
+}
+fields!(Trace {
+    "spans" => spans: Groups,
+    "processes" => processes: Processes,
+});
+fields!(Process {
+    "serviceName" => name: OrDefault,
+    "tags" => tags: Values,
+});
+fields!(JaegerSpan {
+    "traceID" => trace: OrDefault,
+    "spanID" => id: OrDefault,
+    "operationName" => name: OrDefault,
+    "references" => references: Values,
+    "startTime" => start_us: Number,
+    "duration" => duration_us: Number,
+    "tags" => tags: Values,
+    "logs" => logs: Values,
+    "processID" => process: OrDefault,
+});
+fields!(Reference {
+    "refType" => kind: OrDefault,
+    "traceID" => trace: OrDefault,
+    "spanID" => span: OrDefault,
+});
+fields!(Log {
+    "timestamp" => at_us: Number,
+    "fields" => fields: Values,
+});
+fields!(Tag {
+    "key" => key: OrDefault,
+    "type" => kind: OrDefault,
+    "value" => value: Plain,
+});
+
+/// Processes by their key in the trace.
+struct Processes<T>(T);
+
+impl<'de> Deserialize<'de> for Processes<HashMap<String, Process>> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        struct Object;
+        impl<'de> Visitor<'de> for Object {
+            type Value = HashMap<String, Process>;
+
+            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.write_str("an object of processes")
+            }
+
+            fn visit_unit<E>(self) -> Result<Self::Value, E> {
+                Ok(HashMap::new())
+            }
+
+            fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
+                let mut processes = HashMap::new();
+                while let Some(Name(name)) = map.next_key()? {
+                    if budget::take_value() {
+                        let Json(process) = map.next_value()?;
+                        processes.insert(name.into_owned(), process);
+                    } else {
+                        map.next_value::<IgnoredAny>()?;
+                    }
+                }
+                Ok(processes)
+            }
+        }
+        deserializer.deserialize_any(Object).map(Self)
+    }
+}
+
+/// Reads the spans of a file.
+pub(super) fn read(document: &[u8]) -> Result<Vec<ResourceSpans>, Error> {
+    let JaegerFile {
+        mut data,
+        single_trace,
+    } = json::message(document)?;
+    data.push(single_trace);
+    Ok(data.into_iter().flat_map(Trace::into_spans).collect())
+}
+
+impl Trace {
+    fn into_spans(self) -> Vec<ResourceSpans> {
+        let mut processes = self.processes;
+        let mut indices: HashMap<String, usize> = HashMap::new();
+        let mut all: Vec<ResourceSpans> = Vec::new();
+        for mut span in self.spans {
+            let process = std::mem::take(&mut span.process);
+            let resource = processes.remove(&process).map(Resource::from);
+            let index = *indices.entry(process).or_insert_with(|| {
+                all.push(ResourceSpans {
+                    resource,
+                    ..ResourceSpans::default()
+                });
+                all.len() - 1
+            });
+            let resource_spans = &mut all[index];
+            let (scope, span) = span.into_span();
+            let index = resource_spans
+                .scope_spans
+                .iter()
+                .position(|group| group.scope.as_ref() == Some(&scope));
+            let index = index.unwrap_or_else(|| {
+                resource_spans.scope_spans.push(ScopeSpans {
+                    scope: Some(scope),
+                    ..ScopeSpans::default()
+                });
+                resource_spans.scope_spans.len() - 1
+            });
+            resource_spans.scope_spans[index].spans.push(span);
+        }
+        all
+    }
+}
+
+impl From<Process> for Resource {
+    fn from(process: Process) -> Self {
+        let mut attributes = vec![text_attribute(fields::SERVICE_NAME, process.name)];
+        attributes.extend(process.tags.into_iter().map(KeyValue::from));
+        Self {
+            attributes,
+            ..Self::default()
+        }
+    }
+}
+
+impl JaegerSpan {
+    fn into_span(self) -> (InstrumentationScope, Span) {
+        let mut attributes: Vec<KeyValue> = self.tags.into_iter().map(KeyValue::from).collect();
+        let mut take = |key: &str| {
+            let text = find_text(&attributes, key).map(str::to_owned);
+            attributes.retain(|pair| pair.key != key || text.is_none());
+            text.unwrap_or_default()
+        };
+        let scope = InstrumentationScope {
+            name: take(fields::SCOPE_NAME),
+            version: take(fields::SCOPE_VERSION),
+            ..InstrumentationScope::default()
+        };
+        let (kind, trace_state) = (take("span.kind"), take("w3c.tracestate"));
+        let (code, message) = (take(fields::STATUS_CODE), take("otel.status_description"));
+        let has_failed = |pair: &KeyValue| pair.key == "error" && is_true(pair);
+        let code = match code.as_str() {
+            "OK" => StatusCode::Ok,
+            "ERROR" => StatusCode::Error,
+            _ if attributes.iter().any(has_failed) => StatusCode::Error,
+            _ => StatusCode::Unset,
+        };
+        attributes.retain(|pair| !has_failed(pair));
+        let trace_id = parse_id(&self.trace, 32);
+        let is_parent = |reference: &Reference| {
+            reference.kind == "CHILD_OF" && parse_id(&reference.trace, 32) == trace_id
+        };
+        let parent = self.references.iter().find(|reference| is_parent(reference));
+        let parent = parent.map_or("", |parent| parent.span.as_str());
+        let links = self.references.iter().filter(|reference| !is_parent(reference));
+        let start = self.start_us.saturating_mul(1_000);
+        let span = Span {
+            span_id: parse_id(&self.id, 16),
+            parent_span_id: parse_id(parent, 16),
+            trace_state,
+            name: self.name,
+            kind: parse_kind(&kind) as i32,
+            start_time_unix_nano: start,
+            end_time_unix_nano: start.saturating_add(self.duration_us.saturating_mul(1_000)),
+            attributes,
+            events: self.logs.into_iter().map(Event::from).collect(),
+            links: links
+                .map(|reference| Link {
+                    trace_id: parse_id(&reference.trace, 32),
+                    span_id: parse_id(&reference.span, 16),
+                    ..Link::default()
+                })
+                .collect(),
+            status: Some(Status {
+                message,
+                code: code as i32,
+            }),
+            trace_id,
+            ..Span::default()
+        };
+        (scope, span)
+    }
+}
+
+/// Returns true for `true` as a boolean or as a string.
+fn is_true(pair: &KeyValue) -> bool {
+    match pair.value.as_ref().and_then(|value| value.value.as_ref()) {
+        Some(Value::BoolValue(value)) => *value,
+        Some(Value::StringValue(text)) => text == "true",
+        _ => false,
+    }
+}
+
+/// Parses an id, which may lack leading zeros. Returns an empty one if it is invalid.
+fn parse_id(text: &str, digits: usize) -> Vec<u8> {
+    if text.is_empty() || text.len() > digits {
+        return Vec::new();
+    }
+    decode_hex(&format!("{text:0>digits$}")).unwrap_or_default()
+}
+
+fn parse_kind(kind: &str) -> SpanKind {
+    match kind {
+        "server" => SpanKind::Server,
+        "client" => SpanKind::Client,
+        "producer" => SpanKind::Producer,
+        "consumer" => SpanKind::Consumer,
+        "internal" => SpanKind::Internal,
+        _ => SpanKind::Unspecified,
+    }
+}
+
+impl From<Log> for Event {
+    fn from(log: Log) -> Self {
+        let mut attributes: Vec<KeyValue> = log.fields.into_iter().map(KeyValue::from).collect();
+        // `event` is OpenTracing's field for the name. Some tracers write only a `message`.
+        let name = ["event", "message"]
+            .into_iter()
+            .find_map(|key| Some((key, find_text(&attributes, key)?.to_owned())));
+        let (key, name) = name.unwrap_or_else(|| ("event", "log".to_owned()));
+        attributes.retain(|pair| pair.key != key);
+        Self {
+            time_unix_nano: log.at_us.saturating_mul(1_000),
+            name,
+            attributes,
+            ..Self::default()
+        }
+    }
+}
+
+impl From<Tag> for KeyValue {
+    fn from(tag: Tag) -> Self {
+        let value = tag.value.and_then(|value| value.value);
+        // Bytes and numbers beyond JavaScript's precision are written as strings.
+        let value = match (tag.kind.as_str(), value) {
+            ("int64", Some(Value::StringValue(text))) => match text.parse() {
+                Ok(number) => Some(Value::IntValue(number)),
+                Err(_) => Some(Value::StringValue(text)),
+            },
+            ("float64", Some(Value::IntValue(number))) => Some(Value::DoubleValue(number as f64)),
+            ("binary", Some(Value::StringValue(text))) => match json::decode_base64(&text) {
+                Some(bytes) => Some(Value::BytesValue(bytes)),
+                None => Some(Value::StringValue(text)),
+            },
+            (_, value) => value,
+        };
+        Self {
+            key: tag.key,
+            value: Some(AnyValue { value }),
+            ..Self::default()
+        }
+    }
+}

@@ -1,0 +1,294 @@
+//! The query language for spans. Pure.
+//!
+//! `{ handler = "cart" && duration > 5ms }` selects the spans for which the condition is true. Sets of spans are
+//! combined with `&&`, `||`, `>` (child) and `>>` (descendant). The syntax follows TraceQL where the two overlap;
+//! `docs/measure/traces.md` is the reference.
+//!
+//! - Each text is a query or an error with its position, the token found and the token expected.
+//! - A printed query parses to the same query.
+//! - Depth and length are limited.
+
+mod field;
+mod lexer;
+mod parser;
+pub(super) mod scan;
+pub(super) mod search;
+pub(super) mod search_api;
+#[cfg(test)]
+mod tests;
+
+use std::fmt;
+
+pub use field::{Column, Field, KINDS};
+
+/// Maximum length of a query in bytes.
+pub const QUERY_BYTES_MAX: usize = 4_096;
+
+/// A query, which selects a set of spans.
+#[derive(Debug, Clone, PartialEq)]
+pub enum Query {
+    /// Spans that match a condition.
+    Spans(Condition),
+    /// Spans of both sets, if neither is empty.
+    And(Box<Self>, Box<Self>),
+    /// Spans of either set.
+    Or(Box<Self>, Box<Self>),
+    /// Spans of the second set whose parent is in the first.
+    Child(Box<Self>, Box<Self>),
+    /// Spans of the second set that have an ancestor in the first.
+    Descendant(Box<Self>, Box<Self>),
+}
+
+/// A condition on one span.
+#[derive(Debug, Clone, PartialEq)]
+pub enum Condition {
+    /// Matches every span.
+    All,
+    Not(Box<Self>),
+    And(Box<Self>, Box<Self>),
+    Or(Box<Self>, Box<Self>),
+    /// Compares a field with a value.
+    Compare(Field, Op, Literal),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Op {
+    Equal,
+    Unequal,
+    Less,
+    AtMost,
+    More,
+    AtLeast,
+    Like,
+    Unlike,
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub enum Literal {
+    Text(String),
+    Int(i64),
+    Float(f64),
+    Bool(bool),
+    /// Duration in ns.
+    Duration(u64),
+    /// One of the keywords of a field.
+    Keyword(&'static str),
+    /// The absence of a value.
+    Nil,
+}
+
+/// A syntax error.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("at character {at}: found {found}, expected {expected}")]
+pub struct ParseError {
+    /// Position in characters, from 1.
+    pub at: usize,
+    pub found: String,
+    pub expected: String,
+}
+
+impl Query {
+    /// Parses a query.
+    pub fn parse(text: &str) -> Result<Self, ParseError> {
+        parser::parse(text)
+    }
+
+    /// Replaces each condition of the query.
+    pub fn rewrite<E>(self, change: &mut impl FnMut(Condition) -> Result<Condition, E>) -> Result<Self, E> {
+        let mut both = |left: Box<Self>, right: Box<Self>| -> Result<_, E> {
+            let left = Box::new(left.rewrite(change)?);
+            Ok((left, Box::new(right.rewrite(change)?)))
+        };
+        Ok(match self {
+            Self::Spans(condition) => Self::Spans(condition.rewrite(change)?),
+            Self::And(left, right) => both(left, right).map(|(left, right)| Self::And(left, right))?,
+            Self::Or(left, right) => both(left, right).map(|(left, right)| Self::Or(left, right))?,
+            Self::Child(left, right) => both(left, right).map(|(left, right)| Self::Child(left, right))?,
+            Self::Descendant(left, right) => {
+                both(left, right).map(|(left, right)| Self::Descendant(left, right))?
+            }
+        })
+    }
+
+    /// Returns the conditions in the order of the text.
+    pub(super) fn conditions(&self) -> Vec<&Condition> {
+        match self {
+            Self::Spans(condition) => vec![condition],
+            Self::And(left, right)
+            | Self::Or(left, right)
+            | Self::Child(left, right)
+            | Self::Descendant(left, right) => {
+                let mut all = left.conditions();
+                all.extend(right.conditions());
+                all
+            }
+        }
+    }
+}
+
+impl Condition {
+    /// Combines two conditions with *and*.
+    pub fn and(self, other: Self) -> Self {
+        match (self, other) {
+            (Self::All, one) | (one, Self::All) => one,
+            (left, right) => Self::And(Box::new(left), Box::new(right)),
+        }
+    }
+
+    /// Combines two conditions with *or*.
+    pub fn or(self, other: Self) -> Self {
+        Self::Or(Box::new(self), Box::new(other))
+    }
+
+    /// Replaces each comparison of the condition.
+    fn rewrite<E>(self, change: &mut impl FnMut(Self) -> Result<Self, E>) -> Result<Self, E> {
+        Ok(match self {
+            Self::All => Self::All,
+            Self::Not(inner) => Self::Not(Box::new(inner.rewrite(change)?)),
+            Self::And(left, right) => {
+                let left = Box::new(left.rewrite(change)?);
+                Self::And(left, Box::new(right.rewrite(change)?))
+            }
+            Self::Or(left, right) => {
+                let left = Box::new(left.rewrite(change)?);
+                Self::Or(left, Box::new(right.rewrite(change)?))
+            }
+            compare @ Self::Compare(..) => change(compare)?,
+        })
+    }
+}
+
+impl Op {
+    const ALL: [Self; 8] = [
+        Self::Equal,
+        Self::Unequal,
+        Self::Less,
+        Self::AtMost,
+        Self::More,
+        Self::AtLeast,
+        Self::Like,
+        Self::Unlike,
+    ];
+
+    fn sign(self) -> &'static str {
+        match self {
+            Self::Equal => "=",
+            Self::Unequal => "!=",
+            Self::Less => "<",
+            Self::AtMost => "<=",
+            Self::More => ">",
+            Self::AtLeast => ">=",
+            Self::Like => "=~",
+            Self::Unlike => "!~",
+        }
+    }
+
+    fn from_sign(sign: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|op| op.sign() == sign)
+    }
+
+    /// Returns true if the comparison holds for this ordering. For values that cannot be compared, only negative
+    /// operators hold.
+    pub(super) fn holds(self, ordering: Option<std::cmp::Ordering>) -> bool {
+        match self {
+            Self::Equal | Self::Like => ordering.is_some_and(std::cmp::Ordering::is_eq),
+            Self::Unequal | Self::Unlike => ordering.is_none_or(std::cmp::Ordering::is_ne),
+            Self::Less => ordering.is_some_and(std::cmp::Ordering::is_lt),
+            Self::AtMost => ordering.is_some_and(std::cmp::Ordering::is_le),
+            Self::More => ordering.is_some_and(std::cmp::Ordering::is_gt),
+            Self::AtLeast => ordering.is_some_and(std::cmp::Ordering::is_ge),
+        }
+    }
+
+    /// Returns true for the negation of another operator. A negative operator holds if the value exists and the
+    /// positive one does not hold.
+    pub(super) fn is_negative(self) -> bool {
+        matches!(self, Self::Unequal | Self::Unlike)
+    }
+}
+
+impl fmt::Display for Query {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (left, sign, right) = match self {
+            Self::Spans(Condition::All) => return f.write_str("{ }"),
+            Self::Spans(condition) => return write!(f, "{{ {condition} }}"),
+            Self::And(left, right) => (left, "&&", right),
+            Self::Or(left, right) => (left, "||", right),
+            Self::Child(left, right) => (left, ">", right),
+            Self::Descendant(left, right) => (left, ">>", right),
+        };
+        // Operators of equal precedence are left-associative.
+        let operand = |f: &mut fmt::Formatter<'_>, operand: &Self| match operand {
+            Self::Spans(_) => write!(f, "{operand}"),
+            _ => write!(f, "({operand})"),
+        };
+        operand(f, left)?;
+        write!(f, " {sign} ")?;
+        operand(f, right)
+    }
+}
+
+impl fmt::Display for Condition {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let operand = |f: &mut fmt::Formatter<'_>, operand: &Self| match operand {
+            Self::And(..) | Self::Or(..) => write!(f, "({operand})"),
+            _ => write!(f, "{operand}"),
+        };
+        match self {
+            Self::All => f.write_str("true"),
+            Self::Not(inner) => {
+                f.write_str("!")?;
+                match inner.as_ref() {
+                    Self::All | Self::Not(_) => write!(f, "{inner}"),
+                    _ => write!(f, "({inner})"),
+                }
+            }
+            Self::And(left, right) => {
+                operand(f, left)?;
+                f.write_str(" && ")?;
+                operand(f, right)
+            }
+            Self::Or(left, right) => {
+                operand(f, left)?;
+                f.write_str(" || ")?;
+                operand(f, right)
+            }
+            Self::Compare(field, op, value) => write!(f, "{field} {} {value}", op.sign()),
+        }
+    }
+}
+
+impl fmt::Display for Literal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Text(text) => quoted(f, text),
+            Self::Int(number) => write!(f, "{number}"),
+            // Printed with a decimal point even for whole numbers, so that it is parsed as a float again.
+            Self::Float(number) => write!(f, "{number:?}"),
+            Self::Bool(is_so) => write!(f, "{is_so}"),
+            Self::Duration(ns) => {
+                let (unit, size) = lexer::UNITS
+                    .into_iter()
+                    .find(|(_, size)| ns.is_multiple_of(*size))
+                    .unwrap_or(("ns", 1));
+                write!(f, "{}{unit}", ns / size)
+            }
+            Self::Keyword(word) => f.write_str(word),
+            Self::Nil => f.write_str("nil"),
+        }
+    }
+}
+
+fn quoted(f: &mut fmt::Formatter<'_>, text: &str) -> fmt::Result {
+    f.write_str("\"")?;
+    for char in text.chars() {
+        match char {
+            '"' => f.write_str("\\\"")?,
+            '\\' => f.write_str("\\\\")?,
+            '\n' => f.write_str("\\n")?,
+            '\t' => f.write_str("\\t")?,
+            char => write!(f, "{char}")?,
+        }
+    }
+    f.write_str("\"")
+}

@@ -1,0 +1,247 @@
+//! Search API: pages of traces by filters and queries, and pages of spans within one trace.
+//!
+//! SQL selects the candidates by the prefilter of the query, and `search_run` searches their spans.
+
+pub(crate) mod search_run;
+
+use std::sync::Arc;
+
+use protocol::api::traces::{FindQuery, FoundSpan, FoundSpans, TracePage, TraceQuery};
+use protocol::{SpanId, TraceId};
+use sqlx::Connection;
+use sqlx::sqlite::SqliteConnection;
+
+use self::search_run::SearchRun;
+use super::search::{Search, TraceFacts, build_prefilter};
+use crate::query::Query;
+use crate::store::read::{Filter, Position, StoredTrace};
+use crate::store::span_columns::SpanColumns;
+use crate::store::{blocks, read};
+use crate::{Error, Inner, Traces};
+
+/// Default and maximum number of traces on a page.
+const PAGE_DEFAULT: u32 = 50;
+const PAGE_MAX: u32 = 500;
+/// Default and maximum number of spans on a page.
+const SPANS_PAGE_DEFAULT: u32 = 1_000;
+const SPANS_PAGE_MAX: u32 = 10_000;
+/// Minimum number of spans that are searched on a blocking thread, not on one that serves calls.
+const BLOCKING_SEARCH_SPANS_MIN: usize = 50_000;
+
+impl Traces {
+    /// Returns a page of traces, by default the latest arrivals first. In this order, new traces cause neither gaps nor
+    /// duplicates between pages. In the others, a trace that grows can move to an earlier page.
+    pub async fn list(&self, query: &TraceQuery) -> Result<TracePage, Error> {
+        let mut filter = filter_from_query(query)?;
+        let inner = &self.0;
+        let fault = |error| inner.db.error(error);
+        let mut connection = inner.db.readers().acquire().await.map_err(fault)?;
+        if let Some(text) = query.q.as_deref().filter(|text| !text.trim().is_empty()) {
+            let query = Query::parse(text).map_err(|fault| Error::QuerySyntax(fault.to_string()))?;
+            apply_prefilter(&mut filter, &query);
+            let run = SearchRun::new(inner, query, filter);
+            return Ok(run.run(&mut connection).await.map_err(fault)?);
+        }
+        let limit = filter.limit as usize;
+        // One more than a page, to detect if there is a next page.
+        filter.limit += 1;
+        let mut rows = read::list(&mut connection, &inner.strings, &filter)
+            .await
+            .map_err(fault)?;
+        let has_more = rows.len() > limit;
+        rows.truncate(limit);
+        let last = rows.last().filter(|_| has_more);
+        let next = last.map(|last| Position::from_trace(last, filter.sort).to_string());
+        Ok(TracePage {
+            items: rows.into_iter().map(|row| row.summary).collect(),
+            next,
+            searched_to_unix_ns: None,
+        })
+    }
+
+    /// Returns the indices of the spans that match a query, ascending, or `None` if the trace does not exist.
+    pub async fn find(
+        &self,
+        trace_id: TraceId,
+        query: &str,
+    ) -> Result<Option<(Arc<SpanColumns>, Vec<u32>)>, Error> {
+        let query = Query::parse(query).map_err(|fault| Error::QuerySyntax(fault.to_string()))?;
+        let inner = &self.0;
+        let found = inner.find(trace_id, Arc::new(query)).await;
+        Ok(found.map_err(|error| inner.db.error(error))?)
+    }
+
+    /// Returns a page of the spans of a trace that match a query, by start time.
+    pub async fn find_spans(
+        &self,
+        trace_id: TraceId,
+        query: &FindQuery,
+    ) -> Result<Option<FoundSpans>, Error> {
+        let fault = |field, value: &str, expected| Error::Query {
+            field,
+            value: value.to_owned(),
+            expected,
+        };
+        let limit = query.limit.unwrap_or(SPANS_PAGE_DEFAULT);
+        if !(1..=SPANS_PAGE_MAX).contains(&limit) {
+            return Err(fault("limit", &limit.to_string(), "number from 1 to 10000"));
+        }
+        let after = match &query.after {
+            None => 0,
+            Some(cursor) => cursor
+                .parse::<usize>()
+                .map_err(|_| fault("after", cursor, "cursor of a page of spans"))?,
+        };
+        let Some((columns, mut found)) = self.find(trace_id, &query.q).await? else {
+            return Ok(None);
+        };
+        found.sort_by_key(|at| (columns.start_ns[*at as usize], columns.id[*at as usize]));
+        let page = found.iter().skip(after).take(limit as usize);
+        let spans: Vec<FoundSpan> = page
+            .map(|at| FoundSpan {
+                span_id: SpanId(columns.id[*at as usize]),
+                start_unix_ns: columns.start_ns[*at as usize],
+            })
+            .collect();
+        let end = after.saturating_add(spans.len());
+        Ok(Some(FoundSpans {
+            total: u32::try_from(found.len()).unwrap_or(u32::MAX),
+            next: (end < found.len()).then(|| end.to_string()),
+            spans,
+        }))
+    }
+}
+
+impl Inner {
+    async fn find(
+        &self,
+        trace_id: TraceId,
+        query: Arc<Query>,
+    ) -> Result<Option<(Arc<SpanColumns>, Vec<u32>)>, sqlx::Error> {
+        let mut connection = self.db.readers().acquire().await?;
+        let mut moment = connection.begin().await?;
+        let Some(stored) = read::trace(&mut moment, &self.strings, trace_id).await? else {
+            return Ok(None);
+        };
+        self.find_in(&mut moment, query, &stored).await
+    }
+
+    /// Searches one trace in a consistent snapshot.
+    async fn find_in(
+        &self,
+        connection: &mut SqliteConnection,
+        query: Arc<Query>,
+        stored: &StoredTrace,
+    ) -> Result<Option<(Arc<SpanColumns>, Vec<u32>)>, sqlx::Error> {
+        let trace_id = stored.summary.trace_id;
+        let Some(columns) = self
+            .column_cache
+            .get(&mut *connection, &self.strings, trace_id)
+            .await?
+        else {
+            return Ok(None);
+        };
+        let (shared_columns, facts) = (Arc::clone(&columns), trace_facts(stored));
+        let mut search = if columns.len() < BLOCKING_SEARCH_SPANS_MIN {
+            Search::begin(query, shared_columns, &facts)
+        } else {
+            tokio::task::spawn_blocking(move || Search::begin(query, shared_columns, &facts))
+                .await
+                .map_err(|error| sqlx::Error::Protocol(error.to_string()))?
+        };
+        let needed_blocks = search.needed_blocks();
+        if !needed_blocks.is_empty() {
+            blocks::read_blocks(
+                connection,
+                (stored.id, &needed_blocks),
+                |number, head, details| {
+                    search.add_block(number, head, details)?;
+                    Ok(true)
+                },
+            )
+            .await?;
+        }
+        Ok(Some((columns, search.finish())))
+    }
+}
+
+fn trace_facts(stored: &StoredTrace) -> TraceFacts {
+    let summary = &stored.summary;
+    TraceFacts {
+        root: stored.root.0,
+        root_name: summary.name.clone(),
+        root_handler: summary.handler.as_str().to_owned(),
+        root_ns: stored.root_ns,
+        duration_ns: summary.duration_ns,
+        spans: summary.spans,
+        errors: summary.errors,
+        placement: summary.placement.clone(),
+    }
+}
+
+/// Adds the prefilter of the query to the other filters.
+fn apply_prefilter(filter: &mut Filter, query: &Query) {
+    let prefilter = build_prefilter(query);
+    for string in prefilter.strings {
+        if !filter.strings.contains(&string) {
+            filter.strings.push(string);
+        }
+    }
+    if prefilter.min_ns > 0 {
+        let min_ns = i64::try_from(prefilter.min_ns).unwrap_or(i64::MAX);
+        filter.min_ns = Some(filter.min_ns.unwrap_or(0).max(min_ns));
+    }
+    if prefilter.has_failed && filter.has_failed.is_none() {
+        filter.has_failed = Some(true);
+    }
+    if filter.placement.is_none() {
+        filter.placement = prefilter.placement.map(str::to_owned);
+    }
+}
+
+fn filter_from_query(query: &TraceQuery) -> Result<Filter, Error> {
+    let fault = |field, value: &str, expected| Error::Query {
+        field,
+        value: value.to_owned(),
+        expected,
+    };
+    let limit = query.limit.unwrap_or(PAGE_DEFAULT);
+    if !(1..=PAGE_MAX).contains(&limit) {
+        return Err(fault("limit", &limit.to_string(), "number from 1 to 500"));
+    }
+    let sort = query.sort.unwrap_or_default();
+    let after = match &query.before {
+        None => None,
+        Some(cursor) => Some(
+            Position::parse(cursor, sort)
+                .ok_or_else(|| fault("before", cursor, "cursor of a page of traces in this order"))?,
+        ),
+    };
+    let has_failed = match query.status.as_deref() {
+        None => None,
+        Some("error") => Some(true),
+        Some("ok") => Some(false),
+        Some(other) => return Err(fault("status", other, "status: write `ok` or `error`")),
+    };
+    let ns = |ms: u64| i64::try_from(ms.saturating_mul(1_000_000)).unwrap_or(i64::MAX);
+    let fine = |us: u64| i64::try_from(us.saturating_mul(1_000)).unwrap_or(i64::MAX);
+    let handler = query.handler.as_ref().map(|handler| handler.as_str().to_owned());
+    Ok(Filter {
+        // The first string drives the query. Edges are rarer than handlers, so they come first.
+        strings: query.edge.clone().into_iter().chain(handler).collect(),
+        min_ns: query.min_ms.map(ns).max(query.min_us.map(fine)),
+        max_ns: query
+            .max_ms
+            .map(ns)
+            .into_iter()
+            .chain(query.max_us.map(fine))
+            .min(),
+        has_failed,
+        placement: query.placement.clone(),
+        from_ns: query.from.map(ns),
+        to_ns: query.to.map(ns),
+        sort,
+        after,
+        limit,
+    })
+}

@@ -1,0 +1,414 @@
+//! `Store`: the writing half of the trace store, with the only write connection.
+//!
+//! A batch is one transaction. It writes a block of spans for each trace, the changed rows of `traces`, and the
+//! handlers and edges that took part. Traces that may still grow are cached, so that a batch reads only traces that are
+//! not in the cache. With `synchronous=NORMAL`, a power failure can lose the last batches, but the end of the process
+//! cannot. Frequent statements run on the calling thread, which must be that of the writer.
+//!
+//! All SQL for traces is here and in `store/`. `pending_blocks.rs` packs a batch into blocks and `insert.rs` has the
+//! statements for many rows. `blocks.rs`, `read.rs`, `links.rs` and `sample.rs` serve the readers.
+
+mod active;
+pub(super) mod block;
+pub(super) mod blocks;
+pub(super) mod column_cache;
+pub(super) mod confirmed_time;
+pub(super) mod id_set;
+mod insert;
+pub(super) mod links;
+mod migrate_v1;
+pub(super) mod missing_spans;
+mod pending_blocks;
+pub(super) mod read;
+pub(super) mod retention;
+mod row;
+pub(super) mod sample;
+pub(super) mod span_columns;
+pub(super) mod span_limits;
+mod strings;
+pub(super) mod summary;
+pub(super) mod typical_stages;
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cleave_db::{self as db, BlockingConnection, Db, Migration, Synchronous, Writer};
+use protocol::api::traces::TraceSummary;
+use protocol::{Span, TraceId};
+use rustc_hash::FxHashMap;
+
+use crate::store::block::{BLOCK_SPANS_MAX, StringIds};
+use crate::store::retention::TRACE_SPANS_MAX;
+
+use active::{ActiveTrace, ActiveTraces};
+use confirmed_time::ConfirmedTime;
+use insert::TraceRow;
+use pending_blocks::PendingBlocks;
+pub(super) use strings::StringTable;
+
+const MIGRATIONS: [Migration; 4] = [
+    Migration {
+        version: 2_026_112_201,
+        sql: include_str!("../../../migrations/traces/2026112201_create_spans.sql"),
+    },
+    Migration {
+        version: 2_026_112_202,
+        sql: include_str!("../../../migrations/traces/2026112202_pack_spans.sql"),
+    },
+    Migration {
+        version: 2_026_122_401,
+        sql: include_str!("../../../migrations/traces/2026122401_add_http_status.sql"),
+    },
+    Migration {
+        version: 2_026_122_402,
+        sql: include_str!("../../../migrations/traces/2026122402_create_confirmed_time.sql"),
+    },
+];
+
+/// Maximum number of changed traces of a batch that are sent to subscribers. The newest ones are sent.
+const CHANGED_MAX: usize = 100;
+
+/// The writing half of the trace store.
+#[derive(Debug)]
+pub(super) struct Store {
+    writer: Writer,
+    strings: Arc<StringTable>,
+    active: ActiveTraces,
+    /// Id of the next new trace.
+    next_id: i64,
+    /// Numbers of stored traces and spans.
+    traces: u64,
+    spans: u64,
+}
+
+/// Size and content of the store.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+pub(super) struct StoreSize {
+    /// Bytes of the pages in use.
+    pub(super) bytes: u64,
+    pub(super) traces: u64,
+    pub(super) spans: u64,
+    /// Start of the oldest trace.
+    pub(super) oldest_unix_ns: u64,
+}
+
+/// Result of writing a batch.
+#[derive(Debug, Default)]
+pub(super) struct WriteOutcome {
+    /// Number of stored spans.
+    pub(super) recorded: u64,
+    /// Number of spans that were dropped because of a limit.
+    pub(super) over_limit: u64,
+    /// Changed traces that have a root, in order of arrival.
+    pub(super) changed: Vec<TraceSummary>,
+}
+
+impl Store {
+    /// Opens the file for writing and for readers.
+    pub(super) async fn open(path: &Path) -> Result<(Db, Self), db::Error> {
+        let (db, mut writer) = Db::open(path, &MIGRATIONS, Synchronous::Normal).await?;
+        let loaded = Self::load(&mut writer).await;
+        match loaded {
+            Ok((strings, next, (traces, spans))) => {
+                let store = Self {
+                    writer,
+                    strings: Arc::new(strings),
+                    active: ActiveTraces::default(),
+                    next_id: next,
+                    traces,
+                    spans,
+                };
+                Ok((db, store))
+            }
+            Err(error) => {
+                let error = db.error(error);
+                db.close().await;
+                writer.close().await?;
+                Err(error)
+            }
+        }
+    }
+
+    async fn load(writer: &mut Writer) -> Result<(StringTable, i64, (u64, u64)), sqlx::Error> {
+        let strings = StringTable::load(writer.connection()).await?;
+        migrate_v1::migrate(writer.connection(), &strings).await?;
+        let (newest, traces, spans): (Option<i64>, i64, i64) =
+            sqlx::query_as("SELECT max(id), count(*), coalesce(sum(spans), 0) FROM traces")
+                .fetch_one(writer.connection())
+                .await?;
+        let stored = (traces.unsigned_abs(), spans.unsigned_abs());
+        Ok((strings, newest.unwrap_or(0) + 1, stored))
+    }
+
+    /// Returns the string table, for readers.
+    pub(super) fn strings(&self) -> Arc<StringTable> {
+        Arc::clone(&self.strings)
+    }
+
+    /// Stores the whole batch or, after an error, nothing. Removes the spans that exceed a limit from `spans`.
+    pub(super) async fn write(&mut self, spans: &mut Vec<Span>) -> Result<WriteOutcome, db::Error> {
+        let first_new = self.next_id;
+        let outcome = self.write_all(spans).await;
+        if outcome.is_err() {
+            // The cached traces may contain changes that were rolled back.
+            self.active.clear();
+            self.next_id = first_new;
+        }
+        let outcome = self.writer.finish_write(outcome).await;
+        outcome.map_err(|error| self.writer.error(error))
+    }
+
+    async fn write_all(&mut self, spans: &mut Vec<Span>) -> Result<WriteOutcome, sqlx::Error> {
+        let Self {
+            writer,
+            strings,
+            active: open,
+            next_id: next,
+            ..
+        } = self;
+        let first_new = *next;
+        let mut written = WriteOutcome::default();
+        let span_count = spans.len();
+        spans.iter_mut().for_each(span_limits::truncate_span);
+        let numbers = strings.intern(writer.healthy_connection().await?, spans).await?;
+        written.over_limit += (span_count - spans.len()) as u64;
+        let groups = group_by_trace(spans, &numbers);
+
+        let connection = writer.begin_blocking(Synchronous::Normal).await?;
+        for (trace_id, _) in &groups {
+            if open.contains(*trace_id) {
+                continue;
+            }
+            let trace = match read::known_trace(connection, *trace_id)? {
+                Some(id) => blocks::load_active_trace(connection, strings, id).await?,
+                None => {
+                    *next += 1;
+                    ActiveTrace::new(*next - 1)
+                }
+            };
+            open.insert(*trace_id, trace);
+        }
+        let mut pending = PendingBlocks::default();
+        let mut changed = Vec::with_capacity(groups.len());
+        for (trace_id, rows) in &groups {
+            let trace = open.touch(*trace_id);
+            let before = pending.spans;
+            for rows in rows.chunks(BLOCK_SPANS_MAX) {
+                let room = TRACE_SPANS_MAX.saturating_sub(trace.spans());
+                let (rows, over_limit) = rows.split_at(rows.len().min(room));
+                pending.add(trace, rows);
+                let refused = over_limit.iter().filter(|(span, _)| !trace.has(span.span_id.0));
+                written.over_limit += refused.count() as u64;
+            }
+            if pending.spans > before {
+                changed.push(*trace_id);
+            }
+        }
+        written.recorded = pending.spans;
+        insert::blocks(connection, &pending.blocks)?;
+        insert::links(connection, &pending.links)?;
+        update_traces(connection, strings, open, &changed).await?;
+        connection.commit()?;
+        written.changed = changed_summaries(open, strings, &changed);
+        open.end_batch(written.recorded as usize);
+        self.traces += self.next_id.abs_diff(first_new);
+        self.spans += written.recorded;
+        Ok(written)
+    }
+
+    /// Deletes a slice of the oldest traces, but never the newest trace. Returns true if any were deleted.
+    pub(super) async fn prune(&mut self) -> Result<bool, db::Error> {
+        let outcome = self.prune_slice(i64::MAX, self.next_id - 1).await;
+        let outcome = self.writer.finish_write(outcome).await;
+        outcome.map_err(|error| self.writer.error(error))
+    }
+
+    /// Deletes a slice of the traces that ended before a time, up to the first one that ended later. The newest trace
+    /// can be deleted too. Returns true if any were deleted.
+    pub(super) async fn prune_ended_before(&mut self, before_ns: u64) -> Result<bool, db::Error> {
+        let outcome = self.prune_slice(row::saturating_i64(before_ns), i64::MAX).await;
+        let outcome = self.writer.finish_write(outcome).await;
+        outcome.map_err(|error| self.writer.error(error))
+    }
+
+    /// Returns the end of the oldest trace, if there is one.
+    pub(super) async fn oldest_end(&mut self) -> Result<Option<u64>, db::Error> {
+        let end: Result<Option<i64>, _> = sqlx::query_scalar("SELECT end_at FROM traces ORDER BY id LIMIT 1")
+            .fetch_optional(self.writer.connection())
+            .await;
+        let end = end.map_err(|error| self.writer.error(error))?;
+        Ok(end.map(i64::unsigned_abs))
+    }
+
+    /// Returns the confirmed time of the previous process. A file without one starts with the newest trace, if that is
+    /// older than the clock. The arguments are the current readings of both clocks.
+    pub(super) async fn load_confirmed_time(
+        &mut self,
+        unix_ns: u64,
+        steady_ns: u64,
+    ) -> Result<ConfirmedTime, db::Error> {
+        let loaded = ConfirmedTime::load(self.writer.connection(), unix_ns, steady_ns).await;
+        if let Some(loaded) = loaded.map_err(|error| self.writer.error(error))? {
+            return Ok(loaded);
+        }
+        let newest: Result<Option<i64>, _> = sqlx::query_scalar(
+            "SELECT max(end_at) FROM (SELECT end_at FROM traces ORDER BY id DESC LIMIT 1000)",
+        )
+        .fetch_one(self.writer.connection())
+        .await;
+        let newest_ns = newest
+            .map_err(|error| self.writer.error(error))?
+            .map(i64::unsigned_abs);
+        let confirmed_ns = newest_ns.map_or(unix_ns, |end_ns| end_ns.min(unix_ns));
+        Ok(ConfirmedTime::new(confirmed_ns, steady_ns))
+    }
+
+    /// Stores the confirmed time for the next process.
+    pub(super) async fn save_confirmed_time(
+        &mut self,
+        confirmed: &mut ConfirmedTime,
+        unix_ns: u64,
+        steady_ns: u64,
+    ) -> Result<(), db::Error> {
+        let outcome = confirmed.save(&mut self.writer, unix_ns, steady_ns).await;
+        let outcome = self.writer.finish_write(outcome).await;
+        outcome.map_err(|error| self.writer.error(error))
+    }
+
+    async fn prune_slice(&mut self, ended_before: i64, newest: i64) -> Result<bool, sqlx::Error> {
+        let oldest: Vec<(i64, i64, i64)> =
+            sqlx::query_as("SELECT id, spans, end_at FROM traces ORDER BY id LIMIT ?")
+                .bind(retention::SLICE_TRACES)
+                .fetch_all(self.writer.connection())
+                .await?;
+        let oldest: Vec<(i64, u64)> = oldest
+            .into_iter()
+            .take_while(|(_, _, end_at)| *end_at < ended_before)
+            .map(|(id, spans, _)| (id, spans.unsigned_abs()))
+            .collect();
+        let Some(last) = retention::last_trace_to_delete(&oldest, newest) else {
+            return Ok(false);
+        };
+        let deleted = oldest.iter().filter(|(id, _)| *id <= last);
+        let deleted = deleted.fold((0, 0), |(traces, spans), (_, its)| (traces + 1, spans + its));
+        let mut transaction = self.writer.begin().await?;
+        for statement in [
+            "DELETE FROM blocks WHERE id < (?1 + 1) << 20",
+            "DELETE FROM links WHERE trace <= ?",
+            "DELETE FROM parts WHERE word IN (SELECT id FROM words) AND trace <= ?",
+            "DELETE FROM traces WHERE id <= ?",
+        ] {
+            sqlx::query(statement)
+                .bind(last)
+                .execute(&mut *transaction)
+                .await?;
+        }
+        transaction.commit().await?;
+        self.active.remove_up_to(last);
+        self.traces = self.traces.saturating_sub(deleted.0);
+        self.spans = self.spans.saturating_sub(deleted.1);
+        Ok(true)
+    }
+
+    /// Measures the store.
+    pub(super) async fn measure(&mut self) -> Result<StoreSize, db::Error> {
+        let row: Result<(i64, i64, i64, Option<i64>), _> = sqlx::query_as(
+            "SELECT (SELECT page_count FROM pragma_page_count), \
+             (SELECT freelist_count FROM pragma_freelist_count), (SELECT page_size FROM pragma_page_size), \
+             (SELECT start_at FROM traces ORDER BY id LIMIT 1)",
+        )
+        .fetch_one(self.writer.connection())
+        .await;
+        let (pages, free, size, oldest) = row.map_err(|error| self.writer.error(error))?;
+        Ok(StoreSize {
+            bytes: ((pages - free) * size).unsigned_abs(),
+            traces: self.traces,
+            spans: self.spans,
+            oldest_unix_ns: oldest.unwrap_or_default().unsigned_abs(),
+        })
+    }
+
+    /// Makes a checkpoint if the write-ahead log is large enough.
+    pub(super) async fn checkpoint_if_due(&mut self) -> Result<(), db::Error> {
+        let outcome = self.writer.checkpoint_if_due().await;
+        outcome.map_err(|error| self.writer.error(error))
+    }
+
+    /// Returns the time until the next test write, or `None` while writes succeed.
+    pub(super) fn until_probe(&self) -> Option<Duration> {
+        self.writer.until_probe()
+    }
+
+    /// Makes a test write if it is due.
+    pub(super) async fn probe_if_due(&mut self) {
+        self.writer.probe_if_due().await;
+    }
+
+    pub(super) async fn close(self) -> Result<(), db::Error> {
+        self.writer.close().await
+    }
+}
+
+/// Groups spans and their string ids by trace, in the order of each trace's first span.
+fn group_by_trace<'a>(
+    spans: &'a [Span],
+    numbers: &[StringIds],
+) -> Vec<(TraceId, Vec<(&'a Span, StringIds)>)> {
+    let mut places: FxHashMap<TraceId, usize> = FxHashMap::default();
+    let mut groups: Vec<(TraceId, Vec<(&Span, StringIds)>)> = Vec::new();
+    for (span, numbers) in spans.iter().zip(numbers) {
+        let place = *places.entry(span.trace_id).or_insert_with(|| {
+            groups.push((span.trace_id, Vec::new()));
+            groups.len() - 1
+        });
+        groups[place].1.push((span, *numbers));
+    }
+    groups
+}
+
+/// Updates the rows of the changed traces. Merges the small blocks of a trace if it has many.
+async fn update_traces(
+    connection: &mut BlockingConnection,
+    strings: &StringTable,
+    open: &mut ActiveTraces,
+    changed: &[TraceId],
+) -> Result<(), sqlx::Error> {
+    let mut parts = Vec::new();
+    for trace_id in changed {
+        let trace = open.touch(*trace_id);
+        let id = trace.id;
+        parts.extend(
+            trace
+                .unwritten_parts()
+                .into_iter()
+                .map(|string_id| (string_id, id)),
+        );
+        if let Some(merged) = trace.tail.take_mergeable() {
+            blocks::merge_blocks(connection, strings, id, merged).await?;
+        }
+    }
+    let rows = changed.iter().filter_map(|id| TraceRow::new(*id, open.get(*id)?));
+    insert::traces(connection, &rows.collect::<Vec<_>>())?;
+    insert::parts(connection, parts)
+}
+
+/// Returns the summaries of the newest changed traces that have a root.
+fn changed_summaries(open: &ActiveTraces, strings: &StringTable, changed: &[TraceId]) -> Vec<TraceSummary> {
+    let mut traces: Vec<(i64, TraceId)> = changed
+        .iter()
+        .filter_map(|trace_id| {
+            let trace = open.get(*trace_id)?;
+            let summary = trace.summary.as_ref()?;
+            summary.has_root().then_some((trace.id, *trace_id))
+        })
+        .collect();
+    traces.sort_unstable();
+    let newest = traces.len().saturating_sub(CHANGED_MAX);
+    let show = |(_, trace_id): &(i64, TraceId)| {
+        let trace = open.get(*trace_id)?;
+        let summary = trace.summary.as_ref()?;
+        summary.to_trace_summary(*trace_id, trace.missing(), |string_id| strings.get(string_id))
+    };
+    traces[newest..].iter().filter_map(show).collect()
+}

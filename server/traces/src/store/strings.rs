@@ -1,0 +1,126 @@
+//! `StringTable`: strings that spans share (handlers, nodes, edges, placements). Each is stored once and has an id.
+//!
+//! The writer and the readers share one table in memory. It is as large as the number of handlers and edges that were
+//! ever deployed. Strings are never deleted. If the table is full, spans with new strings are rejected.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use parking_lot::RwLock;
+use protocol::Span;
+use rustc_hash::FxHashMap;
+use sqlx::Connection;
+use sqlx::sqlite::SqliteConnection;
+
+use crate::store::block::StringIds;
+
+/// Maximum number of strings: thousands of handlers with dozens of edges each.
+pub(super) const STRINGS_MAX: usize = 65_536;
+
+/// The strings of one store.
+#[derive(Debug, Default)]
+pub(crate) struct StringTable(RwLock<Maps>);
+
+#[derive(Debug, Default)]
+struct Maps {
+    ids: FxHashMap<Arc<str>, u32>,
+    texts: FxHashMap<u32, Arc<str>>,
+}
+
+impl StringTable {
+    /// Loads all strings.
+    pub(super) async fn load(connection: &mut SqliteConnection) -> Result<Self, sqlx::Error> {
+        let rows: Vec<(u32, String)> = sqlx::query_as("SELECT id, text FROM words")
+            .fetch_all(connection)
+            .await?;
+        let table = Self::default();
+        for (id, text) in rows {
+            table.insert(id, text.into());
+        }
+        Ok(table)
+    }
+
+    /// Stores the new strings of these spans. This uses a separate transaction, so they remain if the batch is rolled
+    /// back. They are added to the table after the commit. Returns the string ids of the spans and removes the spans
+    /// that have an unknown string from `spans`.
+    pub(super) async fn intern(
+        &self,
+        connection: &mut SqliteConnection,
+        spans: &mut Vec<Span>,
+    ) -> Result<Vec<StringIds>, sqlx::Error> {
+        let (numbers, missing) = self.lookup_ids(spans);
+        if missing.is_empty() {
+            return Ok(numbers);
+        }
+        let room = STRINGS_MAX.saturating_sub(self.len());
+        let is_full = missing.len() > room;
+        let mut transaction = connection.begin().await?;
+        let mut stored = Vec::new();
+        for text in missing.into_iter().take(room) {
+            let id: u32 = sqlx::query_scalar("INSERT INTO words (text) VALUES (?) RETURNING id")
+                .bind(text.as_str())
+                .fetch_one(&mut *transaction)
+                .await?;
+            stored.push((id, text));
+        }
+        transaction.commit().await?;
+        for (id, text) in stored {
+            self.insert(id, text.into());
+        }
+        if is_full {
+            tracing::warn!(
+                words.max = STRINGS_MAX,
+                "trace store string table is full, spans with new names are dropped"
+            );
+            let known = self.0.read();
+            spans.retain(|span| {
+                StringIds::strings(span)
+                    .into_iter()
+                    .flatten()
+                    .all(|text| known.ids.contains_key(text))
+            });
+        }
+        Ok(self.lookup_ids(spans).0)
+    }
+
+    fn lookup_ids(&self, spans: &[Span]) -> (Vec<StringIds>, BTreeSet<String>) {
+        let known = self.0.read();
+        let mut missing = BTreeSet::new();
+        let mut id_of = |text: &str| {
+            known.ids.get(text).copied().unwrap_or_else(|| {
+                missing.insert(text.to_owned());
+                0
+            })
+        };
+        let ids = spans.iter().map(|span| StringIds::new(span, &mut id_of));
+        (ids.collect(), missing)
+    }
+
+    /// Returns the id of a string.
+    pub(crate) fn id(&self, text: &str) -> Option<u32> {
+        let known = self.0.read();
+        known.ids.get(text).copied()
+    }
+
+    /// Returns the string with this id.
+    pub(crate) fn get(&self, id: u32) -> Option<Arc<str>> {
+        let known = self.0.read();
+        known.texts.get(&id).cloned()
+    }
+
+    /// Returns the string with an id from a row. A missing string is an error.
+    pub(super) fn text(&self, id: i64) -> Result<Arc<str>, sqlx::Error> {
+        let text = u32::try_from(id).ok().and_then(|id| self.get(id));
+        text.ok_or_else(|| sqlx::Error::Decode(format!("string {id} is missing").into()))
+    }
+
+    fn len(&self) -> usize {
+        self.0.read().ids.len()
+    }
+
+    fn insert(&self, id: u32, text: Arc<str>) {
+        let mut known = self.0.write();
+        known.ids.insert(Arc::clone(&text), id);
+        known.texts.insert(id, text);
+    }
+}

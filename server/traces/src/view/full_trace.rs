@@ -1,0 +1,68 @@
+//! Ingestion of external spans with backpressure, and traces with all their spans.
+
+use std::sync::atomic::Ordering;
+
+use cleave_core::telemetry::SPAN_QUEUE_SIZE;
+use protocol::api::traces::TraceSummary;
+use protocol::{Span, TraceId};
+
+use crate::store::read;
+use crate::{Error, Traces};
+
+/// Maximum number of spans of a trace that is returned at once.
+pub const FULL_TRACE_SPANS_MAX: usize = 50_000;
+
+/// A trace with all its spans.
+#[derive(Debug, Clone, PartialEq)]
+pub struct FullTrace {
+    /// The same summary as in the list.
+    pub summary: TraceSummary,
+    /// Spans in order of arrival.
+    pub spans: Vec<Span>,
+}
+
+impl Traces {
+    /// Accepts the spans if there is room for all of them. Otherwise returns them, so that the sender can retry.
+    pub fn try_ingest(&self, spans: Vec<Span>) -> Result<(), Vec<Span>> {
+        let stats = &self.0.stats;
+        let count = spans.len();
+        let waiting = stats.waiting.fetch_add(count, Ordering::Relaxed);
+        let refused = if waiting + count > SPAN_QUEUE_SIZE {
+            spans
+        } else {
+            match self.0.batches.try_send(spans) {
+                Ok(()) => return Ok(()),
+                Err(error) => error.into_inner(),
+            }
+        };
+        stats.waiting.fetch_sub(count, Ordering::Relaxed);
+        Err(refused)
+    }
+
+    /// Returns a trace with all its spans. Fails if it has more than [`FULL_TRACE_SPANS_MAX`].
+    pub async fn full_trace(&self, trace_id: TraceId) -> Result<Option<FullTrace>, Error> {
+        let inner = &self.0;
+        let fault = |error| inner.db.error(error);
+        let mut connection = inner.db.readers().acquire().await.map_err(fault)?;
+        let stored = read::trace(&mut connection, &inner.strings, trace_id).await;
+        let Some(stored) = stored.map_err(fault)? else {
+            return Ok(None);
+        };
+        drop(connection);
+        let Some(columns) = self.span_columns(trace_id).await? else {
+            return Ok(None);
+        };
+        let all: Vec<usize> = (0..columns.len()).collect();
+        if all.len() > FULL_TRACE_SPANS_MAX {
+            return Err(Error::TooLarge {
+                trace_id,
+                spans: stored.summary.spans,
+            });
+        }
+        let spans = self.spans_at(&columns, &all).await?;
+        Ok(Some(FullTrace {
+            summary: stored.summary,
+            spans,
+        }))
+    }
+}
