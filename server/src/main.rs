@@ -1,6 +1,7 @@
 //! The binary `cleave`: sets process limits, starts logging to standard error and runs the command line.
 
 mod cli;
+mod log_filter;
 
 use std::io::{IsTerminal, stderr};
 use std::process::ExitCode;
@@ -12,7 +13,7 @@ use tracing_subscriber::fmt::format::debug_fn;
 
 /// Environment variable with the log filter, in the syntax of `tracing-subscriber`: `CLEAVE_LOG=debug cleave up`.
 const LOG_VARIABLE: &str = "CLEAVE_LOG";
-const LOG_DEFAULT: &str = "warn,server=info,messaging=info";
+const LOG_DEFAULT: &str = "warn,cleave=info,messaging=info";
 /// Default filter of `cleave demo` and `cleave dev`. It hides progress messages, so that their own output is easy to
 /// read.
 const LOG_DEFAULT_QUIET: &str = "warn";
@@ -23,7 +24,7 @@ fn main() -> ExitCode {
         .is_some_and(|command| command == "demo" || command == "dev");
     let default = if is_quiet { LOG_DEFAULT_QUIET } else { LOG_DEFAULT };
     let wanted = std::env::var(LOG_VARIABLE).unwrap_or_default();
-    let given = (!wanted.is_empty()).then(|| EnvFilter::try_new(&wanted));
+    let given = (!wanted.is_empty()).then(|| EnvFilter::try_new(log_filter::translate(&wanted)));
     let (filter, problem) = match given {
         Some(Ok(filter)) => (filter, None),
         Some(Err(error)) => (EnvFilter::new(default), Some(error)),

@@ -16,18 +16,7 @@ const WITH_THE_TESTS_FEATURES: [&str; 5] = ["--workspace", "--bin", "cleave", "-
 
 /// Arguments that compile the product's own code without optimization, which takes a fifth of the time. Dependencies
 /// stay optimized, so they are compiled once for both.
-pub const UNOPTIMIZED: [&str; 10] = [
-    "--config",
-    "profile.release.package.cleave.opt-level=0",
-    "--config",
-    "profile.release.package.load.opt-level=0",
-    "--config",
-    "profile.release.package.protocol.opt-level=0",
-    "--config",
-    "profile.release.package.common.opt-level=0",
-    "--config",
-    "profile.release.package.messaging.opt-level=0",
-];
+pub const UNOPTIMIZED: [&str; 2] = ["--config", ".cargo/unoptimized.toml"];
 
 /// Profile of the binary in packages. Cargo gives its folder in the target directory the same name.
 const COMPACT: &str = "compact";

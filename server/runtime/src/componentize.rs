@@ -51,7 +51,7 @@ pub fn componentize(module: &[u8], wit: Option<(&Path, &str)>) -> Result<Vec<u8>
         None => {
             return Err(Rejection::new(
                 "the file is a core module without component metadata",
-                "build it with `wit-bindgen` (see handlers/README.md), or set `world` in `[dev]` and run `cleave dev \
+                "build it with `wit-bindgen` (see docs/handlers/overview.md), or set `world` in `[dev]` and run `cleave dev \
                  --once`",
             ));
         }

@@ -104,7 +104,7 @@ pub fn check_servable(artifact: &Artifact) -> Result<(), Rejection> {
 
 /// Detects the format of a file by its first bytes.
 fn detect_format(bytes: &[u8]) -> Result<Encoding, Rejection> {
-    let build = "build the component with `cargo xtask build`, or see handlers/README.md";
+    let build = "build the component with `cargo xtask build`, or see docs/handlers/overview.md";
     if bytes.is_empty() {
         return Err(Rejection::new("the file is empty", build));
     }

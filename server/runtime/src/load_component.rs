@@ -144,7 +144,7 @@ fn check_linkable(
         }
         Error::Policy { .. } => Rejection::new(
             error.to_string(),
-            "leave `policy` out, or build it with async functions (see handlers/README.md, \"Async functions\")",
+            "leave `policy` out, or build it with async functions (see docs/handlers/overview.md, \"Async functions\")",
         ),
         _ => Rejection::new(error.to_string(), "see the log of the node"),
     })

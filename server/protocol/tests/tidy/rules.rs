@@ -7,6 +7,7 @@ use crate::source::{File, Tree};
 const LINES_NOTED: usize = 400;
 const LINES_MAX: usize = 600;
 
+/// The header of a `lib.rs` may be longer, because it has the invariants of its crate.
 const HEADER_LINES_MAX: usize = 15;
 
 /// SQL statements, which only stores may contain.
@@ -22,7 +23,7 @@ const SQL: [&str; 9] = [
     "WITH RECURSIVE ",
 ];
 
-/// HTTP statuses that are not failures. Only `http/error.rs` chooses the others.
+/// HTTP statuses that are not failures. Only `error.rs` of `cleave-http` chooses the others.
 const STATUSES_OF_SUCCESS: [&str; 12] = [
     "OK",
     "CREATED",
@@ -49,9 +50,18 @@ pub fn check(file: &File, report: &mut Report) {
     }
     check_header(file, report);
     check_size(file, report);
-    if file.path.starts_with("server/src/") {
+    if is_server_code(&file.path) {
         check_confined_code(file, report);
     }
+}
+
+/// Returns true for the files of the binary and of the crates `cleave-*`.
+fn is_server_code(path: &str) -> bool {
+    let Some((folder, rest)) = path.strip_prefix("server/").and_then(|path| path.split_once('/')) else {
+        return false;
+    };
+    folder == "src"
+        || rest.starts_with("src/") && !["protocol", "common", "messaging", "chromium"].contains(&folder)
 }
 
 pub fn check_examples(tree: &Tree, report: &mut Report) {
@@ -151,16 +161,6 @@ fn check_text(file: &File, report: &mut Report) {
                 );
             }
         }
-        for path in ["/work/", "../shared"] {
-            if line.contains(path) {
-                report.add(
-                    file,
-                    index + 1,
-                    "foreign path",
-                    format!("`{path}` is not a path of this repository"),
-                );
-            }
-        }
         if file.is_rust() && (line.contains("#[allow(") || line.contains("#![allow(")) {
             report.add(
                 file,
@@ -185,7 +185,7 @@ fn check_header(file: &File, report: &mut Report) {
             "header",
             "the file must begin with `//!`: its purpose, its invariants, and what is not here",
         );
-    } else if lines > HEADER_LINES_MAX {
+    } else if lines > HEADER_LINES_MAX && !file.path.ends_with("/lib.rs") {
         report.add(
             file,
             1,
@@ -214,28 +214,29 @@ fn check_size(file: &File, report: &mut Report) {
 
 /// Checks code that is allowed in only one place.
 fn check_confined_code(file: &File, report: &mut Report) {
-    let is_store =
-        file.path.ends_with("/store.rs") || file.path.contains("/store/") || file.path.contains("src/db");
+    let is_store = file.path.ends_with("/store.rs")
+        || file.path.contains("/store/")
+        || file.path.starts_with("server/db/");
     for (line, code) in file.production() {
         if !is_store && SQL.iter().any(|statement| holds_sql(code, statement)) {
             report.add(
                 file,
                 line,
                 "sql",
-                "SQL is allowed only in `*/store.rs` and `db.rs`",
+                "SQL is allowed only in `*/store.rs` and `server/db`",
             );
         }
-        if file.path != "server/src/http/error.rs"
+        if file.path != "server/http/src/error.rs"
             && let Some(status) = failure_status(code)
         {
             report.add(
                 file,
                 line,
                 "status",
-                format!("`{status}`: only http/error.rs chooses a failure status"),
+                format!("`{status}`: only server/http/src/error.rs chooses a failure status"),
             );
         }
-        if file.path != "server/src/clock.rs" && code.contains("SystemTime::now") {
+        if file.path != "server/core/src/clock.rs" && code.contains("SystemTime::now") {
             report.add(file, line, "clock", "only clock.rs reads wall time");
         }
     }
@@ -289,7 +290,6 @@ fn each_rule_reports_its_violation() {
         ),
         [(1, "todo")]
     );
-    assert_eq!(violations("README.md", "see /work/x\n"), [(1, "foreign path")]);
     assert_eq!(
         violations("load/src/x.rs", "//! Head.\n#[allow(dead_code)]\n"),
         [(2, "allow")]
@@ -301,7 +301,7 @@ fn file_is_named_after_its_main_type() {
     for (path, header, is_valid) in [
         ("server/src/queue.rs", "`Queues`: head.", true),
         ("server/src/queue/edge.rs", "`QueueEdge`: head.", true),
-        ("server/src/traces/query.rs", "`ParsedQueries`: head.", true),
+        ("server/traces/src/query.rs", "`ParsedQueries`: head.", true),
         ("server/src/layout_cache.rs", "`Caches`: head.", true),
         ("server/src/util.rs", "`Queues`: head.", false),
         ("server/src/cue.rs", "`Queue`: head.", false),
@@ -318,11 +318,11 @@ fn file_is_named_after_its_main_type() {
 #[test]
 fn reports_code_confined_to_another_file() {
     let sql = "//! Head.\nlet q = \"SELECT id FROM spans\";\n";
-    assert_eq!(violations("server/src/traces/tree.rs", sql), [(2, "sql")]);
-    assert_eq!(violations("server/src/traces/store.rs", sql), []);
+    assert_eq!(violations("server/traces/src/tree.rs", sql), [(2, "sql")]);
+    assert_eq!(violations("server/traces/src/store.rs", sql), []);
     let status = "//! Head.\nlet a = StatusCode::OK;\nlet b = StatusCode::BAD_REQUEST;\n";
-    assert_eq!(violations("server/src/http/api.rs", status), [(3, "status")]);
-    assert_eq!(violations("server/src/http/error.rs", status), []);
+    assert_eq!(violations("server/http/src/api.rs", status), [(3, "status")]);
+    assert_eq!(violations("server/http/src/error.rs", status), []);
     let clock = "//! Head.\nlet now = SystemTime::now();\n";
-    assert_eq!(violations("server/src/router.rs", clock), [(2, "clock")]);
+    assert_eq!(violations("server/router/src/lib.rs", clock), [(2, "clock")]);
 }

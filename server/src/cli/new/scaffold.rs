@@ -237,7 +237,7 @@ fn usage_section(
         false => "",
     };
     format!(
-        "\n## Calls to other handlers\n\n`wit/world.wit` imports these functions. `wit/deps` documents them.{place}{shop}\n\n{}",
+        "\n## Calls to other handlers\n\n`wit/world.wit` imports these functions. `wit/deps` declares them.{place}{shop}\n\n{}",
         language.example_calls(name.as_str(), interfaces)
     )
 }

@@ -1,0 +1,69 @@
+//! Translates the target `server` of a log filter, which stands for all crates of the server.
+
+/// The crate of each module below `server::`. A module with the name of its crate is the root of it.
+const CRATES: [(&str, &[&str]); 9] = [
+    ("cleave_db", &["db"]),
+    ("cleave_transport", &["transport"]),
+    ("cleave_runtime", &["runtime"]),
+    ("cleave_router", &["router", "edges"]),
+    ("cleave_placement", &["placement", "cluster"]),
+    ("cleave_storage", &["queue", "state", "transactions"]),
+    ("cleave_traces", &["traces", "logs", "otlp"]),
+    ("cleave_http", &["http", "https", "load_tests", "map"]),
+    ("cleave_node", &["node", "config"]),
+];
+
+/// Returns the filter with the real targets: `server=info` becomes `cleave=info`, which is a prefix of all crates.
+pub fn translate(filter: &str) -> String {
+    let directives = filter.split(',').map(|directive| {
+        let (target, rest) = directive.split_at(directive.find(['=', '[']).unwrap_or(directive.len()));
+        match target.strip_prefix("server::") {
+            Some(path) => real_target(path) + rest,
+            None if target == "server" => format!("cleave{rest}"),
+            None => directive.to_owned(),
+        }
+    });
+    directives.collect::<Vec<_>>().join(",")
+}
+
+fn real_target(path: &str) -> String {
+    let (module, below) = path.split_at(path.find("::").unwrap_or(path.len()));
+    match CRATES.iter().find(|(_, modules)| modules.contains(&module)) {
+        Some((name, _)) if name.strip_prefix("cleave_") == Some(module) => format!("{name}{below}"),
+        Some((name, _)) => format!("{name}::{path}"),
+        None => match module {
+            "cli" => format!("cleave::{path}"),
+            "blobs" => "cleave_runtime::host::blobstore".to_owned(),
+            _ => format!("cleave_core::{path}"),
+        },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn server_stands_for_its_crates() {
+        for (given, real) in [
+            (
+                "warn,server=info,messaging=info",
+                "warn,cleave=info,messaging=info",
+            ),
+            ("server", "cleave"),
+            ("server::transport::peer=debug", "cleave_transport::peer=debug"),
+            ("server::node[span]=trace", "cleave_node[span]=trace"),
+            (
+                "server::queue::consumer=debug",
+                "cleave_storage::queue::consumer=debug",
+            ),
+            ("server::clock=off", "cleave_core::clock=off"),
+            (
+                "debug,cleave_http=info,servers=off",
+                "debug,cleave_http=info,servers=off",
+            ),
+        ] {
+            assert_eq!(translate(given), real);
+        }
+    }
+}
