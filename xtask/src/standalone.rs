@@ -1,6 +1,6 @@
 //! Builds a handler in its own repository, with the SDK as a git dependency.
 //!
-//! The files below are those of `handlers/README.md`, built with cargo alone. The git URL is a copy of this checkout
+//! The manifest is that of `docs/handlers/rust.md`, built with cargo alone. The git URL is a copy of this checkout
 //! with its uncommitted changes, so the test covers the code that will be published.
 
 use std::path::{Path, PathBuf};

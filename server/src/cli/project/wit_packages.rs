@@ -1,6 +1,6 @@
 //! `WitPackages`: the interfaces that a project can import, and the WIT files that it needs for them.
 //!
-//! A project gets complete interfaces, with their documentation. Of the standards, it gets only those that it uses,
+//! A project gets complete interfaces. Of the standards, it gets only those that it uses,
 //! because they also refer to files and sockets. Other packages are complete, so that the project can export their
 //! interfaces too.
 
