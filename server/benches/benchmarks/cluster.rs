@@ -62,7 +62,7 @@ pub fn rows(executor: &tokio::runtime::Runtime) -> Vec<Row> {
             sent = cluster.home.transferred_bytes().0 - before;
         }
         let message = ControlMessage::new(&Control::Routes(Box::new(cluster.routes(1)))).expect("it fits");
-        let kilobytes = |is_remote| message.frame_for(Version::V3 as u32, is_remote).len() as f64 / 1e3;
+        let kilobytes = |is_remote| message.frame_for(Version::V6 as u32, is_remote).len() as f64 / 1e3;
         cluster.tasks.cancel();
         let row = |name, value, detail: String| Row {
             name,

@@ -11,7 +11,7 @@ use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use cleave_runtime::grants::selects_callees;
+use cleave_runtime::host::names::selects_callees;
 use cleave_transport::{PeerTransport, Permissions};
 use parking_lot::Mutex;
 use protocol::control::{NodeRoute, Routes};
@@ -22,13 +22,6 @@ pub(super) const ACCESS_GRACE: Duration = Duration::from_secs(60);
 /// Maximum number of replaced routes. Changes come in bursts, and every change computes the permissions of all routes
 /// again.
 const OLDER_ROUTES_MAX: usize = 16;
-
-/// The interfaces that the handler `state` serves.
-const STATE_INTERFACES: [&str; 3] = [
-    builtin::state::INTERFACE,
-    builtin::blobs::INTERFACE,
-    builtin::settings::INTERFACE,
-];
 
 /// Permissions from all routes that still count.
 #[derive(Debug, Default)]
@@ -165,7 +158,7 @@ fn update_callers(quic: &PeerTransport, state: &mut AccessState) {
 /// service. A caller that selects its callees by name can call every provider of an interface that it imports.
 /// HTTP requests always name their callee.
 fn add_permissions(routes: &Routes, permissions: &mut Permissions) {
-    let (state, queue) = (HandlerName::state(), HandlerName::queue());
+    let queue = HandlerName::queue();
     let providers: HashMap<String, &[HandlerName]> = routes
         .interfaces
         .iter()
@@ -187,10 +180,8 @@ fn add_permissions(routes: &Routes, permissions: &mut Permissions) {
         for function in &permission.functions {
             let interface = function.interface.as_str();
             let range = function.interface.semver_range();
-            if STATE_INTERFACES.contains(&interface) {
-                permissions.allow(caller, &state, function);
-            } else if interface == builtin::queue::INTERFACE {
-                permissions.allow(caller, &queue, function);
+            if let Some(built_in) = builtin::provider(interface) {
+                permissions.allow(caller, built_in, function);
             } else if interface == http_call::INTERFACE {
                 let web_handlers = routes.handlers.iter().filter(|handler| handler.http);
                 web_handlers.for_each(|callee| permissions.allow(caller, &callee.name, function));

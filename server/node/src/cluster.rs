@@ -25,19 +25,20 @@ use cleave_placement::{ChildEvent, Children, Inventory, PlacementController, Rec
 use cleave_router::Router;
 use cleave_runtime::Runtime;
 use cleave_transport as transport;
-use cleave_transport::{CertificateAuthority, CodecLoopback, ExportEntry, PeerTransport};
+use cleave_transport::{CertificateAuthority, CodecLoopback, PeerTransport};
 use parking_lot::Mutex;
+use protocol::NodeName;
 use protocol::api::placement::Placement;
 use protocol::control::{Control, NodeRoute, Routes, incarnation};
-use protocol::{FunctionPath, HandlerName, InterfaceName, NodeName, TypeHash, builtin};
 use tokio::sync::mpsc;
 
 use super::access_control::AccessControl;
 use super::cert_rotation;
 use super::event_log::EventLog;
-use super::local_dispatch::{BuiltIns, LocalDispatch};
+use super::local_dispatch::LocalDispatch;
 use super::local_node::LocalNode;
 use super::nodes::{NodeRegistry, NodeRegistryConfig};
+use super::services::{Services, built_in_exports};
 use crate::config::Config;
 use home::ClusterHome;
 use join::MachineJoins;
@@ -80,10 +81,10 @@ pub(super) struct Cluster {
 
 impl ClusterConfig<'_> {
     /// Starts the runtime, the endpoint, the node registry and the reconciler.
-    pub(super) fn start(self, built_ins: BuiltIns, placement: Placement) -> anyhow::Result<Cluster> {
+    pub(super) fn start(self, services: Services, placement: Placement) -> anyhow::Result<Cluster> {
         let clock = self.recorder.clock().clone();
         let sockets = clean_socket_directory(self.data)?;
-        let (local_node, control_messages) = self.start_local_node(built_ins, &sockets)?;
+        let (local_node, control_messages) = self.start_local_node(services, &sockets)?;
         let address = local_node.quic.local_addr();
         let store = self
             .store
@@ -160,7 +161,7 @@ impl ClusterConfig<'_> {
     /// Starts home's own runtime and endpoint. Also returns the receiver of messages from other nodes.
     fn start_local_node(
         &self,
-        built_ins: BuiltIns,
+        services: Services,
         sockets: &Path,
     ) -> anyhow::Result<(Arc<LocalNode>, ControlMessages)> {
         let dispatcher: Dispatcher = Arc::clone(&self.router) as Dispatcher;
@@ -171,7 +172,7 @@ impl ClusterConfig<'_> {
             None => runtime,
         });
         runtime.start_maintenance(self.tasks);
-        let local = LocalDispatch::dispatcher(Arc::clone(&runtime), Some(built_ins));
+        let local = LocalDispatch::dispatcher(Arc::clone(&runtime), Some(services));
         let (control, control_messages) = mpsc::channel(CONTROL_QUEUE_MAX);
         let endpoint = transport::Config {
             socket_directory: Some(sockets.to_owned()),
@@ -285,29 +286,4 @@ pub(super) fn clean_socket_directory(data: &Path) -> std::io::Result<PathBuf> {
     let sockets = std::path::absolute(data.join("sockets"))?;
     let _ = std::fs::remove_dir_all(&sockets);
     Ok(sockets)
-}
-
-/// Returns the built-in functions that home serves to its children. Their types are fixed, so the type hash is zero.
-pub(super) fn built_in_exports() -> Vec<ExportEntry> {
-    let state = builtin::state::Function::ALL.map(|function| (builtin::state::INTERFACE, function.as_str()));
-    let blobs = builtin::blobs::Function::ALL.map(|function| (builtin::blobs::INTERFACE, function.as_str()));
-    let settings = (builtin::settings::INTERFACE, builtin::settings::LOAD);
-    let queue = builtin::queue::Function::ALL.map(|function| (builtin::queue::INTERFACE, function.as_str()));
-    let export = |handler: HandlerName, (interface, function): (&str, &str)| {
-        let interface = InterfaceName::parse(interface).expect("the constant is an interface name");
-        ExportEntry {
-            handler,
-            function: FunctionPath::new(interface, function),
-            type_hash: TypeHash([0; 16]),
-        }
-    };
-    let state = state
-        .into_iter()
-        .chain(blobs)
-        .chain([settings])
-        .map(|function| export(HandlerName::state(), function));
-    let queue = queue
-        .into_iter()
-        .map(|function| export(HandlerName::queue(), function));
-    state.chain(queue).collect()
 }

@@ -28,7 +28,7 @@ use cleave_core::telemetry::Sampling;
 use cleave_core::text;
 use cleave_db::Synchronous;
 use cleave_http::IpNetwork;
-use cleave_storage::blobs;
+use cleave_runtime::host::blobstore::service as blobs;
 use cleave_storage::queue::QueueSettings;
 use cleave_traces::Retention;
 use cleave_traces::logs;

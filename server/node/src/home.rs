@@ -30,10 +30,8 @@ use cleave_placement::{ChildEvent, PlacementController};
 use cleave_router::Router;
 use cleave_router::edges::Edges;
 use cleave_runtime::folder::Folder;
-use cleave_storage::blobs::BlobDispatch;
-use cleave_storage::queue::{ConsumerConfig, Consumers, QueueDispatch, QueueEdge, ScheduleRunner};
-use cleave_storage::settings::SettingsDispatch;
-use cleave_storage::state::StateDispatch;
+use cleave_runtime::host::settings::service::SettingsDispatch;
+use cleave_storage::queue::{ConsumerConfig, Consumers, QueueEdge, ScheduleRunner};
 use cleave_transport::CertificateAuthority;
 use protocol::NodeName;
 use protocol::api::placement::Placement;
@@ -43,11 +41,11 @@ use tokio::sync::mpsc;
 use super::data_lock::DataLock;
 use super::handlers::Handlers;
 use super::listen::{Addresses, Sockets, bind_for_proxies, open_certificate};
-use super::local_dispatch::BuiltIns;
 use super::local_node::LocalNode;
 use super::nodes::NodeRegistry;
 use super::otlp::{OtlpEndpoints, OtlpListeners};
 use super::queued_edges::error_formatter;
+use super::services::Services;
 use super::stores::Stores;
 use super::{browser, code_cleanup, placement_events};
 use crate::cluster::home::ClusterHome;
@@ -242,7 +240,7 @@ impl Home {
         let edges = Arc::new(Edges::new(clock.clone()));
         let queue_edge = QueueEdge::new(stores.queues.clone(), Arc::clone(&stores.recorder));
         let queue_edge = Arc::new(queue_edge);
-        let built_ins = built_ins(data, &config, &stores, settings, &queue_edge);
+        let services = Services::new(data, &config, &stores, settings, Arc::clone(&queue_edge));
         let router = Router::new(Arc::clone(&stores.recorder), Arc::clone(&edges));
         let cluster_config = ClusterConfig {
             data,
@@ -253,7 +251,7 @@ impl Home {
             router: Arc::new(router.with_recorded_args(config.traces.arguments)),
             tasks: &background_tasks,
         };
-        let cluster = match cluster_config.start(built_ins, placement) {
+        let cluster = match cluster_config.start(services, placement) {
             Ok(cluster) => cluster,
             Err(error) => {
                 stores.close().await;
@@ -526,29 +524,6 @@ impl Home {
         for name in self.handlers.loading() {
             print_line(&format!("compiling {name}; `cleave ls` shows the progress"));
         }
-    }
-}
-
-/// Returns the services that home provides to handlers.
-fn built_ins(
-    data: &Path,
-    config: &Config,
-    stores: &Stores,
-    settings: SettingsDispatch,
-    edge: &Arc<QueueEdge>,
-) -> BuiltIns {
-    let recorder = &stores.recorder;
-    let queues = stores.queues.clone();
-    BuiltIns {
-        state: StateDispatch::new(
-            stores.state.clone(),
-            queues.transactions().clone(),
-            Arc::clone(recorder),
-        ),
-        blobs: BlobDispatch::new(data.join("blobs"), config.blobs.max_bytes, Arc::clone(recorder)),
-        settings,
-        queue: QueueDispatch::new(queues, Arc::clone(recorder), config.grants.clone()),
-        edge: Arc::clone(edge),
     }
 }
 

@@ -35,6 +35,7 @@ mod otlp;
 mod placement_events;
 mod queue_consumers;
 mod queued_edges;
+mod services;
 mod stores;
 
 pub use agent::args::JoinArgs;

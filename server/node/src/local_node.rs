@@ -11,13 +11,12 @@ use std::time::Duration;
 use cleave_core::dispatch::Dispatcher;
 use cleave_core::shutdown::Tasks;
 use cleave_router::{RouteTable, Router, Target};
-use cleave_runtime::grants::has_settings;
 use cleave_runtime::{HandlerPolicy, Runtime};
 use cleave_transport::{ExportEntry, PeerTransport};
 use parking_lot::Mutex;
 use protocol::control::Routes;
 use protocol::transport::TransportConfig;
-use protocol::{Grants, HandlerName, NodeName, TransportChoice, TypeHash, http_call};
+use protocol::{HandlerName, NodeName, TransportChoice, TypeHash, http_call};
 
 use super::access_control::{ACCESS_GRACE, AccessControl};
 
@@ -73,19 +72,11 @@ impl LocalNode {
             .into_iter()
             .map(|(name, artifact, policy)| (name, (artifact.hash.clone(), policy)))
             .collect();
-        let permissions = routes.permissions.iter();
-        let with_settings: HashSet<&HandlerName> = permissions
-            .filter(|permission| has_settings(&permission.functions))
-            .map(|permission| &permission.caller)
-            .collect();
         let mut failed = Vec::new();
         for handler in routes.handlers.iter().filter(|handler| handler.node == self.node) {
             let policy = HandlerPolicy {
                 limits: handler.limits,
-                grants: Grants {
-                    settings: with_settings.contains(&handler.name),
-                    ..handler.grants.clone()
-                },
+                grants: handler.grants.clone(),
             };
             let wanted = (handler.artifact.clone(), policy);
             if deployed.get(&handler.name) == Some(&wanted) {

@@ -97,37 +97,52 @@ impl std::fmt::Debug for Credentials {
 }
 
 /// Routes of all calls. A call goes to the first provider of the interface that is not the caller itself.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Routes {
+///
+/// `H` is another type only for nodes of wire version 5.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Routes<H = HandlerRoute> {
     /// Number of the snapshot.
     pub generation: u64,
     /// Active mode, for spans: `together`, `apart` or `groups`.
     pub placement: String,
     pub nodes: Vec<NodeRoute>,
     /// Handlers, with one entry per replica.
-    pub handlers: Vec<HandlerRoute>,
+    pub handlers: Vec<H>,
     /// Providers by interface.
     pub interfaces: Vec<InterfaceRoute>,
     /// Edges whose provider is not the first one of the interface.
-    #[serde(default)]
     pub edge_providers: Vec<EdgeProvider>,
     /// Edges that go through a queue.
     pub queued_edges: Vec<QueuedEdge>,
     /// Edges with a timeout of their own.
-    #[serde(default)]
     pub edge_timeouts: Vec<EdgeTimeout>,
     /// Functions whose calls are assigned to a replica by a parameter.
-    #[serde(default)]
     pub affinities: Vec<Affinity>,
     /// Transport settings of edges without their own.
-    #[serde(default)]
     pub transport: TransportConfig,
     /// Edges with transport settings of their own.
-    #[serde(default)]
     pub edge_transports: Vec<EdgeTransport>,
     /// Functions that handlers may call on other nodes. A handler without an entry may call none.
-    #[serde(default)]
     pub permissions: Vec<Permission>,
+}
+
+impl Default for Routes {
+    fn default() -> Self {
+        Self {
+            generation: 0,
+            placement: String::new(),
+            nodes: Vec::new(),
+            handlers: Vec::new(),
+            interfaces: Vec::new(),
+            edge_providers: Vec::new(),
+            queued_edges: Vec::new(),
+            edge_timeouts: Vec::new(),
+            affinities: Vec::new(),
+            transport: TransportConfig::default(),
+            edge_transports: Vec::new(),
+            permissions: Vec::new(),
+        }
+    }
 }
 
 /// Functions that a handler may call on any node: its imports, as far as they are granted.
@@ -174,13 +189,33 @@ pub struct HandlerRoute {
     pub artifact: String,
     /// True if the handler answers HTTP requests.
     pub http: bool,
+    #[serde(with = "with_names")]
     pub limits: Limits,
-    #[serde(default)]
+    #[serde(with = "with_names")]
     pub grants: Grants,
+}
+
+/// Encodes a value as JSON within postcard, which has no field names itself. So nodes of different releases can exchange
+/// it: a field that is missing gets its default, and an unknown one is skipped.
+mod with_names {
+    use serde::de::{DeserializeOwned, Error as _};
+    use serde::ser::Error as _;
+    use serde::{Deserialize as _, Deserializer, Serialize, Serializer};
+
+    pub(super) fn serialize<S: Serializer>(value: &impl Serialize, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(&serde_json::to_string(value).map_err(S::Error::custom)?)
+    }
+
+    pub(super) fn deserialize<'de, T: DeserializeOwned, D: Deserializer<'de>>(
+        from: D,
+    ) -> Result<T, D::Error> {
+        serde_json::from_str(&String::deserialize(from)?).map_err(D::Error::custom)
+    }
 }
 
 /// Limits of a handler.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct Limits {
     /// Maximum linear memory of one instance, summed over its memories.
     pub memory_bytes_max: u64,
@@ -195,7 +230,6 @@ pub struct Limits {
     /// Timeout of a call. It can shorten the caller's deadline, but not extend it.
     pub timeout_ms: Option<u64>,
     /// Lifetime of the instances. The default is `shared` for components with async functions, else `pooled`.
-    #[serde(default)]
     pub policy: Option<InstancePolicy>,
     /// Maximum number of concurrent calls per shared instance.
     pub instance_calls_max: u32,

@@ -27,6 +27,7 @@ mod reply;
 mod table;
 #[cfg(test)]
 mod tests;
+pub mod v5;
 
 pub use body::Body;
 pub use body_frame::{BodyFrame, decode_body_frame, encode_body_frame};
@@ -52,31 +53,21 @@ pub use table::{
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(u32)]
 pub enum Version {
-    /// Calls and replies, exports and callers, control messages in postcard, sync, drain, retire.
-    V1 = 1,
-    /// `hello` contains the addresses of the other transports, which carry calls over multiplexed connections.
-    V2 = 2,
-    /// Long control messages can be deflated.
-    V3 = 3,
-    /// Calls and replies can have a streamed body. On multiplexed connections, the receiver of a call can stop it, and
-    /// the windows have other sizes.
-    V4 = 4,
-    /// Calls can share a QUIC stream.
+    /// The limits and grants of a handler have fixed positions in the routes.
     V5 = 5,
+    /// They have names, so new ones need no new version.
+    V6 = 6,
 }
 
 impl Version {
     /// Versions that this build can use, highest first. Two nodes use the highest one that both know.
-    pub const SUPPORTED: [Self; 4] = [Self::V5, Self::V4, Self::V3, Self::V2];
+    pub const SUPPORTED: [Self; 2] = [Self::V6, Self::V5];
 
     /// Returns the ALPN protocol of TLS, by which two nodes agree on the version of their connection.
     pub fn alpn(self) -> &'static [u8] {
         match self {
-            Self::V1 => b"cleave/1",
-            Self::V2 => b"cleave/2",
-            Self::V3 => b"cleave/3",
-            Self::V4 => b"cleave/4",
             Self::V5 => b"cleave/5",
+            Self::V6 => b"cleave/6",
         }
     }
 
@@ -89,7 +80,7 @@ impl Version {
 }
 
 /// Highest version of this build.
-pub const VERSION: Version = Version::V5;
+pub const VERSION: Version = Version::V6;
 
 /// ALPN protocol of additional connections that carry only calls. Their version is that of the peer connection, which
 /// their first bytes repeat.

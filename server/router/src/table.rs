@@ -13,18 +13,14 @@ use cleave_core::faults::ActiveFault;
 use parking_lot::Mutex;
 use protocol::control::Routes;
 use protocol::transport::TransportConfig;
-use protocol::{CallError, ErrorCode, HandlerName, InterfaceName, NodeName, Transport, edge_name, http_call};
+use protocol::{
+    CallError, ErrorCode, HandlerName, InterfaceName, NodeName, Transport, builtin, edge_name, http_call,
+};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::replica::{Replicas, Target, lookup_keys};
 use super::unbound_routes::UnboundRoutes;
 use crate::edges::EdgeCounters;
-
-/// The built-in interfaces, by semver track.
-const STATE: &str = "cleave:state/store@0.1";
-const BLOBS: &str = "cleave:state/blobs@0.1";
-const SETTINGS: &str = "cleave:state/settings@0.1";
-const QUEUE: &str = "cleave:queue/queue@0.1";
 
 /// The result of resolving a call.
 pub(super) struct Resolved<'t> {
@@ -134,12 +130,8 @@ impl RouteTable {
             }
         }
         let home = node(&NodeName::home());
-        let state = [STATE, BLOBS, SETTINGS].map(|interface| (interface, HandlerName::state()));
-        for (built_in, name) in state.into_iter().chain([(QUEUE, HandlerName::queue())]) {
-            table
-                .interfaces
-                .insert(built_in.to_owned(), Arc::from([name.clone()]));
-            if let Some(home) = &home {
+        if let Some(home) = &home {
+            for name in [HandlerName::state(), HandlerName::queue()] {
                 let mut served = ServedHandler::default();
                 served.replicas_mut().push(&NodeName::home(), home.clone());
                 table.handlers.insert(name, served);
@@ -269,6 +261,9 @@ impl RouteTable {
     }
 
     fn providers(&self, interface: &InterfaceName) -> &[HandlerName] {
+        if let Some(built_in) = builtin::provider(interface.as_str()) {
+            return std::slice::from_ref(built_in);
+        }
         let exact = self.interfaces.get(interface.as_str());
         let providers = exact.or_else(|| self.interfaces.get(&interface.semver_range()));
         providers.map_or(&[], AsRef::as_ref)

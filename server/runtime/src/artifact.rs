@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use cleave_core::wit_type::FunctionType;
 use protocol::api::handlers::ImportKind;
+use protocol::builtin;
 use protocol::builtin::program::is_run;
 use protocol::{FunctionPath, InterfaceName, TypeHash};
 use wasmtime::Engine;
@@ -92,6 +93,19 @@ pub struct ImportedFunction {
 }
 
 impl Artifact {
+    /// Returns the functions that the component imports from interfaces whose names begin with `prefix`.
+    pub(super) fn imported<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a FunctionPath> {
+        let imports = self.imports.iter();
+        imports
+            .filter(move |import| import.name.as_str().starts_with(prefix))
+            .flat_map(|import| import.functions.iter().map(|function| &*function.path))
+    }
+
+    /// Returns true if [`Self::imported`] has a function.
+    pub(super) fn uses(&self, prefix: &str) -> bool {
+        self.imported(prefix).next().is_some()
+    }
+
     /// Reads the exports and imports of a compiled component. Skips interfaces without a package (internals of some
     /// toolchains), because no handler can call them.
     pub fn from_component(engine: &Engine, kind: EngineKind, component: Component, hash: String) -> Self {
@@ -232,7 +246,7 @@ fn imports(engine: &Engine, component: &Component) -> Vec<ImportedInterface> {
         }
         let kind = if host::is_capability(name) {
             ImportKind::Capability
-        } else if name.starts_with("cleave:state/") || name.starts_with("cleave:queue/queue@") {
+        } else if builtin::provider(name).is_some() {
             if functions.is_empty() {
                 ImportKind::Types
             } else {

@@ -18,7 +18,7 @@ use protocol::control::{EdgeProvider, InterfaceRoute};
 use protocol::{HandlerName, InterfaceName};
 
 use super::artifact::{Artifact, ImportedFunction, ImportedInterface, PLAIN_FUNCTIONS};
-use super::host::NAMES;
+use super::host::names::NAMES;
 use super::message_consumer::is_consumer;
 
 /// The artifacts of all handlers that could be read.

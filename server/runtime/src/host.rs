@@ -1,72 +1,113 @@
-//! The host capabilities of every handler, with one file for each WIT interface.
+//! The host capabilities: what a handler can import besides the interfaces of other handlers.
 //!
-//! wasmtime provides `wasi:*` 0.2 with clocks, random numbers, and stdout and stderr as log lines. There is no access
-//! to files or sockets. Outgoing HTTP reaches other handlers, and the hosts that `cleave.toml` grants. Cleave
-//! implements `wasi:logging`, `wasi:config`, `wasi:keyvalue`, `wasi:blobstore`, `wasi:messaging` and `cleave:handler`. All
-//! other imports are interfaces of other handlers and go through the router (`imports.rs`).
+//! Each module has one [`Capability`] with its interfaces, the checks of its grant, its linking and its service on home.
+//! [`CAPABILITIES`] is the only list of them. All other imports go through the router (`imports.rs`).
 
-mod blobstore;
+pub mod blobstore;
 mod client_span;
 mod interface;
 mod keyvalue;
 mod logging;
 mod messaging;
-mod names;
+pub mod names;
 mod outgoing_http;
-mod settings;
+mod queue;
+pub mod settings;
 mod stdio;
+mod wasi;
 
+use cleave_core::rejection::Rejection;
+use protocol::{FunctionPath, Grants, HandlerName, InterfaceName};
 use wasmtime::component::Linker;
 use wasmtime::{Engine, StoreContextMut};
 
 pub(super) use self::messaging::{Message, add_message};
-pub(super) use names::{NAMES, SELECT_CALLEE};
 pub(super) use outgoing_http::{DeniedHosts, OutgoingHttp, TlsClient};
 pub(super) use stdio::Stdio;
 
+use super::artifact::Artifact;
+use super::engine::EngineKind;
+use super::shared::active_calls;
 use super::store_state::StoreState;
 
-/// The packages whose interfaces the host implements in the same process.
-const CAPABILITIES: [&str; 10] = [
-    "cleave:handler/",
-    "wasi:cli/",
-    "wasi:clocks/",
-    "wasi:config/",
-    "wasi:filesystem/",
-    "wasi:http/",
-    "wasi:io/",
-    "wasi:logging/",
-    "wasi:random/",
-    "wasi:sockets/",
+pub(super) const CAPABILITIES: &[&dyn Capability] = &[
+    &wasi::Wasi,
+    &outgoing_http::Http,
+    &keyvalue::KeyValue,
+    &blobstore::Blobstore,
+    &settings::Config,
+    &queue::Queue,
+    &messaging::Messaging,
+    &logging::Logging,
+    &names::Names,
 ];
 
-/// Returns true if the host implements an interface.
+/// Something that the host offers to handlers. Most implement only a part of the functions.
+pub(super) trait Capability: Sync {
+    /// Returns true if [`Self::link`] defines this interface.
+    fn serves(&self, _interface: &str) -> bool {
+        false
+    }
+
+    /// Defines its interfaces for an engine.
+    fn link(&self, _linker: &mut Linker<StoreState>, _engine: EngineKind) -> wasmtime::Result<()> {
+        Ok(())
+    }
+
+    /// Rejects a component that cannot work without a grant that its handler lacks.
+    fn check(&self, _artifact: &Artifact, _handler: &HandlerName, _grants: &Grants) -> Result<(), Rejection> {
+        Ok(())
+    }
+
+    /// Returns warnings about imported functions that always fail. Toolchains link many that a component never calls.
+    fn warnings(&self, _artifact: &Artifact, _handler: &HandlerName, _grants: &Grants) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// Returns the functions that it may call on other nodes in the name of a handler.
+    fn calls(&self, _artifact: &Artifact, _grants: &Grants) -> Vec<FunctionPath> {
+        Vec::new()
+    }
+
+    /// Returns the functions that home serves for it. The node starts their implementation.
+    fn service(&self) -> Vec<FunctionPath> {
+        Vec::new()
+    }
+}
+
+/// Returns true if the host implements an interface in the process of the handler.
 pub(super) fn is_capability(interface: &str) -> bool {
-    CAPABILITIES.iter().any(|package| interface.starts_with(package))
-        || blobstore::serves(interface)
-        || keyvalue::serves(interface)
-        || messaging::serves(interface)
+    CAPABILITIES.iter().any(|capability| capability.serves(interface))
+}
+
+/// Returns all functions that home serves for capabilities.
+pub fn service_functions() -> impl Iterator<Item = FunctionPath> {
+    CAPABILITIES.iter().flat_map(|capability| capability.service())
+}
+
+/// Creates a linker with all capabilities.
+pub(super) fn linker(engine: &Engine, kind: EngineKind) -> wasmtime::Result<Linker<StoreState>> {
+    let mut linker = Linker::new(engine);
+    for capability in CAPABILITIES {
+        capability.link(&mut linker, kind)?;
+    }
+    Ok(linker)
 }
 
 /// A function that runs before a host call. If a store has several active calls, it selects the one that calls the
 /// host.
-pub(super) type HostCallHook = fn(&mut StoreContextMut<'_, StoreState>) -> wasmtime::Result<()>;
+type HostCallHook = fn(&mut StoreContextMut<'_, StoreState>) -> wasmtime::Result<()>;
 
-/// Creates a linker with all capabilities.
-pub(super) fn linker(engine: &Engine) -> wasmtime::Result<Linker<StoreState>> {
-    base_linker(engine, |_| Ok(()))
+fn host_call_hook(engine: EngineKind) -> HostCallHook {
+    match engine {
+        EngineKind::Sync => |_| Ok(()),
+        EngineKind::Concurrent => |store| active_calls::enter_current_call(store).map(|_| ()),
+    }
 }
 
-/// Creates a linker with the capabilities that both engines provide.
-pub(super) fn base_linker(engine: &Engine, enter: HostCallHook) -> wasmtime::Result<Linker<StoreState>> {
-    let mut linker = Linker::new(engine);
-    wasmtime_wasi::p2::add_to_linker_async(&mut linker)?;
-    outgoing_http::add_to_linker(&mut linker, enter)?;
-    blobstore::add_to_linker(&mut linker, enter)?;
-    keyvalue::add_to_linker(&mut linker, enter)?;
-    messaging::add_to_linker(&mut linker, enter)?;
-    logging::add_to_linker(&mut linker, enter)?;
-    names::add_to_linker(&mut linker, enter)?;
-    settings::add_to_linker(&mut linker)?;
-    Ok(linker)
+/// Returns the paths of some functions of a built-in interface.
+fn functions<'a>(interface: &str, names: impl IntoIterator<Item = &'a str>) -> Vec<FunctionPath> {
+    let interface = InterfaceName::parse(interface).expect("the constant is an interface name");
+    let path = |name| FunctionPath::new(interface.clone(), name);
+    names.into_iter().map(path).collect()
 }

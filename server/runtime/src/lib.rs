@@ -30,7 +30,7 @@ pub mod grants;
 mod guest_body;
 mod guest_exception;
 mod guest_response;
-mod host;
+pub mod host;
 mod imports;
 mod incoming_http;
 pub mod inspect;
@@ -147,7 +147,7 @@ impl Runtime {
     pub fn new(cache: &std::path::Path, router: Dispatcher, recorder: Arc<Recorder>) -> Result<Self, Error> {
         let executor = Arc::new(Executor::new(EngineKind::Sync).map_err(Error::Engine)?);
         let cache = CodeCache::open(cache, executor.engine())?;
-        let base = host::linker(executor.engine()).map_err(Error::Engine)?;
+        let base = host::linker(executor.engine(), EngineKind::Sync).map_err(Error::Engine)?;
         let clock = recorder.clock().clone();
         let single_use = Arc::new(SingleUse::new(cache.directory()));
         Ok(Self {
@@ -270,7 +270,7 @@ impl Runtime {
             return Ok(concurrent);
         }
         let executor = Arc::new(Executor::new(EngineKind::Concurrent).map_err(Error::Engine)?);
-        let base = shared::linker(executor.engine()).map_err(Error::Engine)?;
+        let base = host::linker(executor.engine(), EngineKind::Concurrent).map_err(Error::Engine)?;
         Ok(self
             .concurrent
             .get_or_init(|| ConcurrentEngine { executor, base }))

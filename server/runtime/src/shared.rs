@@ -12,7 +12,6 @@
 //! at a time per instance.
 
 pub(super) mod active_calls;
-mod host;
 mod http;
 mod imports;
 mod instance_task;
@@ -49,7 +48,6 @@ use super::settings::SettingsSource;
 use super::store_state::StoreState;
 
 pub(super) use self::http::{HttpAnswer, HttpExport, HttpJob};
-pub(super) use host::linker;
 pub(super) use imports::define;
 pub(super) use invoke::{call, run_job};
 use job::Job;

@@ -1,6 +1,6 @@
-//! What home stores for handlers: messages, keys and values, objects, and settings.
+//! What home stores for handlers: messages, and keys with their values.
 //!
-//! Handlers reach all of them by ordinary calls. The package `messaging` has the contract of queue engines, and the
+//! Handlers reach both by ordinary calls. The package `messaging` has the contract of queue engines, and the
 //! engines that several machines share.
 //!
 //! Invariants:
@@ -12,11 +12,7 @@
 //!   attempt never waits for another one that waits for it.
 //! - [`state`]: each handler has its own key space. A version is never used twice. A read sees every acknowledged write,
 //!   and no write before its commit.
-//! - [`blobs`]: an object appears completely or not at all. The objects of a handler have a limit in size.
-//! - [`settings`]: a handler gets only its own. Types with secrets have no `Debug` output.
 
-pub mod blobs;
 pub mod queue;
-pub mod settings;
 pub mod state;
 pub mod transactions;

@@ -59,3 +59,4 @@ mod stored_runs;
 mod support;
 mod traces;
 mod transports;
+mod upgrade;

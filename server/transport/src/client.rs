@@ -23,7 +23,6 @@ use quinn::ConnectionError;
 use tokio::time::timeout_at;
 
 use super::PeerTransport;
-use super::buffered_body::buffer_call;
 use super::call_connection::{ConnectionLost, Receiver};
 use super::frame_io::{FrameIoError, INLINE_BYTES_MAX};
 use super::open_call::{OpenCall, Upload};
@@ -132,24 +131,9 @@ impl PeerClient {
     ) -> Option<Result<Reply, CallError>> {
         tokio::select! {
             biased;
-            answered = self.send_with_body(call, body, start) => Some(answered),
+            answered = self.call_with_retry(call, start) => Some(answered),
             () = body.progress().stalled() => None,
         }
-    }
-
-    async fn send_with_body(
-        &self,
-        call: &Call,
-        body: &BodyStream,
-        mut start: CallStart,
-    ) -> Result<Reply, CallError> {
-        let peer_connection = start.connect(pin!(self.peer_connection())).await;
-        let peer_connection = peer_connection.map_err(CallError::unsent)?;
-        if peer_connection.can_stream_bodies() {
-            return self.call_with_retry(call, start).await;
-        }
-        let buffered = buffer_call(call, body, &peer_connection).await?;
-        self.call_with_retry(&buffered, start).await
     }
 
     async fn call_with_retry(&self, call: &Call, start: CallStart) -> Result<Reply, CallError> {

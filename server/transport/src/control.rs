@@ -103,12 +103,7 @@ impl PeerTransport {
             ControlKind::Exports => peer_connection.add_imports(frame::decode_exports(body)?)?,
             ControlKind::Callers => peer_connection.add_remote_callers(frame::decode_callers(body)?)?,
             ControlKind::Control => self.handle_message(peer_connection, body).await?,
-            ControlKind::Deflated => {
-                if peer_connection.version < Version::V3 as u32 {
-                    return Err(FrameError::Malformed("control frame of a later version"));
-                }
-                self.handle_message(peer_connection, &inflate(body)?).await?;
-            }
+            ControlKind::Deflated => self.handle_message(peer_connection, &inflate(body)?).await?,
             ControlKind::Sync => peer_connection.set_sync_due(frame::decode_number(body)?),
             ControlKind::Synced => peer_connection.set_synced(frame::decode_number(body)?),
             ControlKind::Drain => peer_connection.set_peer_draining(),
@@ -119,7 +114,11 @@ impl PeerTransport {
     }
 
     async fn handle_message(&self, peer_connection: &PeerConnection, body: &[u8]) -> Result<(), FrameError> {
-        let control = frame::decode_control(body)?;
+        let control = if peer_connection.version == Version::V5 as u32 {
+            frame::v5::decode_control(body)?
+        } else {
+            frame::decode_control(body)?
+        };
         let node = &peer_connection.peer.node;
         if !is_allowed_from(node, &control) {
             return Err(FrameError::Malformed(

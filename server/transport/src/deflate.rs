@@ -19,6 +19,13 @@ const PLAIN_BYTES_MAX: usize = 4 << 10;
 /// An encoded control message for any number of nodes. It is compressed at most once.
 #[derive(Debug)]
 pub struct ControlMessage {
+    current: Encoded,
+    /// The message in wire version 5, if it differs.
+    v5: Option<Encoded>,
+}
+
+#[derive(Debug)]
+struct Encoded {
     /// A complete frame of kind `control`.
     plain: Bytes,
     deflated: OnceLock<Bytes>,
@@ -27,18 +34,24 @@ pub struct ControlMessage {
 impl ControlMessage {
     /// Encodes a message. Fails if it is too long.
     pub fn new(control: &Control) -> Result<Self, FrameError> {
-        Ok(Self {
-            plain: frame::encode_control(control)?,
+        let encoded = |plain| Encoded {
+            plain,
             deflated: OnceLock::new(),
+        };
+        Ok(Self {
+            current: encoded(frame::encode_control(control)?),
+            v5: frame::v5::encode_routes(control)?.map(encoded),
         })
     }
 
     /// Returns the frame to send over a connection of this version.
     pub fn frame_for(&self, version: u32, is_remote: bool) -> Bytes {
-        if !is_remote || version < Version::V3 as u32 || self.plain.len() <= PLAIN_BYTES_MAX {
-            return self.plain.clone();
+        let v5 = self.v5.as_ref().filter(|_| version == Version::V5 as u32);
+        let Encoded { plain, deflated } = v5.unwrap_or(&self.current);
+        if !is_remote || plain.len() <= PLAIN_BYTES_MAX {
+            return plain.clone();
         }
-        self.deflated.get_or_init(|| deflate(&self.plain)).clone()
+        deflated.get_or_init(|| deflate(plain)).clone()
     }
 }
 
@@ -109,15 +122,11 @@ mod tests {
     #[test]
     fn only_long_messages_to_other_machines_are_compressed() {
         let long = routes(2_000);
-        let (kind, body) = frame_for(&long, Version::V3, true);
+        let (kind, body) = frame_for(&long, Version::V6, true);
         assert_eq!(kind, ControlKind::Deflated);
         assert!(body.len() * 2 < frame::encode_control(&long).unwrap().len());
         assert_eq!(frame::decode_control(&inflate(&body).unwrap()), Ok(long.clone()));
-        for (control, version, is_remote) in [
-            (&long, Version::V2, true),
-            (&long, Version::V3, false),
-            (&routes(2), Version::V3, true),
-        ] {
+        for (control, version, is_remote) in [(&long, Version::V6, false), (&routes(2), Version::V6, true)] {
             let (kind, body) = frame_for(control, version, is_remote);
             assert_eq!(kind, ControlKind::Control);
             assert_eq!(frame::decode_control(&body).as_ref(), Ok(control));
@@ -126,7 +135,7 @@ mod tests {
 
     #[test]
     fn rejects_malformed_and_expanding_input() {
-        let (_, body) = frame_for(&routes(2_000), Version::V3, true);
+        let (_, body) = frame_for(&routes(2_000), Version::V6, true);
         assert!(inflate(&body[..body.len() / 2]).is_err());
         assert_eq!(inflate(&[&body[..], b"!"].concat()), Err(FrameError::Trailing));
         assert!(inflate(b"\xff\xff\xff").is_err());

@@ -20,7 +20,6 @@ use tokio::time::{timeout, timeout_at};
 
 use super::PeerTransport;
 use super::body_frames::{BodyOrigin, write_frames};
-use super::buffered_body::buffer_reply;
 use super::call_body::CallBody;
 use super::call_connection::{CallConnection, Receiver, Sender};
 use super::frame_io::{FrameIoError, read_body, read_exact, read_head};
@@ -133,7 +132,6 @@ impl IncomingCall {
     /// Decodes the head of a call. The mark of a shared stream is `None`.
     fn decode_head(&self, bytes: &[u8]) -> Result<Option<(Option<CallHead>, usize)>, FrameError> {
         if bytes.first() == Some(&SHARED_STREAM)
-            && self.connection.can_share_stream()
             && !self.call_connection.is_side_connection_of(&self.connection)
         {
             return Ok(Some((None, 1)));
@@ -216,14 +214,6 @@ impl IncomingCall {
                 outcome = &mut outcome => outcome,
                 () = self.send.stopped() => return Err(FrameIoError::Reset),
             },
-        };
-        let outcome = match outcome {
-            Ok(reply) if reply.body.is_some() && !self.connection.can_stream_bodies() => tokio::select! {
-                biased;
-                buffered = Box::pin(buffer_reply(reply, &function, &self.connection)) => buffered,
-                () = self.send.stopped() => return Err(FrameIoError::Reset),
-            },
-            outcome => outcome,
         };
         Ok(outcome.and_then(|reply| check_result(&function, &reply.value).map(|()| reply)))
     }

@@ -12,7 +12,6 @@
 //! Not here: starting nodes and choosing targets. `docs/internals/wire-protocol.md` describes the bytes.
 
 mod body_frames;
-mod buffered_body;
 mod byte_counters;
 mod call_body;
 mod call_connection;

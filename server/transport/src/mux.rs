@@ -12,7 +12,7 @@ use std::task::Context;
 
 use bytes::{Buf, Bytes, BytesMut};
 use parking_lot::{Mutex, MutexGuard};
-use protocol::frame::{FrameError, VERSION, decode_mux};
+use protocol::frame::{FrameError, decode_mux};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::{Notify, Semaphore};
 use tokio_util::sync::CancellationToken;
@@ -60,14 +60,8 @@ impl From<std::io::Error> for MuxClosed {
 impl Mux {
     /// Creates one end of a connection. Only the dialer opens streams.
     pub fn new(is_dialer: bool, streams_max: usize) -> Arc<Self> {
-        Self::for_version(VERSION as u32, is_dialer, streams_max)
-    }
-
-    /// Creates one end of a connection with this version of the wire protocol.
-    pub(crate) fn for_version(version: u32, is_dialer: bool, streams_max: usize) -> Arc<Self> {
-        let streams = Streams::new(is_dialer, streams_max).with_version(version);
         Arc::new(Self {
-            streams: Mutex::new(streams),
+            streams: Mutex::new(Streams::new(is_dialer, streams_max)),
             can_write: Notify::new(),
             has_queue_room: Notify::new(),
             has_new_stream: Notify::new(),

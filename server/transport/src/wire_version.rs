@@ -2,7 +2,7 @@
 
 use protocol::frame::{VERSION, Version};
 
-/// Environment variable with a lower version to offer instead of the highest: `CLEAVE_WIRE_VERSION=2`. So tests run two
+/// Environment variable with a lower version to offer instead of the highest: `CLEAVE_WIRE_VERSION=5`. So tests run two
 /// neighbouring versions with one build. Children inherit it.
 const VARIABLE: &str = "CLEAVE_WIRE_VERSION";
 

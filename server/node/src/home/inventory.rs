@@ -4,10 +4,10 @@ use cleave_placement::Inventory;
 
 use super::Home;
 use crate::affinity::resolve_affinities;
-use crate::cluster::built_in_exports;
 use crate::former_names;
 use crate::queue_consumers::{handler_problems, receivers};
 use crate::queued_edges::{edge_timeouts, resolve_queued_edges};
+use crate::services::built_in_exports;
 
 impl Home {
     /// Sends the current handlers to the placement, the queues and the peers.

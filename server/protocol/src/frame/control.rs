@@ -6,6 +6,8 @@
 //! connection. It is answered by `drained` and the end of the stream.
 
 use bytes::{BufMut, Bytes, BytesMut};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 
 use super::cursor::{Cursor, none_if_incomplete, put_leb, put_str};
 use super::{FrameError, TABLE_BYTES_MAX};
@@ -156,7 +158,11 @@ pub fn decode_number(bytes: &[u8]) -> Result<u64, FrameError> {
 
 /// Encodes a message as a complete frame. Fails if it is longer than [`CONTROL_BYTES_MAX`].
 pub fn encode_control(control: &Control) -> Result<Bytes, FrameError> {
-    let body = postcard::to_stdvec(control).map_err(|_| FrameError::Malformed("control message"))?;
+    encode_message(control)
+}
+
+pub(super) fn encode_message(message: &impl Serialize) -> Result<Bytes, FrameError> {
+    let body = postcard::to_stdvec(message).map_err(|_| FrameError::Malformed("control message"))?;
     if body.len() > CONTROL_BYTES_MAX {
         return Err(FrameError::TooLong {
             bytes: body.len() as u64,
@@ -170,6 +176,10 @@ pub fn encode_control(control: &Control) -> Result<Bytes, FrameError> {
 
 /// Reads the body of a frame with a message.
 pub fn decode_control(bytes: &[u8]) -> Result<Control, FrameError> {
+    decode_message(bytes)
+}
+
+pub(super) fn decode_message<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, FrameError> {
     // Postcard limits its allocations, whatever length the bytes announce.
     let (control, rest) =
         postcard::take_from_bytes(bytes).map_err(|_| FrameError::Malformed("control message"))?;

@@ -326,12 +326,12 @@ fn full_routes() -> Routes {
     }
 }
 
-/// Neighbouring versions exchange routes. Postcard has no field names, so a new field would break them: add a new
-/// variant of `Control` instead, and send it only over connections of a new version.
+/// Neighbouring versions exchange routes. Postcard has no field names, so a new field outside of limits and grants needs
+/// a new version.
 #[test]
-fn golden_routes() {
+fn golden_routes_of_version_5() {
     let routes = Control::Routes(Box::new(full_routes()));
-    let bytes = encode_control(&routes).unwrap();
+    let bytes = v5::encode_routes(&routes).unwrap().unwrap();
     assert_eq!(
         hex(&bytes),
         "\
@@ -342,7 +342,62 @@ fn golden_routes() {
          250001037765620b613a622f6340302e312e30000403306d7303306d73023025000103776562010b613a622f6340302e\
          312e300166"
     );
-    assert_eq!(decode_control(&bytes[3..]), Ok(routes));
+    assert_eq!(v5::decode_control(&bytes[3..]), Ok(routes));
+}
+
+#[test]
+fn version_5_carries_all_its_limits_and_grants() {
+    let mut routes = full_routes();
+    let cart = &mut routes.handlers[0];
+    cart.limits = serde_json::from_str(
+        r#"{"memory_bytes_max":1,"table_elements_max":2,"host_call_bytes_max":3,"instances_max":4,"calls_max":5,
+            "timeout_ms":6,"policy":"fresh","instance_calls_max":7,"warm":8}"#,
+    )
+    .unwrap();
+    cart.grants = serde_json::from_str(
+        r#"{"interfaces":["a:b/c"],"queues":["q"],"topics":["t"],"hosts":["*.example.org:81"],"settings":true}"#,
+    )
+    .unwrap();
+    let settings = InterfaceName::parse(crate::builtin::settings::INTERFACE).unwrap();
+    routes.permissions.push(Permission {
+        caller: cart.name.clone(),
+        functions: vec![FunctionPath::new(settings, "load")],
+    });
+    for message in [Control::Routes, Control::Prepare] {
+        let control = message(Box::new(routes.clone()));
+        let old = v5::encode_routes(&control).unwrap().unwrap();
+        assert_eq!(v5::decode_control(&old[3..]).as_ref(), Ok(&control));
+        assert_eq!(
+            decode_control(&encode_control(&control).unwrap()[3..]),
+            Ok(control)
+        );
+    }
+    assert_eq!(v5::encode_routes(&Control::Drain), Ok(None));
+    assert_eq!(
+        v5::decode_control(&encode_control(&Control::Drain).unwrap()[2..]),
+        Ok(Control::Drain)
+    );
+}
+
+/// The bytes are those of version 5, except that limits and grants are two texts in JSON.
+#[test]
+fn routes_of_another_release_may_have_more_or_fewer_limits_and_grants() {
+    let mut expected = full_routes();
+    let old = v5::encode_routes(&Control::Routes(Box::new(expected.clone())))
+        .unwrap()
+        .unwrap();
+    let old = &old[3..];
+    let fixed = b"\x80\x80\x80\x20\xa0\x8d\x06\x80\x80\x80\x20\x40\x80\x20\0\0\x40\x01\0\0\0\0";
+    let start = old.windows(fixed.len()).position(|bytes| bytes == fixed).unwrap();
+    let named = (
+        r#"{"warm":3,"sockets_max":9}"#,
+        r#"{"databases":["orders"],"queues":["mail"]}"#,
+    );
+    let named = postcard::to_stdvec(&named).unwrap();
+    let body = [&old[..start], &named[..], &old[start + fixed.len()..]].concat();
+    expected.handlers[0].limits.warm = 3;
+    expected.handlers[0].grants.queues = vec![QueueName::parse("mail").unwrap()];
+    assert_eq!(decode_control(&body), Ok(Control::Routes(Box::new(expected))));
 }
 
 #[test]

@@ -91,10 +91,6 @@ impl File {
         self.path.ends_with(".rs")
     }
 
-    pub fn is_test_file(&self) -> bool {
-        is_test_file(&self.path)
-    }
-
     /// Returns the lines of production code with their numbers. Comments are replaced by empty text.
     pub fn production(&self) -> impl Iterator<Item = (usize, &str)> {
         self.lines

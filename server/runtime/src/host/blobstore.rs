@@ -5,21 +5,25 @@
 
 mod container;
 mod incoming_value;
+mod messages;
 mod outgoing_value;
+pub mod service;
 
 use std::time::{Duration, Instant};
 
+use super::{Capability, functions, host_call_hook};
+use crate::artifact::Artifact;
+use crate::engine::EngineKind;
 use cleave_core::dispatch::{Call, Reply};
 use futures_util::FutureExt as _;
-use protocol::CallError;
-use protocol::builtin::blobs::{INTERFACE, ObjectId, Request, Response, decode_reply};
+use protocol::{CallError, FunctionPath, Grants};
 use wasmtime::component::{ComponentType, Lift, Linker, Resource};
 
-use super::HostCallHook;
 use super::interface::Interface;
 use crate::store_state::StoreState;
 
 use container::Container;
+use messages::{Function, INTERFACE, ObjectId, Request, Response, decode_reply};
 
 /// The interfaces that this module implements.
 const TYPES: &str = "wasi:blobstore/types@0.2.0-draft";
@@ -48,35 +52,51 @@ impl From<ObjectName> for ObjectId {
     }
 }
 
-/// Returns true if this module implements the interface.
-pub(super) fn serves(interface: &str) -> bool {
-    [TYPES, CONTAINER, BLOBSTORE].contains(&interface)
-}
+pub(super) struct Blobstore;
 
-pub(super) fn add_to_linker(linker: &mut Linker<StoreState>, enter: HostCallHook) -> wasmtime::Result<()> {
-    let mut types = Interface::new(linker, TYPES, enter)?;
-    outgoing_value::define(&mut types)?;
-    incoming_value::define(&mut types)?;
-    container::define(&mut Interface::new(linker, CONTAINER, enter)?)?;
-    let mut store = Interface::new(linker, BLOBSTORE, enter)?;
-    store.function("create-container", |guest, args| {
-        create_container(guest, args).boxed()
-    })?;
-    store.function("get-container", |guest, args| get_container(guest, args).boxed())?;
-    store.function("delete-container", |guest, (container,)| {
-        change(guest, Request::DeleteContainer { container }).boxed()
-    })?;
-    store.function("container-exists", |guest, args| {
-        container_exists(guest, args).boxed()
-    })?;
-    store.function("copy-object", |guest, (from, to)| {
-        let (from, to) = (ObjectName::into(from), ObjectName::into(to));
-        change(guest, Request::CopyObject { from, to }).boxed()
-    })?;
-    store.function("move-object", |guest, (from, to)| {
-        let (from, to) = (ObjectName::into(from), ObjectName::into(to));
-        change(guest, Request::MoveObject { from, to }).boxed()
-    })
+impl Capability for Blobstore {
+    fn serves(&self, interface: &str) -> bool {
+        [TYPES, CONTAINER, BLOBSTORE].contains(&interface)
+    }
+
+    fn link(&self, linker: &mut Linker<StoreState>, engine: EngineKind) -> wasmtime::Result<()> {
+        let enter = host_call_hook(engine);
+        let mut types = Interface::new(linker, TYPES, enter)?;
+        outgoing_value::define(&mut types)?;
+        incoming_value::define(&mut types)?;
+        container::define(&mut Interface::new(linker, CONTAINER, enter)?)?;
+        let mut store = Interface::new(linker, BLOBSTORE, enter)?;
+        store.function("create-container", |guest, args| {
+            create_container(guest, args).boxed()
+        })?;
+        store.function("get-container", |guest, args| get_container(guest, args).boxed())?;
+        store.function("delete-container", |guest, (container,)| {
+            change(guest, Request::DeleteContainer { container }).boxed()
+        })?;
+        store.function("container-exists", |guest, args| {
+            container_exists(guest, args).boxed()
+        })?;
+        store.function("copy-object", |guest, (from, to)| {
+            let (from, to) = (ObjectName::into(from), ObjectName::into(to));
+            change(guest, Request::CopyObject { from, to }).boxed()
+        })?;
+        store.function("move-object", |guest, (from, to)| {
+            let (from, to) = (ObjectName::into(from), ObjectName::into(to));
+            change(guest, Request::MoveObject { from, to }).boxed()
+        })
+    }
+
+    fn calls(&self, artifact: &Artifact, _: &Grants) -> Vec<FunctionPath> {
+        if artifact.uses("wasi:blobstore/") {
+            self.service()
+        } else {
+            Vec::new()
+        }
+    }
+
+    fn service(&self) -> Vec<FunctionPath> {
+        functions(INTERFACE, Function::ALL.map(Function::as_str))
+    }
 }
 
 async fn create_container(guest: &mut StoreState, (name,): (String,)) -> Fallible<Resource<Container>> {

@@ -91,7 +91,7 @@ pub(super) mod tests {
     use wasmtime::component::Component;
 
     use crate::engine::{EngineKind, Executor};
-    use crate::{host, shared};
+    use crate::host;
 
     /// Fails unless the linkers of both engines define every import of a component in the text format.
     pub(in crate::host) fn assert_both_engines_define(component: &str) {
@@ -99,10 +99,7 @@ pub(super) mod tests {
         for kind in [EngineKind::Sync, EngineKind::Concurrent] {
             let executor = Executor::new(kind).unwrap();
             let engine = executor.engine();
-            let linker = match kind {
-                EngineKind::Sync => host::linker(engine),
-                EngineKind::Concurrent => shared::linker(engine),
-            };
+            let linker = host::linker(engine, kind);
             let component = Component::new(engine, &component).unwrap();
             linker.unwrap().instantiate_pre(&component).unwrap();
         }

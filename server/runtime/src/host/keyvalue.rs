@@ -14,14 +14,17 @@ use std::future::ready;
 use cleave_core::dispatch::Reply;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use protocol::CallError;
 use protocol::builtin::state::{self, Entry, Function, Operation, Request, Response};
+use protocol::{CallError, FunctionPath, Grants};
 use wasmtime::component::{ComponentType, Linker, Lower, Resource};
 
-use super::HostCallHook;
 use super::interface::Interface;
+use super::{Capability, functions, host_call_hook};
+use crate::artifact::Artifact;
+use crate::engine::EngineKind;
 use crate::store_state::StoreState;
 
+const PACKAGE: &str = "wasi:keyvalue/";
 /// The interfaces of the package that this module implements.
 const INTERFACES: [&str; 3] = ["store", "atomics", "batch"];
 
@@ -61,39 +64,55 @@ struct KeyResponse {
 /// The result of a function that can trap, or return an error of its interface.
 type Fallible<T> = wasmtime::Result<Result<T, StoreError>>;
 
-/// Returns true if this module implements the interface.
-pub(super) fn serves(interface: &str) -> bool {
-    let name = interface.strip_prefix("wasi:keyvalue/");
-    let name = name.and_then(|name| name.split_once('@'));
-    name.is_some_and(|(name, _)| INTERFACES.contains(&name))
-}
+pub(super) struct KeyValue;
 
-pub(super) fn add_to_linker(linker: &mut Linker<StoreState>, enter: HostCallHook) -> wasmtime::Result<()> {
-    let mut store = Interface::new(linker, "wasi:keyvalue/store@0.2.0-draft2", enter)?;
-    define_buckets(&mut store)?;
-    store.function("[method]bucket.list-keys", |guest, (bucket, cursor)| {
-        run(
-            guest,
-            bucket,
-            Operation::ListKeys { cursor },
-            |reply| match reply {
-                Response::Keys(page) => Ok(KeyResponse {
-                    keys: page.keys,
-                    cursor: page.cursor,
-                }),
-                other => Err(other),
-            },
-        )
-    })?;
-    atomics::define(&mut Interface::new(
-        linker,
-        "wasi:keyvalue/atomics@0.2.0-draft2",
-        enter,
-    )?)?;
-    let mut batch = Interface::new(linker, "wasi:keyvalue/batch@0.2.0-draft2", enter)?;
-    batch::define_changes(&mut batch)?;
-    batch.function("get-many", |guest, args| batch::get_many(guest, args).boxed())?;
-    draft::add_to_linker(linker, enter)
+impl Capability for KeyValue {
+    fn serves(&self, interface: &str) -> bool {
+        let name = interface.strip_prefix(PACKAGE);
+        let name = name.and_then(|name| name.split_once('@'));
+        name.is_some_and(|(name, _)| INTERFACES.contains(&name))
+    }
+
+    fn link(&self, linker: &mut Linker<StoreState>, engine: EngineKind) -> wasmtime::Result<()> {
+        let enter = host_call_hook(engine);
+        let mut store = Interface::new(linker, "wasi:keyvalue/store@0.2.0-draft2", enter)?;
+        define_buckets(&mut store)?;
+        store.function("[method]bucket.list-keys", |guest, (bucket, cursor)| {
+            run(
+                guest,
+                bucket,
+                Operation::ListKeys { cursor },
+                |reply| match reply {
+                    Response::Keys(page) => Ok(KeyResponse {
+                        keys: page.keys,
+                        cursor: page.cursor,
+                    }),
+                    other => Err(other),
+                },
+            )
+        })?;
+        atomics::define(&mut Interface::new(
+            linker,
+            "wasi:keyvalue/atomics@0.2.0-draft2",
+            enter,
+        )?)?;
+        let mut batch = Interface::new(linker, "wasi:keyvalue/batch@0.2.0-draft2", enter)?;
+        batch::define_changes(&mut batch)?;
+        batch.function("get-many", |guest, args| batch::get_many(guest, args).boxed())?;
+        draft::add_to_linker(linker, enter)
+    }
+
+    fn calls(&self, artifact: &Artifact, _: &Grants) -> Vec<FunctionPath> {
+        if artifact.uses(PACKAGE) {
+            return self.service();
+        }
+        // Guests may also import the service itself.
+        artifact.imported("cleave:state/store@").cloned().collect()
+    }
+
+    fn service(&self) -> Vec<FunctionPath> {
+        functions(state::INTERFACE, Function::ALL.map(Function::as_str))
+    }
 }
 
 /// Defines the functions of `store` that are the same in all versions.

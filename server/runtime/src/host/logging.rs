@@ -4,7 +4,8 @@ use protocol::api::logs::Severity;
 use wasmtime::StoreContextMut;
 use wasmtime::component::{ComponentType, Lift, Linker};
 
-use super::HostCallHook;
+use super::{Capability, host_call_hook};
+use crate::engine::EngineKind;
 use crate::store_state::StoreState;
 
 #[derive(ComponentType, Lift, Clone, Copy)]
@@ -39,19 +40,28 @@ impl From<Level> for Severity {
     }
 }
 
-pub(super) fn add_to_linker(linker: &mut Linker<StoreState>, enter: HostCallHook) -> wasmtime::Result<()> {
-    linker.instance("wasi:logging/logging@0.1.0-draft")?.func_wrap(
-        "log",
-        move |mut store: StoreContextMut<'_, StoreState>,
-              (level, context, message): (Level, String, String)| {
-            let line = if context.is_empty() {
-                message
-            } else {
-                format!("{context}: {message}")
-            };
-            enter(&mut store)?;
-            store.data_mut().log(Severity::from(level).as_str(), &line);
-            Ok(())
-        },
-    )
+pub(super) struct Logging;
+
+impl Capability for Logging {
+    fn serves(&self, interface: &str) -> bool {
+        interface.starts_with("wasi:logging/")
+    }
+
+    fn link(&self, linker: &mut Linker<StoreState>, engine: EngineKind) -> wasmtime::Result<()> {
+        let enter = host_call_hook(engine);
+        linker.instance("wasi:logging/logging@0.1.0-draft")?.func_wrap(
+            "log",
+            move |mut store: StoreContextMut<'_, StoreState>,
+                  (level, context, message): (Level, String, String)| {
+                let line = if context.is_empty() {
+                    message
+                } else {
+                    format!("{context}: {message}")
+                };
+                enter(&mut store)?;
+                store.data_mut().log(Severity::from(level).as_str(), &line);
+                Ok(())
+            },
+        )
+    }
 }

@@ -11,11 +11,13 @@ use futures_util::FutureExt as _;
 use protocol::builtin::messaging::{self, CONTENT_TYPE_HEADER};
 use protocol::builtin::queue::{self, Function, Options, QueueFault, Request, decode_reply};
 use protocol::value::ValueError;
-use protocol::{CallError, ErrorCode, HandlerName};
+use protocol::{CallError, ErrorCode, FunctionPath, Grants, HandlerName};
 use wasmtime::component::{ComponentType, Linker, Lower, Resource};
 
-use super::HostCallHook;
 use super::interface::Interface;
+use super::{Capability, functions, host_call_hook};
+use crate::artifact::Artifact;
+use crate::engine::EngineKind;
 use crate::store_state::StoreState;
 
 /// The interfaces that this module implements.
@@ -124,16 +126,45 @@ impl MessagingError {
     }
 }
 
-/// Returns true if this module implements the interface.
-pub(super) fn serves(interface: &str) -> bool {
-    [TYPES, PRODUCER, REQUEST_REPLY].contains(&interface)
-}
+pub(super) struct Messaging;
 
-pub(super) fn add_to_linker(linker: &mut Linker<StoreState>, enter: HostCallHook) -> wasmtime::Result<()> {
-    define_types(Interface::new(linker, TYPES, enter)?)?;
-    let mut producer = Interface::new(linker, PRODUCER, enter)?;
-    producer.function("send", |guest, args| send(guest, args).boxed())?;
-    define_request_reply(Interface::new(linker, REQUEST_REPLY, enter)?)
+impl Capability for Messaging {
+    fn serves(&self, interface: &str) -> bool {
+        [TYPES, PRODUCER, REQUEST_REPLY].contains(&interface)
+    }
+
+    fn link(&self, linker: &mut Linker<StoreState>, engine: EngineKind) -> wasmtime::Result<()> {
+        let enter = host_call_hook(engine);
+        define_types(Interface::new(linker, TYPES, enter)?)?;
+        let mut producer = Interface::new(linker, PRODUCER, enter)?;
+        producer.function("send", |guest, args| send(guest, args).boxed())?;
+        define_request_reply(Interface::new(linker, REQUEST_REPLY, enter)?)
+    }
+
+    fn warnings(&self, artifact: &Artifact, handler: &HandlerName, grants: &Grants) -> Vec<String> {
+        let mut warnings = Vec::new();
+        if !grants.allows_messages() && artifact.uses(PRODUCER) {
+            warnings.push(format!(
+                "it imports `wasi:messaging/producer`, but has no grant for any queue or topic, so each message is \
+                 denied; to allow some, write `queues = [\"NAME\"]` or `topics = [\"NAME\"]` under \
+                 [handler.{handler}] in cleave.toml and restart Cleave"
+            ));
+        }
+        if artifact.uses(REQUEST_REPLY) {
+            warnings.push(
+                "it imports `wasi:messaging/request-reply`, but queues have no replies, so each request and each \
+                 reply fails; call the other handler directly, or let it send a message back"
+                    .to_owned(),
+            );
+        }
+        warnings
+    }
+
+    /// Home checks the grant for each message, so that the handler gets an error of its own interface.
+    fn calls(&self, artifact: &Artifact, _: &Grants) -> Vec<FunctionPath> {
+        let send = artifact.uses(PRODUCER).then_some(Function::Send.as_str());
+        functions(queue::INTERFACE, send)
+    }
 }
 
 fn define_types(mut types: Interface<'_>) -> wasmtime::Result<()> {

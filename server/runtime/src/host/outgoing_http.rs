@@ -7,6 +7,7 @@
 //! - Private addresses need a grant that names them, see `connect.rs`.
 //! - A request to another handler uses the router instead of a connection, see `to_handler.rs`.
 
+mod concurrent;
 mod connect;
 mod limits;
 mod tls;
@@ -24,7 +25,7 @@ use futures_util::future::BoxFuture;
 use http::Uri;
 use http::uri::Scheme;
 use parking_lot::Mutex;
-use protocol::{HandlerName, TraceContext};
+use protocol::{FunctionPath, Grants, HandlerName, TraceContext, http_call};
 use tokio::sync::Semaphore;
 use wasmtime::StoreContextMut;
 use wasmtime::component::{Linker, Resource};
@@ -33,9 +34,11 @@ use wasmtime_wasi_http::p2::bindings::http::{outgoing_handler, types};
 use wasmtime_wasi_http::p2::types::HostOutgoingRequest;
 use wasmtime_wasi_http::{Error, RequestOptions, WasiBody, WasiHttp, WasiHttpHooks, WasiHttpView};
 
-use super::HostCallHook;
 use super::client_span::{ClientSpan, continue_trace};
+use super::{Capability, host_call_hook};
+use crate::artifact::Artifact;
 use crate::deployed::HandlerContext;
+use crate::engine::EngineKind;
 use crate::grants::HandlerPolicy;
 use crate::outgoing_time::OutgoingTime;
 use crate::settings::Settings;
@@ -66,11 +69,21 @@ impl DeniedHosts {
     }
 }
 
-/// Adds `wasi:http` 0.2 to a linker. `enter` selects the call that sends a request.
-pub(super) fn add_to_linker(linker: &mut Linker<StoreState>, enter: HostCallHook) -> wasmtime::Result<()> {
-    let options = LinkOptions::default();
-    types::add_to_linker::<_, WasiHttp>(linker, &options.into(), StoreState::http)?;
-    linker.instance("wasi:http/outgoing-handler@0.2.0")?.func_wrap(
+pub(super) struct Http;
+
+impl Capability for Http {
+    fn serves(&self, interface: &str) -> bool {
+        interface.starts_with("wasi:http/")
+    }
+
+    fn link(&self, linker: &mut Linker<StoreState>, engine: EngineKind) -> wasmtime::Result<()> {
+        let enter = host_call_hook(engine);
+        if engine == EngineKind::Concurrent {
+            concurrent::add_to_linker(linker)?;
+        }
+        let options = LinkOptions::default();
+        types::add_to_linker::<_, WasiHttp>(linker, &options.into(), StoreState::http)?;
+        linker.instance("wasi:http/outgoing-handler@0.2.0")?.func_wrap(
         "handle",
         move |mut store: StoreContextMut<'_, StoreState>,
               (request, options): (Resource<HostOutgoingRequest>, Option<Resource<RequestOptions>>)| {
@@ -84,6 +97,32 @@ pub(super) fn add_to_linker(linker: &mut Linker<StoreState>, enter: HostCallHook
             Ok((sent,))
         },
     )
+    }
+
+    /// Each request is checked separately, so a missing grant rejects no component.
+    fn warnings(&self, artifact: &Artifact, handler: &HandlerName, grants: &Grants) -> Vec<String> {
+        if !sends_requests(artifact)
+            || !grants.hosts.is_empty()
+            || grants.allows_interface(http_call::interface())
+        {
+            return Vec::new();
+        }
+        vec![format!(
+            "it imports outgoing HTTP, but may reach no host and no handler, so each request is denied; to allow some, \
+             write `hosts = [\"example.org\"]` or add \"cleave:http/exchange\" to `interfaces` under \
+             [handler.{handler}] in cleave.toml and restart Cleave"
+        )]
+    }
+
+    fn calls(&self, artifact: &Artifact, grants: &Grants) -> Vec<FunctionPath> {
+        let is_allowed = sends_requests(artifact) && grants.allows_interface(http_call::interface());
+        is_allowed.then(http_call::function).into_iter().collect()
+    }
+}
+
+/// Returns true if the component imports outgoing HTTP of WASI 0.2 or 0.3.
+fn sends_requests(artifact: &Artifact) -> bool {
+    artifact.uses("wasi:http/outgoing-handler@") || artifact.uses("wasi:http/client@")
 }
 
 /// Returns true if a request needs a TLS session.

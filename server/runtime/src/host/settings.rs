@@ -1,8 +1,15 @@
 //! `wasi:config/store`: a handler's settings and secrets. Guests also have them as environment variables.
 
+pub mod service;
+
+use protocol::builtin::settings;
+use protocol::{FunctionPath, Grants};
 use wasmtime::StoreContextMut;
 use wasmtime::component::{ComponentType, Linker, Lower};
 
+use super::{Capability, functions};
+use crate::artifact::Artifact;
+use crate::engine::EngineKind;
 use crate::store_state::StoreState;
 
 /// Names of the interface in WASI, Spin and wasmCloud. All have the same functions.
@@ -29,22 +36,43 @@ enum ConfigError {
     Io(String),
 }
 
-pub(super) fn add_to_linker(linker: &mut Linker<StoreState>) -> wasmtime::Result<()> {
-    for interface in INTERFACES {
-        let mut store = linker.instance(interface)?;
-        store.func_wrap(
-            "get",
-            |store: StoreContextMut<'_, StoreState>, (key,): (String,)| {
-                let value = store.data().settings.get(&key).map(str::to_owned);
-                Ok((Ok::<_, ConfigError>(value),))
-            },
-        )?;
-        store.func_wrap("get-all", |store: StoreContextMut<'_, StoreState>, (): ()| {
-            let settings = store.data().settings.environment().to_vec();
-            Ok((Ok::<_, ConfigError>(settings),))
-        })?;
+pub(super) struct Config;
+
+impl Capability for Config {
+    fn serves(&self, interface: &str) -> bool {
+        interface.starts_with("wasi:config/")
     }
-    Ok(())
+
+    fn link(&self, linker: &mut Linker<StoreState>, _: EngineKind) -> wasmtime::Result<()> {
+        for interface in INTERFACES {
+            let mut store = linker.instance(interface)?;
+            store.func_wrap(
+                "get",
+                |store: StoreContextMut<'_, StoreState>, (key,): (String,)| {
+                    let value = store.data().settings.get(&key).map(str::to_owned);
+                    Ok((Ok::<_, ConfigError>(value),))
+                },
+            )?;
+            store.func_wrap("get-all", |store: StoreContextMut<'_, StoreState>, (): ()| {
+                let settings = store.data().settings.environment().to_vec();
+                Ok((Ok::<_, ConfigError>(settings),))
+            })?;
+        }
+        Ok(())
+    }
+
+    /// Instances do not call the service. The nodes that start them do.
+    fn calls(&self, _: &Artifact, grants: &Grants) -> Vec<FunctionPath> {
+        if grants.settings {
+            self.service()
+        } else {
+            Vec::new()
+        }
+    }
+
+    fn service(&self) -> Vec<FunctionPath> {
+        functions(settings::INTERFACE, [settings::LOAD])
+    }
 }
 
 #[cfg(test)]

@@ -93,7 +93,7 @@ pub(crate) fn enter_current_call(
 }
 
 /// Selects a task's call as the store's current call.
-pub(super) fn switch_to(guest: &mut StoreState, task: Option<GuestTaskId>) -> Option<GuestTaskId> {
+pub(crate) fn switch_to(guest: &mut StoreState, task: Option<GuestTaskId>) -> Option<GuestTaskId> {
     let task = task.filter(|task| guest.active_calls.by_task.contains_key(task));
     if guest.active_calls.current == task {
         return task;

@@ -1,6 +1,6 @@
 //! Test of `wasi:blobstore` with the object store of home.
 
-use cleave_storage::blobs::BlobDispatch;
+use crate::host::blobstore::service::BlobDispatch;
 
 use super::*;
 

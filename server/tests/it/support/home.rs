@@ -318,6 +318,14 @@ impl Home {
         self.restart_with(&["--ui".to_owned(), address]);
     }
 
+    /// Stops home in order, and starts the binary under test with its data.
+    pub(crate) fn upgrade(&mut self) {
+        let (status, log) = self.interrupt();
+        assert!(status.success(), "{log:?}");
+        self.options.launcher.clear();
+        self.restart();
+    }
+
     fn restart_with(&mut self, more: &[String]) {
         assert!(self.running.is_none(), "home still runs");
         let mut options = self.options.clone();
@@ -446,6 +454,12 @@ impl HomeBuilder {
     /// Lets the start return before the handlers are placed, because some may only run on machines that join later.
     pub(crate) fn before_its_machines(mut self) -> Self {
         self.needs_machines = true;
+        self
+    }
+
+    /// Starts the node through another program.
+    pub(crate) fn launcher(mut self, launcher: Vec<String>) -> Self {
+        self.options.launcher = launcher;
         self
     }
 

@@ -20,6 +20,13 @@ pub(super) fn cleave_command(launcher: &[String]) -> Command {
     command
 }
 
+/// Returns a launcher that runs another binary in place of the one under test.
+pub(crate) fn launcher_of(binary: &str) -> Vec<String> {
+    ["sh", "-c", "shift; exec \"$0\" \"$@\"", binary]
+        .map(str::to_owned)
+        .into()
+}
+
 /// A running process with its log.
 #[derive(Debug)]
 pub(super) struct LoggedProcess {

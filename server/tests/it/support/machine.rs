@@ -82,7 +82,7 @@ impl JoinedMachine {
         Self::join_with(launcher, home, host.name(), listen, None)
     }
 
-    fn join_with(
+    pub(crate) fn join_with(
         launcher: Vec<String>,
         home: &Home,
         name: &'static str,
@@ -112,6 +112,15 @@ impl JoinedMachine {
     /// Starts the agent again, with the certificate that it got before.
     pub(crate) fn restart(&mut self) {
         self.start_with(&[]);
+    }
+
+    /// Stops the agent in order, and starts the binary under test with its data.
+    pub(crate) fn upgrade(&mut self) {
+        self.signal(libc::SIGTERM);
+        let (status, log) = self.wait_end();
+        assert!(status.success(), "{log}");
+        self.launcher.clear();
+        self.restart();
     }
 
     fn start_with(&mut self, more: &[&str]) {

@@ -13,7 +13,7 @@ use std::task::{Context, Poll, Waker};
 
 use bytes::{Buf, Bytes, BytesMut};
 use protocol::frame::{
-    FrameError, MUX_CHUNK_BYTES_MAX, MuxHead, MuxKind, Version, decode_window, encode_mux, encode_window,
+    FrameError, MUX_CHUNK_BYTES_MAX, MuxHead, MuxKind, decode_window, encode_mux, encode_window,
 };
 use rustc_hash::FxHashMap;
 use tokio::sync::OwnedSemaphorePermit;
@@ -26,9 +26,6 @@ pub(crate) const STREAM_WINDOW_BYTES: usize = 1 << 20;
 /// Flow-control window of the connection, in bytes. Slow readers of streamed bodies leave up to one stream window
 /// unread each. The windows of 1,024 streams fit, so that they never block other calls.
 pub(crate) const CONNECTION_WINDOW_BYTES: usize = 1 << 30;
-/// The same windows before version 4, which has no streamed bodies.
-const EARLIER_STREAM_WINDOW_BYTES: usize = 4 << 20;
-const EARLIER_CONNECTION_WINDOW_BYTES: usize = 64 << 20;
 /// The peer may send more when one eighth of a stream's window was read. With a larger part, a slow reader would seem to
 /// have stalled.
 const STREAM_WINDOW_PART: usize = 8;
@@ -44,11 +41,6 @@ pub(crate) struct Streams {
     /// True on the side that opens streams, false on the side that serves them.
     is_dialer: bool,
     streams_max: usize,
-    /// Flow-control windows of each stream and of the connection.
-    stream_window: usize,
-    connection_window: usize,
-    /// True if the peer knows frames of kind `stop`.
-    knows_stop: bool,
     /// Streams by local key. The acceptor uses the wire id as the key, the dialer numbers its streams in the order of
     /// opening.
     streams: FxHashMap<u64, Stream>,
@@ -80,9 +72,6 @@ impl Streams {
         Self {
             is_dialer,
             streams_max,
-            stream_window: STREAM_WINDOW_BYTES,
-            connection_window: CONNECTION_WINDOW_BYTES,
-            knows_stop: true,
             streams: FxHashMap::default(),
             opened_count: 0,
             keys_by_id: FxHashMap::default(),
@@ -96,21 +85,6 @@ impl Streams {
             receive_window: CONNECTION_WINDOW_BYTES,
             consumed_bytes: 0,
             close_reason: None,
-        }
-    }
-
-    /// Follows this version of the wire protocol instead of the highest one. Call it before anything is transferred.
-    pub(crate) fn with_version(self, version: u32) -> Self {
-        if version >= Version::V4 as u32 {
-            return self;
-        }
-        Self {
-            stream_window: EARLIER_STREAM_WINDOW_BYTES,
-            connection_window: EARLIER_CONNECTION_WINDOW_BYTES,
-            send_credit: EARLIER_CONNECTION_WINDOW_BYTES,
-            receive_window: EARLIER_CONNECTION_WINDOW_BYTES,
-            knows_stop: false,
-            ..self
         }
     }
 
@@ -133,7 +107,7 @@ impl Streams {
     pub(crate) fn open(&mut self, permit: OwnedSemaphorePermit) -> u64 {
         self.opened_count += 1;
         self.open_streams += 1;
-        let stream = Stream::new(0, self.stream_window, Some(permit));
+        let stream = Stream::new(0, STREAM_WINDOW_BYTES, Some(permit));
         self.streams.insert(self.opened_count, stream);
         self.opened_count
     }
@@ -228,7 +202,7 @@ impl Streams {
     /// Returns credit for bytes that are no longer buffered, so that the peer may send as many again.
     fn return_credit(&mut self, bytes: usize) {
         self.consumed_bytes += bytes;
-        if self.consumed_bytes >= self.connection_window / 4 {
+        if self.consumed_bytes >= CONNECTION_WINDOW_BYTES / 4 {
             self.receive_window += self.consumed_bytes;
             encode_window(
                 0,
@@ -266,7 +240,7 @@ impl Streams {
             },
         };
         stream.consumed_bytes += chunk.len();
-        if stream.peer_end.is_none() && stream.consumed_bytes >= self.stream_window / STREAM_WINDOW_PART {
+        if stream.peer_end.is_none() && stream.consumed_bytes >= STREAM_WINDOW_BYTES / STREAM_WINDOW_PART {
             stream.receive_window += stream.consumed_bytes;
             let more = std::mem::take(&mut stream.consumed_bytes) as u64;
             encode_window(stream.id, more, &mut self.control_frames);
@@ -320,7 +294,8 @@ impl Streams {
                     }
                     self.last_wire_id = id;
                     self.open_streams += 1;
-                    self.streams.insert(id, Stream::new(id, self.stream_window, None));
+                    self.streams
+                        .insert(id, Stream::new(id, STREAM_WINDOW_BYTES, None));
                     self.unaccepted.push_back(id);
                 }
                 self.handle_data(id, kind, len, bytes)?;
@@ -399,11 +374,11 @@ impl Streams {
                 .ok_or(FrameError::Malformed("window"))
         };
         if id == 0 {
-            self.send_credit = widened(self.send_credit, self.connection_window)?;
+            self.send_credit = widened(self.send_credit, CONNECTION_WINDOW_BYTES)?;
         } else if let Some(key) = self.key(id)
             && let Some(stream) = self.streams.get_mut(&key)
         {
-            stream.send_credit = widened(stream.send_credit, self.stream_window)?;
+            stream.send_credit = widened(stream.send_credit, STREAM_WINDOW_BYTES)?;
             self.schedule(key);
         }
         Ok(())

@@ -109,7 +109,7 @@ impl PeerTransport {
         mut io: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     ) -> Result<Arc<SideConnection>, String> {
         handshake::handshake_client(&mut io, peer_connection, transport).await?;
-        let mux = Mux::for_version(peer_connection.version, true, self.streams_max);
+        let mux = Mux::new(true, self.streams_max);
         let side_connection = SideConnection::new(transport, CallConnection::Mux(Arc::clone(&mux)));
         let running = Arc::clone(self).run_mux(Arc::clone(peer_connection), mux, io);
         self.tasks.spawn("side connection", running);

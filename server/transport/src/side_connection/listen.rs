@@ -323,7 +323,7 @@ impl PeerTransport {
         peer_connection: Arc<PeerConnection>,
         io: impl AsyncRead + AsyncWrite + Send + 'static,
     ) {
-        let mux = Mux::for_version(peer_connection.version, false, self.streams_max);
+        let mux = Mux::new(false, self.streams_max);
         let call_connection = CallConnection::Mux(Arc::clone(&mux));
         let running = Arc::clone(&self).run_mux(Arc::clone(&peer_connection), mux, io);
         tokio::join!(running, self.serve_calls(&peer_connection, &call_connection));

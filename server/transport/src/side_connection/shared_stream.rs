@@ -15,7 +15,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use cleave_core::dispatch::Call;
 use protocol::TransportChoice;
-use protocol::frame::{FrameError, SHARED_STREAM, Version};
+use protocol::frame::{FrameError, SHARED_STREAM};
 use quinn::{Connection, RecvStream, SendStream, WriteError};
 use tokio::io::{AsyncReadExt as _, join};
 use tokio::time::Instant;
@@ -84,13 +84,6 @@ impl SharedStreams {
     }
 }
 
-impl PeerConnection {
-    /// Returns true if calls on this connection can share a stream.
-    pub(crate) fn can_share_stream(&self) -> bool {
-        self.version >= Version::V5 as u32
-    }
-}
-
 impl PeerTransport {
     /// Returns the shared stream if a call to the peer should use it. The call must already be counted as outgoing.
     pub(crate) fn shared_stream_for(
@@ -99,8 +92,7 @@ impl PeerTransport {
         peer_connection: &Arc<PeerConnection>,
     ) -> Option<Arc<SideConnection>> {
         let streams = &peer_connection.shared_streams;
-        let can_share = peer_connection.can_share_stream()
-            && call.body.is_none()
+        let can_share = call.body.is_none()
             && call.args.len() <= SHARED_ARGS_BYTES_MAX
             && peer_connection.outgoing_calls.count() >= SHARING_CALLS_MIN;
         if !can_share || !streams.is_path_good(&peer_connection.connection) {
@@ -114,7 +106,7 @@ impl PeerTransport {
 
     /// Opens the shared stream in a task. Calls can use it at once, and wait in its multiplexer.
     fn open_shared_stream(self: &Arc<Self>, peer_connection: &Arc<PeerConnection>) -> Arc<SideConnection> {
-        let mux = Mux::for_version(peer_connection.version, true, self.streams_max);
+        let mux = Mux::new(true, self.streams_max);
         let side_connection =
             SideConnection::new(TransportChoice::Quic, CallConnection::Mux(Arc::clone(&mux)));
         let (quic, peer_connection) = (Arc::clone(self), Arc::clone(peer_connection));

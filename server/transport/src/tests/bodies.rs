@@ -5,7 +5,6 @@ use futures_util::stream;
 use http::HeaderMap;
 use http_body::Frame;
 use http_body_util::{BodyExt as _, StreamBody};
-use protocol::frame::Version;
 
 use super::super::codec_loopback::CodecLoopback;
 use super::transports::{TRANSPORTS, dial, pair};
@@ -138,52 +137,6 @@ async fn bodies_arrive_complete_on_every_transport() {
             super::super::RejectionCounters::default(),
             "{transport}"
         );
-    }
-}
-
-#[tokio::test]
-async fn nodes_of_an_earlier_version_exchange_complete_bodies() {
-    for versions in [[Version::V4, Version::V3], [Version::V3, Version::V4]] {
-        let harness = Harness::new();
-        let start = |node, wire_version| {
-            Node::start(Config {
-                wire_version,
-                ..harness.config(node)
-            })
-        };
-        let (web, cart) = (start("web", versions[0]), start("cart", versions[1]));
-        let http = ExportEntry {
-            function: http_call::function(),
-            ..exported("cart", "")
-        };
-        let exports = [http, exported("cart", "collect"), exported("cart", "source")];
-        cart.quic.set_exports(exports.to_vec()).unwrap();
-        cart.permit(&["web"], &exports);
-        cart.allow_callers(&web, &["web"]);
-        let client = web.client(&cart);
-        let request = http_call::Request {
-            method: "POST".to_owned(),
-            scheme: "http".to_owned(),
-            authority: "localhost".to_owned(),
-            path: "/".to_owned(),
-            headers: Vec::new(),
-            body: Bytes::new(),
-        };
-        let (frames, data) = large_body();
-        let upload = Call {
-            function: Arc::new(http_call::function()),
-            args: request.encode(),
-            ..streamed("", frames)
-        };
-        let reply = with_watchdog(client.dispatch(upload)).await.unwrap();
-        assert!(reply.body.is_none());
-        let response = http_call::Response::decode(&reply.value).unwrap();
-        assert!(response.body == [&b"got "[..], &data[..]].concat());
-        for refused in [streamed("collect", large_body().0), call("source", "")] {
-            let error = with_watchdog(client.dispatch(refused)).await.unwrap_err();
-            assert_eq!(error.code, ErrorCode::Rejected, "{error}");
-            assert!(error.message.contains("version 3"), "{error}");
-        }
     }
 }
 

@@ -29,6 +29,14 @@ fn long_routes() -> Control {
     };
     Control::Routes(Box::new(Routes {
         nodes: (0..1_000).map(node).collect(),
+        handlers: vec![protocol::control::HandlerRoute {
+            name: HandlerName::parse("cart").unwrap(),
+            node: NodeName::home(),
+            artifact: "ab".into(),
+            http: false,
+            limits: protocol::control::Limits::default(),
+            grants: protocol::Grants::default(),
+        }],
         ..Routes::default()
     }))
 }
@@ -36,10 +44,9 @@ fn long_routes() -> Control {
 #[tokio::test]
 async fn neighbouring_versions_exchange_calls_and_messages() {
     for (versions, expected) in [
-        ([Version::V5, Version::V5], Version::V5),
-        ([Version::V5, Version::V4], Version::V4),
-        ([Version::V4, Version::V3], Version::V3),
-        ([Version::V2, Version::V5], Version::V2),
+        ([Version::V6, Version::V6], Version::V6),
+        ([Version::V6, Version::V5], Version::V5),
+        ([Version::V5, Version::V6], Version::V5),
     ] {
         let harness = Harness::new();
         let start = |node, last_octet, wire_version| {

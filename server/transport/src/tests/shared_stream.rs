@@ -42,7 +42,7 @@ async fn start_waiting_calls(
 async fn small_calls_share_a_stream_while_many_are_in_flight() {
     const CALLS: usize = 100;
     // The first calls have their own streams, and the others together one more.
-    for (version, expected) in [(Version::V5, SHARING_CALLS_MIN), (Version::V4, CALLS)] {
+    for version in Version::SUPPORTED {
         let harness = Harness::new();
         let web = harness.node("web");
         let cart = Node::start(Config {
@@ -64,7 +64,7 @@ async fn small_calls_share_a_stream_while_many_are_in_flight() {
             assert_eq!(reply.unwrap().value.as_ref(), n.to_be_bytes());
         }
         let opened = count_opened_streams(&web).await - before - 1;
-        assert_eq!(opened, expected, "{version:?}");
+        assert_eq!(opened, SHARING_CALLS_MIN, "{version:?}");
     }
 }
 

@@ -1,7 +1,7 @@
 //! `wasi:blobstore/container`: the objects of a container and their names.
 
+use crate::host::blobstore::messages::{ObjectId, Request, Response};
 use futures_util::FutureExt as _;
-use protocol::builtin::blobs::{ObjectId, Request, Response};
 use wasmtime::component::{ComponentType, Lower, Resource};
 
 use super::incoming_value::{self, IncomingValue};

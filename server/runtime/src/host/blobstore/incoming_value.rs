@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use crate::host::blobstore::messages::{Request, Response};
 use bytes::Bytes;
 use cleave_core::dispatch::{BodyError, BodyStream, BoxedBody};
 use futures_util::FutureExt as _;
 use http_body_util::BodyExt as _;
-use protocol::builtin::blobs::{Request, Response};
 use wasmtime::component::Resource;
 use wasmtime_wasi::async_trait;
 use wasmtime_wasi::p2::{DynInputStream, InputStream, Pollable, StreamError, StreamResult};

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use crate::host::blobstore::messages::{OBJECT_TRAILER, ObjectId, Request};
 use bytes::Bytes;
 use cleave_core::dispatch::{BodyError, BodyStream, Progress};
 use futures_util::future::{BoxFuture, Shared};
@@ -12,7 +13,6 @@ use futures_util::{FutureExt as _, stream};
 use http::{HeaderMap, HeaderName, HeaderValue};
 use http_body::Frame;
 use http_body_util::StreamBody;
-use protocol::builtin::blobs::{OBJECT_TRAILER, ObjectId, Request};
 use tokio::sync::mpsc;
 use wasmtime::component::Resource;
 use wasmtime_wasi::async_trait;

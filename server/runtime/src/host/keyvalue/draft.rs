@@ -7,7 +7,8 @@ use futures_util::FutureExt as _;
 use protocol::builtin::state::{Operation, Response};
 use wasmtime::component::{ComponentType, Linker, Lower, Resource};
 
-use super::{Bucket, Fallible, HostCallHook, StoreError, batch, call_store, define_buckets, unexpected};
+use super::{Bucket, Fallible, StoreError, batch, call_store, define_buckets, unexpected};
+use crate::host::HostCallHook;
 use crate::host::interface::Interface;
 use crate::store_state::StoreState;
 

@@ -50,7 +50,7 @@ impl Streams {
         self.return_credit(unread);
         if is_open && self.is_dialer {
             self.reset(id);
-        } else if is_open && self.knows_stop {
+        } else if is_open {
             let stop = MuxHead {
                 stream: wire_id,
                 kind: MuxKind::Stop,

@@ -293,25 +293,6 @@ fn unread_call_still_gets_its_reply() {
 }
 
 #[test]
-fn earlier_versions_get_no_stop() {
-    let mut ends = Harness::new(4);
-    let v3 = Version::V3 as u32;
-    ends.dialer = ends.dialer.with_version(v3);
-    ends.acceptor = ends.acceptor.with_version(v3);
-    let id = ends.open();
-    ends.dialer.send(id, [body(1 << 20, id), Bytes::new()]).unwrap();
-    transfer(&mut ends.dialer, &mut ends.acceptor).unwrap();
-    assert_eq!(ends.acceptor.accept(), Some(id));
-    ends.acceptor.stop_reading(id);
-    assert!(!ends.acceptor.has_pending_control());
-    ends.acceptor.send(id, [body(9, id), Bytes::new()]).unwrap();
-    while ends.exchange() {}
-    let mut reply = Vec::new();
-    assert!(drain_stream(&mut ends.dialer, id, &mut reply));
-    assert_eq!(reply, body(9, id));
-}
-
-#[test]
 fn slow_reader_keeps_one_part_queued() {
     let mut ends = Harness::new(4);
     let id = ends.open();

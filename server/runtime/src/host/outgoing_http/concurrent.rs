@@ -1,32 +1,21 @@
-//! The host capabilities of handlers with async functions: those of all handlers (`runtime/host.rs`), and `wasi:*` 0.3.
-//!
-//! Logging, keyvalue and outgoing HTTP first determine the call that uses them. The functions of `wasi:*` 0.2 and
-//! keyvalue are synchronous: while one waits, it blocks all calls of its instance. Output on stdout and stderr has no
-//! task. It belongs to the only active call, or to none of several.
+//! `wasi:http` 0.3, for components with async functions.
 
+use wasmtime::AsContextMut as _;
 use wasmtime::component::{Accessor, Linker, Resource};
-use wasmtime::{AsContextMut as _, Engine};
 use wasmtime_wasi_http::p3::Response;
 use wasmtime_wasi_http::p3::bindings::http::{client, types};
 use wasmtime_wasi_http::{WasiHttp, WasiHttpView as _};
 
-use super::active_calls;
-use crate::host;
+use crate::shared::active_calls;
 use crate::store_state::StoreState;
 
-/// Creates a linker with all capabilities.
-pub(crate) fn linker(engine: &Engine) -> wasmtime::Result<Linker<StoreState>> {
-    let mut linker = host::base_linker(engine, |store| {
-        active_calls::enter_current_call(store).map(|_| ())
-    })?;
-    wasmtime_wasi::p3::add_to_linker(&mut linker)?;
-    types::add_to_linker::<_, WasiHttp>(&mut linker, StoreState::http)?;
+pub(super) fn add_to_linker(linker: &mut Linker<StoreState>) -> wasmtime::Result<()> {
+    types::add_to_linker::<_, WasiHttp>(linker, StoreState::http)?;
     linker
         .instance("wasi:http/client@0.3.0")?
         .func_wrap_concurrent("send", |accessor: &Accessor<StoreState>, (request,)| {
             Box::pin(send_request(accessor, request))
-        })?;
-    Ok(linker)
+        })
 }
 
 /// `wasi:http/client.send`: sends a request with the deadline and trace of its call.

@@ -1,11 +1,11 @@
 //! Tests of the object store with real files.
 
+use crate::host::blobstore::messages::{INTERFACE, NamePage, ObjectInfo, decode_reply};
 use bytes::Bytes;
 use cleave_core::clock::Clock;
 use cleave_core::telemetry::unsampled_context;
 use futures_util::stream;
 use http::{HeaderMap, HeaderValue};
-use protocol::builtin::blobs::{INTERFACE, NamePage, ObjectInfo, decode_reply};
 use protocol::{FunctionPath, InterfaceName, NodeName};
 
 use super::*;

@@ -1,4 +1,4 @@
-//! `BlobDispatch`: stores objects of handlers, for `wasi:blobstore`. Each handler sees only its own.
+//! The service on home, `BlobDispatch`: stores objects of handlers, for `wasi:blobstore`. Each handler sees only its own.
 //!
 //! - Containers are folders and objects are files, so any program can copy them.
 //! - An object appears completely or not at all, also after a power failure. A reader keeps the content with which it
@@ -18,6 +18,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use crate::host::blobstore::messages::{Function, OBJECT_TRAILER, ObjectId, Request, Response, encode_reply};
 use cleave_core::dispatch::{
     BodyError, BodyStream, BoxedBody, Call, Dispatch, Progress, Reply, ReplyFuture, ServerSpan,
 };
@@ -26,7 +27,6 @@ use futures_util::StreamExt as _;
 use http_body::Frame;
 use http_body_util::{BodyExt as _, StreamBody};
 use parking_lot::Mutex;
-use protocol::builtin::blobs::{Function, OBJECT_TRAILER, ObjectId, Request, Response, encode_reply};
 use protocol::{CallError, ErrorCode, HandlerName, SpanKind};
 use tokio::fs::File;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, BufWriter};
@@ -34,6 +34,7 @@ use tokio::sync::{OnceCell, OwnedSemaphorePermit};
 use tokio::time::{timeout, timeout_at};
 use tokio_util::io::ReaderStream;
 
+pub use super::messages::INTERFACE;
 use folder::{Folder, TRANSFERS_MAX};
 use temporary_file::TemporaryFile;
 

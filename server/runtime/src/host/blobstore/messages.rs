@@ -5,8 +5,8 @@
 
 use bytes::Bytes;
 
-use crate::url;
-use crate::value::{Reader, ValueError, put_leb, put_option, put_str};
+use protocol::url;
+use protocol::value::{Reader, ValueError, put_leb, put_option, put_str};
 
 /// Name of the interface.
 pub const INTERFACE: &str = "cleave:state/blobs@0.1.0";

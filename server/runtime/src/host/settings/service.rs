@@ -1,4 +1,4 @@
-//! `SettingsDispatch`: serves the settings and secrets of handlers to the nodes that run them.
+//! The service on home, `SettingsDispatch`: serves the settings and secrets of handlers to the nodes that run them.
 //!
 //! The caller of a call determines the reply, so a handler gets only its own. Transport and routes ensure that a node
 //! calls only in the names of its handlers. These calls are not sampled, so no trace contains a secret.

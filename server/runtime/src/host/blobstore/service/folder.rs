@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::UNIX_EPOCH;
 
+use crate::host::blobstore::messages::{NAMES_MAX, NamePage, ObjectId, ObjectInfo, Request, Response};
 use parking_lot::Mutex;
-use protocol::builtin::blobs::{NAMES_MAX, NamePage, ObjectId, ObjectInfo, Request, Response};
 use protocol::limits::format_size;
 use tokio::sync::Semaphore;
 
