@@ -6,7 +6,7 @@
 pub mod model;
 
 pub mod generator;
-pub mod target;
+pub mod node;
 
 pub mod statistics;
 

@@ -21,6 +21,10 @@ use crate::generator::open_loop::{self, OpenLoopPlan};
 use crate::generator::progress::{Event, Sink};
 use crate::generator::recorder::nanos;
 use crate::generator::worker_thread;
+use crate::node::api::Api;
+use crate::node::edges;
+use crate::node::placement::{PlacementSwitch, Side, with_restore_error};
+use crate::node::server_stats::StatsReader;
 use crate::reports::levels::{self, Level, Load};
 use crate::reports::report::{Comparison, PlacementResult, Report, SCHEMA};
 use crate::reports::threshold::Threshold;
@@ -29,10 +33,6 @@ use crate::statistics::knee::Slo;
 use crate::statistics::rounds::{self, Block, ComparisonTiming, RoundPlan};
 use crate::statistics::totals::PlacementTotals;
 use crate::stop::Stop;
-use crate::target::api::Api;
-use crate::target::edges;
-use crate::target::placement::{PlacementSwitch, Side, with_restore_error};
-use crate::target::server_stats::StatsReader;
 use caveats::caveats;
 
 /// Time reserved for the last responses, the restore and the report.

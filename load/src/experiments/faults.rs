@@ -23,10 +23,10 @@ use crate::experiments::run::{Options, Prepared, prepare};
 use crate::format::plural;
 use crate::generator::progress::{Event, Sink};
 use crate::model::scenario::Scenario;
+use crate::node::api::Api;
+use crate::node::placement::{PlacementSwitch, with_restore_error};
 use crate::reports::report::warnings::busy_machine;
 use crate::stop::Stop;
-use crate::target::api::Api;
-use crate::target::placement::{PlacementSwitch, with_restore_error};
 
 pub use impact::{Impact, OperationImpact};
 pub use injection::FaultKind;

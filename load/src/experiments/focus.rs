@@ -17,8 +17,8 @@ use crate::experiments::runs::calls::perform;
 use crate::format;
 use crate::model::scenario::Scenario;
 use crate::model::schedule::splitmix64;
-use crate::target::api::Api;
-use crate::target::placement::Side;
+use crate::node::api::Api;
+use crate::node::placement::Side;
 
 /// Number of times that each operation is sent. Other values of its variables can lead to other handlers.
 const TRIALS: u64 = 3;

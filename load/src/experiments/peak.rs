@@ -21,13 +21,13 @@ use crate::generator::worker_thread;
 use crate::generator::workload::Workload;
 use crate::model::scenario::Scenario;
 use crate::model::schedule::Peak;
+use crate::node::api::Api;
+use crate::node::edges;
 use crate::reports::report::{PlacementResult, Report, SCHEMA};
 use crate::statistics::generator::Generator;
 use crate::statistics::timeline::{BlockTimeline, SLICES_MAX, TimeSlice};
 use crate::statistics::totals::PlacementTotals;
 use crate::stop::Stop;
-use crate::target::api::Api;
-use crate::target::edges;
 use queue_depth::QueueReader;
 
 pub use queue_depth::QueueDepth;

@@ -31,8 +31,8 @@ use self::traces::Stored;
 use crate::experiments::run::Options;
 use crate::format;
 use crate::generator::progress::{Event, Sink};
+use crate::node::api::Api;
 use crate::stop::Stop;
-use crate::target::api::Api;
 
 /// Minimum number of requests for a prediction.
 const REQUESTS_MIN: usize = 30;

@@ -15,16 +15,16 @@ use crate::generator::worker_thread;
 use crate::generator::workload::Workload;
 use crate::model::scenario::Scenario;
 use crate::model::schedule::Arrivals;
+use crate::node::api::{Api, serves};
+use crate::node::edges;
+use crate::node::machine::Machine;
+use crate::node::server::Server;
+use crate::node::server_stats::StatsReader;
 use crate::reports::report::{PlacementResult, Report, SCHEMA, UNKNOWN_SAMPLING};
 use crate::reports::threshold::Threshold;
 use crate::statistics::generator::Generator;
 use crate::statistics::totals::PlacementTotals;
 use crate::stop::Stop;
-use crate::target::api::{Api, serves};
-use crate::target::edges;
-use crate::target::machine::Machine;
-use crate::target::server::Server;
-use crate::target::server_stats::StatsReader;
 
 /// Options that every run has.
 #[derive(Debug, Clone)]

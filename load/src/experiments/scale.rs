@@ -24,12 +24,12 @@ use crate::experiments::run::{Options, Prepared, prepare};
 use crate::generator::capacity::{self, CapacityPlan};
 use crate::generator::progress::{Event, Sink};
 use crate::generator::worker_thread;
+use crate::node::api::Api;
+use crate::node::placement::{PlacementSwitch, Side, with_restore_error};
+use crate::node::process::MachineTime;
+use crate::node::server_stats::StatsReader;
 use crate::statistics::rounds;
 use crate::stop::Stop;
-use crate::target::api::Api;
-use crate::target::placement::{PlacementSwitch, Side, with_restore_error};
-use crate::target::process::MachineTime;
-use crate::target::server_stats::StatsReader;
 use cpu_usage::{CpuUsage, NodeProcesses};
 
 /// Time reserved for restoring the placement.

@@ -27,9 +27,9 @@ use crate::experiments::run::{Options, prepare};
 use crate::format::{plural, size};
 use crate::generator::progress::{Event, Sink};
 use crate::generator::workload::Workload;
+use crate::node::api::Api;
+use crate::node::placement::{PlacementSwitch, Side, with_restore_error};
 use crate::stop::Stop;
-use crate::target::api::Api;
-use crate::target::placement::{PlacementSwitch, Side, with_restore_error};
 
 /// Shortest and longest time between two requests.
 const INTERVAL_MIN: Duration = Duration::from_millis(1);

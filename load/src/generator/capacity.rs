@@ -17,8 +17,8 @@ use crate::generator::session::Session;
 use crate::generator::worker_thread::{self, WorkerThread};
 use crate::generator::workload::Workload;
 use crate::model::schedule::{Arrivals, Schedule, splitmix64};
+use crate::node::server_stats::{ServerStats, StatsReader};
 use crate::stop::Stop;
-use crate::target::server_stats::{ServerStats, StatsReader};
 
 /// Pause that keeps a user whose requests fail at once from spinning.
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_millis(20);

@@ -24,8 +24,8 @@ use crate::generator::session::Session;
 use crate::generator::worker_thread::{self, StartLine, ThreadUsage, WorkerThread};
 use crate::generator::workload::Workload;
 use crate::model::schedule::{Arrival, Arrivals, Peak, Schedule, splitmix64};
+use crate::node::server_stats::{ServerStats, StatsReader};
 use crate::stop::Stop;
-use crate::target::server_stats::{ServerStats, StatsReader};
 
 use users::{IdleUser, Operation, Records, Users};
 

@@ -33,14 +33,14 @@ use crate::experiments::runs::diff::RunDiff;
 use crate::experiments::runs::{Measurement, RunInfo, RunPlan};
 use crate::format;
 use crate::model::schedule::Arrivals;
+use crate::node::edges::TracedCalls;
+use crate::node::machine::Machine;
 use crate::reports::levels::Level;
 use crate::statistics::generator::{Generator, is_overloaded};
 use crate::statistics::jackknife::Distribution;
 use crate::statistics::knee::KneeReport;
 use crate::statistics::timeline::{self, TimeSlice};
 use crate::statistics::totals::{BlockTotals, PlacementTotals};
-use crate::target::edges::TracedCalls;
-use crate::target::machine::Machine;
 
 pub use comparison::{ComparedMetric, ComparedOperation, Comparison};
 pub use cores::Cores;

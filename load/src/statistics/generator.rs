@@ -155,7 +155,7 @@ mod tests {
     use super::*;
     use crate::generator::open_loop::OpenLoopOutcome;
     use crate::generator::recorder::{Recorder, histogram};
-    use crate::target::server_stats::ServerStats;
+    use crate::node::server_stats::ServerStats;
 
     fn histogram_of(values: &[(u64, u64)]) -> Histogram<u64> {
         let mut histogram = histogram();

@@ -7,10 +7,10 @@ use crate::generator::capacity::CapacityOutcome;
 use crate::generator::open_loop::{Due, OpenLoopOutcome};
 use crate::generator::recorder::Recorder;
 use crate::generator::worker_thread::BUSY_SHARE;
+use crate::node::edges::TracedCalls;
+use crate::node::process::MachineTime;
 use crate::statistics::jackknife::Distribution;
 use crate::statistics::timeline::BlockTimeline;
-use crate::target::edges::TracedCalls;
-use crate::target::process::MachineTime;
 
 /// Totals of one placement.
 #[derive(Debug, Clone)]

@@ -14,7 +14,7 @@ use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
 use hyper_util::client::legacy;
 use hyper_util::rt::TokioExecutor;
-use load::target::server::https_redirect_error;
+use load::node::server::https_redirect_error;
 use protocol::HandlerName;
 use protocol::api::handlers::Handler;
 use protocol::api::problem::Problem;

@@ -34,11 +34,11 @@ use load::experiments::runs::{Measurement, RunPlan};
 use load::generator::progress::Sink;
 use load::model::scenario::Scenario;
 use load::model::schedule::Arrivals;
+use load::node::placement::Side;
 use load::reports::report::Report;
 use load::reports::threshold::Threshold;
 use load::statistics::knee::Slo;
 use load::stop;
-use load::target::placement::Side;
 
 use self::arg_values::side;
 pub(super) use self::arg_values::{measured_time, rate, time, url};

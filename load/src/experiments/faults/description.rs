@@ -160,7 +160,7 @@ fn section(report: &FaultReport, kind: FaultKind) -> Section {
 mod tests {
     use super::*;
     use crate::experiments::faults::OperationImpact;
-    use crate::target::machine::Machine;
+    use crate::node::machine::Machine;
 
     fn impact(fault: FaultKind, placement: Mode, handlers: &[&str], failed: [u64; 2]) -> Impact {
         let outage = |failed: u64| Some(if failed > 0 { 0.5 } else { 0.0 });

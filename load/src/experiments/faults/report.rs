@@ -5,9 +5,9 @@ use serde::Serialize;
 
 use super::description::describe;
 use super::impact::Impact;
+use crate::node::machine::Machine;
 use crate::reports::document::Document;
 use crate::reports::report::indented_json;
-use crate::target::machine::Machine;
 
 /// Result of all faults in both placements.
 #[derive(Debug, Clone, PartialEq, Serialize)]

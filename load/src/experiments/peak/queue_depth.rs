@@ -9,8 +9,8 @@ use protocol::api::Page;
 use protocol::api::queues::Queue;
 use serde::{Deserialize, Serialize};
 
+use crate::node::api::Api;
 use crate::stop::Stop;
-use crate::target::api::Api;
 
 /// Longest time to wait until the queues are empty.
 const EMPTY_TIMEOUT: Duration = Duration::from_secs(600);

@@ -20,14 +20,14 @@ use crate::experiments::run::prepare;
 use crate::generator::open_loop::{self, OpenLoopPlan};
 use crate::generator::progress::{Event, Sink};
 use crate::generator::worker_thread;
+use crate::node::api::Api;
+use crate::node::placement::{PlacementSwitch, Side, with_restore_error};
+use crate::node::process;
+use crate::node::server_stats::StatsReader;
 use crate::reports::report::{PlacementResult, Report};
 use crate::statistics::generator::Generator;
 use crate::statistics::totals::PlacementTotals;
 use crate::stop::Stop;
-use crate::target::api::Api;
-use crate::target::placement::{PlacementSwitch, Side, with_restore_error};
-use crate::target::process;
-use crate::target::server_stats::StatsReader;
 
 /// Number of past placements that are searched for calls between processes.
 const PERIODS_MAX: usize = 12;

@@ -11,8 +11,8 @@ use protocol::api::event_log::{ENTRIES_MAX, EventKind, LifecycleEvent};
 use protocol::api::traces::TraceDetail;
 
 use super::request::{Request, Unusable};
+use crate::node::api::Api;
 use crate::stop::Stop;
-use crate::target::api::Api;
 
 /// Maximum number of requests. More would not change an estimate, but each is one request to the API.
 pub const REQUESTS_MAX: usize = 1_500;

@@ -13,8 +13,8 @@ use crate::experiments::run::{Options, prepare};
 use crate::generator::session::Session;
 use crate::generator::workload::Workload;
 use crate::model::scenario::Operation;
+use crate::node::api::Api;
 use crate::stop::Stop;
-use crate::target::api::Api;
 
 /// Selects the values of all variables.
 const DRAW: u64 = 0;

@@ -14,9 +14,9 @@ use crate::experiments::run::Options;
 use crate::generator::recorder::nanos;
 use crate::model::scenario::Scenario;
 use crate::model::schedule::{Arrivals, Peak, Schedule};
+use crate::node::placement::Side;
 use crate::reports::levels::Load;
 use crate::statistics::rounds::schedule_seed;
-use crate::target::placement::Side;
 
 use crate::model::secrets;
 

@@ -7,14 +7,14 @@ use serde::Serialize;
 
 use super::dedicated::{self, DedicatedCores};
 use super::{Block, Run, VARIANTS, Variant};
+use crate::node::machine::Machine;
+use crate::node::placement::Side;
+use crate::node::process::MachineTime;
 use crate::reports::document::Document;
 use crate::reports::report::indented_json;
 use crate::reports::report::warnings::busy_machine;
 use crate::statistics::jackknife;
 use crate::statistics::verdict::{Difference, Verdict};
-use crate::target::machine::Machine;
-use crate::target::placement::Side;
-use crate::target::process::MachineTime;
 
 /// Version of the JSON schema.
 const SCHEMA: u32 = 1;

@@ -7,7 +7,7 @@ use protocol::api::traces::TraceDetail;
 use protocol::{HandlerName, SpanKind};
 
 use super::replay::Exchange;
-use crate::target::api::Api;
+use crate::node::api::Api;
 
 /// Time to wait for the spans of a replay.
 const WAIT_MAX: Duration = Duration::from_secs(3);

@@ -15,7 +15,7 @@ use crate::generator::open_loop::{self, OpenLoopPlan};
 use crate::generator::progress::Sink;
 use crate::model::scenario::Inputs;
 use crate::model::schedule::Arrivals;
-use crate::target::server_stats::StatsReader;
+use crate::node::server_stats::StatsReader;
 
 struct Files;
 

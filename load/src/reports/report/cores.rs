@@ -4,10 +4,10 @@ use serde::{Deserialize, Serialize};
 
 use super::Report;
 use crate::format;
+use crate::node::process::MachineTime;
 use crate::reports::document::{Cell, Section, Table, Tone};
 use crate::reports::levels::LevelResult;
 use crate::statistics::totals::PlacementTotals;
-use crate::target::process::MachineTime;
 
 /// Share of the available cores from which on requests often wait for a CPU.
 const NEAR_SATURATION: f64 = 0.75;

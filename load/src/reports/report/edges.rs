@@ -2,8 +2,8 @@
 
 use super::{PlacementResult, Report, placements};
 use crate::format;
+use crate::node::edges::EdgeStats;
 use crate::reports::document::{Cell, Section, Table, Tone};
-use crate::target::edges::EdgeStats;
 
 /// Largest number of edges in a report, those that cost most.
 const EDGES_MAX: usize = 12;

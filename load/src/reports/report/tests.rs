@@ -1,10 +1,10 @@
 //! Tests of the JSON schema, the text and the exit codes.
 
 use super::*;
+use crate::node::edges::EdgeStats;
 use crate::reports::levels::LevelResult;
 use crate::statistics::generator::ScheduleError;
 use crate::statistics::knee::Knee;
-use crate::target::edges::EdgeStats;
 
 const GOLDEN: &str = include_str!("golden.json");
 

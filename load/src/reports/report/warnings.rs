@@ -6,7 +6,7 @@ use protocol::api::load_tests::{LoadWarning, LoadWarningKind as Kind};
 
 use super::{PlacementResult, Report, cores};
 use crate::format;
-use crate::target::machine::Machine;
+use crate::node::machine::Machine;
 
 /// Share of the machine's CPU time from which on other processes disturb a run.
 const OTHERS_MAX: f64 = 0.4;

@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use http::Method;
-use load::target::server::{HttpsClient, ResponseFuture, Server};
+use load::node::server::{HttpsClient, ResponseFuture, Server};
 
 use super::Client;
 

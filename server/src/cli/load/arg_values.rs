@@ -7,7 +7,7 @@ use std::time::Duration;
 use cleave_core::text;
 use cleave_node::config::CONFIG_BYTES_MAX;
 use load::generator::client::Target;
-use load::target::placement::Side;
+use load::node::placement::Side;
 
 /// Most requests per second.
 const RATE_MAX: f64 = 1_000_000.0;

@@ -1,7 +1,7 @@
 //! `cleave load --split`: compares the current placement with and without a process for each of some handlers.
 
 use clap::Args;
-use load::target::placement::Side;
+use load::node::placement::Side;
 use protocol::HandlerName;
 use protocol::api::load_tests::ComparedPlacement;
 

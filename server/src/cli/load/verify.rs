@@ -5,8 +5,8 @@ use std::process::ExitCode;
 use clap::Args;
 use load::experiments::verify::Verify;
 use load::model::scenario::Scenario;
+use load::node::placement::Side;
 use load::stop;
-use load::target::placement::Side;
 
 use super::write_document::write_document;
 use super::{FAILED, LoadArgs, fail, options, side, stop_on_ctrl_c};

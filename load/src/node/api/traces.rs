@@ -1,0 +1,99 @@
+//! Reads the stored traces of HTTP requests, and of the messages that these requests sent.
+
+use std::collections::HashSet;
+use std::ops::Range;
+use std::time::Instant;
+
+use anyhow::Context;
+use protocol::api::traces::{TraceDetail, TracePage};
+use protocol::{HandlerName, SpanKind, TraceId, url};
+
+use super::{Api, POLL};
+
+/// Traces per page, the maximum of the API.
+const PAGE: usize = 500;
+/// Largest number of messages that are read for one request. Consumers can send messages without end.
+const MESSAGES_MAX: usize = 200;
+
+impl Api {
+    /// Returns a page of the traces with an HTTP request that started within these times, in ms since the Unix epoch.
+    /// The newest is first. `cursor` is that of the page before.
+    pub async fn request_traces(
+        &mut self,
+        times: &Range<u64>,
+        limit: usize,
+        cursor: Option<&str>,
+    ) -> anyhow::Result<TracePage> {
+        let mut path = format!(
+            "/api/v1/traces?limit={}&handler={}&from={}&to={}",
+            limit.min(PAGE),
+            HandlerName::ingress(),
+            times.start,
+            times.end
+        );
+        if let Some(cursor) = cursor {
+            path.push_str(&format!("&before={}", url::encode(cursor)));
+        }
+        self.get(&path).await.context("list the traces")
+    }
+
+    /// Waits for the trace of a request, whose spans arrive a moment after the response. Returns `None` after `deadline`,
+    /// for example if the request was not sampled.
+    pub async fn complete_trace(&mut self, id: TraceId, deadline: Instant) -> Option<TraceDetail> {
+        // A trace that was not sampled can have single spans of slow or failed calls, but none of its request.
+        let is_ready =
+            |trace: &TraceDetail| is_complete(trace) && trace.spans.iter().any(|row| row.span.is_request());
+        self.wait_for_trace(id, deadline, is_ready).await.filter(is_ready)
+    }
+
+    /// Returns the traces of the messages that a trace sent, and of those that their consumers sent. Waits for the
+    /// consumers until `deadline`.
+    pub async fn message_traces(&mut self, trace: &TraceDetail, deadline: Instant) -> Vec<TraceDetail> {
+        let first = trace.summary.trace_id;
+        let mut waiting = Vec::from_iter((sent_messages(trace) > 0).then_some(first));
+        let mut seen = HashSet::from([first]);
+        let mut messages = Vec::new();
+        let is_ready =
+            |trace: &TraceDetail| is_complete(trace) && consumers(trace).count() >= sent_messages(trace);
+        while let Some(id) = waiting.pop().filter(|_| messages.len() < MESSAGES_MAX) {
+            let Some(trace) = self.wait_for_trace(id, deadline, is_ready).await else {
+                continue;
+            };
+            waiting.extend(consumers(&trace).filter(|id| seen.insert(*id)));
+            messages.extend((id != first).then_some(trace));
+        }
+        messages
+    }
+
+    /// Reads a trace until it is ready. After `deadline`, returns it as it is.
+    async fn wait_for_trace(
+        &mut self,
+        id: TraceId,
+        deadline: Instant,
+        is_ready: impl Fn(&TraceDetail) -> bool,
+    ) -> Option<TraceDetail> {
+        let path = format!("/api/v1/traces/{id}");
+        loop {
+            // An error can mean that no span has arrived yet.
+            let trace: Option<TraceDetail> = self.get(&path).await.ok();
+            if trace.as_ref().is_some_and(&is_ready) || Instant::now() >= deadline {
+                return trace;
+            }
+            tokio::time::sleep(POLL).await;
+        }
+    }
+}
+
+fn is_complete(trace: &TraceDetail) -> bool {
+    trace.summary.missing == 0 && trace.truncated == 0
+}
+
+fn sent_messages(trace: &TraceDetail) -> usize {
+    let spans = trace.spans.iter();
+    spans.filter(|row| row.span.kind == SpanKind::Producer).count()
+}
+
+fn consumers(trace: &TraceDetail) -> impl Iterator<Item = TraceId> {
+    let links = trace.linked.iter();
+    links.filter(|link| link.follows).map(|link| link.trace_id)
+}

@@ -1,0 +1,303 @@
+//! Resource usage of the server, read at the start and end of each block.
+//!
+//! CPU time and memory are those of the home node's process tree, without the load generator. In a cluster, home reports
+//! those of the nodes on other machines. Bytes are the UDP payload that all nodes sent to each other, so every byte counts
+//! once. A value that cannot be read is `None`, not 0, such as the CPU time of a home node on another machine.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use common::procfs::ProcessStat;
+use protocol::NodeName;
+use protocol::api::handlers::Handler;
+use protocol::api::nodes::Node;
+
+use crate::node::api::Api;
+use crate::node::process::{self, MachineTime, Memory};
+
+/// Usage of the server at one moment.
+#[derive(Debug, Clone, Default)]
+pub struct ServerStats {
+    /// CPU time of the home node's process tree.
+    pub cpu_seconds: Option<f64>,
+    /// Nodes on other machines of the cluster, by name and incarnation.
+    pub remote_nodes: Option<BTreeMap<(NodeName, u64), RemoteUsage>>,
+    /// Memory of all processes. Read only at the end of a block.
+    pub memory: Option<Memory>,
+    /// Bytes sent and received, by node name and incarnation.
+    pub bytes: Option<BTreeMap<(String, u64), (u64, u64)>>,
+    /// Number of instances that calls had to wait for, and the median time to create one, in µs, of the slowest
+    /// handler.
+    pub cold_starts: Option<(u64, u64)>,
+    /// CPU time of the load generator.
+    pub generator_cpu_seconds: Option<f64>,
+    /// CPU time of the load generator's machine.
+    pub machine: Option<MachineTime>,
+}
+
+/// Usage of a node on another machine.
+#[derive(Debug, Clone, Copy, Default, PartialEq)]
+pub struct RemoteUsage {
+    /// CPU time of its process.
+    pub cpu_seconds: f64,
+    /// Resident memory of its process.
+    pub resident_bytes: u64,
+}
+
+/// Reads the server's usage, if there is an API.
+#[derive(Debug, Default)]
+pub struct StatsReader {
+    api: Option<Api>,
+    home: Option<u32>,
+}
+
+impl StatsReader {
+    /// Creates a reader that uses this API.
+    pub fn new(api: Api) -> Self {
+        Self {
+            api: Some(api),
+            home: None,
+        }
+    }
+
+    /// Creates a reader for a target that is not Cleave. It reads only the load generator.
+    pub fn client_only() -> Self {
+        Self::default()
+    }
+
+    /// Returns the API, if there is one.
+    pub fn api(&mut self) -> Option<&mut Api> {
+        self.api.as_mut()
+    }
+
+    /// Reads everything except memory. A value that cannot be read is missing; the run continues.
+    pub async fn read(&mut self) -> ServerStats {
+        let generator_cpu_seconds = ProcessStat::read("self").map(|stat| stat.cpu_seconds());
+        let nodes = match &mut self.api {
+            Some(api) => api.nodes().await.ok(),
+            None => None,
+        };
+        let handlers = match &mut self.api {
+            Some(api) => api.handlers().await.ok(),
+            None => None,
+        };
+        let is_local = self.api.as_ref().is_some_and(|api| !api.is_remote());
+        let home = nodes
+            .iter()
+            .flatten()
+            .find(|node| node.name == NodeName::home() && node.pid != 0);
+        // The process ID of another machine names another process here.
+        if let Some(home) = home.filter(|_| is_local) {
+            self.home = Some(home.pid);
+        }
+        let cpu_seconds = self
+            .home
+            .and_then(|home| process::cpu_seconds(home, excluded_child(home)));
+        ServerStats {
+            cpu_seconds,
+            remote_nodes: nodes.as_deref().map(remote_nodes),
+            memory: None,
+            bytes: nodes.as_deref().map(bytes),
+            cold_starts: handlers.as_deref().map(cold_starts),
+            generator_cpu_seconds,
+            machine: process::machine_time(),
+        }
+    }
+
+    /// Reads everything, memory last because that needs CPU time.
+    pub async fn read_at_end(&mut self) -> ServerStats {
+        let mut reading = self.read().await;
+        let local = self
+            .home
+            .and_then(|home| process::memory(home, excluded_child(home)));
+        let remote = || reading.remote_nodes.iter().flatten();
+        let memory = local.map(|local| Memory {
+            bytes: local.bytes + remote().map(|(_, usage)| usage.resident_bytes).sum::<u64>(),
+            processes: local.processes + remote().count(),
+        });
+        reading.memory = memory;
+        reading
+    }
+}
+
+/// Returns the process to exclude: the load generator, even if the server started it. In tests both are one process,
+/// which is not excluded.
+fn excluded_child(home: u32) -> Option<u32> {
+    let own = std::process::id();
+    (home != own).then_some(own)
+}
+
+fn cold_starts(handlers: &[Handler]) -> (u64, u64) {
+    let stats = || handlers.iter().map(|handler| &handler.stats);
+    let starts = stats().map(|stats| stats.instance_start_p50_us);
+    (
+        stats().map(|stats| stats.instances_cold).sum(),
+        starts.max().unwrap_or(0),
+    )
+}
+
+fn remote_nodes(nodes: &[Node]) -> BTreeMap<(NodeName, u64), RemoteUsage> {
+    let running = nodes
+        .iter()
+        .filter(|node| node.pid != 0 && node.name.machine().is_some());
+    let usage = |node: &Node| RemoteUsage {
+        cpu_seconds: node.cpu_seconds,
+        resident_bytes: node.resident_bytes,
+    };
+    running
+        .map(|node| ((node.name.clone(), node.incarnation), usage(node)))
+        .collect()
+}
+
+fn bytes(nodes: &[Node]) -> BTreeMap<(String, u64), (u64, u64)> {
+    let counters = |node: &Node| (node.network_bytes_sent, node.network_bytes_received);
+    nodes
+        .iter()
+        .map(|node| ((node.name.as_str().to_owned(), node.incarnation), counters(node)))
+        .collect()
+}
+
+impl ServerStats {
+    /// Returns the server's CPU time on all machines since an earlier reading.
+    pub fn cpu_seconds_since(&self, before: &Self) -> Option<f64> {
+        Some(self.local_cpu_seconds_since(before)? + self.remote_cpu_seconds_since(before)?)
+    }
+
+    /// Returns the server's CPU time on the machine of the home node since an earlier reading.
+    pub fn local_cpu_seconds_since(&self, before: &Self) -> Option<f64> {
+        Some((self.cpu_seconds? - before.cpu_seconds?).max(0.0))
+    }
+
+    /// Returns the server's CPU time on other machines since an earlier reading. That of nodes that ended in between is
+    /// lost.
+    fn remote_cpu_seconds_since(&self, before: &Self) -> Option<f64> {
+        let (Some(now), Some(earlier)) = (&self.remote_nodes, &before.remote_nodes) else {
+            // The API did not answer. That matters only if there are nodes on other machines.
+            let mut known = self.remote_nodes.iter().chain(&before.remote_nodes).flatten();
+            return known.next().is_none().then_some(0.0);
+        };
+        let used = now.iter().map(|(node, usage)| {
+            let earlier = earlier.get(node).copied().unwrap_or_default();
+            (usage.cpu_seconds - earlier.cpu_seconds).max(0.0)
+        });
+        Some(used.sum())
+    }
+
+    /// Returns the number of other machines on which nodes run.
+    pub fn other_machines(&self) -> usize {
+        let nodes = self.remote_nodes.iter().flatten();
+        let machines: BTreeSet<_> = nodes.filter_map(|((name, _), _)| name.machine()).collect();
+        machines.len()
+    }
+
+    /// Returns the load generator's CPU time since an earlier reading.
+    pub fn generator_cpu_seconds_since(&self, before: &Self) -> Option<f64> {
+        Some(self.generator_cpu_seconds? - before.generator_cpu_seconds?)
+    }
+
+    /// Returns the CPU time of the machine since an earlier reading. Only other processes than the server and the load
+    /// generator count as busy.
+    pub fn other_processes_since(&self, before: &Self) -> Option<MachineTime> {
+        let (now, earlier) = (self.machine?, before.machine?);
+        let own = self.local_cpu_seconds_since(before)? + self.generator_cpu_seconds_since(before)?;
+        Some(MachineTime {
+            busy_seconds: now.busy_seconds - earlier.busy_seconds - own,
+            total_seconds: now.total_seconds - earlier.total_seconds,
+        })
+    }
+
+    /// Returns the cold starts since an earlier reading. The counts of processes that ended in between are lost.
+    pub fn cold_starts_since(&self, before: &Self) -> Option<u64> {
+        Some(self.cold_starts?.0.saturating_sub(before.cold_starts?.0))
+    }
+
+    /// Returns the bytes between nodes since an earlier reading. Each byte counts as sent by one node and as received
+    /// by another. The larger sum is correct if a node ended and its counters are lost.
+    pub fn bytes_since(&self, before: &Self) -> Option<u64> {
+        let (now, before) = (self.bytes.as_ref()?, before.bytes.as_ref()?);
+        let (mut sent, mut received) = (0, 0);
+        for (node, (sent_now, received_now)) in now {
+            let (sent_before, received_before) = before.get(node).copied().unwrap_or_default();
+            sent += sent_now.saturating_sub(sent_before);
+            received += received_now.saturating_sub(received_before);
+        }
+        Some(sent.max(received))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn reading(nodes: &[(&str, u64, u64, u64)]) -> ServerStats {
+        let bytes = nodes
+            .iter()
+            .map(|(name, start, sent, received)| (((*name).to_owned(), *start), (*sent, *received)));
+        ServerStats {
+            bytes: Some(bytes.collect()),
+            ..ServerStats::default()
+        }
+    }
+
+    #[test]
+    fn counts_bytes_across_restarts() {
+        let before = reading(&[("home", 1, 100, 50), ("cart", 1, 50, 100)]);
+        let after = reading(&[("home", 1, 160, 90), ("cart", 1, 90, 160)]);
+        assert_eq!(after.bytes_since(&before), Some(100));
+        let restarted = reading(&[("home", 1, 160, 90), ("cart", 2, 30, 60)]);
+        assert_eq!(restarted.bytes_since(&before), Some(100));
+    }
+
+    #[test]
+    fn adds_the_cpu_time_of_other_machines() {
+        let reading = |cpu_seconds: f64, nodes: &[(&str, f64)]| {
+            let node = |(name, cpu_seconds): &(&str, f64)| {
+                let usage = RemoteUsage {
+                    cpu_seconds: *cpu_seconds,
+                    resident_bytes: 0,
+                };
+                ((NodeName::parse(name).unwrap(), 1), usage)
+            };
+            ServerStats {
+                cpu_seconds: Some(cpu_seconds),
+                remote_nodes: Some(nodes.iter().map(node).collect()),
+                ..ServerStats::default()
+            }
+        };
+        let before = reading(1.0, &[("cart@b", 5.0)]);
+        let after = reading(2.0, &[("cart@b", 5.5), ("ad@c", 0.25)]);
+        assert_eq!(after.cpu_seconds_since(&before), Some(1.75));
+        assert_eq!(after.local_cpu_seconds_since(&before), Some(1.0));
+        assert_eq!((before.other_machines(), after.other_machines()), (1, 2));
+        let unanswered = ServerStats {
+            remote_nodes: None,
+            ..reading(3.0, &[])
+        };
+        assert_eq!(unanswered.cpu_seconds_since(&before), None);
+        assert_eq!(unanswered.cpu_seconds_since(&reading(1.0, &[])), Some(2.0));
+    }
+
+    #[test]
+    fn other_processes_are_the_rest_of_the_machine() {
+        let reading = |server, generator, busy_seconds, total_seconds| ServerStats {
+            cpu_seconds: Some(server),
+            generator_cpu_seconds: Some(generator),
+            machine: Some(MachineTime {
+                busy_seconds,
+                total_seconds,
+            }),
+            ..ServerStats::default()
+        };
+        let others = reading(3.0, 1.5, 106.0, 510.0).other_processes_since(&reading(1.0, 1.0, 100.0, 500.0));
+        let others = others.unwrap();
+        assert_eq!((others.busy_seconds, others.total_seconds), (3.5, 10.0));
+    }
+
+    #[test]
+    fn unread_values_are_none() {
+        assert_eq!(ServerStats::default().bytes_since(&ServerStats::default()), None);
+        assert_eq!(
+            ServerStats::default().cpu_seconds_since(&ServerStats::default()),
+            None
+        );
+    }
+}
