@@ -5,11 +5,13 @@
 
 pub mod capacity;
 pub mod client;
+pub mod meter;
 pub mod open_loop;
 pub(crate) mod pacer;
 pub mod progress;
 pub(crate) mod recorder;
 pub(crate) mod session;
+pub(crate) mod timeline;
 pub(crate) mod variables;
 pub(crate) mod worker_thread;
 pub(crate) mod workload;

@@ -1,7 +1,7 @@
 //! Load generator: measures the speed of a target, and the cost of one placement against another.
 //!
-//! The modules are in reading order. The package does not link wasmtime. Arguments and printing belong to the command
-//! line.
+//! The groups of modules are layers: each imports only those before it. The package does not link wasmtime. Arguments
+//! and printing belong to the command line.
 
 pub mod model;
 

@@ -3,3 +3,4 @@
 pub mod scenario;
 pub mod schedule;
 pub mod secrets;
+pub(crate) mod users;

@@ -1,6 +1,11 @@
-//! Describes results: a `report` has the numbers, and a `document` formats them as text, Markdown or HTML.
+//! Describes results: a `report` has the `plan` and the numbers of a run, and a `document` formats them as text,
+//! Markdown or HTML.
 
+pub mod calls;
+pub mod diff;
 pub mod document;
-pub mod levels;
+pub mod focus;
+pub mod peak;
+pub mod plan;
 pub mod report;
 pub mod threshold;

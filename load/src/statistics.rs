@@ -1,6 +1,6 @@
 //! Turns recorded latencies into totals, intervals and verdicts. Nothing here does I/O.
 
-pub(crate) mod generator;
+pub(crate) mod bottleneck;
 pub(crate) mod jackknife;
 pub mod knee;
 pub mod rounds;

@@ -14,9 +14,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 
-use crate::experiments::focus::Focus;
 use crate::experiments::run::{Options, Prepared, check_thresholds, prepare};
-use crate::experiments::runs::{ComparisonPlan, Measurement, RunPlan};
 use crate::generator::open_loop::{self, OpenLoopPlan};
 use crate::generator::progress::{Event, Sink};
 use crate::generator::recorder::nanos;
@@ -25,10 +23,12 @@ use crate::node::api::Api;
 use crate::node::edges;
 use crate::node::placement::{PlacementSwitch, Side, with_restore_error};
 use crate::node::server_stats::StatsReader;
-use crate::reports::levels::{self, Level, Load};
+use crate::reports::focus::Focus;
+use crate::reports::plan::{ComparisonPlan, Load, Measurement, RunPlan};
+use crate::reports::report::levels::{self, Level};
 use crate::reports::report::{Comparison, PlacementResult, Report, SCHEMA};
 use crate::reports::threshold::Threshold;
-use crate::statistics::generator::Generator;
+use crate::statistics::bottleneck::Generator;
 use crate::statistics::knee::Slo;
 use crate::statistics::rounds::{self, Block, ComparisonTiming, RoundPlan};
 use crate::statistics::totals::PlacementTotals;

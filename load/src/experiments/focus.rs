@@ -1,4 +1,4 @@
-//! `Focus`: the operations that use the handlers that a comparison moves, and a mix that consists mostly of them.
+//! Finds the focus of a comparison.
 //!
 //! Each operation is sent a few times before the comparison, and its traces show the handlers that it uses. The other
 //! operations keep a small share of the mix, because they can create the data that the former need.
@@ -8,17 +8,15 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use protocol::HandlerName;
-use protocol::api::placement::{Mode, Placement};
 use protocol::api::traces::TraceDetail;
-use serde::{Deserialize, Serialize};
 
 use crate::experiments::run::{Options, prepare};
 use crate::experiments::runs::calls::perform;
-use crate::format;
 use crate::model::scenario::Scenario;
 use crate::model::schedule::splitmix64;
 use crate::node::api::Api;
 use crate::node::placement::Side;
+use crate::reports::focus::{Focus, process_of};
 
 /// Number of times that each operation is sent. Other values of its variables can lead to other handlers.
 const TRIALS: u64 = 3;
@@ -36,21 +34,6 @@ const OTHERS_MAX: f64 = 0.2;
 const RATES: (f64, f64) = (5.0, 50.0);
 /// Average number of requests in progress at the default rate. So they seldom wait for each other.
 const IN_FLIGHT: f64 = 0.5;
-
-/// What a comparison spends its time on.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Focus {
-    /// Handlers that the placements run in different places.
-    pub handlers: Vec<HandlerName>,
-    /// Names of the operations that use one of them, or that may.
-    pub operations: Vec<String>,
-    /// Those of the operations that had no trace, so that their handlers are unknown.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub untraced: Vec<String>,
-    /// Weights that replace those of the scenario, by index of the operation.
-    pub weights: Vec<u32>,
-}
 
 /// What the trials of one operation showed.
 #[derive(Debug, Clone, Default)]
@@ -110,40 +93,6 @@ impl Focus {
             untraced: names(&|trial| trial.handlers.is_empty()),
             operations: affected,
             handlers,
-        }
-    }
-
-    /// Returns the scenario with the weights of this focus.
-    pub fn apply(&self, scenario: &Scenario) -> Scenario {
-        let mut scenario = scenario.clone();
-        for (operation, weight) in scenario.operations.iter_mut().zip(&self.weights) {
-            operation.weight = (*weight).max(1);
-        }
-        scenario
-    }
-
-    /// Names the handlers, or counts them if there are many: `ad and cart`.
-    pub(crate) fn handlers_text(&self) -> String {
-        match self.handlers.as_slice() {
-            [one] => one.to_string(),
-            [first, second] => format!("{first} and {second}"),
-            [first, second, third] => format!("{first}, {second} and {third}"),
-            many => format::plural(many.len() as u64, "handler", "handlers"),
-        }
-    }
-}
-
-/// Returns the handlers in the process of a handler, including itself. Empty if it runs on the home node.
-pub(crate) fn process_of<'p>(
-    placement: &'p Placement,
-    handler: &'p HandlerName,
-) -> BTreeSet<&'p HandlerName> {
-    match placement.mode {
-        Mode::Together => BTreeSet::new(),
-        Mode::Apart => BTreeSet::from([handler]),
-        Mode::Groups => {
-            let group = placement.groups.iter().find(|group| group.contains(handler));
-            group.into_iter().flatten().collect()
         }
     }
 }

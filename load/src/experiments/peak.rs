@@ -1,4 +1,4 @@
-//! `PeakPlan`: measures how a target stands a load peak: the usual load, a multiple of it, and the usual load again.
+//! Measures how a target stands a load peak: the usual load, a multiple of it, and the usual load again.
 //!
 //! Operations of the scenario can be measured one after the other, so that a report compares them under the same load,
 //! such as a call with the same call through a queue. If the target is a Cleave, the depth of its queues is read too.
@@ -10,145 +10,27 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
-
 use crate::experiments::run::{Options, Prepared, ServerAccess, check_thresholds, prepare};
-use crate::experiments::runs::{Measurement, RunPlan};
 use crate::format;
 use crate::generator::open_loop::{self, OpenLoopOutcome, OpenLoopPlan};
 use crate::generator::progress::{Event, Sink};
+use crate::generator::timeline::SLICES_MAX;
 use crate::generator::worker_thread;
 use crate::generator::workload::Workload;
 use crate::model::scenario::Scenario;
-use crate::model::schedule::Peak;
 use crate::node::api::Api;
 use crate::node::edges;
+use crate::node::server_stats::ServerStats;
+use crate::reports::peak::{PeakReport, PeakSide};
+use crate::reports::plan::{Measurement, PeakPlan, RunPlan};
 use crate::reports::report::{PlacementResult, Report, SCHEMA};
-use crate::statistics::generator::Generator;
-use crate::statistics::timeline::{BlockTimeline, SLICES_MAX, TimeSlice};
+use crate::statistics::bottleneck::Generator;
 use crate::statistics::totals::PlacementTotals;
 use crate::stop::Stop;
 use queue_depth::QueueReader;
 
-pub use queue_depth::QueueDepth;
-
 /// Shortest time between two readings of the queues.
 const READ_INTERVAL_MIN: Duration = Duration::from_millis(50);
-
-/// Load of a measurement with a peak. Part of the stored run.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct PeakPlan {
-    /// Usual requests per second.
-    pub rate_per_s: f64,
-    /// Rate during the peak, as a multiple of the usual one.
-    pub factor: f64,
-    /// Time before the recorded part.
-    pub warmup_ns: u64,
-    /// Length of the peak. The recorded time is twice as long.
-    pub peak_ns: u64,
-    /// Operations to measure one after the other. If empty, the mix of the scenario is measured.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub operations: Vec<String>,
-}
-
-/// What a measurement with a peak found, in addition to the usual results.
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct PeakReport {
-    /// Rate during the peak, as a multiple of the usual one.
-    pub factor: f64,
-    /// Start of the peak in the recorded time, in seconds.
-    pub start_seconds: f64,
-    /// End of the peak.
-    pub end_seconds: f64,
-    /// Results in the order of the report's placements.
-    pub sides: Vec<PeakSide>,
-}
-
-/// Results of one operation, or of the whole mix.
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct PeakSide {
-    /// Name, as in the placements of the report.
-    pub name: String,
-    /// Requests that were due before the peak.
-    pub before: TimeSlice,
-    /// Requests that were due during the peak.
-    pub during: TimeSlice,
-    /// Requests that were due after the peak.
-    pub after: TimeSlice,
-    /// Messages in the server's queues over time. Empty if they are unknown.
-    pub queue: Vec<QueueDepth>,
-}
-
-impl PeakPlan {
-    /// Returns the length of the recorded part.
-    pub(crate) fn duration_ns(&self) -> u64 {
-        self.peak_ns.saturating_mul(2)
-    }
-
-    /// Returns the peak in the schedule of the recorded part.
-    pub(crate) fn peak(&self) -> Peak {
-        let start_ns = self.peak_ns / 4;
-        Peak {
-            factor: self.factor,
-            start_ns,
-            end_ns: start_ns + self.peak_ns,
-        }
-    }
-
-    /// Returns start and end of the peak as shares of the recorded time.
-    fn shares(&self) -> (f64, f64) {
-        let peak = self.peak();
-        let share = |ns: u64| ns as f64 / self.duration_ns().max(1) as f64;
-        (share(peak.start_ns), share(peak.end_ns))
-    }
-
-    /// Returns the scenario of each side. Fails if an operation does not exist.
-    pub(crate) fn scenarios(&self, scenario: &Scenario) -> Result<Vec<Scenario>, String> {
-        match self.operations.as_slice() {
-            [] => Ok(vec![scenario.clone()]),
-            operations => operations
-                .iter()
-                .map(|name| scenario.with_operation(name))
-                .collect(),
-        }
-    }
-}
-
-impl PeakReport {
-    /// Returns the time from the end of the peak until the queues were empty, in seconds. `None` if they never were.
-    pub(crate) fn empty_after_seconds(&self, side: &PeakSide) -> Option<f64> {
-        let empty = side.queue.iter().rev().take_while(|depth| depth.messages == 0);
-        let first_empty = empty.last()?;
-        Some((first_empty.seconds - self.end_seconds).max(0.0))
-    }
-}
-
-impl PeakSide {
-    fn new(name: &str, plan: &PeakPlan, timeline: Option<&BlockTimeline>, queue: Vec<QueueDepth>) -> Self {
-        let (start, end) = plan.shares();
-        let part = |from, to| timeline.map_or_else(TimeSlice::default, |timeline| timeline.part(from, to));
-        Self {
-            name: name.to_owned(),
-            before: part(0.0, start),
-            during: part(start, end),
-            after: part(end, 1.0),
-            queue,
-        }
-    }
-
-    /// Returns the largest number of messages in the queues.
-    pub(crate) fn messages_max(&self) -> u64 {
-        self.queue.iter().map(|depth| depth.messages).max().unwrap_or(0)
-    }
-
-    /// Returns the longest time that a message has waited.
-    pub(crate) fn wait_max(&self) -> Duration {
-        let waits = self.queue.iter().map(|depth| depth.oldest_ms);
-        Duration::from_millis(waits.max().unwrap_or(0))
-    }
-}
 
 /// Measures all sides one after the other. `stop` ends the run early; the report then covers the part that ran.
 pub async fn run(options: &Options, plan: &PeakPlan, stop: &Stop, sink: &Sink) -> anyhow::Result<Report> {
@@ -255,7 +137,7 @@ impl Run<'_> {
         name: &str,
         scenario: Scenario,
         mut queues: Option<&mut QueueReader>,
-    ) -> anyhow::Result<OpenLoopOutcome> {
+    ) -> anyhow::Result<OpenLoopOutcome<ServerStats>> {
         let work = Workload {
             scenario: Arc::new(scenario),
             ..(*self.prepared.work).clone()

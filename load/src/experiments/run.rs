@@ -6,23 +6,25 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 
-use crate::experiments::runs::RunPlan;
 use crate::generator::client::Target;
 use crate::generator::open_loop::{self, OpenLoopPlan};
 use crate::generator::progress::{Event, Sink};
+use crate::generator::recorder::nanos;
 use crate::generator::variables::VariableValues;
 use crate::generator::worker_thread;
 use crate::generator::workload::Workload;
 use crate::model::scenario::Scenario;
 use crate::model::schedule::Arrivals;
+use crate::model::secrets;
 use crate::node::api::{Api, serves};
 use crate::node::edges;
 use crate::node::machine::Machine;
 use crate::node::server::Server;
 use crate::node::server_stats::StatsReader;
+use crate::reports::plan::{Measurement, RunPlan, SinglePlan, schedule_hash};
 use crate::reports::report::{PlacementResult, Report, SCHEMA, UNKNOWN_SAMPLING};
 use crate::reports::threshold::Threshold;
-use crate::statistics::generator::Generator;
+use crate::statistics::bottleneck::Generator;
 use crate::statistics::totals::PlacementTotals;
 use crate::stop::Stop;
 
@@ -43,6 +45,35 @@ pub struct Options {
     pub seed: u64,
     /// Thresholds to check.
     pub thresholds: Vec<Threshold>,
+}
+
+impl RunPlan {
+    /// Describes a plain run.
+    pub fn single(options: &Options, rate_per_s: f64, warmup: Duration, duration: Duration) -> Self {
+        let single = SinglePlan {
+            rate_per_s,
+            warmup_ns: nanos(warmup),
+            duration_ns: nanos(duration),
+        };
+        Self::new(options, Measurement::Single(single))
+    }
+
+    /// Describes a run with the given options.
+    pub fn new(options: &Options, measurement: Measurement) -> Self {
+        let redacted = secrets::redact(&options.scenario.source);
+        Self {
+            target: options.target.clone(),
+            server: options.server.url.clone(),
+            demo: false,
+            scenario: redacted.toml,
+            secrets: redacted.names,
+            arrivals: options.arrivals,
+            users: options.users,
+            seed: options.seed,
+            schedule_hash: schedule_hash(&options.scenario, options.arrivals, options.seed, &measurement),
+            measurement,
+        }
+    }
 }
 
 /// Default of [`Options::users`].

@@ -1,6 +1,6 @@
 //! Stored runs: results of load tests that can be listed, shown, compared and repeated later.
 //!
-//! A `store` is a folder with the JSON of each report. Its `plan` has no `secrets`, and `repeat` runs it again. Every
+//! A `store` is a folder with the JSON of each report. Its plan has no secrets, and `repeat` runs it again. Every
 //! reader of stored runs uses [`Store`]; its functions block on files.
 //!
 //! `diff` compares a run with earlier ones: its metrics with the intervals of `welch`, and the `calls` of each operation.
@@ -9,13 +9,11 @@
 pub mod calls;
 pub mod diff;
 pub mod junit;
-mod plan;
 mod repeat;
 mod store;
 mod welch;
 
-pub use plan::{ComparisonPlan, Measurement, RunPlan, SinglePlan};
-pub use store::{Error, RUNS_MAX, RunInfo, Store, read_report};
+pub use store::{Error, RUNS_MAX, Store, read_report};
 
 #[cfg(test)]
 mod tests;

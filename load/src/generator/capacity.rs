@@ -11,13 +11,13 @@ use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::MissedTickBehavior;
 
+use crate::generator::meter::Meter;
 use crate::generator::progress::{Event, Sink, Window};
 use crate::generator::recorder::Recorder;
 use crate::generator::session::Session;
 use crate::generator::worker_thread::{self, WorkerThread};
 use crate::generator::workload::Workload;
 use crate::model::schedule::{Arrivals, Schedule, splitmix64};
-use crate::node::server_stats::{ServerStats, StatsReader};
 use crate::stop::Stop;
 
 /// Pause that keeps a user whose requests fail at once from spinning.
@@ -44,26 +44,26 @@ pub struct CapacityPlan {
 
 /// Result of a closed-loop run.
 #[derive(Debug)]
-pub struct CapacityOutcome {
+pub struct CapacityOutcome<R> {
     /// Successful requests per second.
     pub per_s: f64,
     /// The recorded requests.
     pub recorder: Recorder,
-    /// Server stats at the end of the warm-up.
-    pub before: ServerStats,
-    /// Server stats at the end of the run.
-    pub after: ServerStats,
+    /// Reading of the meter at the end of the warm-up.
+    pub before: R,
+    /// Reading of the meter at the end of the run.
+    pub after: R,
     /// Number of users that ran, at least [`CapacityPlan::users`].
     pub users: usize,
 }
 
 /// Runs the plan to its end, or until `stop`.
-pub async fn run(
+pub async fn run<M: Meter>(
     plan: &CapacityPlan,
-    meter: &mut StatsReader,
+    meter: &mut M,
     stop: &Stop,
     sink: &Sink,
-) -> anyhow::Result<CapacityOutcome> {
+) -> anyhow::Result<CapacityOutcome<M::Reading>> {
     let operations = plan.work.scenario.operations.len();
     plan.work
         .set_up_threads(plan.users, plan.threads, stop, sink)

@@ -17,6 +17,7 @@ use tokio::task::JoinSet;
 use tokio::time::MissedTickBehavior;
 
 use crate::generator::client::Failure;
+use crate::generator::meter::Meter;
 use crate::generator::pacer::Pacer;
 use crate::generator::progress::{Event, Sink, Window};
 use crate::generator::recorder::{Recorder, Sample};
@@ -24,7 +25,6 @@ use crate::generator::session::Session;
 use crate::generator::worker_thread::{self, StartLine, ThreadUsage, WorkerThread};
 use crate::generator::workload::Workload;
 use crate::model::schedule::{Arrival, Arrivals, Peak, Schedule, splitmix64};
-use crate::node::server_stats::{ServerStats, StatsReader};
 use crate::stop::Stop;
 
 use users::{IdleUser, Operation, Records, Users};
@@ -65,13 +65,13 @@ pub struct OpenLoopPlan {
 
 /// Result of an open-loop run.
 #[derive(Debug)]
-pub struct OpenLoopOutcome {
+pub struct OpenLoopOutcome<R> {
     /// The recorded requests.
     pub recorder: Recorder,
-    /// Server stats at the end of the warm-up.
-    pub before: ServerStats,
-    /// Server stats after the last response.
-    pub after: ServerStats,
+    /// Reading of the meter at the end of the warm-up.
+    pub before: R,
+    /// Reading of the meter after the last response.
+    pub after: R,
     /// Time from the end of the warm-up to the last response.
     pub period: Range<Instant>,
     /// Recorded part of the schedule, in seconds.
@@ -94,12 +94,12 @@ pub struct Due {
 }
 
 /// Runs the plan to its end, or until `stop`.
-pub async fn run(
+pub async fn run<M: Meter>(
     plan: &OpenLoopPlan,
-    meter: &mut StatsReader,
+    meter: &mut M,
     stop: &Stop,
     sink: &Sink,
-) -> anyhow::Result<OpenLoopOutcome> {
+) -> anyhow::Result<OpenLoopOutcome<M::Reading>> {
     plan.work
         .set_up_threads(plan.users_max, plan.threads, stop, sink)
         .await?;

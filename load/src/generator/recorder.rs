@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use hdrhistogram::Histogram;
 
 use crate::generator::client::Failure;
-use crate::statistics::timeline::Timeline;
+use crate::generator::timeline::Timeline;
 
 /// Longest recorded duration: one hour. Longer ones are recorded as this.
 const NANOS_MAX: u64 = 3_600_000_000_000;

@@ -86,7 +86,7 @@ impl Workload {
         let variables = &self.scenario.variables;
         if session.state.values.is_empty() {
             if draw != Draw::Setup {
-                self.scenario.users.resume(session);
+                session.resume(&self.scenario.users);
             }
             session.state.values.resize(variables.len(), Value::default());
         }

@@ -24,7 +24,7 @@ use regex::bytes::Regex;
 pub(crate) use template::{Piece, split};
 pub use template::{Template, Unusable, Value};
 
-use crate::generator::session::SetUpUsers;
+use crate::model::users::SetUpUsers;
 
 /// Text of the default scenario.
 pub const SHOP: &str = include_str!("../../scenarios/shop.toml");

@@ -11,6 +11,7 @@ use protocol::NodeName;
 use protocol::api::handlers::Handler;
 use protocol::api::nodes::Node;
 
+use crate::generator::meter::Meter;
 use crate::node::api::Api;
 use crate::node::process::{self, MachineTime, Memory};
 
@@ -68,9 +69,13 @@ impl StatsReader {
     pub fn api(&mut self) -> Option<&mut Api> {
         self.api.as_mut()
     }
+}
+
+impl Meter for StatsReader {
+    type Reading = ServerStats;
 
     /// Reads everything except memory. A value that cannot be read is missing; the run continues.
-    pub async fn read(&mut self) -> ServerStats {
+    async fn read(&mut self) -> ServerStats {
         let generator_cpu_seconds = ProcessStat::read("self").map(|stat| stat.cpu_seconds());
         let nodes = match &mut self.api {
             Some(api) => api.nodes().await.ok(),
@@ -104,7 +109,7 @@ impl StatsReader {
     }
 
     /// Reads everything, memory last because that needs CPU time.
-    pub async fn read_at_end(&mut self) -> ServerStats {
+    async fn read_at_end(&mut self) -> ServerStats {
         let mut reading = self.read().await;
         let local = self
             .home

@@ -9,6 +9,7 @@ mod cores;
 mod description;
 mod distribution;
 mod edges;
+pub mod levels;
 mod loads;
 mod operations;
 mod over_time;
@@ -26,17 +27,17 @@ use hdrhistogram::Histogram;
 use protocol::api::load_tests::LoadSummary;
 use serde::{Deserialize, Serialize};
 
-use crate::experiments::focus::Focus;
-use crate::experiments::peak::PeakReport;
-use crate::experiments::runs::calls::OperationCalls;
-use crate::experiments::runs::diff::RunDiff;
-use crate::experiments::runs::{Measurement, RunInfo, RunPlan};
 use crate::format;
 use crate::model::schedule::Arrivals;
 use crate::node::edges::TracedCalls;
 use crate::node::machine::Machine;
-use crate::reports::levels::Level;
-use crate::statistics::generator::{Generator, is_overloaded};
+use crate::reports::calls::OperationCalls;
+use crate::reports::diff::RunDiff;
+use crate::reports::focus::Focus;
+use crate::reports::peak::PeakReport;
+use crate::reports::plan::{Measurement, RunPlan};
+use crate::reports::report::levels::Level;
+use crate::statistics::bottleneck::{Generator, is_overloaded};
 use crate::statistics::jackknife::Distribution;
 use crate::statistics::knee::KneeReport;
 use crate::statistics::timeline::{self, TimeSlice};
@@ -109,6 +110,21 @@ pub struct Report {
     /// Comparison with an earlier run.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub baseline: Option<RunDiff>,
+}
+
+/// Identity of a stored run, as part of its report.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct RunInfo {
+    /// Number of the run, unique in its store.
+    pub id: u32,
+    /// Name that the user gave it. Several runs can have the same name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
+    /// End of the run.
+    pub ended_unix_ms: u64,
+    /// Version of Cleave that measured it.
+    pub version: String,
 }
 
 /// The JSON of a report. It begins with the summary, which follows from the rest and is not read again.

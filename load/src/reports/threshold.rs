@@ -7,6 +7,7 @@ use std::str::FromStr;
 
 use crate::format;
 use crate::reports::report::{Latency, PlacementResult, ThresholdResult};
+use crate::statistics::knee::Slo;
 
 /// A parsed threshold.
 #[derive(Debug, Clone, PartialEq)]
@@ -94,6 +95,22 @@ impl FromStr for Threshold {
             metric,
             comparison,
             limit,
+        })
+    }
+}
+
+impl FromStr for Slo {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let threshold: Threshold = text.parse()?;
+        let (quantile, limit_ns) = threshold.latency_limit().ok_or_else(|| {
+            format!("`{text}` is not a latency limit; use p50, p90, p99 or p99.9 with `<`, e.g. `p99<50ms`")
+        })?;
+        Ok(Self {
+            text: threshold.to_string(),
+            quantile,
+            limit_ns,
         })
     }
 }

@@ -5,13 +5,11 @@
 //! knee. Stopping at the first rate that misses the limit would be biased, because short steps often miss the tail.
 
 use std::fmt;
-use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
 use crate::format;
-use crate::reports::threshold::Threshold;
-use crate::statistics::generator::is_overloaded;
+use crate::statistics::bottleneck::is_overloaded;
 use crate::statistics::jackknife::{self, Distribution};
 use crate::statistics::student;
 use crate::statistics::totals::PlacementTotals;
@@ -32,28 +30,12 @@ const ERRORS_MAX: f64 = 0.01;
 /// Assumed standard deviation of a knee between runs, as a share.
 const RUN_SPREAD: f64 = 0.03;
 
-/// A latency limit: `p99<50ms`.
+/// A latency limit: `p99<50ms`. It is parsed as a threshold.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Slo {
-    text: String,
+    pub(crate) text: String,
     pub quantile: f64,
     pub limit_ns: f64,
-}
-
-impl FromStr for Slo {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        let threshold: Threshold = text.parse()?;
-        let (quantile, limit_ns) = threshold.latency_limit().ok_or_else(|| {
-            format!("`{text}` is not a latency limit; use p50, p90, p99 or p99.9 with `<`, e.g. `p99<50ms`")
-        })?;
-        Ok(Self {
-            text: threshold.to_string(),
-            quantile,
-            limit_ns,
-        })
-    }
 }
 
 impl Slo {

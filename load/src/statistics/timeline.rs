@@ -1,93 +1,14 @@
 //! Latency over time, in slices of equal length. Requests belong to the slice in which they were due.
 //!
-//! A thread records into small histograms. A report joins the blocks of a comparison, and merges slices until they have
-//! enough requests for a percentile.
+//! A report joins the blocks of a comparison, and merges slices until they have enough requests for a percentile.
 
-use std::ops::Range;
-use std::time::{Duration, Instant};
-
-use hdrhistogram::Histogram;
 use serde::{Deserialize, Serialize};
 
+use crate::generator::timeline::{SLICES_MAX, Slice, Timeline};
 use crate::statistics::jackknife::Distribution;
 
-/// Number of recorded slices per block, and maximum number in a report.
-pub const SLICES_MAX: usize = 120;
 /// Average number of requests that a slice of a report should have.
 const SLICE_REQUESTS: u64 = 100;
-/// Range of the histograms of slices, in ns: 1 µs to 1 h with two digits, 14 KB.
-const NANOS: Range<u64> = 1_000..3_600_000_000_000;
-
-/// Requests of one block, by the time at which they were due.
-#[derive(Debug, Clone)]
-pub struct Timeline {
-    start: Instant,
-    slice: Duration,
-    /// Slices up to the last one that has requests.
-    slices: Vec<Slice>,
-}
-
-#[derive(Debug, Clone)]
-struct Slice {
-    requests: u64,
-    errors: u64,
-    response: Histogram<u32>,
-}
-
-impl Slice {
-    fn new() -> Self {
-        Self {
-            requests: 0,
-            errors: 0,
-            response: Histogram::new_with_bounds(NANOS.start, NANOS.end, 2)
-                .expect("the bounds are constants that HDR accepts"),
-        }
-    }
-}
-
-impl Timeline {
-    /// Creates a timeline for the recorded time of a block.
-    pub fn new(window: &Range<Instant>) -> Self {
-        let length = window.end.saturating_duration_since(window.start);
-        Self {
-            start: window.start,
-            slice: (length / SLICES_MAX as u32).max(Duration::from_nanos(1)),
-            slices: Vec::new(),
-        }
-    }
-
-    /// Records a request that was due at `intended`. `response_ns` is `None` if its latency does not count.
-    pub fn record(&mut self, intended: Instant, is_error: bool, response_ns: Option<u64>) {
-        let after = intended.saturating_duration_since(self.start);
-        let index = (after.as_nanos() / self.slice.as_nanos()) as usize;
-        // Later steps of an operation can be due after the end of the block.
-        let slice = self.slice_mut(index.min(SLICES_MAX - 1));
-        slice.requests += 1;
-        slice.errors += u64::from(is_error);
-        if let Some(ns) = response_ns {
-            slice.response.saturating_record(ns);
-        }
-    }
-
-    /// Adds the requests of another thread of the same block.
-    pub fn merge(&mut self, other: &Self) {
-        for (index, theirs) in other.slices.iter().enumerate() {
-            let mine = self.slice_mut(index);
-            mine.requests += theirs.requests;
-            mine.errors += theirs.errors;
-            mine.response
-                .add(&theirs.response)
-                .expect("all slices have the same bounds");
-        }
-    }
-
-    fn slice_mut(&mut self, index: usize) -> &mut Slice {
-        if self.slices.len() <= index {
-            self.slices.resize_with(index + 1, Slice::new);
-        }
-        &mut self.slices[index]
-    }
-}
 
 /// The timeline of a completed block. Smaller than [`Timeline`].
 #[derive(Debug, Clone, PartialEq)]
@@ -180,6 +101,8 @@ fn merge(slices: &[SliceTotals], start_seconds: f64) -> TimeSlice {
 
 #[cfg(test)]
 mod tests {
+    use std::time::{Duration, Instant};
+
     use super::*;
 
     const MS: u64 = 1_000_000;

@@ -9,6 +9,7 @@ use crate::generator::recorder::Recorder;
 use crate::generator::worker_thread::BUSY_SHARE;
 use crate::node::edges::TracedCalls;
 use crate::node::process::MachineTime;
+use crate::node::server_stats::ServerStats;
 use crate::statistics::jackknife::Distribution;
 use crate::statistics::timeline::BlockTimeline;
 
@@ -134,7 +135,7 @@ impl PlacementTotals {
     }
 
     /// Adds a result of the closed loop. The capacity is the mean of two results.
-    pub fn add_capacity(&mut self, outcome: &CapacityOutcome, seconds: f64, threads: usize) {
+    pub fn add_capacity(&mut self, outcome: &CapacityOutcome<ServerStats>, seconds: f64, threads: usize) {
         let generator = outcome.after.generator_cpu_seconds_since(&outcome.before);
         let busiest = BUSY_SHARE * seconds * threads as f64;
         let is_lower_bound = generator.is_some_and(|cpu| cpu >= busiest);
@@ -149,7 +150,7 @@ impl PlacementTotals {
     }
 
     /// Adds an open-loop block. A block that was stopped early counts in the totals, but not as a round.
-    pub fn add_block(&mut self, outcome: &OpenLoopOutcome, round: usize) {
+    pub fn add_block(&mut self, outcome: &OpenLoopOutcome<ServerStats>, round: usize) {
         let recorder = &outcome.recorder;
         let cpu = outcome.after.cpu_seconds_since(&outcome.before);
         let local_cpu = outcome.after.local_cpu_seconds_since(&outcome.before);

@@ -9,13 +9,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use load::experiments::run::{Options, USERS};
-use load::experiments::runs::ComparisonPlan;
 use load::experiments::runs::diff::RUN_SPREAD;
 use load::generator::progress::Sink;
 use load::model::scenario::Scenario;
 use load::model::schedule::Arrivals;
 use load::node::placement::Side;
-use load::reports::levels::Load;
+use load::reports::plan::{ComparisonPlan, Load};
 use load::reports::report::{ComparedMetric, Comparison, PlacementResult, Report};
 use load::statistics::rounds::ComparisonTiming;
 use load::stop;

@@ -1,4 +1,4 @@
-//! `QueueDepth`: the number of messages in the queues of a server, read at regular times.
+//! `QueueReader`: reads the number of messages in the queues of a server at regular times.
 //!
 //! Only messages count that a consumer could process now. Those that wait for a delay or for their next attempt do not,
 //! and neither do those of a queue that nothing processes.
@@ -7,25 +7,13 @@ use std::time::{Duration, Instant};
 
 use protocol::api::Page;
 use protocol::api::queues::Queue;
-use serde::{Deserialize, Serialize};
 
 use crate::node::api::Api;
+use crate::reports::peak::QueueDepth;
 use crate::stop::Stop;
 
 /// Longest time to wait until the queues are empty.
 const EMPTY_TIMEOUT: Duration = Duration::from_secs(600);
-
-/// Messages in all queues at one time.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct QueueDepth {
-    /// Time since the start of the recorded part, in seconds.
-    pub seconds: f64,
-    /// Number of messages that wait or are being processed.
-    pub messages: u64,
-    /// Time for which the oldest of them has waited.
-    pub oldest_ms: u64,
-}
 
 impl QueueDepth {
     fn from_queues(queues: &[Queue]) -> Self {

@@ -25,7 +25,7 @@ use crate::node::placement::{PlacementSwitch, Side, with_restore_error};
 use crate::node::process;
 use crate::node::server_stats::StatsReader;
 use crate::reports::report::{PlacementResult, Report};
-use crate::statistics::generator::Generator;
+use crate::statistics::bottleneck::Generator;
 use crate::statistics::totals::PlacementTotals;
 use crate::stop::Stop;
 

@@ -1,4 +1,4 @@
-//! `OperationCalls`: how often handlers call each other when an operation runs once.
+//! Counts how often handlers call each other when an operation runs once.
 //!
 //! After a run, each operation is sent once more, by a new user and always with the same values. Its traces have every
 //! call. So the counts are exact: they depend neither on the load nor on other requests.
@@ -7,13 +7,13 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use protocol::{HandlerName, SpanKind, TraceId};
-use serde::{Deserialize, Serialize};
 
 use crate::experiments::run::{Options, prepare};
 use crate::generator::session::Session;
 use crate::generator::workload::Workload;
 use crate::model::scenario::Operation;
 use crate::node::api::Api;
+use crate::reports::calls::{EdgeCalls, OperationCalls};
 use crate::stop::Stop;
 
 /// Selects the values of all variables.
@@ -24,37 +24,6 @@ const FIRST_USER: u64 = 1_000_000;
 const PAUSE: Duration = Duration::from_secs(1);
 /// Time limit for the traces to be complete.
 const WAIT_MAX: Duration = Duration::from_secs(3);
-
-/// Calls of one operation.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct OperationCalls {
-    /// Name of the operation.
-    pub operation: String,
-    /// Edges with their number of calls.
-    pub edges: Vec<EdgeCalls>,
-}
-
-/// Calls from one handler to another.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct EdgeCalls {
-    /// The calling handler.
-    pub caller: String,
-    /// The called handler.
-    pub callee: String,
-    /// Number of calls that one operation causes.
-    pub calls: u64,
-}
-
-impl OperationCalls {
-    /// Returns the number of calls along an edge.
-    pub(super) fn calls(&self, caller: &str, callee: &str) -> u64 {
-        let mut edges = self.edges.iter();
-        let edge = edges.find(|edge| edge.caller == caller && edge.callee == callee);
-        edge.map_or(0, |edge| edge.calls)
-    }
-}
 
 /// Sends each operation once and counts its calls. An operation is missing if a request fails or has no complete trace.
 /// Returns nothing if `stop` comes first.

@@ -1,17 +1,15 @@
-//! `RunDiff`: compares a run with one or several earlier ones.
+//! Compares a run with one or several earlier ones.
 //!
 //! A difference is a regression only if it is relevant and its interval excludes zero. The interval covers the usual
 //! spread between runs, so that equal software seldom fails a check. Calls between handlers are exact, so one additional
 //! call is a regression.
 
-mod description;
-
 use protocol::HandlerName;
-use serde::{Deserialize, Serialize};
 
-use super::calls::OperationCalls;
 use super::welch::{self, Measured};
 use crate::format;
+use crate::reports::calls::OperationCalls;
+use crate::reports::diff::{CallsDiff, Change, Metric, MetricDiff, PlacementDiff, RunDiff};
 use crate::reports::report::{PlacementResult, Report};
 use crate::statistics::timeline::TimeSlice;
 use crate::statistics::verdict::MARGIN;
@@ -35,97 +33,6 @@ pub struct Baseline {
     pub name: String,
     /// The runs, the newest first. Never empty.
     pub runs: Vec<Report>,
-}
-
-/// Comparison of a run with a baseline.
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct RunDiff {
-    /// Name of the baseline.
-    pub baseline: String,
-    /// Number of runs in the baseline.
-    pub runs: usize,
-    /// Compared metrics of each placement.
-    pub placements: Vec<PlacementDiff>,
-    /// Edges with another number of calls per operation.
-    pub calls: Vec<CallsDiff>,
-    /// Number of operations whose calls were compared.
-    pub compared_operations: usize,
-    /// Reasons to distrust the comparison.
-    pub notes: Vec<String>,
-    /// Runs whose times are not reliable, each with the reason.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub unreliable: Vec<String>,
-}
-
-/// Comparison of one placement.
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct PlacementDiff {
-    /// Name of the placement.
-    pub name: String,
-    /// Compared metrics.
-    pub metrics: Vec<MetricDiff>,
-}
-
-/// Comparison of one metric.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct MetricDiff {
-    /// The metric.
-    pub metric: Metric,
-    /// Mean of the baseline, in ns, seconds or as a share.
-    pub baseline: f64,
-    /// Value of this run.
-    pub run: f64,
-    /// Ends of the interval of run − baseline. All intervals of a comparison together hold with 95 % probability.
-    pub interval: (f64, f64),
-    /// Meaning of the difference.
-    pub change: Change,
-}
-
-/// A metric that is compared. Lower values are better.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Metric {
-    /// Median latency, in ns.
-    #[default]
-    P50,
-    /// 99th percentile of the latency, in ns.
-    P99,
-    /// CPU time of the server per request, in seconds.
-    CpuPerRequest,
-    /// Share of failed requests.
-    Errors,
-}
-
-/// Meaning of a difference.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Change {
-    /// The run is worse.
-    Regression,
-    /// The run is better.
-    Improvement,
-    /// The difference is small, or can be chance.
-    #[default]
-    None,
-}
-
-/// An edge with another number of calls per operation.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct CallsDiff {
-    /// Name of the operation.
-    pub operation: String,
-    /// The calling handler.
-    pub caller: String,
-    /// The called handler.
-    pub callee: String,
-    /// Calls in the baseline.
-    pub baseline: u64,
-    /// Calls in this run.
-    pub run: u64,
 }
 
 impl Metric {
@@ -233,20 +140,6 @@ impl RunDiff {
                 })
                 .collect(),
         })
-    }
-
-    /// Returns true if the run is worse than the baseline in any respect.
-    pub fn has_regression(&self) -> bool {
-        let mut metrics = self.placements.iter().flat_map(|placement| &placement.metrics);
-        metrics.any(|metric| metric.change == Change::Regression)
-            || self.calls.iter().any(CallsDiff::is_regression)
-    }
-}
-
-impl CallsDiff {
-    /// Returns true if the operation causes more calls than before.
-    pub fn is_regression(&self) -> bool {
-        self.run > self.baseline
     }
 }
 

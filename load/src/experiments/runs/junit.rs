@@ -7,8 +7,8 @@ use std::fmt::Write;
 
 use protocol::api::load_tests::LoadWarningKind;
 
-use super::diff::{Change, RunDiff};
 use crate::format;
+use crate::reports::diff::{Change, RunDiff};
 use crate::reports::report::Report;
 
 /// A check and its result.

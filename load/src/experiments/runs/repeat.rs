@@ -4,15 +4,15 @@ use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 
-use super::plan::{ComparisonPlan, Measurement, RunPlan, schedule_hash};
 use crate::experiments::compare::{self, Compare};
 use crate::experiments::peak;
 use crate::experiments::run::{self, Options};
 use crate::generator::progress::Sink;
 use crate::model::scenario::Scenario;
 use crate::model::secrets;
-use crate::reports::levels::{self, Load};
+use crate::reports::plan::{ComparisonPlan, Load, Measurement, RunPlan, schedule_hash};
 use crate::reports::report::Report;
+use crate::reports::report::levels;
 use crate::reports::threshold::Threshold;
 use crate::statistics::knee::Slo;
 use crate::statistics::rounds::ComparisonTiming;
@@ -138,3 +138,6 @@ impl ComparisonPlan {
         })
     }
 }
+
+#[cfg(test)]
+mod tests;

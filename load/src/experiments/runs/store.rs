@@ -10,9 +10,8 @@ use std::path::{Path, PathBuf};
 use std::{env, fmt};
 
 use protocol::api::load_runs::{LoadRun, LoadRunPlacement};
-use serde::{Deserialize, Serialize};
 
-use crate::reports::report::{PlacementResult, Report};
+use crate::reports::report::{PlacementResult, Report, RunInfo};
 
 /// Number of runs that are kept. Of the others, those without a name are deleted first.
 pub const RUNS_MAX: usize = 100;
@@ -32,21 +31,6 @@ const EXTENSION: &str = "json";
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Store {
     directory: PathBuf,
-}
-
-/// Identity of a stored run, as part of its report.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct RunInfo {
-    /// Number of the run, unique in its store.
-    pub id: u32,
-    /// Name that the user gave it. Several runs can have the same name.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub name: Option<String>,
-    /// End of the run.
-    pub ended_unix_ms: u64,
-    /// Version of Cleave that measured it.
-    pub version: String,
 }
 
 /// Reason for a failed operation.

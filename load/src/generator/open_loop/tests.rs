@@ -7,7 +7,8 @@ use crate::generator::client::{Failure, Target};
 use crate::generator::recorder::WindowCounts;
 use crate::generator::variables::VariableValues;
 use crate::model::scenario::Scenario;
-use crate::statistics::generator::{Generator, is_overloaded};
+use crate::node::server_stats::{ServerStats, StatsReader};
+use crate::statistics::bottleneck::{Generator, is_overloaded};
 use crate::statistics::totals::PlacementTotals;
 use crate::stop;
 use crate::test_server::{Behaviour, ClosedPort, TestServer};
@@ -42,7 +43,7 @@ async fn plan(url: &str, scenario: &str, rate_per_s: f64, users_max: usize) -> O
     }
 }
 
-async fn run_quietly(plan: &OpenLoopPlan, stop: &Stop) -> OpenLoopOutcome {
+async fn run_quietly(plan: &OpenLoopPlan, stop: &Stop) -> OpenLoopOutcome<ServerStats> {
     let sink: Sink = Arc::new(|_| {});
     let mut meter = StatsReader::client_only();
     let run = run(plan, &mut meter, stop, &sink);

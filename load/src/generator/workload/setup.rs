@@ -9,9 +9,10 @@ use tokio::task::JoinSet;
 use super::Workload;
 use crate::generator::client::{Connection, Failure};
 use crate::generator::progress::{Event, Sink};
-use crate::generator::session::{Session, UserState};
+use crate::generator::session::Session;
 use crate::generator::variables::Draw;
 use crate::generator::worker_thread::users_per_thread;
+use crate::model::users::UserState;
 use crate::stop::Stop;
 
 /// Users that are prepared at the same time. A login is often slow on purpose, so more would only wait and time out.

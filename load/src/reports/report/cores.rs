@@ -6,7 +6,7 @@ use super::Report;
 use crate::format;
 use crate::node::process::MachineTime;
 use crate::reports::document::{Cell, Section, Table, Tone};
-use crate::reports::levels::LevelResult;
+use crate::reports::report::levels::LevelResult;
 use crate::statistics::totals::PlacementTotals;
 
 /// Share of the available cores from which on requests often wait for a CPU.

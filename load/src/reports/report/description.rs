@@ -7,8 +7,8 @@ use super::{
     Comparison, PlacementResult, Report, answers, cores, distribution, edges, loads, operations, over_time,
     peak, placements, quality, summary, terms,
 };
-use crate::experiments::runs::diff::RunDiff;
 use crate::format;
+use crate::reports::diff::RunDiff;
 use crate::reports::document::{Document, Figure};
 
 impl Report {

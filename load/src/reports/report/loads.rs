@@ -3,7 +3,7 @@
 use super::{Latency, Report, placements};
 use crate::format;
 use crate::reports::document::{Axis, Cell, Chart, Section, Series, Style, Table, Tone};
-use crate::reports::levels::LevelResult;
+use crate::reports::report::levels::LevelResult;
 
 pub(super) fn sections(report: &Report) -> Vec<Section> {
     let knee = report.knee.as_ref().map(|knee| {

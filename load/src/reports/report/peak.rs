@@ -4,10 +4,10 @@
 use std::time::Duration;
 
 use super::{Report, over_time};
-use crate::experiments::peak::{PeakReport, PeakSide};
 use crate::format;
 use crate::generator::recorder::nanos;
 use crate::reports::document::{Section, Series, Style, Table};
+use crate::reports::peak::{PeakReport, PeakSide};
 use crate::statistics::timeline::TimeSlice;
 
 /// Returns the answer as sentences, the most important first. If only the second side used a queue, they compare both
@@ -145,7 +145,7 @@ fn queue_line((index, side): (usize, &PeakSide)) -> Option<Series> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::experiments::peak::QueueDepth;
+    use crate::reports::peak::QueueDepth;
     use crate::reports::report::tests::placement;
 
     const MS: u64 = 1_000_000;

@@ -7,9 +7,9 @@ use protocol::name::RESERVED;
 
 use super::edges::{self, AddedTime};
 use super::{ComparedMetric, ComparedOperation, Comparison, PlacementResult, Report, answers, peak};
-use crate::experiments::focus::process_of;
-use crate::experiments::runs::Measurement;
 use crate::format;
+use crate::reports::focus::process_of;
+use crate::reports::plan::Measurement;
 
 /// Returns the answer of a report as sentences, the most important first. There is at least one.
 pub(super) fn sentences(report: &Report) -> Vec<String> {

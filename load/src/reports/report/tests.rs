@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::node::edges::EdgeStats;
-use crate::reports::levels::LevelResult;
-use crate::statistics::generator::ScheduleError;
+use crate::reports::report::levels::LevelResult;
+use crate::statistics::bottleneck::ScheduleError;
 use crate::statistics::knee::Knee;
 
 const GOLDEN: &str = include_str!("golden.json");

@@ -4,7 +4,7 @@ use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{RngCore, SeedableRng};
 
 use super::*;
-use crate::reports::levels;
+use crate::reports::report::levels;
 use crate::statistics::totals::BlockTotals;
 use crate::statistics::verdict::Verdict;
 

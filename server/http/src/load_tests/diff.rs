@@ -1,6 +1,7 @@
 //! Comparison of two stored runs: the words and tables of `cleave load diff`, as JSON.
 
-use load::experiments::runs::diff::{Baseline, RunDiff};
+use load::experiments::runs::diff::Baseline;
+use load::reports::diff::RunDiff;
 use load::reports::document::{Cell, Section, Table, Tone};
 use load::reports::report::Report;
 use protocol::api::load_runs::{LoadDiff, LoadDiffCell, LoadDiffColumn, LoadDiffSection};

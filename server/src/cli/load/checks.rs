@@ -5,8 +5,9 @@ use std::path::PathBuf;
 use anyhow::Context;
 use clap::Args;
 use load::experiments::runs::diff::Baseline;
-use load::experiments::runs::{Measurement, Store, junit};
+use load::experiments::runs::{Store, junit};
 use load::model::scenario::Scenario;
+use load::reports::plan::Measurement;
 use load::reports::report::Report;
 
 use super::LoadArgs;

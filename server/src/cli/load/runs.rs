@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use cleave_core::clock::Clock;
-use load::experiments::runs::diff::RunDiff;
+use load::reports::diff::RunDiff;
 use protocol::api::load_runs::{LoadRun, LoadRunPlacement};
 use protocol::format::{age, count, duration, significant};
 

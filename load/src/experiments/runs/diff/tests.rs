@@ -1,7 +1,7 @@
 //! Comparisons of constructed runs.
 
 use super::*;
-use crate::experiments::runs::calls::EdgeCalls;
+use crate::reports::calls::EdgeCalls;
 use crate::reports::report::{BlockStats, Latency};
 
 /// Returns a run of 12,000 requests whose blocks vary by 5 %.

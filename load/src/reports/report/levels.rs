@@ -4,8 +4,9 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::reports::plan::Load;
 use crate::reports::report::{Comparison, Cores, Latency};
-use crate::statistics::generator::{Generator, is_overloaded};
+use crate::statistics::bottleneck::{Generator, is_overloaded};
 use crate::statistics::knee;
 use crate::statistics::totals::PlacementTotals;
 
@@ -15,15 +16,6 @@ const SHARES: [f64; 3] = [0.25, 0.5, 0.75];
 const RATE_MIN: f64 = 1.0;
 /// Ratio of two rates that count as the same load. Covers the rounding to two digits.
 const SIMILAR: f64 = 1.05;
-
-/// A load to measure.
-#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
-pub struct Load {
-    /// Requests per second.
-    pub rate_per_s: f64,
-    /// Share of the smallest capacity, if the rate was derived from it.
-    pub share_of_capacity: Option<f64>,
-}
 
 /// Results of all placements at one load.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]

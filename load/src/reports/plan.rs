@@ -3,22 +3,14 @@
 //! Part of the report's JSON. Secret values of the scenario are replaced, so a report can be published. The schedule
 //! itself is not stored: it follows from the seed, and its hash shows if another version creates a different one.
 
-use std::time::Duration;
-
 use common::splitmix64::mix;
 use serde::{Deserialize, Serialize};
 
-use crate::experiments::focus::Focus;
-use crate::experiments::peak::PeakPlan;
-use crate::experiments::run::Options;
-use crate::generator::recorder::nanos;
 use crate::model::scenario::Scenario;
 use crate::model::schedule::{Arrivals, Peak, Schedule};
 use crate::node::placement::Side;
-use crate::reports::levels::Load;
+use crate::reports::focus::Focus;
 use crate::statistics::rounds::schedule_seed;
-
-use crate::model::secrets;
 
 /// Number of arrivals of each schedule that the hash covers. Later ones follow from the same random numbers.
 const ARRIVALS_HASHED: usize = 10_000;
@@ -98,38 +90,69 @@ pub struct ComparisonPlan {
     pub block_warmup_ns: u64,
 }
 
-impl RunPlan {
-    /// Describes a plain run.
-    pub fn single(options: &Options, rate_per_s: f64, warmup: Duration, duration: Duration) -> Self {
-        let single = SinglePlan {
-            rate_per_s,
-            warmup_ns: nanos(warmup),
-            duration_ns: nanos(duration),
-        };
-        Self::new(options, Measurement::Single(single))
+/// A load to measure.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub struct Load {
+    /// Requests per second.
+    pub rate_per_s: f64,
+    /// Share of the smallest capacity, if the rate was derived from it.
+    pub share_of_capacity: Option<f64>,
+}
+
+/// Load of a measurement with a peak. Part of the stored run.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct PeakPlan {
+    /// Usual requests per second.
+    pub rate_per_s: f64,
+    /// Rate during the peak, as a multiple of the usual one.
+    pub factor: f64,
+    /// Time before the recorded part.
+    pub warmup_ns: u64,
+    /// Length of the peak. The recorded time is twice as long.
+    pub peak_ns: u64,
+    /// Operations to measure one after the other. If empty, the mix of the scenario is measured.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub operations: Vec<String>,
+}
+
+impl PeakPlan {
+    /// Returns the length of the recorded part.
+    pub(crate) fn duration_ns(&self) -> u64 {
+        self.peak_ns.saturating_mul(2)
     }
 
-    /// Describes a run with the given options.
-    pub fn new(options: &Options, measurement: Measurement) -> Self {
-        let redacted = secrets::redact(&options.scenario.source);
-        Self {
-            target: options.target.clone(),
-            server: options.server.url.clone(),
-            demo: false,
-            scenario: redacted.toml,
-            secrets: redacted.names,
-            arrivals: options.arrivals,
-            users: options.users,
-            seed: options.seed,
-            schedule_hash: schedule_hash(&options.scenario, options.arrivals, options.seed, &measurement),
-            measurement,
+    /// Returns the peak in the schedule of the recorded part.
+    pub(crate) fn peak(&self) -> Peak {
+        let start_ns = self.peak_ns / 4;
+        Peak {
+            factor: self.factor,
+            start_ns,
+            end_ns: start_ns + self.peak_ns,
+        }
+    }
+
+    /// Returns start and end of the peak as shares of the recorded time.
+    pub(crate) fn shares(&self) -> (f64, f64) {
+        let peak = self.peak();
+        let share = |ns: u64| ns as f64 / self.duration_ns().max(1) as f64;
+        (share(peak.start_ns), share(peak.end_ns))
+    }
+
+    /// Returns the scenario of each side. Fails if an operation does not exist.
+    pub(crate) fn scenarios(&self, scenario: &Scenario) -> Result<Vec<Scenario>, String> {
+        match self.operations.as_slice() {
+            [] => Ok(vec![scenario.clone()]),
+            operations => operations
+                .iter()
+                .map(|name| scenario.with_operation(name))
+                .collect(),
         }
     }
 }
 
 /// Hashes the arrivals of all recorded parts. Their times count in µs, because the last digits of a logarithm depend on
 /// the system's library.
-pub(super) fn schedule_hash(
+pub(crate) fn schedule_hash(
     scenario: &Scenario,
     arrivals: Arrivals,
     seed: u64,
@@ -167,65 +190,4 @@ pub(super) fn schedule_hash(
         }
     };
     format!("{hash:016x}")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn options(scenario: &str) -> Options {
-        Options {
-            target: "http://127.0.0.1:8080".to_owned(),
-            server: "http://127.0.0.1:7070".into(),
-            scenario: Scenario::parse(scenario).unwrap(),
-            arrivals: Arrivals::Poisson,
-            users: 64,
-            seed: 7,
-            thresholds: Vec::new(),
-        }
-    }
-
-    fn plan(options: &Options, rate_per_s: f64) -> RunPlan {
-        let [warmup, duration] = [1, 10].map(Duration::from_secs);
-        RunPlan::single(options, rate_per_s, warmup, duration)
-    }
-
-    #[test]
-    fn hash_depends_on_everything_that_changes_the_schedule() {
-        let base = options(crate::model::scenario::SHOP);
-        let hash = |change: fn(&mut Options), rate: f64| {
-            let mut options = base.clone();
-            change(&mut options);
-            plan(&options, rate).schedule_hash
-        };
-        let same = hash(|options| options.users = 3, 100.0);
-        assert_eq!(same, plan(&base, 100.0).schedule_hash);
-        let others = [
-            hash(|options| options.seed = 8, 100.0),
-            hash(|options| options.arrivals = Arrivals::Constant, 100.0),
-            hash(|options| options.scenario.operations[0].weight = 9, 100.0),
-            hash(|_| {}, 100.1),
-        ];
-        assert!(!others.contains(&same), "{same} {others:?}");
-    }
-
-    #[test]
-    fn secrets_come_from_the_original_file_only() {
-        let file = "[[operations]]\nname = \"log in\"\nsteps = [{ method = \"POST\", path = \"/\", \
-                    form = { password = \"hunter2\" } }]\n";
-        let plan = plan(&options(file), 10.0);
-        assert!(!plan.scenario.contains("hunter2"), "{}", plan.scenario);
-        let error = plan.scenario(None).unwrap_err().to_string();
-        assert!(
-            error.contains("password") && error.contains("--scenario"),
-            "{error}"
-        );
-        assert!(plan.scenario(Scenario::parse(file).ok()).is_ok());
-        assert!(
-            plan.scenario(Scenario::parse(&file.replace("hunter2", "other")).ok())
-                .is_ok()
-        );
-        let other = file.replace("path = \"/\"", "path = \"/x\"");
-        assert!(plan.scenario(Some(Scenario::parse(&other).unwrap())).is_err());
-    }
 }

@@ -1,0 +1,112 @@
+//! `RunDiff`: the differences between a run and earlier ones.
+
+mod description;
+
+use serde::{Deserialize, Serialize};
+
+/// Comparison of a run with a baseline.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct RunDiff {
+    /// Name of the baseline.
+    pub baseline: String,
+    /// Number of runs in the baseline.
+    pub runs: usize,
+    /// Compared metrics of each placement.
+    pub placements: Vec<PlacementDiff>,
+    /// Edges with another number of calls per operation.
+    pub calls: Vec<CallsDiff>,
+    /// Number of operations whose calls were compared.
+    pub compared_operations: usize,
+    /// Reasons to distrust the comparison.
+    pub notes: Vec<String>,
+    /// Runs whose times are not reliable, each with the reason.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unreliable: Vec<String>,
+}
+
+/// Comparison of one placement.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PlacementDiff {
+    /// Name of the placement.
+    pub name: String,
+    /// Compared metrics.
+    pub metrics: Vec<MetricDiff>,
+}
+
+/// Comparison of one metric.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct MetricDiff {
+    /// The metric.
+    pub metric: Metric,
+    /// Mean of the baseline, in ns, seconds or as a share.
+    pub baseline: f64,
+    /// Value of this run.
+    pub run: f64,
+    /// Ends of the interval of run − baseline. All intervals of a comparison together hold with 95 % probability.
+    pub interval: (f64, f64),
+    /// Meaning of the difference.
+    pub change: Change,
+}
+
+/// A metric that is compared. Lower values are better.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Metric {
+    /// Median latency, in ns.
+    #[default]
+    P50,
+    /// 99th percentile of the latency, in ns.
+    P99,
+    /// CPU time of the server per request, in seconds.
+    CpuPerRequest,
+    /// Share of failed requests.
+    Errors,
+}
+
+/// Meaning of a difference.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Change {
+    /// The run is worse.
+    Regression,
+    /// The run is better.
+    Improvement,
+    /// The difference is small, or can be chance.
+    #[default]
+    None,
+}
+
+/// An edge with another number of calls per operation.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct CallsDiff {
+    /// Name of the operation.
+    pub operation: String,
+    /// The calling handler.
+    pub caller: String,
+    /// The called handler.
+    pub callee: String,
+    /// Calls in the baseline.
+    pub baseline: u64,
+    /// Calls in this run.
+    pub run: u64,
+}
+
+impl RunDiff {
+    /// Returns true if the run is worse than the baseline in any respect.
+    pub fn has_regression(&self) -> bool {
+        let mut metrics = self.placements.iter().flat_map(|placement| &placement.metrics);
+        metrics.any(|metric| metric.change == Change::Regression)
+            || self.calls.iter().any(CallsDiff::is_regression)
+    }
+}
+
+impl CallsDiff {
+    /// Returns true if the operation causes more calls than before.
+    pub fn is_regression(&self) -> bool {
+        self.run > self.baseline
+    }
+}

@@ -1,0 +1,61 @@
+//! `Focus`: the operations that use the handlers that a comparison moves, and a mix that consists mostly of them.
+
+use std::collections::BTreeSet;
+
+use protocol::HandlerName;
+use protocol::api::placement::{Mode, Placement};
+use serde::{Deserialize, Serialize};
+
+use crate::format;
+use crate::model::scenario::Scenario;
+
+/// What a comparison spends its time on.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Focus {
+    /// Handlers that the placements run in different places.
+    pub handlers: Vec<HandlerName>,
+    /// Names of the operations that use one of them, or that may.
+    pub operations: Vec<String>,
+    /// Those of the operations that had no trace, so that their handlers are unknown.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub untraced: Vec<String>,
+    /// Weights that replace those of the scenario, by index of the operation.
+    pub weights: Vec<u32>,
+}
+
+impl Focus {
+    /// Returns the scenario with the weights of this focus.
+    pub fn apply(&self, scenario: &Scenario) -> Scenario {
+        let mut scenario = scenario.clone();
+        for (operation, weight) in scenario.operations.iter_mut().zip(&self.weights) {
+            operation.weight = (*weight).max(1);
+        }
+        scenario
+    }
+
+    /// Names the handlers, or counts them if there are many: `ad and cart`.
+    pub(crate) fn handlers_text(&self) -> String {
+        match self.handlers.as_slice() {
+            [one] => one.to_string(),
+            [first, second] => format!("{first} and {second}"),
+            [first, second, third] => format!("{first}, {second} and {third}"),
+            many => format::plural(many.len() as u64, "handler", "handlers"),
+        }
+    }
+}
+
+/// Returns the handlers in the process of a handler, including itself. Empty if it runs on the home node.
+pub(crate) fn process_of<'p>(
+    placement: &'p Placement,
+    handler: &'p HandlerName,
+) -> BTreeSet<&'p HandlerName> {
+    match placement.mode {
+        Mode::Together => BTreeSet::new(),
+        Mode::Apart => BTreeSet::from([handler]),
+        Mode::Groups => {
+            let group = placement.groups.iter().find(|group| group.contains(handler));
+            group.into_iter().flatten().collect()
+        }
+    }
+}
