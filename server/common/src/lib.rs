@@ -1,10 +1,14 @@
-//! Code that the server and the load generator share: TOML documents, `/proc` and SplitMix64.
+//! General mechanisms that the server and the load generator share. Each exists only here.
 //!
-//! The crate knows nothing about Cleave. Types of the API and of the wire are in `protocol`, which also compiles to
-//! WebAssembly.
+//! The crate knows nothing about handlers or nodes. Types of the API and of the wire are in `protocol`, which also
+//! compiles to WebAssembly.
 
 #![forbid(unsafe_code)]
 
+pub mod backoff;
+pub mod lru;
+#[cfg(feature = "test-util")]
+pub mod polling;
 pub mod procfs;
 pub mod splitmix64;
 pub mod toml_document;

@@ -3,13 +3,23 @@
 //! After a syntax error, the rest of the document can still be read, so that one missing quote does not hide other
 //! problems. Lines with a syntax error report nothing else.
 //!
-//! Not here: the keys of a document and the wording of its problems, which belong to the callers.
+//! A caller walks from the root [`Section`] to each [`Item`], and reads it with a function of [`values`]. This is done
+//! by hand, because serde stops at the first error and a user wants to see all of them.
+//!
+//! Not here: the keys of a document and their meaning, which belong to the callers.
+
+mod item;
+mod section;
+pub mod values;
 
 use std::cell::RefCell;
 use std::fmt;
 
 use toml::Spanned;
 use toml::de::DeTable;
+
+pub use item::{Item, Located};
+pub use section::Section;
 
 /// One problem of a document.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -18,6 +28,8 @@ pub struct Problem {
     pub line: usize,
     /// Key with its section, e.g. `placement.mode`. Empty if the reason names the object.
     pub key: String,
+    /// What the key belongs to, if the key does not show that, e.g. "step 2 of `pay`".
+    pub owner: Option<String>,
     /// The value as written.
     pub value: Option<String>,
     /// Reason and remedy.
@@ -32,6 +44,7 @@ impl Problem {
         Self {
             line,
             key: String::new(),
+            owner: None,
             value: None,
             reason,
             nearest: None,
@@ -44,12 +57,12 @@ impl fmt::Display for Problem {
         if self.line > 0 {
             write!(f, "line {}: ", self.line)?;
         }
-        if !self.key.is_empty() {
-            write!(f, "`{}`", self.key)?;
-            if let Some(value) = &self.value {
-                write!(f, " = {value}")?;
-            }
-            f.write_str(": ")?;
+        match (self.key.as_str(), &self.owner, &self.value) {
+            ("", None, _) => {}
+            ("", Some(owner), _) => write!(f, "{owner}: ")?,
+            (key, Some(owner), _) => write!(f, "`{key}` of {owner}: ")?,
+            (key, None, Some(value)) => write!(f, "`{key}` = {value}: ")?,
+            (key, None, None) => write!(f, "`{key}`: ")?,
         }
         f.write_str(&self.reason)?;
         match &self.nearest {
@@ -86,8 +99,8 @@ impl<'i> TomlDocument<'i> {
     }
 
     /// Returns the root table.
-    pub fn root(&self) -> &DeTable<'i> {
-        self.root.get_ref()
+    pub fn root(&self) -> Section<'_, 'i> {
+        Section::new(item::Position::start(self), self.root.get_ref())
     }
 
     /// Returns true if the whole text is valid TOML.
@@ -96,7 +109,7 @@ impl<'i> TomlDocument<'i> {
     }
 
     /// Returns the line number of a byte offset, such as the start of a span.
-    pub fn line(&self, offset: usize) -> usize {
+    fn line(&self, offset: usize) -> usize {
         let before = self.text.as_bytes().get(..offset).unwrap_or(self.text.as_bytes());
         before.iter().filter(|byte| **byte == b'\n').count() + 1
     }
@@ -133,18 +146,37 @@ mod tests {
     fn syntax_errors_replace_other_problems_of_their_line() {
         let document = TomlDocument::parse("a = 1\nb = x\nc = 3\n");
         assert!(!document.is_well_formed());
-        for (key, value) in document.root() {
-            let line = document.line(value.span().start);
-            document.report(Problem::new(line, format!("{} is wrong", key.get_ref())));
+        for (_, item) in document.root().items() {
+            item.report("wrong");
         }
         let problems = document.into_problems(|_, text| format!("not TOML: {text}"));
         let lines: Vec<String> = problems.iter().map(Problem::to_string).collect();
         assert_eq!(
             lines,
             [
-                "line 1: a is wrong",
+                "line 1: `a` = 1: wrong",
                 "line 2: not TOML: b = x",
-                "line 3: c is wrong"
+                "line 3: `c` = 3: wrong"
+            ]
+        );
+    }
+
+    #[test]
+    fn keys_in_arrays_of_tables_name_their_owner() {
+        let document = TomlDocument::parse("[[step]]\npath = 1\n[[step]]\npaht = '/'\n");
+        let steps = document.root().item("step").unwrap().sections("`[[step]]`");
+        for (number, step) in (1..).zip(steps.unwrap()) {
+            let step = step.owned_by(format!("step {number}"));
+            step.check_keys(&["path"], "");
+            step.required("path").and_then(|path| path.read(values::string));
+        }
+        let problems = document.into_problems(|message, _| message.to_owned());
+        assert_eq!(
+            problems.iter().map(Problem::to_string).collect::<Vec<_>>(),
+            [
+                "line 2: `path` of step 1: expected a string in quotes, found an integer",
+                "line 3: step 2: `path` is missing",
+                "line 4: `paht` of step 2: unknown key; known keys: `path`; did you mean `path`?"
             ]
         );
     }

@@ -13,7 +13,6 @@ mod ingress;
 mod listeners;
 mod quantity;
 mod queues;
-mod reader;
 mod sections;
 mod settings;
 mod store;
@@ -411,6 +410,7 @@ impl Config {
                 Problem {
                     line: handler_ref.line,
                     key: handler_ref.key,
+                    owner: None,
                     value: handler_ref.value,
                     reason,
                     nearest: nearest.map(str::to_owned),
@@ -425,6 +425,7 @@ impl Config {
         Some(Problem {
             line: *line,
             key: format!("handler.{handler}.affinity"),
+            owner: None,
             value: Some(format!("{parameter:?}")),
             reason: format!("no function of `{handler}` has this parameter"),
             nearest: suggest(parameter, known.iter().copied()).map(str::to_owned),

@@ -1,20 +1,19 @@
-//! Parses a scenario from TOML. This walks the parsed tree by hand, because serde stops at the first error and a user
-//! wants to see all of them. Problems quote no values of bodies, headers or variables, which may be secret.
+//! Parses a scenario from TOML. Problems quote no values of bodies, headers or variables, which may be secret.
 
 mod body;
-mod items;
 mod response;
 mod step;
+mod values;
 mod variables;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use common::toml_document::TomlDocument;
+use common::toml_document::values::{integer, text};
+use common::toml_document::{Item, Problem, Section, TomlDocument};
 use http::HeaderName;
-use toml::Spanned;
-use toml::de::{DeTable, DeValue};
 
+use self::values::{duration, non_empty};
 use self::variables::Definitions;
 use super::{Inputs, Operation, Problems, Scenario, Source, Step, Template};
 
@@ -23,11 +22,10 @@ pub(super) const STEPS_MAX: usize = 32;
 /// Largest number of operations, and of variables, in one file. Each operation needs a histogram of 270 KB.
 pub(super) const ENTRIES_MAX: usize = 64;
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
+const STEPS_EXAMPLE: &str = "`[{ method = …, path = … }]`";
 
-type Item<'i> = Spanned<DeValue<'i>>;
-
-pub(super) fn scenario(text: &str, inputs: Option<&dyn Inputs>) -> Result<Scenario, Problems> {
-    let document = TomlDocument::parse(text);
+pub(super) fn scenario(source: &str, inputs: Option<&dyn Inputs>) -> Result<Scenario, Problems> {
+    let document = TomlDocument::parse(source);
     let mut reader = Reader {
         document: &document,
         inputs,
@@ -39,8 +37,11 @@ pub(super) fn scenario(text: &str, inputs: Option<&dyn Inputs>) -> Result<Scenar
     // After a syntax error, missing keys would only report it a second time.
     let scenario = document
         .is_well_formed()
-        .then(|| reader.scenario(document.root()));
+        .then(|| reader.scenario(&document.root()));
     let mut problems = document.into_problems(|message, _| message.to_owned());
+    for problem in &mut problems {
+        problem.value = None;
+    }
     problems.sort();
     problems.dedup();
     match scenario {
@@ -57,7 +58,7 @@ struct Reader<'d> {
     /// Headers of all steps.
     headers: Vec<(HeaderName, Template)>,
     scope: Scope,
-    /// While the headers of all steps are read: the variables that a step must capture, each with its offset.
+    /// While the headers of all steps are read: the variables that a step must capture, each with its line.
     uncaptured: Option<BTreeMap<usize, usize>>,
 }
 
@@ -70,55 +71,47 @@ struct Scope {
 }
 
 impl Reader<'_> {
-    fn scenario(&mut self, root: &DeTable<'_>) -> Scenario {
-        let keys = ["name", "timeout", "headers", "setup", "variables", "operations"];
-        self.check_keys(root, &keys, "the scenario");
-        let name = match root.get("name") {
-            Some(value) => self.string(value, "name").unwrap_or_default(),
-            None => "scenario".to_owned(),
-        };
-        let timeout = match root.get("timeout") {
-            Some(value) => self.duration(value, "timeout").unwrap_or(TIMEOUT_DEFAULT),
-            None => TIMEOUT_DEFAULT,
-        };
-        self.variables(root.get("variables"));
+    /// Reports a problem whose reason names its object.
+    fn report(&self, line: usize, reason: String) {
+        self.document.report(Problem::new(line, reason));
+    }
+
+    fn scenario(&mut self, root: &Section<'_, '_>) -> Scenario {
+        root.check_keys(
+            &["name", "timeout", "headers", "setup", "variables", "operations"],
+            "",
+        );
+        let name = root.item("name").and_then(|item| item.read(non_empty));
+        let timeout = root.item("timeout").and_then(|item| item.read(text(duration)));
+        self.variables(root);
         self.uncaptured = Some(BTreeMap::new());
-        self.headers = self.headers(root, "the scenario");
+        self.headers = self.headers(root);
         let uncaptured = self.uncaptured.take().unwrap_or_default();
-        let setup = root
-            .get("setup")
-            .map(|steps| self.setup(steps))
-            .unwrap_or_default();
+        let setup = root.item("setup").map(|steps| self.setup(&steps));
         let discoveries = self.discoveries();
-        let operations = match root.get("operations") {
-            Some(value) => self.operations(value),
-            None => {
-                self.report(
-                    0,
-                    "`operations` is missing; add at least one `[[operations]]` with `steps`".to_owned(),
-                );
-                Vec::new()
-            }
-        };
+        let operations = root.item("operations").map(|item| self.operations(&item));
+        if operations.is_none() {
+            root.report("`operations` is missing; add at least one `[[operations]]` with `steps`");
+        }
         self.report_uncaptured(uncaptured);
         Scenario {
-            name,
-            timeout,
+            name: name.unwrap_or_else(|| "scenario".to_owned()),
+            timeout: timeout.unwrap_or(TIMEOUT_DEFAULT),
             variables: std::mem::take(&mut self.definitions.variables),
             discoveries,
-            setup,
-            operations,
+            setup: setup.unwrap_or_default(),
+            operations: operations.unwrap_or_default(),
             source: self.document.text().to_owned(),
             users: Default::default(),
         }
     }
 
     /// Reads the setup. Its variables stay in the scope, so they keep their values in all operations.
-    fn setup(&mut self, value: &Item<'_>) -> Vec<Step> {
-        if value.get_ref().as_array().is_some_and(|steps| steps.is_empty()) {
+    fn setup(&mut self, item: &Item<'_, '_>) -> Vec<Step> {
+        if item.value().as_array().is_some_and(|steps| steps.is_empty()) {
             return Vec::new();
         }
-        let steps = self.steps(value, "`setup`", "setup");
+        let steps = self.steps(item, "setup");
         // A request id in the headers of all steps must not become that of the user.
         for variable in std::mem::take(&mut self.scope.of_headers) {
             if matches!(
@@ -131,80 +124,54 @@ impl Reader<'_> {
         steps
     }
 
-    fn operations(&mut self, value: &Item<'_>) -> Vec<Operation> {
-        let Some(list) = value.get_ref().as_array() else {
-            self.wrong_type(
-                value,
-                "operations",
-                "an array of tables, written `[[operations]]`",
-            );
-            return Vec::new();
-        };
-        if list.is_empty() || list.len() > ENTRIES_MAX {
-            self.report(
-                value.span().start,
-                format!("`operations` must have 1 to {ENTRIES_MAX} entries"),
-            );
-        }
+    fn operations(&mut self, item: &Item<'_, '_>) -> Vec<Operation> {
         let mut operations: Vec<Operation> = Vec::new();
-        for entry in list.iter() {
-            let Some(operation) = self.operation(entry) else {
-                continue;
-            };
-            if operations.iter().any(|earlier| earlier.name == operation.name) {
-                self.report(
-                    entry.span().start,
-                    format!("two operations are named `{}`; rename one", operation.name),
-                );
+        for table in tables(item, "`[[operations]]`", ENTRIES_MAX) {
+            let name = table.required("name").and_then(|item| item.read(non_empty));
+            let name = name.unwrap_or_default();
+            if operations.iter().any(|earlier| earlier.name == name) {
+                table.report(format!("two operations are named `{name}`; rename one"));
             }
-            operations.push(operation);
+            let table = table.owned_by(format!("operation `{name}`"));
+            operations.extend(self.operation(&table, name));
         }
         operations
     }
 
-    fn operation(&mut self, value: &Item<'_>) -> Option<Operation> {
-        let at = value.span().start;
-        let table = self.table(value, "an operation")?;
-        self.check_keys(table, &["name", "weight", "steps"], "an operation");
-        let name = self
-            .required(table, "name", at, "an operation")
-            .unwrap_or_default();
-        let what = format!("operation `{name}`");
-        let weight = match table.get("weight") {
-            Some(weight) => self
-                .integer(weight, &format!("`weight` of {what}"), 1..=1_000_000)
-                .unwrap_or(1),
-            None => 1,
-        };
-        let Some(steps) = table.get("steps") else {
-            self.report(
-                at,
-                format!("{what} has no `steps`; give at least one `{{ method = …, path = … }}`"),
-            );
+    fn operation(&mut self, table: &Section<'_, '_>, name: String) -> Option<Operation> {
+        table.check_keys(&["name", "weight", "steps"], "");
+        let weight = table
+            .item("weight")
+            .and_then(|item| item.read(integer(1..=1_000_000)));
+        let weight = weight.unwrap_or(1);
+        let Some(steps) = table.item("steps") else {
+            table.report(format!("has no `steps`; give at least one, e.g. {STEPS_EXAMPLE}"));
             return None;
         };
         let after_setup = self.scope.clone();
-        let steps = self.steps(steps, &what, &name);
+        let steps = self.steps(&steps, &name);
         self.scope = after_setup;
         Some(Operation { name, weight, steps })
     }
 
-    fn steps(&mut self, value: &Item<'_>, what: &str, name: &str) -> Vec<Step> {
-        let Some(list) = value.get_ref().as_array() else {
-            self.wrong_type(value, &format!("the steps of {what}"), "an array of tables");
-            return Vec::new();
-        };
-        if list.is_empty() || list.len() > STEPS_MAX {
-            self.report(
-                value.span().start,
-                format!("{what} must have 1 to {STEPS_MAX} steps"),
-            );
-        }
-        let numbered = (1..).zip(list.iter());
-        numbered
-            .filter_map(|(number, step)| self.step(step, &format!("step {number} of `{name}`")))
+    fn steps(&mut self, item: &Item<'_, '_>, name: &str) -> Vec<Step> {
+        (1..)
+            .zip(tables(item, STEPS_EXAMPLE, STEPS_MAX))
+            .map(|(number, table)| self.step(table, &format!("step {number} of `{name}`")))
             .collect()
     }
+}
+
+/// Returns the tables of an array, which must have at least one.
+fn tables<'r, 'i>(item: &Item<'r, 'i>, example: &str, count_max: usize) -> Vec<Section<'r, 'i>> {
+    let tables = item.sections(example);
+    if tables
+        .as_ref()
+        .is_some_and(|tables| !(1..=count_max).contains(&tables.len()))
+    {
+        item.report(format!("must have 1 to {count_max} entries"));
+    }
+    tables.unwrap_or_default()
 }
 
 #[cfg(test)]

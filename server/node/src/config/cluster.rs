@@ -3,7 +3,9 @@
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use super::reader::{Section, text};
+use common::toml_document::Section;
+use common::toml_document::values::text;
+
 use super::{Config, quantity};
 
 /// Default port of home and of the agents on other machines, for UDP and TCP.

@@ -2,10 +2,11 @@
 
 use std::path::PathBuf;
 
+use common::toml_document::Section;
+use common::toml_document::values::{InvalidValue, text};
 use protocol::HandlerName;
 use toml::de::DeValue;
 
-use super::reader::{InvalidValue, Section, text};
 use super::sections::handler_name;
 
 /// Folder with the WIT of a project.

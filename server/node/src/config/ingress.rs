@@ -5,9 +5,10 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use cleave_http::{IngressRoutes, IpNetwork, RoutePattern};
+use common::toml_document::values::text;
+use common::toml_document::{Located, Section};
 use protocol::HandlerName;
 
-use super::reader::{Located, Section, text};
 use super::sections::{HOUR, MILLISECOND, add_handler_ref, handler_name};
 use super::{CertificatePaths, Config, listeners, loopback, quantity};
 

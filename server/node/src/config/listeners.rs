@@ -4,9 +4,10 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use cleave_http::IpNetwork;
+use common::toml_document::Section;
+use common::toml_document::values::text;
 use http::Uri;
 
-use super::reader::{Section, text};
 use super::{CertificatePaths, Ui};
 
 /// Reads `certificate` and `key`, which are useful only together.

@@ -6,6 +6,8 @@ use std::time::Duration;
 use cleave_storage::queue::{
     ConsumerSettings, Destination, EngineAddress, Schedule, parse_cron, parse_time_zone,
 };
+use common::toml_document::values::{InvalidValue, boolean, choice, integer, secret, text};
+use common::toml_document::{Located, Section};
 use jiff::tz::TimeZone;
 use messaging::{
     Durability, Growth, KEY_BYTES_MAX, QueueOptions, ReplayFrom, Subscription, TIMEOUT_MAX, TRIES_MAX,
@@ -13,7 +15,6 @@ use messaging::{
 use protocol::QueueName;
 use toml::de::DeValue;
 
-use super::reader::{InvalidValue, Located, Section, boolean, choice, integer, secret, text};
 use super::sections::{DAY, MILLISECOND, MINUTE, YEAR, add_handler_ref, handler_name};
 use super::{Config, quantity};
 

@@ -4,10 +4,13 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use cleave_core::text::lookalike;
 use cleave_db::Synchronous;
 use cleave_runtime::engine::{INSTANCES_MAX, MEMORY_BYTES_MAX, TABLE_ELEMENTS_MAX};
 use cleave_traces::otlp::export::parse_endpoint;
 use cleave_traces::{SlowThreshold, TailSamplingPolicy};
+use common::toml_document::values::{boolean, choice, fraction_ppm, integer, text};
+use common::toml_document::{Located, Section, TomlDocument};
 use protocol::api::placement::{Mode, Placement, REPLICAS_MAX};
 use protocol::control::{InstancePolicy, Limits};
 use protocol::transport::Delay;
@@ -15,7 +18,6 @@ use protocol::{
     Grants, HandlerName, HostGrant, InterfaceName, MachineName, TransportOptions, TransportSetting,
 };
 
-use super::reader::{Located, Section, boolean, choice, fraction_ppm, integer, read_document, text};
 use super::{Affinity, Config, EdgeName, EdgeRule, HandlerRef, Problem, Via};
 use super::{cluster, dev, ingress, listeners, quantity, queues, settings, store};
 
@@ -467,4 +469,32 @@ fn edge_name(name: &str) -> Result<EdgeName, String> {
     let edge: EdgeName = name.parse()?;
     handler_name(edge.caller.as_str())?;
     Ok(edge)
+}
+
+/// Parses `text` and passes its root table to `walk`. Returns all problems, sorted by line.
+fn read_document<'i, T>(
+    text: &'i str,
+    walk: impl FnOnce(&mut Section<'_, 'i>) -> T,
+) -> Result<T, Vec<Problem>> {
+    let document = TomlDocument::parse(text);
+    let mut root = document.root();
+    let value = walk(&mut root);
+    root.report_unknown_keys();
+    let problems = document.into_problems(syntax_error);
+    if problems.is_empty() {
+        Ok(value)
+    } else {
+        Err(problems)
+    }
+}
+
+/// Describes the syntax error of a line. The TOML parser takes an unquoted word for a boolean, so its message needs a
+/// hint.
+fn syntax_error(message: &str, line: &str) -> String {
+    let message = message.replace('\n', ", ");
+    match lookalike(line) {
+        Some(hint) => format!("not TOML: {hint}"),
+        None if message.contains("boolean") => format!("not TOML: {message}; text goes in quotes"),
+        None => format!("not TOML: {message}"),
+    }
 }

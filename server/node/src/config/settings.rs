@@ -11,13 +11,14 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use cleave_core::text::{Error as TextError, read as read_text};
+use common::toml_document::values::{secret, text};
+use common::toml_document::{Located, Section};
 use protocol::HandlerName;
 use protocol::builtin::settings::{HandlerSettings, RootCertificates, Setting};
 use rustls::RootCertStore;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 
-use super::reader::{Located, Section, secret, text};
 use super::{Config, Error, Problem};
 
 /// Maximum length of a name.

@@ -4,8 +4,9 @@ use std::fmt;
 use std::time::Duration;
 
 use cleave_storage::queue::EngineAddress;
+use common::toml_document::values::{secret, text};
+use common::toml_document::{Located, Section};
 
-use super::reader::{Located, Section, secret, text};
 use super::{Config, quantity};
 
 /// Minimum length of the secret. The stored key can be guessed as easily as the secret.

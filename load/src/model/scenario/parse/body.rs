@@ -1,12 +1,13 @@
 //! Reads the body of a step: JSON, a form, a multipart form with files, text or a file.
 
+use common::toml_document::values::string;
+use common::toml_document::{Item, Section};
 use http::Method;
 use http::header::CONTENT_TYPE;
 use serde_json::Value as Json;
-use toml::de::DeTable;
 
-use super::items::one_or_many;
-use super::{Item, Reader};
+use super::Reader;
+use super::values::{json, non_empty, scalar};
 use crate::model::scenario::template::{self, Piece, Place};
 use crate::model::scenario::{Step, Template};
 
@@ -29,40 +30,36 @@ const MEDIA_TYPES: [(&str, &str); 12] = [
 
 impl Reader<'_> {
     /// Reads the body into `step`. Returns its media type if the headers of all steps may replace that.
-    pub(super) fn body(&mut self, table: &DeTable<'_>, step: &mut Step, what: &str) -> Option<&'static str> {
+    pub(super) fn body(&mut self, table: &Section<'_, '_>, step: &mut Step) -> Option<&'static str> {
         let keys = ["json", "form", "multipart", "body"];
-        let mut bodies = keys.into_iter().filter_map(|key| Some((key, table.get(key)?)));
+        let mut bodies = keys.into_iter().filter_map(|key| Some((key, table.item(key)?)));
         let (key, item) = bodies.next()?;
-        let at = item.span().start;
         if let Some((other, _)) = bodies.next() {
-            self.report(at, format!("{what} has both `{key}` and `{other}`; remove one"));
+            item.report(format!("the step has both `{key}` and `{other}`; remove one"));
         }
         let has_type = step.headers.iter().any(|(name, _)| name == CONTENT_TYPE);
-        let (out, body) = (&mut step.body, format!("`{key}` of {what}"));
+        let out = &mut step.body;
         let media_type = match key {
-            "json" => return self.json_body(out, item, &body),
-            "body" => return self.raw_body(out, item, &body),
+            "json" => return self.json_body(out, &item),
+            "body" => return self.raw_body(out, &item),
             "form" => {
-                self.form(out, self.table(item, &body)?, what);
+                self.form(out, &item.section()?);
                 "application/x-www-form-urlencoded".to_owned()
             }
             _ if has_type => {
-                self.report(
-                    at,
-                    format!("{body} sets `Content-Type` itself; remove that header"),
-                );
+                item.report("sets `Content-Type` itself; remove that header");
                 return None;
             }
             _ => {
-                self.multipart(out, self.table(item, &body)?, what);
+                self.multipart(out, &item.section()?);
                 format!("multipart/form-data; boundary={BOUNDARY}")
             }
         };
         if !out.is_empty() && matches!(step.method, Method::GET | Method::HEAD) {
-            self.report(
-                at,
-                format!("{what} sends a form with {}; use POST, PUT or PATCH", step.method),
-            );
+            item.report(format!(
+                "sends a form with {}; use POST, PUT or PATCH",
+                step.method
+            ));
         }
         if !out.is_empty() && !has_type {
             step.headers
@@ -71,32 +68,31 @@ impl Reader<'_> {
         None
     }
 
-    fn json_body(&mut self, out: &mut Template, item: &Item<'_>, what: &str) -> Option<&'static str> {
-        let at = item.span().start;
-        let json = match self.json(item, what)? {
+    fn json_body(&mut self, out: &mut Template, item: &Item<'_, '_>) -> Option<&'static str> {
+        let json = match item.read(json)? {
             Json::String(text) => match serde_json::from_str(&text) {
                 Ok(json) => json,
                 Err(_) if only_variable(&text).is_some_and(|name| !name.contains('"')) => Json::String(text),
                 Err(error) => {
                     let remedy = "put variables in quotes, as in `\"{count:number}\"`";
-                    self.report(at, format!("{what} is not JSON: {error} of its text; {remedy}"));
+                    item.report(format!("not JSON: {error} of its text; {remedy}"));
                     return None;
                 }
             },
             json => json,
         };
-        self.append_json(out, &json, at, what);
+        self.append_json(out, &json, item);
         Some("application/json")
     }
 
     /// Appends JSON whose strings can have variables.
-    pub(super) fn append_json(&mut self, out: &mut Template, json: &Json, at: usize, what: &str) {
+    pub(super) fn append_json(&mut self, out: &mut Template, json: &Json, at: &Item<'_, '_>) {
         match json {
             Json::Array(items) => {
                 out.push_bytes("[");
                 for (index, item) in items.iter().enumerate() {
                     out.push_bytes(if index == 0 { "" } else { "," });
-                    self.append_json(out, item, at, what);
+                    self.append_json(out, item, at);
                 }
                 out.push_bytes("]");
             }
@@ -106,7 +102,7 @@ impl Reader<'_> {
                     out.push_bytes(if index == 0 { "\"" } else { ",\"" });
                     out.push_text(name, Place::JsonString);
                     out.push_bytes("\":");
-                    self.append_json(out, item, at, what);
+                    self.append_json(out, item, at);
                 }
                 out.push_bytes("}");
             }
@@ -120,8 +116,8 @@ impl Reader<'_> {
                 let quote = if place == Place::JsonString { "\"" } else { "" };
                 out.push_bytes(quote);
                 match name {
-                    Some(name) => self.append_variable(out, name, place, at, what),
-                    None => self.append(out, text, place, at, what),
+                    Some(name) => self.append_variable(out, name, place, at),
+                    None => self.append(out, text, place, at),
                 }
                 out.push_bytes(quote);
             }
@@ -129,46 +125,44 @@ impl Reader<'_> {
         }
     }
 
-    fn raw_body(&mut self, out: &mut Template, item: &Item<'_>, what: &str) -> Option<&'static str> {
-        let at = item.span().start;
-        let Some(table) = item.get_ref().as_table() else {
-            self.append(out, &self.text(item, what)?, Place::Plain, at, what);
+    fn raw_body(&mut self, out: &mut Template, item: &Item<'_, '_>) -> Option<&'static str> {
+        if !item.value().is_table() {
+            self.append(out, &item.read(string)?, Place::Plain, item);
             return Some("text/plain; charset=utf-8");
-        };
-        self.check_keys(table, &["file"], what);
-        let file = self.required(table, "file", at, what)?;
-        out.push_bytes(self.input(at, &format!("`{file}`"), |inputs| inputs.bytes(&file))?);
+        }
+        let table = item.section()?;
+        table.check_keys(&["file"], "");
+        let file = table.required("file")?.read(non_empty)?;
+        out.push_bytes(self.input(item, &format!("`{file}`"), |inputs| inputs.bytes(&file))?);
         Some(media_type(&file))
     }
 
-    fn form(&mut self, out: &mut Template, fields: &DeTable<'_>, step: &str) {
+    fn form(&mut self, out: &mut Template, fields: &Section<'_, '_>) {
         for (name, item) in each_field(fields) {
-            let what = format!("form field `{name}` of {step}");
-            let Some(value) = self.scalar(item, &what) else {
+            let Some(value) = item.read(scalar) else {
                 continue;
             };
             out.push_bytes(if out.is_empty() { "" } else { "&" });
             out.push_text(name, Place::Form);
             out.push_bytes("=");
-            self.append(out, &value.text, Place::Form, item.span().start, &what);
+            self.append(out, &value.text, Place::Form, &item);
         }
     }
 
-    fn multipart(&mut self, out: &mut Template, fields: &DeTable<'_>, step: &str) {
-        let mut fields: Vec<_> = each_field(fields).collect();
+    fn multipart(&mut self, out: &mut Template, fields: &Section<'_, '_>) {
+        let mut fields = each_field(fields);
         // Servers that stream an upload need the other fields before it.
-        fields.sort_by_key(|(_, item)| item.get_ref().is_table());
+        fields.sort_by_key(|(_, item)| item.value().is_table());
         for (name, item) in fields {
-            let (at, what) = (item.span().start, format!("form field `{name}` of {step}"));
             let name = quoted(name);
             out.push_bytes(format!(
                 "--{BOUNDARY}\r\nContent-Disposition: form-data; name={name}"
             ));
-            if let Some(file) = item.get_ref().as_table() {
-                self.upload(out, file, at, &what);
-            } else if let Some(value) = self.scalar(item, &what) {
+            if item.value().is_table() {
+                self.upload(out, &item);
+            } else if let Some(value) = item.read(scalar) {
                 out.push_bytes("\r\n\r\n");
-                self.append(out, &value.text, Place::Plain, at, &what);
+                self.append(out, &value.text, Place::Plain, &item);
             }
             out.push_bytes("\r\n");
         }
@@ -176,30 +170,31 @@ impl Reader<'_> {
     }
 
     /// Appends the name, the type and the content of a file.
-    fn upload(&self, out: &mut Template, table: &DeTable<'_>, at: usize, what: &str) -> Option<()> {
-        self.check_keys(table, &["file", "name", "type"], what);
-        let file = self.required(table, "file", at, what)?;
-        let optional = |key| self.string(table.get(key)?, &format!("`{key}` of {what}"));
+    fn upload(&self, out: &mut Template, item: &Item<'_, '_>) -> Option<()> {
+        let table = item.section()?;
+        table.check_keys(&["file", "name", "type"], "");
+        let file = table.required("file")?.read(non_empty)?;
+        let optional = |key| table.item(key)?.read(non_empty);
         let name = optional("name").unwrap_or_else(|| file.rsplit('/').next().unwrap_or_default().to_owned());
         let media_type = optional("type").unwrap_or_else(|| media_type(&name).to_owned());
         if media_type.contains(char::is_control) {
-            self.report(at, format!("`type` of {what} has a control character; remove it"));
+            item.report("`type` has a control character; remove it");
         }
         out.push_bytes(format!(
             "; filename={}\r\nContent-Type: {media_type}\r\n\r\n",
             quoted(&name)
         ));
-        out.push_bytes(self.input(at, &format!("`{file}`"), |inputs| inputs.bytes(&file))?);
+        out.push_bytes(self.input(item, &format!("`{file}`"), |inputs| inputs.bytes(&file))?);
         Some(())
     }
 }
 
 /// Returns the fields of a form. An array repeats its field.
-fn each_field<'v, 'i>(fields: &'v DeTable<'i>) -> impl Iterator<Item = (&'v str, &'v Item<'i>)> {
-    fields.iter().flat_map(|(name, items)| {
-        let name: &str = name.get_ref();
-        one_or_many(items).iter().map(move |item| (name, item))
-    })
+fn each_field<'r, 'i>(fields: &Section<'r, 'i>) -> Vec<(&'r str, Item<'r, 'i>)> {
+    fields
+        .items()
+        .flat_map(|(name, items)| items.one_or_many().into_iter().map(move |item| (name, item)))
+        .collect()
 }
 
 /// Returns what stands between the braces if a text is one variable and nothing else.

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use common::toml_document::Section;
 use http::header::{ACCEPT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, TRANSFER_ENCODING};
 use http::{HeaderName, Method};
-use toml::de::DeTable;
 
-use super::{Item, Reader};
+use super::Reader;
+use super::values::{non_empty, scalar};
 use crate::model::scenario::template::{self, Place};
 use crate::model::scenario::{ResponsePart, Step, Template};
 
@@ -26,47 +27,36 @@ const KEYS: [&str; 11] = [
 const METHODS: [&str; 7] = ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"];
 
 impl Reader<'_> {
-    pub(super) fn step(&mut self, item: &Item<'_>, what: &str) -> Option<Step> {
-        let at = item.span().start;
-        let table = self.table(item, what)?;
-        self.check_keys(table, &KEYS, what);
-        let method = table.get("method").and_then(|method| self.method(method, what));
-        let method = method.unwrap_or_default();
-        let path = self
-            .required(table, "path", at, what)
-            .unwrap_or_else(|| "/".to_owned());
-        let path_at = table.get("path").map_or(at, |path| path.span().start);
-        // A query may have a secret.
-        let shown = path.split('?').next().unwrap_or_default();
-        if !path.starts_with(['/', '{']) || path.starts_with("{{") {
-            self.report(
-                path_at,
-                format!("the path of {what} must start with `/`; --target names the host"),
-            );
-        }
+    pub(super) fn step(&mut self, table: Section<'_, '_>, name: &str) -> Step {
+        let table = table.owned_by(name.to_owned());
+        table.check_keys(&KEYS, "");
+        let method = table
+            .item("method")
+            .and_then(|item| item.read(|value| Ok(method(&non_empty(value)?)?)));
         let mut step = Step {
-            label: format!("{what} ({method} {shown})"),
-            method,
-            headers: self.headers(table, what),
-            expect: self.expect(table, what),
+            method: method.unwrap_or_default(),
+            headers: self.headers(&table),
+            expect: self.expect(&table),
             ..Step::default()
         };
-        self.append(
-            &mut step.path,
-            &path,
-            Place::Path,
-            path_at,
-            &format!("the path of {what}"),
-        );
-        let media_type = self.body(table, &mut step, what);
-        self.complete(&mut step, media_type);
-        step.captures = self.captures(table, what);
-        if reads_body(&step) && accepts_compression(&step) {
-            let text =
-                format!("{what} cannot examine a compressed response; remove the header `Accept-Encoding`");
-            self.report(at, text);
+        if let Some(item) = table.required("path")
+            && let Some(path) = item.read(non_empty)
+        {
+            if !path.starts_with(['/', '{']) || path.starts_with("{{") {
+                item.report("must start with `/`; --target names the host");
+            }
+            // A query may have a secret.
+            let shown = path.split('?').next().unwrap_or_default();
+            step.label = format!("{name} ({} {shown})", step.method);
+            self.append(&mut step.path, &path, Place::Path, &item);
         }
-        Some(step)
+        let media_type = self.body(&table, &mut step);
+        self.complete(&mut step, media_type);
+        step.captures = self.captures(&table);
+        if reads_body(&step) && accepts_compression(&step) {
+            table.report("cannot examine a compressed response; remove the header `Accept-Encoding`");
+        }
+        step
     }
 
     /// Adds the headers of all steps and the default type of the body, and finds the variables that need a value.
@@ -95,64 +85,50 @@ impl Reader<'_> {
     }
 
     /// Reads the key `headers` of a table.
-    pub(super) fn headers(&mut self, table: &DeTable<'_>, what: &str) -> Vec<(HeaderName, Template)> {
-        let table = table
-            .get("headers")
-            .and_then(|item| self.table(item, &format!("`headers` of {what}")));
+    pub(super) fn headers(&mut self, table: &Section<'_, '_>) -> Vec<(HeaderName, Template)> {
+        let table = table.item("headers").and_then(|item| item.section());
         let mut headers: Vec<(HeaderName, Template)> = Vec::new();
-        for (key, item) in table.into_iter().flatten() {
-            let at = key.span().start;
-            let what = format!("header `{}` of {what}", key.get_ref());
-            let (Some(name), Some(value)) = (self.header_name(key.get_ref(), at), self.scalar(item, &what))
-            else {
-                continue;
-            };
+        for (name, item) in table.iter().flat_map(Section::items) {
+            // An invalid name is not quoted, because it can be a whole header with its secret.
+            let name = header_name(name).map_err(|reason| self.report(item.line(), reason));
+            let Ok(name) = name else { continue };
+            let Some(value) = item.read(scalar) else { continue };
             if name == CONTENT_LENGTH || name == TRANSFER_ENCODING {
-                self.report(at, format!("{what} follows from the body; remove it"));
+                item.report("follows from the body; remove it");
             } else if headers.iter().any(|(known, _)| *known == name) {
-                self.report(at, format!("{what} is given twice; remove one"));
+                item.report("is given twice; remove one");
             } else if let Err(reason) = template::encode(&value, Place::Header, &mut Vec::new()) {
-                self.report(at, format!("{what} {reason}; remove it"));
+                item.report(format!("{reason}; remove it"));
             }
             let mut template = Template::default();
-            self.append(&mut template, &value.text, Place::Header, at, &what);
+            self.append(&mut template, &value.text, Place::Header, &item);
             headers.push((name, template));
         }
         headers
     }
+}
 
-    pub(super) fn header_name(&self, name: &str, at: usize) -> Option<HeaderName> {
-        let invalid = |_| {
-            self.report(
-                at,
-                "the name of a header may have only letters, digits and hyphens".to_owned(),
-            )
-        };
-        name.parse().map_err(invalid).ok()
-    }
+pub(super) fn header_name(name: &str) -> Result<HeaderName, String> {
+    name.parse()
+        .map_err(|_| "the name of a header may have only letters, digits and hyphens".to_owned())
+}
 
-    /// Reads any method, but no usual one in lower case or with swapped letters.
-    fn method(&self, item: &Item<'_>, what: &str) -> Option<Method> {
-        let text = self.string(item, &format!("`method` of {what}"))?;
-        let letters = |name: &str| {
-            let mut letters = name.to_ascii_uppercase().into_bytes();
-            letters.sort_unstable();
-            letters
-        };
-        let meant = METHODS
-            .iter()
-            .find(|known| **known != text && letters(known) == letters(&text));
-        let hint = match (meant, text.parse()) {
-            (None, Ok(method)) => return Some(method),
-            (Some(meant), _) => format!("did you mean `{meant}`?"),
-            (None, Err(_)) => "write one word, such as `POST`".to_owned(),
-        };
-        self.report(
-            item.span().start,
-            format!("`{text}` of {what} is not an HTTP method; {hint}"),
-        );
-        None
-    }
+/// Reads any method, but no usual one in lower case or with swapped letters.
+fn method(text: &str) -> Result<Method, String> {
+    let letters = |name: &str| {
+        let mut letters = name.to_ascii_uppercase().into_bytes();
+        letters.sort_unstable();
+        letters
+    };
+    let meant = METHODS
+        .iter()
+        .find(|known| **known != text && letters(known) == letters(text));
+    let hint = match (meant, text.parse()) {
+        (None, Ok(method)) => return Ok(method),
+        (Some(meant), _) => format!("did you mean `{meant}`?"),
+        (None, Err(_)) => "write one word, such as `POST`".to_owned(),
+    };
+    Err(format!("`{text}` is not an HTTP method; {hint}"))
 }
 
 fn reads_body(step: &Step) -> bool {

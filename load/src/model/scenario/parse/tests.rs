@@ -58,18 +58,21 @@ steps = [{ path = "/", form = { a = "b" }, status = 700 }]
 name = "two"
 "#;
     let problems = scenario(text).unwrap_err();
-    let found: Vec<(usize, &str)> = problems.0.iter().map(|p| (p.line, p.reason.as_str())).collect();
+    let found: Vec<(usize, String)> = problems.0.iter().map(|p| (p.line, p.to_string())).collect();
     let expected = [
         (1, "`nmae`"),
         (2, "soon"),
         (4, "no values"),
-        (7, "`weight`"),
+        (7, "`weight` of operation `one`"),
         (8, "`GTE`"),
         (8, "must start with `/`"),
         (8, "did you mean `product`?"),
         (9, "two operations are named `one`"),
         (11, "sends a form with GET"),
-        (11, "from 100 to 599"),
+        (
+            11,
+            "`status` of step 1 of `one`: expected a whole number, 100 to 599",
+        ),
         (12, "no `steps`"),
     ];
     for (line, part) in expected {
@@ -111,6 +114,13 @@ const MISTAKES: &[(&str, &str, usize, &str)] = &[
         "cannot read the environment variable `A`: it is not set",
     ),
     ("a = 'hunter2'", "", 2, "must be \"env:NAME\", or a table"),
+    ("a = { uuid = true, pasword = 'hunter2' }", "", 2, "unknown key"),
+    (
+        "",
+        "headers = { 'a: hunter2' = [] }",
+        7,
+        "letters, digits and hyphens",
+    ),
     ("a = { random = [5, 1] }", "", 2, "such as `[1, 10]`"),
     ("a = { counter = -1 }", "", 2, "the first number"),
     ("a = { uuid = true, counter = 1 }", "", 2, "exactly one of"),
@@ -178,7 +188,7 @@ fn each_mistake_gives_one_problem_with_line_and_remedy() {
             problem.line == line && problem.reason.contains(expected),
             "{text}{problem}"
         );
-        assert!(!problem.reason.contains("hunter2"), "{problem}");
+        assert!(!problem.to_string().contains("hunter2"), "{problem}");
     }
 }
 

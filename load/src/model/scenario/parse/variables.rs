@@ -3,7 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::{ENTRIES_MAX, Item, Reader};
+use common::toml_document::values::InvalidValue;
+use common::toml_document::{Item, Section};
+use toml::de::DeValue;
+
+use super::values::{json, non_empty, scalar};
+use super::{ENTRIES_MAX, Reader};
 use crate::model::scenario::template::{self, Piece, Place};
 use crate::model::scenario::{
     Discovery, Inputs, Source, Step, Template, Value, Variable, csv, suggestion_text,
@@ -68,123 +73,68 @@ impl Definitions {
 }
 
 impl Reader<'_> {
-    pub(super) fn variables(&mut self, item: Option<&Item<'_>>) {
-        let table = item.and_then(|item| self.table(item, "variables"));
-        for (definition, (key, item)) in table.into_iter().flatten().enumerate() {
-            let (name, at) = (key.get_ref().as_ref(), key.span().start);
+    pub(super) fn variables(&mut self, root: &Section<'_, '_>) {
+        let table = root.item("variables").and_then(|item| item.section());
+        for (definition, (name, item)) in table.iter().flat_map(Section::items).enumerate() {
             if definition == ENTRIES_MAX {
-                self.report(
-                    at,
-                    format!("more than {ENTRIES_MAX} variables; split the scenario"),
-                );
+                item.report(format!("more than {ENTRIES_MAX} variables; split the scenario"));
                 break;
             }
             if name == SESSION {
-                self.report(
-                    at,
-                    "`session` is built in; choose another name for the variable".to_owned(),
-                );
+                item.report("`session` is built in; choose another name for the variable");
             }
-            if self.define(name, item, definition).is_none() {
+            if self.define(name, &item, definition).is_none() {
                 self.definitions.invalid.insert(name.to_owned());
             }
         }
         self.definitions.add(SESSION, Source::User, 0);
     }
 
-    fn define(&mut self, name: &str, item: &Item<'_>, definition: usize) -> Option<()> {
-        let (at, what) = (item.span().start, format!("variable `{name}`"));
+    fn define(&mut self, name: &str, item: &Item<'_, '_>, definition: usize) -> Option<()> {
         let environment = item
-            .get_ref()
+            .value()
             .as_str()
             .and_then(|text| text.strip_prefix(ENVIRONMENT));
         if let Some(environment) = environment {
-            let source = self.environment(environment, at)?;
+            let source = self.environment(environment, item)?;
             self.definitions.add(name, source, definition);
             return Some(());
         }
-        let table = item.get_ref().as_table();
-        let mut sources = SOURCES.iter().filter_map(|key| Some((*key, table?.get(*key)?)));
-        if let Some(table) = table {
-            self.check_keys(table, &[&SOURCES[..], &["secret"]].concat(), &what);
-            if let Some(secret) = table
-                .get("secret")
-                .filter(|secret| secret.get_ref().as_bool() != Some(true))
+        let table = item.value().as_table().and_then(|_| item.section());
+        let mut sources = SOURCES
+            .iter()
+            .filter_map(|key| Some((*key, table.as_ref()?.item(key)?)));
+        if let Some(table) = &table {
+            table.check_keys(&[&SOURCES[..], &["secret"]].concat(), "");
+            if let Some(secret) = table.item("secret")
+                && secret.value().as_bool() != Some(true)
             {
-                self.report(
-                    secret.span().start,
-                    format!("`secret` of {what} can only be `true`"),
-                );
+                secret.report("can only be `true`");
             }
         }
         let (Some((key, item)), None) = (sources.next(), sources.next()) else {
             let keys = SOURCES.join("`, `");
-            self.report(
-                at,
-                format!("{what} must be \"env:NAME\", or a table with exactly one of `{keys}`"),
-            );
+            item.report(format!(
+                "must be \"env:NAME\", or a table with exactly one of `{keys}`"
+            ));
             return None;
         };
-        let what = format!("`{key}` of {what}");
         let source = match key {
-            "csv" => return self.columns(name, item, definition, &what),
-            "values" => self.values(item, &what)?,
-            "discover" => self.discover(item, &what)?,
-            _ => self.generated(key, item, &what)?,
+            "csv" => return self.columns(name, &item, definition),
+            "values" => values(&item)?,
+            "discover" => self.discover(&item.section()?)?,
+            _ => item.read(|value| generated(key, value))?,
         };
         self.definitions.add(name, source, definition);
         Some(())
     }
 
-    fn values(&self, item: &Item<'_>, what: &str) -> Option<Source> {
-        let Some(list) = item.get_ref().as_array() else {
-            self.wrong_type(item, what, "an array");
-            return None;
-        };
-        if list.is_empty() {
-            self.report(
-                item.span().start,
-                format!("{what} has no values; list at least one"),
-            );
-        }
-        Some(Source::Values(
-            list.iter().filter_map(|item| self.scalar(item, what)).collect(),
-        ))
-    }
-
-    fn generated(&self, key: &str, item: &Item<'_>, what: &str) -> Option<Source> {
-        let json = self.json(item, what)?;
-        let (source, expected) = match key {
-            "counter" => {
-                let first = json.as_u64().map(|first| Source::Counter(Arc::new(first.into())));
-                (first, "the first number, such as `1`")
-            }
-            "random" => {
-                let range = serde_json::from_value(json)
-                    .ok()
-                    .filter(|(low, high)| low <= high);
-                let range = range.map(|(low, high)| Source::Random(low..=high));
-                (
-                    range,
-                    "the lowest and the highest whole number, such as `[1, 10]`",
-                )
-            }
-            _ => ((json == true).then_some(Source::Uuid), "`true`"),
-        };
-        if source.is_none() {
-            self.report(item.span().start, format!("{what} must be {expected}"));
-        }
-        source
-    }
-
-    fn discover(&mut self, item: &Item<'_>, what: &str) -> Option<Source> {
-        let at = item.span().start;
-        let table = self.table(item, what)?;
-        self.check_keys(table, &["path", "attribute"], what);
-        let path = self.required(table, "path", at, what)?;
-        let attribute = self.required(table, "attribute", at, what)?;
+    fn discover(&mut self, table: &Section<'_, '_>) -> Option<Source> {
+        table.check_keys(&["path", "attribute"], "");
+        let path = table.required("path")?.read(non_empty)?;
+        let attribute = table.required("attribute")?.read(non_empty)?;
         if !path.starts_with('/') {
-            self.report(at, format!("path `{path}` of {what} must start with `/`"));
+            table.report(format!("path `{path}` must start with `/`"));
         }
         let variable = self.definitions.variables.len();
         self.definitions.pages.push((variable, path, attribute));
@@ -219,10 +169,10 @@ impl Reader<'_> {
     }
 
     /// Defines a variable for each column of a CSV file.
-    fn columns(&mut self, name: &str, item: &Item<'_>, definition: usize, what: &str) -> Option<()> {
-        let (file, at) = (self.string(item, what)?, item.span().start);
+    fn columns(&mut self, name: &str, at: &Item<'_, '_>, definition: usize) -> Option<()> {
+        let file = at.read(non_empty)?;
         let text = self.input(at, &format!("`{file}`"), |inputs| inputs.text(&file))?;
-        let table = csv::parse(&text).map_err(|problem| self.report(at, format!("`{file}`, {problem}")));
+        let table = csv::parse(&text).map_err(|problem| at.report(format!("`{file}`, {problem}")));
         let table = table.ok()?;
         for (column, values) in table.columns {
             let source = Source::Values(values.into_iter().map(Value::text).collect());
@@ -233,7 +183,7 @@ impl Reader<'_> {
         Some(())
     }
 
-    fn environment(&self, name: &str, at: usize) -> Option<Source> {
+    fn environment(&self, name: &str, at: &Item<'_, '_>) -> Option<Source> {
         let what = format!("the environment variable `{name}`");
         let value = self.input(at, &what, |inputs| inputs.environment(name))?;
         Some(Source::Values([Value::text(value)].into()))
@@ -242,7 +192,7 @@ impl Reader<'_> {
     /// Reads a file or an environment variable, if the scenario may do that.
     pub(super) fn input<T>(
         &self,
-        at: usize,
+        at: &Item<'_, '_>,
         what: &str,
         read: impl FnOnce(&dyn Inputs) -> Result<T, String>,
     ) -> Option<T> {
@@ -250,19 +200,18 @@ impl Reader<'_> {
             || Err("only a scenario file that is given to `cleave load --scenario` may do that".to_owned());
         let result = self.inputs.map_or_else(refused, read);
         result
-            .map_err(|reason| self.report(at, format!("cannot read {what}: {reason}")))
+            .map_err(|reason| self.report(at.line(), format!("cannot read {what}: {reason}")))
             .ok()
     }
 
     /// Returns the variable for a capture of this name.
-    pub(super) fn capture_into(&mut self, name: &str, at: usize) -> usize {
+    pub(super) fn capture_into(&mut self, name: &str, at: &Item<'_, '_>) -> usize {
         let known = self.definitions.indexes.get(name).copied();
         let variable = known.unwrap_or_else(|| self.definitions.add(name, Source::Captured, 0));
         if !self.definitions.is_captured(variable) {
-            self.report(
-                at,
-                format!("`{name}` is already a variable; choose another name for the capture"),
-            );
+            at.report(format!(
+                "`{name}` is already a variable; choose another name for the capture"
+            ));
         }
         self.definitions.captured.insert(variable);
         variable
@@ -276,25 +225,22 @@ impl Reader<'_> {
     /// Reports the names in the headers of all steps that are neither defined nor captured.
     pub(super) fn report_uncaptured(&self, mut names: BTreeMap<usize, usize>) {
         names.retain(|variable, _| !self.definitions.captured.contains(variable));
-        for (variable, at) in names {
-            self.report(
-                at,
-                self.definitions
-                    .unknown(&self.definitions.variables[variable].name),
-            );
+        for (variable, line) in names {
+            let name = &self.definitions.variables[variable].name;
+            self.report(line, self.definitions.unknown(name));
         }
     }
 
     /// Appends a text with variables to a template.
-    pub(super) fn append(&mut self, out: &mut Template, text: &str, place: Place, at: usize, what: &str) {
-        let pieces = template::split(text).map_err(|reason| self.report(at, format!("{what} {reason}")));
+    pub(super) fn append(&mut self, out: &mut Template, text: &str, place: Place, at: &Item<'_, '_>) {
+        let pieces = template::split(text).map_err(|reason| at.report(reason));
         for piece in pieces.unwrap_or_default() {
             match piece {
                 Piece::Text(text) => out.push_text(&text, place),
                 Piece::Variable(name) if place == Place::Path && out.is_empty() => {
-                    self.append_variable(out, name, Place::Address, at, what);
+                    self.append_variable(out, name, Place::Address, at);
                 }
-                Piece::Variable(name) => self.append_variable(out, name, place, at, what),
+                Piece::Variable(name) => self.append_variable(out, name, place, at),
             }
         }
     }
@@ -304,8 +250,7 @@ impl Reader<'_> {
         out: &mut Template,
         name: &str,
         place: Place,
-        at: usize,
-        what: &str,
+        at: &Item<'_, '_>,
     ) {
         match self.find(name, at) {
             Ok(Some(variable)) => {
@@ -313,12 +258,12 @@ impl Reader<'_> {
                 out.push_variable(variable, place);
             }
             Ok(None) => {}
-            Err(reason) => self.report(at, format!("{reason} (in {what})")),
+            Err(reason) => at.report(reason),
         }
     }
 
     /// Returns the variable of a name, or `None` if its problem is already reported.
-    fn find(&mut self, name: &str, at: usize) -> Result<Option<usize>, String> {
+    fn find(&mut self, name: &str, at: &Item<'_, '_>) -> Result<Option<usize>, String> {
         if let Some(variable) = self.definitions.indexes.get(name).copied() {
             return match self.is_available(variable) || self.uncaptured.is_some() {
                 true => Ok(Some(variable)),
@@ -348,12 +293,12 @@ impl Reader<'_> {
             .as_mut()
             .ok_or_else(|| self.definitions.unknown(name))?;
         let variable = self.definitions.add(name, Source::Captured, 0);
-        uncaptured.insert(variable, at);
+        uncaptured.insert(variable, at.line());
         Ok(Some(variable))
     }
 
     /// Reports the first value of a list that does not fit a place.
-    fn check_values(&mut self, variable: usize, place: Place, at: usize) {
+    fn check_values(&mut self, variable: usize, place: Place, at: &Item<'_, '_>) {
         let can_fail = matches!(place, Place::Address | Place::Header | Place::JsonNumber);
         if !can_fail || self.definitions.checked.contains(&(variable, place)) {
             return;
@@ -381,12 +326,39 @@ impl Reader<'_> {
             .filter(|_| name.contains('.'));
         let line =
             file.and_then(|(file, lines)| Some(format!("`{file}`, line {}: ", lines.get::<usize>(index)?)));
-        self.report(
-            at,
-            format!(
-                "{}a value of `{name}` {reason}; correct it",
-                line.unwrap_or_default()
-            ),
-        );
+        let line = line.unwrap_or_default();
+        at.report(format!("{line}a value of `{name}` {reason}; correct it"));
     }
+}
+
+fn values(item: &Item<'_, '_>) -> Option<Source> {
+    let list = item.list("an array")?;
+    if list.is_empty() {
+        item.report("has no values; list at least one");
+    }
+    Some(Source::Values(
+        list.iter().filter_map(|item| item.read(scalar)).collect(),
+    ))
+}
+
+fn generated(key: &str, value: &DeValue<'_>) -> Result<Source, InvalidValue> {
+    let json = json(value)?;
+    let (source, expected) = match key {
+        "counter" => {
+            let first = json.as_u64().map(|first| Source::Counter(Arc::new(first.into())));
+            (first, "the first number, such as `1`")
+        }
+        "random" => {
+            let range = serde_json::from_value(json)
+                .ok()
+                .filter(|(low, high)| low <= high);
+            let range = range.map(|(low, high)| Source::Random(low..=high));
+            (
+                range,
+                "the lowest and the highest whole number, such as `[1, 10]`",
+            )
+        }
+        _ => ((json == true).then_some(Source::Uuid), "`true`"),
+    };
+    source.ok_or_else(|| format!("expected {expected}").into())
 }

@@ -1,0 +1,154 @@
+//! `Item`: a value of a document with its position, at which its problems are reported.
+
+use toml::Spanned;
+use toml::de::DeValue;
+
+use super::values::InvalidValue;
+use super::{Problem, Section, TomlDocument};
+
+/// Maximum length of a value in messages. Longer values are truncated.
+const VALUE_CHARS_MAX: usize = 60;
+
+/// A place in a document, with its name in messages.
+#[derive(Debug, Clone)]
+pub(super) struct Position<'r, 'i> {
+    pub(super) document: &'r TomlDocument<'i>,
+    pub(super) key: String,
+    pub(super) owner: Option<String>,
+    pub(super) offset: usize,
+}
+
+impl<'r, 'i> Position<'r, 'i> {
+    pub(super) fn start(document: &'r TomlDocument<'i>) -> Self {
+        Self {
+            document,
+            key: String::new(),
+            owner: None,
+            offset: 0,
+        }
+    }
+
+    pub(super) fn report(&self, value: Option<String>, invalid: InvalidValue) {
+        self.document.report(Problem {
+            line: self.document.line(self.offset),
+            key: self.key.clone(),
+            owner: self.owner.clone(),
+            value: value.filter(|_| !invalid.is_secret),
+            reason: invalid.reason,
+            nearest: invalid.nearest,
+        });
+    }
+}
+
+/// The value of a key, or an element of an array.
+#[derive(Debug, Clone)]
+pub struct Item<'r, 'i> {
+    pub(super) position: Position<'r, 'i>,
+    pub(super) value: &'r Spanned<DeValue<'i>>,
+}
+
+/// A value with its position and its text.
+#[derive(Debug)]
+pub struct Located<T> {
+    pub value: T,
+    pub line: usize,
+    pub key: String,
+    pub written: Option<String>,
+}
+
+impl<'r, 'i> Item<'r, 'i> {
+    pub fn value(&self) -> &'r DeValue<'i> {
+        self.value.get_ref()
+    }
+
+    pub fn line(&self) -> usize {
+        self.position.document.line(self.position.offset)
+    }
+
+    /// Reports a problem of this item.
+    pub fn report(&self, invalid: impl Into<InvalidValue>) {
+        self.position.report(self.written(), invalid.into());
+    }
+
+    /// Parses the value with `read`, and reports an invalid one.
+    pub fn read<T>(&self, read: impl FnOnce(&DeValue<'i>) -> Result<T, InvalidValue>) -> Option<T> {
+        read(self.value()).map_err(|invalid| self.report(invalid)).ok()
+    }
+
+    /// Returns a value with the position of this item, for problems that are found later.
+    pub(super) fn locate<T>(&self, value: T) -> Located<T> {
+        Located {
+            value,
+            line: self.line(),
+            key: self.position.key.clone(),
+            written: self.written(),
+        }
+    }
+
+    /// Returns the table, and reports any other value.
+    pub fn section(&self) -> Option<Section<'r, 'i>> {
+        let table = self.value().as_table();
+        match (table, &self.position.owner) {
+            (Some(_), _) => {}
+            (None, Some(_)) => self.report("expected a table"),
+            (None, None) => self.report(format!("expected a table, `[{}]`", self.position.key)),
+        }
+        Some(Section::new(self.position.clone(), table?))
+    }
+
+    /// Returns the tables of an array, and reports any other value with an example.
+    pub fn sections(&self, example: &str) -> Option<Vec<Section<'r, 'i>>> {
+        let expected = format!("an array of tables, e.g. {example}");
+        let elements = self.list(&expected)?;
+        if let Some(other) = elements.iter().find(|element| !element.value().is_table()) {
+            other.report(format!("expected {expected}"));
+            return None;
+        }
+        elements.iter().map(Self::section).collect()
+    }
+
+    /// Returns the elements of an array, and reports that any other value is not as `expected`.
+    pub fn list(&self, expected: &str) -> Option<Vec<Self>> {
+        if !self.value().is_array() {
+            self.report(format!("expected {expected}"));
+            return None;
+        }
+        Some(self.one_or_many())
+    }
+
+    /// Returns the elements of an array, or else the item itself.
+    pub fn one_or_many(&self) -> Vec<Self> {
+        let DeValue::Array(elements) = self.value() else {
+            return vec![self.clone()];
+        };
+        let element = |value: &'r Spanned<DeValue<'i>>| {
+            let mut position = self.position.clone();
+            position.offset = value.span().start;
+            Self { position, value }
+        };
+        elements.iter().map(element).collect()
+    }
+
+    /// Returns the value as written, on one line, truncated, and without the password of a URL.
+    fn written(&self) -> Option<String> {
+        if self.value().is_table() {
+            return None;
+        }
+        let text = self.position.document.text().get(self.value.span())?;
+        let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
+        let mut text = hide_credentials(text);
+        if let Some((cut, _)) = text.char_indices().nth(VALUE_CHARS_MAX) {
+            text.truncate(cut);
+            text.push('…');
+        }
+        Some(text)
+    }
+}
+
+/// Replaces the part of a URL that can have a password or token.
+fn hide_credentials(text: String) -> String {
+    match text.split_once("://") {
+        Some((scheme, rest)) if rest.contains(['@', '?']) => format!("{scheme}://…"),
+        _ => text,
+    }
+}

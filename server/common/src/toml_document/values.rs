@@ -1,0 +1,118 @@
+//! Functions that read a value of the expected type, or return the reason why it is invalid.
+
+use std::fmt::Display;
+use std::ops::RangeInclusive;
+
+use protocol::suggest;
+use toml::de::DeValue;
+
+/// Reason why a value is invalid.
+#[derive(Debug)]
+pub struct InvalidValue {
+    pub(super) reason: String,
+    pub(super) nearest: Option<String>,
+    /// True if messages must not contain the value.
+    pub(super) is_secret: bool,
+}
+
+impl<T: Into<String>> From<T> for InvalidValue {
+    fn from(reason: T) -> Self {
+        Self {
+            reason: reason.into(),
+            nearest: None,
+            is_secret: false,
+        }
+    }
+}
+
+/// Reads any string.
+pub fn string(value: &DeValue<'_>) -> Result<String, InvalidValue> {
+    let expected = || format!("expected a string in quotes, found {}", type_name(value)).into();
+    value.as_str().map(str::to_owned).ok_or_else(expected)
+}
+
+/// Returns a reader for strings that `parse` accepts.
+pub fn text<'i, T>(
+    parse: impl Fn(&str) -> Result<T, String>,
+) -> impl Fn(&DeValue<'i>) -> Result<T, InvalidValue> {
+    move |value| Ok(parse(&string(value)?)?)
+}
+
+/// Returns a reader whose errors do not contain the value.
+pub fn secret<'i, T>(
+    read: impl Fn(&DeValue<'i>) -> Result<T, InvalidValue>,
+) -> impl Fn(&DeValue<'i>) -> Result<T, InvalidValue> {
+    move |value| {
+        read(value).map_err(|invalid| InvalidValue {
+            is_secret: true,
+            ..invalid
+        })
+    }
+}
+
+/// Returns a reader for integers within a range.
+pub fn integer<'i, T>(range: RangeInclusive<T>) -> impl Fn(&DeValue<'i>) -> Result<T, InvalidValue>
+where
+    T: TryFrom<i64> + PartialOrd + Display,
+{
+    move |value| {
+        let number = value
+            .as_integer()
+            .and_then(|number| i64::from_str_radix(number.as_str(), number.radix()).ok())
+            .and_then(|number| T::try_from(number).ok());
+        number.filter(|number| range.contains(number)).ok_or_else(|| {
+            InvalidValue::from(format!(
+                "expected a whole number, {} to {}",
+                range.start(),
+                range.end()
+            ))
+        })
+    }
+}
+
+/// Reads `true` or `false`.
+pub fn boolean(value: &DeValue<'_>) -> Result<bool, InvalidValue> {
+    let expected = || InvalidValue::from(format!("expected `true` or `false`, found {}", type_name(value)));
+    value.as_bool().ok_or_else(expected)
+}
+
+/// Reads a fraction from 0 to 1 and returns it in millionths.
+pub fn fraction_ppm(value: &DeValue<'_>) -> Result<u32, InvalidValue> {
+    let written = match value {
+        DeValue::Integer(number) => Some(number.as_str()),
+        DeValue::Float(number) => Some(number.as_str()),
+        _ => None,
+    };
+    let fraction = written.and_then(|text| text.parse::<f64>().ok());
+    let fraction = fraction.filter(|fraction| (0.0..=1.0).contains(fraction));
+    fraction
+        .map(|fraction| (fraction * 1e6).round() as u32)
+        .ok_or_else(|| InvalidValue::from("expected a fraction from 0.0 to 1.0"))
+}
+
+/// Returns a reader for a choice of strings.
+pub fn choice<'i, T: Copy>(words: &[(&'static str, T)]) -> impl Fn(&DeValue<'i>) -> Result<T, InvalidValue> {
+    move |value| {
+        let allowed: Vec<&str> = words.iter().map(|(word, _)| *word).collect();
+        let name = value.as_str().unwrap_or_default();
+        let choice = words.iter().find(|(word, _)| *word == name);
+        choice.map(|(_, value)| *value).ok_or_else(|| InvalidValue {
+            reason: format!("expected \"{}\"", allowed.join("\" or \"")),
+            nearest: suggest(name, allowed.iter().copied()).map(str::to_owned),
+            is_secret: false,
+        })
+    }
+}
+
+/// Returns the type of a value for messages.
+pub fn type_name(value: &DeValue<'_>) -> &'static str {
+    match value {
+        DeValue::String(_) => "a string",
+        DeValue::Integer(_) => "an integer",
+        DeValue::Float(_) => "a float",
+        DeValue::Boolean(_) => "a boolean",
+        DeValue::Datetime(_) => "a date",
+        DeValue::Array(_) => "an array",
+        DeValue::Table(_) => "a table",
+    }
+}
