@@ -6,8 +6,6 @@ use serde::{Deserialize, Serialize};
 
 /// Maximum delay between two attempts of a message.
 pub const BACKOFF_MAX: Duration = Duration::from_secs(15 * 60);
-/// Random share that is added to a delay, so that messages that failed together are not retried together.
-pub(crate) const JITTER: f64 = 0.2;
 
 /// Growth of the delay with each failed attempt.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,14 +39,12 @@ impl Backoff {
     /// [`BACKOFF_MAX`], or the first delay if that is longer.
     pub fn delay(self, attempt: u32, random: f64) -> Duration {
         let longest = BACKOFF_MAX.max(self.first);
-        let delay = match self.growth {
-            Growth::Fixed => self.first,
-            Growth::Exponential => {
-                let doublings = attempt.saturating_sub(1).min(31);
-                self.first.saturating_mul(1 << doublings).min(longest)
-            }
+        let failures = match self.growth {
+            Growth::Fixed => 1,
+            Growth::Exponential => attempt,
         };
-        delay.mul_f64(1.0 + JITTER * random.clamp(0.0, 1.0)).min(longest)
+        let pauses = common::backoff::Backoff::new(self.first, longest);
+        pauses.pause_after(failures, random).min(longest)
     }
 }
 

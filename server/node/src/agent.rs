@@ -26,6 +26,7 @@ use cleave_core::shutdown::Tasks;
 use cleave_core::shutdown_signals::ShutdownSignals;
 use cleave_placement::children::{LocalStarter, NodeCommand, RestartPolicy};
 use cleave_transport::{self as transport, ExportEntry, PeerTransport};
+use common::backoff::Backoff;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use protocol::control::incarnation;
@@ -40,8 +41,8 @@ use crate::agent::args::JoinArgs;
 use crate::cluster::machine_monitor::MachineMonitor;
 use crate::cluster::{CONNECTIONS_MAX, clean_socket_directory, node_ports, unusable_address};
 
-/// First and longest pause before another attempt to reach home.
-const RETRY_PAUSES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(30));
+/// Pauses between attempts to reach home.
+const RETRY_PAUSES: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(30));
 /// Time for home to call this machine after it has joined. Then a firewall is the probable reason.
 const HOME_CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Silence after which a connection ends, if home does not ask for less.
@@ -129,7 +130,7 @@ async fn leave(agent: &Agent, interrupts: &mut ShutdownSignals) {
 
 /// Asks home for a certificate. Returns false if home cannot be reached, unless this function shall wait for it.
 async fn join_cluster(membership: &Membership, waits: bool) -> anyhow::Result<bool> {
-    let (mut pause, pause_max) = RETRY_PAUSES;
+    let mut pauses = RETRY_PAUSES;
     let mut reported = String::new();
     loop {
         let reason = match membership.join().await {
@@ -144,8 +145,7 @@ async fn join_cluster(membership: &Membership, waits: bool) -> anyhow::Result<bo
         if !waits {
             return Ok(false);
         }
-        tokio::time::sleep(pause).await;
-        pause = pause_max.min(pause * 2);
+        tokio::time::sleep(pauses.next_pause()).await;
     }
 }
 

@@ -7,7 +7,6 @@
 //!
 //! Not here: communication over QUIC, and the decision which child nodes exist, which the `reconciler` makes.
 
-mod backoff;
 mod process;
 mod starter;
 
@@ -19,13 +18,12 @@ use std::time::{Duration, Instant};
 
 use cleave_core::clock::Clock;
 use cleave_core::shutdown::Tasks;
+use common::backoff::Backoff;
 use futures_util::FutureExt as _;
 use parking_lot::Mutex;
 use protocol::NodeName;
 use protocol::control::{Credentials, NodeBootstrap, incarnation};
 use tokio::sync::{Notify, mpsc, oneshot, watch};
-
-use self::backoff::Backoff;
 
 pub use self::process::LocalStarter;
 pub use self::starter::{NodeProcess, ProcessStarter};
@@ -67,7 +65,7 @@ pub struct RestartPolicy {
     pub announce_timeout: Duration,
     /// Pause before the first restart.
     pub first_pause: Duration,
-    /// Longest pause before a restart.
+    /// Longest pause before a restart, without jitter.
     pub longest_pause: Duration,
     /// Duration of a run after which the pause is reset.
     pub reset_after: Duration,
@@ -348,7 +346,8 @@ enum RunEnd {
 impl Supervisor {
     async fn run(mut self, first: oneshot::Sender<Result<(), Error>>) {
         let mut first = Some(first);
-        let mut backoff = Backoff::new(&self.children.restart_policy);
+        let policy = self.children.restart_policy;
+        let mut backoff = Backoff::new(policy.first_pause, policy.longest_pause);
         loop {
             self.bootstrap.incarnation = self.children.next_incarnation(&self.bootstrap.node);
             if let Some(credentials) = self.credentials.borrow_and_update().clone() {
@@ -381,7 +380,10 @@ impl Supervisor {
             let RunEnd::Exited(reason) = end else {
                 break;
             };
-            let pause = backoff.next(began.elapsed());
+            if began.elapsed() >= policy.reset_after {
+                backoff.reset();
+            }
+            let pause = backoff.next_pause();
             self.report_exit(reason, Some(pause)).await;
             tokio::select! {
                 biased;

@@ -8,7 +8,6 @@
 //! `outbox` sends the messages for other engines. `home_engine` is the one with the state of the handlers, `sqlite` the
 //! one for one machine, and `moves` moves queues to another one.
 
-mod backoff;
 mod commit;
 mod consumer;
 mod dispatch;

@@ -11,6 +11,7 @@ use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use common::backoff::Backoff;
 use parking_lot::Mutex;
 use sqlx::postgres::{PgConnectOptions, PgConnection};
 use sqlx::{ConnectOptions, Connection};
@@ -27,9 +28,8 @@ const CONNECTIONS_MAX: u32 = 8;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time that operations wait for a lost server.
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Pause between two attempts to connect. It doubles with each one.
-const PAUSE_MIN: Duration = Duration::from_millis(50);
-const PAUSE_MAX: Duration = Duration::from_secs(1);
+/// Pauses between attempts to connect.
+const PAUSES: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
 /// Time after which an unused connection is tested before it is used again.
 const TRUSTED_TIME: Duration = Duration::from_secs(1);
 /// Time that a fault is reported after it last occurred.
@@ -203,7 +203,7 @@ impl Connections {
 
     /// Connects. Repeats failed attempts until the server has been lost for [`RECONNECT_TIMEOUT`].
     async fn connect_patiently(&self) -> Result<(PgConnection, Guarantee), ConnectError> {
-        let mut pause = PAUSE_MIN;
+        let mut pauses = PAUSES;
         loop {
             let error = match self.connect().await {
                 Ok(connected) => return Ok(connected),
@@ -213,8 +213,7 @@ impl Connections {
             if !matches!(error, ConnectError::Temporary(_)) || lost_for >= RECONNECT_TIMEOUT {
                 return Err(error);
             }
-            sleep(pause).await;
-            pause = (pause * 2).min(PAUSE_MAX);
+            sleep(pauses.next_pause()).await;
         }
     }
 

@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use common::backoff::Backoff;
 use rand::Rng;
 use sqlx::postgres::PgConnection;
 use tokio::time::{Instant, sleep};
@@ -21,21 +22,20 @@ const INTERVAL: Duration = Duration::from_secs(2);
 const PURGE_INTERVAL: Duration = Duration::from_secs(10);
 /// Maximum number of purges without a pause.
 const PURGES_MAX: usize = 100;
-/// Longest pause between two attempts to connect to a lost server.
-const RECONNECT_PAUSE_MAX: Duration = Duration::from_secs(5);
+/// Pauses between attempts to connect to a lost server.
+const RECONNECT_PAUSES: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(5));
 
 /// Works until the task is cancelled.
 pub(super) async fn run(shared: Arc<Shared>) {
-    let mut reconnect_pause = Duration::from_millis(200);
+    let mut reconnect_pauses = RECONNECT_PAUSES;
     let mut purged: Option<Instant> = None;
     loop {
         if shared.connections.is_lost() {
-            sleep(reconnect_pause).await;
-            reconnect_pause = (reconnect_pause * 2).min(RECONNECT_PAUSE_MAX);
+            sleep(reconnect_pauses.next_pause()).await;
             shared.connections.reconnect().await;
             continue;
         }
-        reconnect_pause = Duration::from_millis(200);
+        reconnect_pauses.reset();
         let factor = rand::rng().random_range(0.75..1.25);
         sleep(INTERVAL.mul_f64(factor)).await;
         let is_purge_due = purged.is_none_or(|at| at.elapsed() >= PURGE_INTERVAL);

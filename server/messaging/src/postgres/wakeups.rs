@@ -9,6 +9,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use common::backoff::Backoff;
 use parking_lot::Mutex;
 use protocol::QueueName;
 use tokio::sync::{Notify, watch};
@@ -112,17 +113,21 @@ impl Wakeups {
 
     /// Asks the server about queues with waiting consumers. Runs until the task is cancelled.
     pub async fn run(self: Arc<Self>, connections: Arc<Connections>) {
-        let mut pause = PAUSE_MIN;
+        // The pauses that follow the shortest one.
+        let mut pauses = Backoff::new(2 * PAUSE_MIN, PAUSE_MAX);
         loop {
             self.wait_for_poll().await;
             let waiting = self.waiting();
             if waiting.is_empty() {
-                pause = PAUSE_MIN;
+                pauses.reset();
                 continue;
             }
-            pause = match self.poll(&connections, &waiting).await {
-                Ok(true) => PAUSE_MIN,
-                Ok(false) => (pause * 2).min(PAUSE_MAX),
+            let pause = match self.poll(&connections, &waiting).await {
+                Ok(true) => {
+                    pauses.reset();
+                    PAUSE_MIN
+                }
+                Ok(false) => pauses.next_pause(),
                 // The connections report the reason.
                 Err(_) => PAUSE_MAX,
             };

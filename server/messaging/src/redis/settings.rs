@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use common::backoff::JITTER;
 use protocol::QueueName;
 use serde::Serialize;
 
 use super::keys;
-use crate::backoff::JITTER;
 use crate::{
     BACKOFF_MAX, PAGE_BODY_BYTES_MAX, QueueOptions, RatePerSecond, TRIES_MAX, TopicOptions, lease_expired,
 };

@@ -20,6 +20,7 @@ use std::time::Duration;
 use cleave_core::dispatch::Dispatcher;
 use cleave_core::shutdown::Tasks;
 use cleave_core::telemetry::Recorder;
+use common::backoff::Backoff;
 use futures_util::future::{BoxFuture, select_all};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
@@ -29,12 +30,15 @@ use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-use super::backoff::UnavailableBackoff;
 use super::{LeasedMessage, Queues};
 
 pub(super) use attempt::{Attempt, HandlerAvailability};
 pub(super) use attempt_context::{AttemptContext, Overrides};
 
+/// Pauses of a queue whose handler is unavailable. The longest one bounds the time to detect a handler that returned
+/// without a notification.
+pub(super) const UNAVAILABLE_PAUSES: Backoff =
+    Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
 /// Duration of a lease. After a node has died, its messages wait this long before another one can lease them.
 pub const LEASE: Duration = Duration::from_secs(30);
 /// Pause after an engine failed.
@@ -207,7 +211,7 @@ struct QueueConsumer {
     arrival: Option<Arrival>,
     /// True if there may be messages to lease.
     has_more: bool,
-    backoff: UnavailableBackoff,
+    backoff: Backoff,
     paused_until: Option<Instant>,
     /// Why the engine could not lease messages, until it can.
     failure: Option<String>,
@@ -232,7 +236,7 @@ impl QueueConsumer {
             attempts: FuturesUnordered::new(),
             arrival: None,
             has_more: true,
-            backoff: UnavailableBackoff::default(),
+            backoff: UNAVAILABLE_PAUSES,
             paused_until: None,
             failure: None,
         }
@@ -281,7 +285,7 @@ impl QueueConsumer {
             return 0;
         }
         // While the handler is unavailable, a single attempt is enough to detect its return.
-        let calls_max = match self.backoff.is_unavailable() {
+        let calls_max = match self.backoff.has_failed() {
             true => 1,
             false => self.concurrency,
         };
@@ -365,7 +369,7 @@ impl QueueConsumer {
             }
             Some(HandlerAvailability::Unavailable) => {}
             Some(HandlerAvailability::Available) | None => {
-                if self.backoff.is_unavailable() {
+                if self.backoff.has_failed() {
                     self.backoff.reset();
                     self.resume();
                     let AttemptContext { queues, queue, .. } = &*self.context;

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cleave_core::shutdown::Tasks;
+use common::backoff::Backoff;
 use messaging::{Error, Settled, WatchedQueue};
 use protocol::api::queues::{WorkEvent, WorkOutcome, WorkRequest};
 use protocol::{CallError, ErrorCode, QueueName};
@@ -14,10 +15,9 @@ use tokio::sync::mpsc::{self, OwnedPermit};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::backoff::UnavailableBackoff;
 use super::consumer::{
     Attempt, AttemptContext, Consumers, HandlerAvailability, Overrides, STORE_FAILED_PAUSE,
-    lease_unless_stopped, wait_until_ready,
+    UNAVAILABLE_PAUSES, lease_unless_stopped, wait_until_ready,
 };
 use super::{LeasedMessage, Queues};
 
@@ -55,7 +55,7 @@ impl Consumers {
                 tasks: self.tasks.clone(),
                 stops_when_empty: request.stop_when_empty,
                 next_idle_report: (number == 0).then(Instant::now),
-                backoff: UnavailableBackoff::default(),
+                backoff: UNAVAILABLE_PAUSES,
             };
             self.tasks.spawn("queue-worker", worker.run());
         }
@@ -123,7 +123,7 @@ struct Worker {
     stops_when_empty: bool,
     /// Earliest time to report that the consumer is idle. Only one worker does that.
     next_idle_report: Option<Instant>,
-    backoff: UnavailableBackoff,
+    backoff: Backoff,
 }
 
 impl Worker {

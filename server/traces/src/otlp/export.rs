@@ -16,6 +16,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::Bytes;
 use cleave_core::clock::Clock;
+use common::backoff::Backoff;
 use http::header::{CONTENT_TYPE, RETRY_AFTER, USER_AGENT};
 use http::{HeaderValue, Method, Request, Uri};
 use http_body_util::{BodyExt, Full, Limited};
@@ -27,7 +28,6 @@ use parking_lot::Mutex;
 use prost::Message;
 use protocol::Span;
 use protocol::api::OtlpExport;
-use rand::Rng;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -39,9 +39,8 @@ use recent_span_ids::RecentSpanIds;
 const BATCH_SPANS_MAX: usize = 1_000;
 /// Timeout of one request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-/// Delay after the first failure. It doubles with each further one, up to [`RETRY_DELAY_MAX`].
-const RETRY_DELAY_MIN: Duration = Duration::from_millis(500);
-const RETRY_DELAY_MAX: Duration = Duration::from_secs(30);
+/// Pauses between attempts to send a batch.
+const RETRY_PAUSES: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(30));
 /// Time after which a batch is dropped.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(5 * 60);
 /// Time to send the remaining spans when the node stops.
@@ -195,7 +194,7 @@ impl Exporter {
             return Err("the node stopped during a pause that the collector had requested".to_owned());
         }
         let give_up = Instant::now() + RETRY_TIMEOUT;
-        let mut backoff = RETRY_DELAY_MIN;
+        let mut pauses = RETRY_PAUSES;
         loop {
             let (reason, after) = match self.send(body.clone()).await {
                 Ok(rejected) => {
@@ -210,8 +209,7 @@ impl Exporter {
             };
             self.stats.set_last_error(Some(reason.clone()));
             let now = Instant::now();
-            // Up to 50 % jitter, so that many exporters do not retry together.
-            let delay = after.unwrap_or_else(|| backoff.mul_f64(rand::rng().random_range(1.0..1.5)));
+            let delay = after.unwrap_or_else(|| pauses.next_pause());
             let is_too_late = match after {
                 // After a pause that the collector requested, the batch gets one more try, however long the pause was.
                 Some(_) => {
@@ -230,7 +228,6 @@ impl Exporter {
             {
                 return Err(reason);
             }
-            backoff = (backoff * 2).min(RETRY_DELAY_MAX);
         }
     }
 
