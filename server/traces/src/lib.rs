@@ -87,8 +87,8 @@ pub const RETENTION_BYTES_MIN: u64 = 1 << 20;
 const BATCHES_WAITING_MAX: usize = 1_024;
 /// Maximum number of summary batches that a subscriber can fall behind.
 const LIVE_BATCHES_MAX: usize = 64;
-/// Interval at which unused cache entries are evicted.
-const EVICTION_INTERVAL: Duration = Duration::from_secs(20);
+/// Cached traces are evicted if they were not used during such an interval.
+const EVICTION_INTERVAL: Duration = Duration::from_secs(45);
 /// Maximum number of callers that wait for a flush.
 const FLUSHES_MAX: usize = 16;
 
@@ -224,22 +224,16 @@ impl Traces {
         Ok(traces)
     }
 
-    /// Starts the tasks that evict unused cache entries.
+    /// Starts the task that evicts unused cache entries.
     fn spawn_eviction(&self, tasks: &Tasks) {
         let (traces, token) = (self.clone(), tasks.token());
-        tasks.spawn("trace layout cache", async move {
-            let mut pause = tokio::time::interval(view::rows::IDLE_TIMEOUT / 2);
-            while token.run_until_cancelled(pause.tick()).await.is_some() {
-                traces.0.layout_cache.evict_unused();
-            }
-        });
-        let (traces, token) = (self.clone(), tasks.token());
-        tasks.spawn("span column cache", async move {
+        tasks.spawn("trace caches", async move {
             while token
                 .run_until_cancelled(tokio::time::sleep(EVICTION_INTERVAL))
                 .await
                 .is_some()
             {
+                traces.0.layout_cache.evict_unused();
                 traces.0.column_cache.evict_unused();
             }
         });

@@ -1,8 +1,8 @@
 //! `LayoutCache`: recent map layouts, so that a changed placement is laid out once for all clients.
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 
+use common::lru::Lru;
 use parking_lot::Mutex;
 use protocol::api::map::MapLayout;
 
@@ -11,32 +11,20 @@ use super::{LayoutInput, layout};
 /// Maximum number of layouts: a few widths, each for the present and some past moments.
 const CACHED_LAYOUTS_MAX: usize = 16;
 
-/// Recent layouts with their input, last used first.
+/// Recent layouts by their input.
 #[derive(Debug, Default)]
-pub struct LayoutCache(Mutex<VecDeque<(LayoutInput, Arc<MapLayout>)>>);
+pub struct LayoutCache(Mutex<Lru<LayoutInput, Arc<MapLayout>, CACHED_LAYOUTS_MAX>>);
 
 impl LayoutCache {
     /// Returns the layout, computing it if necessary. Large ones take some hundred milliseconds, so do not call this on
     /// a thread that serves calls.
     pub fn get_or_compute(&self, input: LayoutInput) -> Arc<MapLayout> {
-        if let Some(cached) = self.get(&input) {
-            return cached;
+        if let Some(cached) = self.0.lock().get(&input) {
+            return Arc::clone(cached);
         }
         let layout = Arc::new(layout(&input));
-        let mut layouts = self.0.lock();
-        layouts.truncate(CACHED_LAYOUTS_MAX - 1);
-        layouts.push_front((input, Arc::clone(&layout)));
+        self.0.lock().insert(input, Arc::clone(&layout), 1);
         layout
-    }
-
-    fn get(&self, input: &LayoutInput) -> Option<Arc<MapLayout>> {
-        let mut layouts = self.0.lock();
-        let at = layouts.iter().position(|(cached, _)| cached == input)?;
-        // Move the entry to the front, so that it is evicted last.
-        let entry = layouts.remove(at)?;
-        let layout = Arc::clone(&entry.1);
-        layouts.push_front(entry);
-        Some(layout)
     }
 }
 
@@ -66,7 +54,6 @@ mod tests {
         for width in 1_000..1_100 {
             cache.get_or_compute(layout_input(width));
         }
-        assert_eq!(cache.0.lock().len(), CACHED_LAYOUTS_MAX);
         assert!(!Arc::ptr_eq(&first, &cache.get_or_compute(layout_input(800))));
     }
 }

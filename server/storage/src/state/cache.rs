@@ -14,6 +14,7 @@ use std::fmt;
 use std::hash::BuildHasher as _;
 use std::sync::Arc;
 
+use common::lru::Lru;
 use parking_lot::{Mutex, MutexGuard};
 use protocol::HandlerName;
 use protocol::builtin::state::Entry;
@@ -29,8 +30,6 @@ const ENTRY_BYTES_MAX: usize = 64 << 10;
 const OVERHEAD_BYTES: usize = 256;
 /// Number of parts with their own lock.
 const SHARDS: usize = 8;
-/// Maximum size of one generation of a shard. Each shard has two.
-const GENERATION_BYTES_MAX: usize = BYTES_MAX / SHARDS / 2;
 
 /// An entry in the state of a handler.
 pub(super) type StateKey = (HandlerName, EntryKey);
@@ -55,33 +54,18 @@ pub(super) enum Lookup {
 
 #[derive(Default)]
 struct Shard {
-    recent: Generation,
-    /// Dropped as soon as `recent` is full. An entry that is used returns to `recent`.
-    older: Generation,
+    entries: Lru<StateKey, Option<Entry>, { BYTES_MAX / SHARDS }>,
     /// Number of times that a commit with changes of this shard has begun or ended.
     changes: u64,
     /// Number of changed entries whose commit has begun and not ended.
     committing: usize,
 }
 
-#[derive(Default)]
-struct Generation {
-    // The keys can come from visitors, so the hash function must resist collisions.
-    entries: HashMap<StateKey, Option<Entry>>,
-    bytes: usize,
-}
-
 impl StateCache {
     pub(super) fn get(&self, key: &StateKey) -> Lookup {
         let mut shard = self.shard(key);
-        if let Some(entry) = shard.recent.entries.get(key) {
-            return Lookup::Cached(entry.clone());
-        }
-        match shard.older.remove(key) {
-            Some((key, entry)) => {
-                shard.insert(key, entry.clone());
-                Lookup::Cached(entry)
-            }
+        match shard.entries.get(key) {
+            Some(entry) => Lookup::Cached(entry.clone()),
             None => Lookup::Unknown(shard.changes),
         }
     }
@@ -99,8 +83,7 @@ impl StateCache {
     pub(super) fn begin_commit(self: &Arc<Self>, changed: ChangedEntries) -> PendingCommit {
         for key in changed.keys() {
             let mut shard = self.shard(key);
-            shard.recent.remove(key);
-            shard.older.remove(key);
+            shard.entries.remove(key);
             shard.changes += 1;
             shard.committing += 1;
         }
@@ -124,17 +107,11 @@ impl fmt::Debug for StateCache {
 
 impl Shard {
     fn insert(&mut self, key: StateKey, entry: Option<Entry>) {
-        let bytes = entry_bytes(&key, entry.as_ref());
-        if bytes > ENTRY_BYTES_MAX {
-            return;
+        let value_bytes = entry.as_ref().map_or(0, |entry| entry.value.len());
+        let bytes = OVERHEAD_BYTES + key.1.bucket.len() + key.1.key.len() + value_bytes;
+        if bytes <= ENTRY_BYTES_MAX {
+            self.entries.insert(key, entry, bytes);
         }
-        // Two concurrent reads can add the same entry.
-        self.recent.remove(&key);
-        if self.recent.bytes + bytes > GENERATION_BYTES_MAX {
-            self.older = std::mem::take(&mut self.recent);
-        }
-        self.recent.bytes += bytes;
-        self.recent.entries.insert(key, entry);
     }
 
     /// Records that the commit of one changed entry has ended.
@@ -142,19 +119,6 @@ impl Shard {
         self.changes += 1;
         self.committing -= 1;
     }
-}
-
-impl Generation {
-    fn remove(&mut self, key: &StateKey) -> Option<(StateKey, Option<Entry>)> {
-        let (key, entry) = self.entries.remove_entry(key)?;
-        self.bytes -= entry_bytes(&key, entry.as_ref());
-        Some((key, entry))
-    }
-}
-
-fn entry_bytes((_, entry_key): &StateKey, entry: Option<&Entry>) -> usize {
-    let value = entry.map_or(0, |entry| entry.value.len());
-    OVERHEAD_BYTES + entry_key.bucket.len() + entry_key.key.len() + value
 }
 
 /// The changes of a transaction that is being committed. If it is dropped, the commit has failed.
@@ -269,18 +233,11 @@ mod tests {
             }
             assert_eq!(cache.get(&key("used")), Lookup::Cached(None));
         }
-        let bytes = |shard: &Mutex<Shard>| {
-            let shard = shard.lock();
-            let generations = [&shard.recent, &shard.older];
-            for generation in generations {
-                let entries = generation.entries.iter();
-                let bytes: usize = entries.map(|(key, entry)| entry_bytes(key, entry.as_ref())).sum();
-                assert_eq!(bytes, generation.bytes);
-            }
-            shard.recent.bytes + shard.older.bytes
-        };
-        let total: usize = cache.shards.iter().map(bytes).sum();
-        assert!((BYTES_MAX / 4..=BYTES_MAX).contains(&total), "{total}");
+        let numbers = 0..4 * BYTES_MAX / (8 << 10);
+        let cached =
+            numbers.filter(|number| matches!(cache.get(&key(&number.to_string())), Lookup::Cached(_)));
+        let total = cached.count() * (8 << 10);
+        assert!((BYTES_MAX / 2..=BYTES_MAX).contains(&total), "{total}");
         assert_eq!(cache.get(&key("0")), Lookup::Unknown(0));
 
         let huge = Some(Entry {

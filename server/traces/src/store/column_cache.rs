@@ -1,13 +1,13 @@
 //! `ColumnCache`: span columns of large traces that were viewed recently.
 //!
-//! - The cache has a size limit, and unused entries are evicted after a minute.
+//! - The cache has a size limit, and unused entries are evicted after about a minute.
 //! - If a trace has grown, only its new spans are read.
 //! - Concurrent requests for one trace load it once.
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
+use common::lru::Lru;
 use parking_lot::Mutex;
 use protocol::{Span, TraceId};
 use sqlx::sqlite::SqliteConnection;
@@ -21,23 +21,14 @@ use crate::store::{StringTable, blocks};
 const BYTES_MAX: usize = 256 << 20;
 /// Traces with fewer spans are not cached: reading them takes less than a millisecond.
 const SPANS_MIN: usize = 1_000;
-/// Time after which an unused entry is evicted.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Span columns by trace.
 #[derive(Debug)]
 pub(crate) struct ColumnCache {
-    entries: Mutex<HashMap<TraceId, CacheEntry>>,
+    /// With the row id of the trace, which changes if the trace was deleted and received spans again.
+    entries: Mutex<Lru<TraceId, (i64, Arc<SpanColumns>), BYTES_MAX>>,
     /// Allows one load at a time, because several views of a page request the same trace together.
     load_permit: Semaphore,
-}
-
-#[derive(Debug, Clone)]
-struct CacheEntry {
-    /// Row id of the trace. It changes if the trace was deleted and received spans again.
-    trace_row: i64,
-    columns: Arc<SpanColumns>,
-    last_used: Instant,
 }
 
 impl Default for ColumnCache {
@@ -58,7 +49,7 @@ impl ColumnCache {
         trace_id: TraceId,
     ) -> Result<Option<Arc<SpanColumns>>, sqlx::Error> {
         let Some(row) = blocks::trace_row_id(&mut *connection, trace_id).await? else {
-            self.remove(trace_id);
+            self.entries.lock().remove(&trace_id);
             return Ok(None);
         };
         let mut list = blocks::list(&mut *connection, row).await?;
@@ -93,50 +84,20 @@ impl ColumnCache {
             Arc::new(columns)
         };
         if !is_small {
-            self.insert(trace_id, row, &columns);
+            let entry = (row, Arc::clone(&columns));
+            self.entries.lock().insert(trace_id, entry, columns.bytes());
         }
         Ok(Some(columns))
     }
 
-    /// Evicts entries that were not used recently.
+    /// Evicts entries that were not used since the previous call.
     pub(crate) fn evict_unused(&self) {
-        let mut entries = self.entries.lock();
-        entries.retain(|_, entry| entry.last_used.elapsed() < IDLE_TIMEOUT);
+        self.entries.lock().evict_unused();
     }
 
     fn lookup(&self, trace_id: TraceId, row: i64) -> Option<Arc<SpanColumns>> {
-        let mut entries = self.entries.lock();
-        let known = entries
-            .get_mut(&trace_id)
-            .filter(|entry| entry.trace_row == row)?;
-        known.last_used = Instant::now();
-        Some(Arc::clone(&known.columns))
-    }
-
-    fn remove(&self, trace_id: TraceId) {
-        let mut entries = self.entries.lock();
-        entries.remove(&trace_id);
-    }
-
-    fn insert(&self, trace_id: TraceId, row: i64, columns: &Arc<SpanColumns>) {
-        let mut entries = self.entries.lock();
-        let newest = CacheEntry {
-            trace_row: row,
-            columns: Arc::clone(columns),
-            last_used: Instant::now(),
-        };
-        entries.insert(trace_id, newest);
-        let bytes = |entries: &HashMap<_, CacheEntry>| {
-            entries.values().map(|entry| entry.columns.bytes()).sum::<usize>()
-        };
-        while entries.len() > 1 && bytes(&entries) > BYTES_MAX {
-            let oldest = entries
-                .iter()
-                .min_by_key(|(_, entry)| entry.last_used)
-                .map(|(id, _)| *id);
-            let Some(oldest) = oldest else { return };
-            entries.remove(&oldest);
-        }
+        let (cached_row, columns) = self.entries.lock().get(&trace_id)?.clone();
+        (cached_row == row).then_some(columns)
     }
 }
 

@@ -18,7 +18,7 @@ use protocol::{SpanId, SpanKind, Transport};
 use super::tree::Tree;
 use crate::store::span_columns::{NONE, SpanColumns};
 
-pub(crate) use self::layout::{IDLE_TIMEOUT, LayoutCache, TraceLayout};
+pub(crate) use self::layout::{LayoutCache, TraceLayout};
 pub(crate) use self::visibility::{FoldState, View};
 pub(crate) use self::window::{ResponseStrings, window};
 

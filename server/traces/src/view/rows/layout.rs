@@ -1,14 +1,14 @@
 //! `TraceLayout`: a trace with its tree, rows and critical path. `LayoutCache` keeps the most recent ones.
 //!
-//! - The cache has at most [`BYTES_MAX`] bytes, and unused entries are evicted after a minute.
+//! - The cache has at most [`BYTES_MAX`] bytes, and unused entries are evicted after about a minute.
 //! - If a trace has grown, its layout is computed again.
 //! - Concurrent requests for one trace compute its layout once.
 
 use std::sync::Arc;
 
+use common::lru::Lru;
 use parking_lot::Mutex;
 use protocol::TraceId;
-use tokio::time::{Duration, Instant};
 
 use super::{FoldState, RowTable};
 use crate::store::span_columns::SpanColumns;
@@ -20,8 +20,6 @@ use crate::view::tree::{SpanIndex, SpanTimes, Tree};
 const BYTES_MAX: usize = 256 << 20;
 /// Maximum number of cached traces.
 const TRACES_MAX: usize = 32;
-/// Time after which an unused entry is evicted.
-pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum number of cached lists of visible rows per trace. Few views of a trace have different fold states.
 const VIEWS_MAX: usize = 4;
 
@@ -34,7 +32,7 @@ pub(crate) struct TraceLayout {
     /// Segments, sorted by time.
     pub(crate) critical_path: Vec<PathSegment>,
     ids: SpanIndex,
-    visible_rows_cache: Mutex<Vec<(FoldState, Arc<VisibleRows>)>>,
+    visible_rows_cache: Mutex<Lru<FoldState, Arc<VisibleRows>, VIEWS_MAX>>,
 }
 
 /// The visible rows of a trace.
@@ -85,7 +83,7 @@ impl TraceLayout {
     /// Returns the visible rows for this fold state.
     pub(crate) fn visible_rows(&self, folds: &FoldState) -> Arc<VisibleRows> {
         let views = || self.visible_rows_cache.lock();
-        if let Some((_, visible)) = views().iter().find(|(known, _)| known == folds) {
+        if let Some(visible) = views().get(folds) {
             return Arc::clone(visible);
         }
         let find = |span| self.ids.find(&self.columns.id, span);
@@ -98,11 +96,7 @@ impl TraceLayout {
             toggled,
             positions,
         });
-        let mut views = views();
-        if views.len() >= VIEWS_MAX {
-            views.remove(0);
-        }
-        views.push((folds.clone(), Arc::clone(&visible)));
+        views().insert(folds.clone(), Arc::clone(&visible), 1);
         visible
     }
 
@@ -117,56 +111,30 @@ impl TraceLayout {
 /// The layouts that were used recently.
 #[derive(Debug, Default)]
 pub(crate) struct LayoutCache {
-    entries: Mutex<Vec<CacheEntry>>,
+    /// With the number of spans when the layout was computed.
+    entries: Mutex<Lru<TraceId, (u32, Arc<TraceLayout>), BYTES_MAX>>,
     /// Allows one computation at a time. Several large ones would take all cores from calls.
     pub(crate) compute_lock: tokio::sync::Mutex<()>,
-}
-
-#[derive(Debug)]
-struct CacheEntry {
-    trace_id: TraceId,
-    /// Number of spans when the layout was computed.
-    spans: u32,
-    last_used: Instant,
-    layout: Arc<TraceLayout>,
 }
 
 impl LayoutCache {
     /// Returns the layout of a trace if it is up to date.
     pub(crate) fn get(&self, trace_id: TraceId, spans: u32) -> Option<Arc<TraceLayout>> {
-        let mut entries = self.entries.lock();
-        let found = entries
-            .iter_mut()
-            .find(|entry| entry.trace_id == trace_id && entry.spans == spans)?;
-        found.last_used = Instant::now();
-        Some(Arc::clone(&found.layout))
+        let (cached_spans, layout) = self.entries.lock().get(&trace_id)?.clone();
+        (cached_spans == spans).then_some(layout)
     }
 
     /// Adds a layout and evicts the least recently used ones.
     pub(crate) fn insert(&self, trace_id: TraceId, spans: u32, layout: &Arc<TraceLayout>) {
-        let mut entries = self.entries.lock();
-        entries.retain(|entry| entry.trace_id != trace_id);
-        entries.push(CacheEntry {
-            trace_id,
-            spans,
-            last_used: Instant::now(),
-            layout: Arc::clone(layout),
-        });
-        entries.sort_by_key(|entry| std::cmp::Reverse(entry.last_used));
-        let mut bytes = 0;
-        let mut count = 0;
-        entries.retain(|entry| {
-            bytes += entry.layout.bytes();
-            count += 1;
-            // The new entry always stays, whatever its size.
-            count == 1 || (bytes <= BYTES_MAX && count <= TRACES_MAX)
-        });
+        let bytes = layout.bytes().max(BYTES_MAX / TRACES_MAX);
+        self.entries
+            .lock()
+            .insert(trace_id, (spans, Arc::clone(layout)), bytes);
     }
 
-    /// Evicts entries that were not used recently.
+    /// Evicts entries that were not used since the previous call.
     pub(crate) fn evict_unused(&self) {
-        let mut entries = self.entries.lock();
-        entries.retain(|entry| entry.last_used.elapsed() < IDLE_TIMEOUT);
+        self.entries.lock().evict_unused();
     }
 }
 
@@ -182,21 +150,21 @@ mod tests {
         Arc::new(TraceLayout::compute(span_columns(&spans), 1))
     }
 
-    #[tokio::test(start_paused = true)]
-    async fn cache_evicts_idle_excess_and_outdated_layouts() {
+    #[test]
+    fn cache_evicts_idle_excess_and_outdated_layouts() {
         let cache = LayoutCache::default();
         cache.insert(TraceId(1), 3, &small_layout(1, 3));
         assert!(cache.get(TraceId(1), 3).is_some());
         assert!(cache.get(TraceId(1), 4).is_none(), "it has grown");
         cache.insert(TraceId(1), 4, &small_layout(1, 4));
-        assert_eq!(cache.entries.lock().len(), 1);
+        assert!(cache.get(TraceId(1), 3).is_none(), "it was replaced");
         for trace in 2..60 {
-            tokio::time::advance(Duration::from_millis(1)).await;
             cache.insert(TraceId(trace), 3, &small_layout(trace, 3));
         }
-        assert_eq!(cache.entries.lock().len(), TRACES_MAX);
+        let cached = (2..60).filter_map(|trace| cache.get(TraceId(trace), 3));
+        assert_eq!(cached.count(), TRACES_MAX);
         assert!(cache.get(TraceId(1), 4).is_none() && cache.get(TraceId(59), 3).is_some());
-        tokio::time::advance(IDLE_TIMEOUT).await;
+        cache.evict_unused();
         cache.evict_unused();
         assert!(cache.get(TraceId(59), 3).is_none());
     }

@@ -10,7 +10,7 @@ use crate::store::span_columns::{NONE, SpanColumns};
 use crate::view::tree::Tree;
 
 /// Fold state and filters. Equal states have the same visible rows.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub(crate) struct FoldState {
     /// Rows that are not in their initial fold state.
     pub(crate) toggled: BTreeSet<RowKey>,
