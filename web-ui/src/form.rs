@@ -3,6 +3,7 @@
 //! The draft is valid JSON at any time. An incomplete number is kept as text, and `check` reports it. The format is the
 //! one that `call/…` accepts. The module has no UI code.
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::{Map, Value, json};
 
 use crate::wit_type::{WitMember, WitType};
@@ -293,46 +294,14 @@ pub fn bytes_base64(value: &Value) -> Option<&str> {
     value.get("base64")?.as_str()
 }
 
-const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-
 /// Encodes bytes as base64.
 pub fn encode(bytes: &[u8]) -> String {
-    let mut out = String::with_capacity(bytes.len().div_ceil(3) * 4);
-    for chunk in bytes.chunks(3) {
-        let at = |index: usize| u32::from(chunk.get(index).copied().unwrap_or(0));
-        let group = at(0) << 16 | at(1) << 8 | at(2);
-        for index in 0..4 {
-            let six = group >> (18 - 6 * index) & 63;
-            out.push(match index <= chunk.len() {
-                true => char::from(ALPHABET[six as usize]),
-                false => '=',
-            });
-        }
-    }
-    out
+    BASE64_STANDARD.encode(bytes)
 }
 
 /// Decodes base64. Returns `None` if the text is invalid.
 pub fn decode(text: &str) -> Option<Vec<u8>> {
-    if !text.len().is_multiple_of(4) {
-        return None;
-    }
-    let bare = text.trim_end_matches('=');
-    if text.len() - bare.len() > 2 {
-        return None;
-    }
-    let (mut out, mut held, mut bits) = (Vec::new(), 0_u32, 0);
-    for byte in bare.bytes() {
-        let six = ALPHABET.iter().position(|known| *known == byte)?;
-        held = held << 6 | six as u32;
-        bits += 6;
-        if bits >= 8 {
-            bits -= 8;
-            out.push((held >> bits) as u8);
-            held &= (1 << bits) - 1;
-        }
-    }
-    (held == 0).then_some(out)
+    BASE64_STANDARD.decode(text).ok()
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@
 #[cfg(test)]
 mod tests;
 
-use protocol::api::heatmap::{Heatmap, HeatmapCell};
+use protocol::api::heatmap::{Heatmap, HeatmapCell, TIME_STEPS_MS};
 use protocol::api::traces::TraceQuery;
 
 use crate::filters::TimeContext;
@@ -222,31 +222,7 @@ pub fn duration_ticks(heatmap: &Heatmap, height: f64) -> Vec<(u64, f64)> {
         .collect()
 }
 
-/// Possible distances between ticks of the time axis, in ms.
-const TIME_STEPS_MS: [u64; 22] = [
-    100,
-    200,
-    500,
-    1_000,
-    2_000,
-    5_000,
-    10_000,
-    15_000,
-    30_000,
-    60_000,
-    120_000,
-    300_000,
-    600_000,
-    900_000,
-    1_800_000,
-    3_600_000,
-    7_200_000,
-    10_800_000,
-    21_600_000,
-    43_200_000,
-    86_400_000,
-    604_800_000,
-];
+const WEEK_MS: u64 = 604_800_000;
 
 /// Returns at most `most` ticks of the time axis, with their positions in columns.
 pub fn time_ticks(heatmap: &Heatmap, most: usize, offset_min: i64) -> Vec<(u64, f64)> {
@@ -254,6 +230,7 @@ pub fn time_ticks(heatmap: &Heatmap, most: usize, offset_min: i64) -> Vec<(u64, 
     let span = end.saturating_sub(heatmap.from_unix_ms);
     let step = TIME_STEPS_MS
         .into_iter()
+        .chain([WEEK_MS])
         .find(|step| span / step < most.max(1) as u64)
         .unwrap_or_else(|| span.max(1));
     // Aligns the ticks with local time, also in time zones with an offset of half an hour.

@@ -3,23 +3,16 @@
 use std::net::IpAddr;
 use std::str::FromStr;
 
+use ipnet::IpNet;
+
 /// Addresses with the same first bits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct IpNetwork {
-    address: IpAddr,
-    /// Number of equal bits, at most 32 for IPv4 and 128 for IPv6.
-    prefix_bits: u32,
-}
+pub struct IpNetwork(IpNet);
 
 impl IpNetwork {
     /// Returns true if the address belongs to the network.
     pub fn contains(&self, address: IpAddr) -> bool {
-        let equal_bits = match (self.address, address.to_canonical()) {
-            (IpAddr::V4(own), IpAddr::V4(other)) => (own.to_bits() ^ other.to_bits()).leading_zeros(),
-            (IpAddr::V6(own), IpAddr::V6(other)) => (own.to_bits() ^ other.to_bits()).leading_zeros(),
-            _ => return false,
-        };
-        equal_bits >= self.prefix_bits
+        self.0.contains(&address.to_canonical())
     }
 }
 
@@ -32,23 +25,16 @@ impl FromStr for IpNetwork {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let (address, bits) = match text.split_once('/') {
-            Some((address, bits)) => (address, Some(bits)),
-            None => (text, None),
+        // The parser of `ipnet` accepts other addresses than that of std, such as `010.0.0.0`.
+        let network = match text.split_once('/') {
+            Some((address, bits)) => {
+                let parts = address.parse().ok().zip(bits.parse().ok());
+                parts.and_then(|(address, bits)| IpNet::new(address, bits).ok())
+            }
+            None => text.parse::<IpAddr>().ok().map(IpNet::from),
         };
-        let address = address.parse::<IpAddr>().ok();
-        let bits_max = if address.is_some_and(|address| address.is_ipv4()) {
-            32
-        } else {
-            128
-        };
-        let prefix_bits = match bits {
-            Some(bits) => bits.parse::<u32>().ok().filter(|bits| *bits <= bits_max),
-            None => Some(bits_max),
-        };
-        address
-            .zip(prefix_bits)
-            .map(|(address, prefix_bits)| Self { address, prefix_bits })
+        network
+            .map(Self)
             .ok_or_else(|| "not an address or a network; write it as `10.0.0.5` or `10.0.0.0/8`".to_owned())
     }
 }

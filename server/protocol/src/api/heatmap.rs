@@ -4,6 +4,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::trace::TraceId;
 
+/// Round lengths of time up to a day, in ms: for the widths of columns and the distances between ticks.
+pub const TIME_STEPS_MS: [u64; 21] = [
+    100, 200, 500, 1_000, 2_000, 5_000, 10_000, 15_000, 30_000, 60_000, 120_000, 300_000, 600_000, 900_000,
+    1_800_000, 3_600_000, 7_200_000, 10_800_000, 21_600_000, 43_200_000, 86_400_000,
+];
 /// Maximum number of columns.
 pub const COLUMNS_MAX: u32 = 240;
 /// Default maximum number of columns.

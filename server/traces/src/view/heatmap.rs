@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 
 use protocol::TraceId;
 use protocol::api::heatmap::{
-    COLUMNS_DEFAULT, COLUMNS_MAX, Heatmap, HeatmapCell, HeatmapQuery, ROWS_DEFAULT, ROWS_MAX,
+    COLUMNS_DEFAULT, COLUMNS_MAX, Heatmap, HeatmapCell, HeatmapQuery, ROWS_DEFAULT, ROWS_MAX, TIME_STEPS_MS,
 };
 use protocol::api::traces::TraceQuery;
 
@@ -21,34 +21,6 @@ use crate::{Error, Traces, run_blocking};
 
 /// Maximum number of traces in a map, the newest ones: some seconds at full load, or hours of a shop.
 const TRACES_MAX: usize = 50_000;
-/// Column widths in ms. Wider columns are multiples of the last one.
-const WIDTHS_MS: [u64; 25] = [
-    10,
-    20,
-    50,
-    100,
-    200,
-    500,
-    1_000,
-    2_000,
-    5_000,
-    10_000,
-    15_000,
-    30_000,
-    60_000,
-    120_000,
-    300_000,
-    600_000,
-    900_000,
-    1_800_000,
-    3_600_000,
-    7_200_000,
-    10_800_000,
-    21_600_000,
-    43_200_000,
-    DAY_MS,
-    2 * DAY_MS,
-];
 const DAY_MS: u64 = 86_400_000;
 /// Rows per decade, the finest first.
 const ROWS_PER_DECADE: [i32; 9] = [24, 12, 10, 8, 6, 5, 3, 2, 1];
@@ -167,7 +139,8 @@ fn build_heatmap(points: &[Point], range: (Option<u64>, Option<u64>), columns: u
 fn column_layout(first: u64, last: u64, max: u32) -> (u64, u64, u32) {
     let max = u64::from(max);
     let count = |width: u64| last / width - first / width + 1;
-    let known = WIDTHS_MS.into_iter().find(|width| count(*width) <= max);
+    let mut widths = [10, 20, 50].into_iter().chain(TIME_STEPS_MS).chain([2 * DAY_MS]);
+    let known = widths.find(|width| count(*width) <= max);
     let width = known.unwrap_or_else(|| {
         // A range of this many days touches at most one more column.
         let days = (last - first) / DAY_MS / max + 1;

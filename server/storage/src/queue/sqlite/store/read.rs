@@ -1,10 +1,9 @@
 //! SQL statements that read messages for people. They use the read-only pool, so the writer never waits for them.
 
 use bytes::Bytes;
-use messaging::{FailedAttempt, MessageId, StoredMessage};
+use messaging::{FailedAttempt, MessageId, StoredMessage, link_to_span};
+use protocol::QueueName;
 use protocol::api::queues::{LastError, Message, MessageState};
-use protocol::span::Link;
-use protocol::{QueueName, TraceContext};
 use sqlx::Row;
 use sqlx::sqlite::{SqlitePool, SqliteRow};
 
@@ -66,8 +65,8 @@ fn message_from_row(row: &SqliteRow) -> Result<StoredMessage> {
             body_bytes: row.try_get::<i64, _>(20)?.unsigned_abs(),
             arguments: None,
             last_error,
-            trace: trace.and_then(link),
-            attempt_trace: parse_trace(row.try_get(9)?).and_then(link),
+            trace: trace.and_then(link_to_span),
+            attempt_trace: parse_trace(row.try_get(9)?).and_then(link_to_span),
             priority: row.try_get(7)?,
             order_key: row.try_get(8)?,
         },
@@ -92,14 +91,6 @@ fn to_api_state(state: State) -> MessageState {
         State::Done => MessageState::Done,
         State::Dead => MessageState::Dead,
     }
-}
-
-/// Returns a link to the span if it was sampled. Other spans are not stored.
-fn link(context: TraceContext) -> Option<Link> {
-    context.sampled.then_some(Link {
-        trace_id: context.trace_id,
-        span_id: context.span_id,
-    })
 }
 
 /// Returns the stored failed attempts of a message, oldest first.
