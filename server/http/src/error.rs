@@ -463,11 +463,6 @@ impl From<messaging::Error> for Failure {
                 "message-refused",
                 "Message rejected",
             ),
-            Error::Unsupported { .. } => (
-                StatusCode::UNPROCESSABLE_ENTITY,
-                "unsupported",
-                "Not supported by the engine of the queue",
-            ),
             Error::Failed { .. } => (
                 StatusCode::SERVICE_UNAVAILABLE,
                 "engine-unavailable",

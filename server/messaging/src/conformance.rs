@@ -11,7 +11,6 @@ mod admin;
 mod attempts;
 mod case;
 mod delivery;
-mod features;
 pub mod history;
 mod leases;
 mod limits;
@@ -35,7 +34,7 @@ use case::{Broken, Case, CaseResult};
 /// Time after which a case is stuck. It is longer than all waits of a case.
 const CASE_TIMEOUT: Duration = Duration::from_secs(180);
 
-/// Runs all cases that the engine's features allow.
+/// Runs all cases.
 ///
 /// `open` opens an engine, each time on the same initially empty server or file. Except for SQLite, which serves one
 /// machine, two engines are open at the same time.
@@ -48,15 +47,12 @@ pub async fn run(open: impl Fn(EngineOptions) -> BoxFuture<'static, Arc<dyn Engi
     let guarantee = first.guarantee().clone();
     first.close().await;
     drop(first);
-    let cases: Vec<Case> = all_cases()
-        .into_iter()
-        .filter(|case| case.is_supported(&guarantee.features))
-        .collect();
+    let cases = all_cases();
     let mut options = EngineOptions::default();
     for case in &cases {
         case.configure(&mut options);
     }
-    restart::configure(&mut options, guarantee.features.topics);
+    restart::configure(&mut options);
     let engine = open(options.clone()).await;
     let other = if guarantee.engine == EngineKind::Sqlite {
         Arc::clone(&engine)
@@ -92,7 +88,6 @@ fn all_cases() -> Vec<Case> {
         topics::cases(),
         machines::cases(),
         moves::cases(),
-        features::cases(),
         workload::cases(),
     ]
     .into_iter()

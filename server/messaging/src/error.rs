@@ -25,13 +25,6 @@ pub enum Error {
     /// The queue or topic does not accept the message.
     #[error("message for `{queue}`: {reason}")]
     Refused { queue: QueueName, reason: RejectReason },
-    /// The engine lacks a feature.
-    #[error("{engine} does not support {feature}; use another engine for this queue")]
-    Unsupported {
-        engine: EngineKind,
-        /// The feature as a noun, such as "priorities".
-        feature: &'static str,
-    },
     /// The engine promises less than the configuration requires.
     #[error(
         "{engine} at {address} promises `{}`, but the configuration requires `{}`; {advice}",

@@ -50,33 +50,6 @@ impl Durability {
     }
 }
 
-/// Features that not every engine has. Enqueueing with an unsupported option fails, and so does the start of a node
-/// whose configuration needs an unsupported feature.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Features {
-    pub priorities: bool,
-    pub order_keys: bool,
-    /// Limits on attempts per second, over all consumers.
-    pub rates: bool,
-    /// Done messages stay visible.
-    pub done_messages: bool,
-    /// Messages can be changed, and selected by key, error and time.
-    pub search: bool,
-    pub topics: bool,
-}
-
-impl Features {
-    /// All features.
-    pub const ALL: Self = Self {
-        priorities: true,
-        order_keys: true,
-        rates: true,
-        done_messages: true,
-        search: true,
-        topics: true,
-    };
-}
-
 /// Promise of a connected engine.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Guarantee {
@@ -90,7 +63,8 @@ pub struct Guarantee {
     pub settings: Vec<(String, String)>,
     /// Setting to change for a stronger guarantee, if there is one.
     pub advice: Option<String>,
-    pub features: Features,
+    /// True if done messages can stay visible. Every engine supports all other settings.
+    pub keeps_done: bool,
 }
 
 impl Guarantee {

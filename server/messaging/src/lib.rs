@@ -25,7 +25,7 @@ pub use commit::{CommitOutcome, OUTBOX_LENGTH_MAX};
 pub use engine::{Engine, QueueStatus, Settlement, WatchedQueue, WatchedQueues};
 pub use envelope::Envelope;
 pub use error::{Error, RejectReason, Result};
-pub use guarantee::{Durability, EngineKind, Features, Guarantee};
+pub use guarantee::{Durability, EngineKind, Guarantee};
 pub use message::{
     BODY_BYTES_MAX, DELAY_MAX, FailedAttempt, Fence, HEADERS_BYTES_MAX, Headers, History, KEY_BYTES_MAX,
     Lease, MessageId, NewMessage, PAGE_BODY_BYTES_MAX, PAGE_MAX, Settled, StoredMessage, TIMEOUT_MAX,

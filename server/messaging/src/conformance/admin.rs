@@ -18,11 +18,12 @@ pub fn cases() -> Vec<Case> {
     vec![
         case!(status_counts_messages_by_state),
         case!(messages_are_listed_in_pages),
-        case!(selection_finds_messages).needs(|features| features.search),
+        case!(selection_finds_messages),
         case!(retried_message_gets_all_its_tries),
         case!(deleted_message_is_gone),
-        case!(edited_message_is_delivered_with_its_changes).needs(|features| features.search),
-        case!(invalid_edit_is_rejected).needs(|features| features.search),
+        case!(edited_message_is_delivered_with_its_changes),
+        case!(invalid_edit_is_rejected),
+        case!(guarantee_describes_the_engine),
         case!(paused_queue_accepts_messages_but_delivers_none),
         case!(watch_reports_queues_of_all_machines),
     ]
@@ -137,19 +138,17 @@ async fn selection_finds_messages(context: &Context) -> CaseResult {
             "a selection by {condition} lists as many messages as it counts"
         );
     }
-    if context.engine.guarantee().features.order_keys {
-        let order_key = Some("a'b".to_owned());
-        let key = order_key.clone();
-        context
-            .send(context.with(|message| message.order_key = order_key))
-            .await?;
-        let by_key = context.select(|selection| selection.key = key);
-        ensure_eq!(
-            context.engine.count(&by_key).await?,
-            1,
-            "a selection by order key finds the right messages"
-        );
-    }
+    let order_key = Some("a'b".to_owned());
+    let key = order_key.clone();
+    context
+        .send(context.with(|message| message.order_key = order_key))
+        .await?;
+    let by_key = context.select(|selection| selection.key = key);
+    ensure_eq!(
+        context.engine.count(&by_key).await?,
+        1,
+        "a selection by order key finds the right messages"
+    );
     Ok(())
 }
 
@@ -379,5 +378,19 @@ async fn wait_for(
             "`watch` reports new queues and changed settings of `{queue}`"
         );
     }
+    Ok(())
+}
+
+async fn guarantee_describes_the_engine(context: &Context) -> CaseResult {
+    let guarantee = context.engine.guarantee();
+    ensure!(
+        !guarantee.address.is_empty() && !guarantee.version.is_empty() && !guarantee.address.contains('@'),
+        "the guarantee names the engine without user name and password: {guarantee:?}"
+    );
+    let problem = context.engine.problem();
+    ensure!(
+        problem.is_none(),
+        "an engine that works has no problem: {problem:?}"
+    );
     Ok(())
 }

@@ -12,8 +12,8 @@ use protocol::{HandlerName, QueueName};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::{
-    Backoff, Engine, EngineOptions, Error, Features, Growth, Lease, MessageId, NewMessage, QueueOptions,
-    Selection, Settled, Settlement, StoredMessage,
+    Backoff, Engine, EngineOptions, Error, Growth, Lease, MessageId, NewMessage, QueueOptions, Selection,
+    Settled, Settlement, StoredMessage,
 };
 
 /// Time after which a condition that does not come true is a failure.
@@ -77,7 +77,6 @@ pub(super) use case;
 /// One test of the suite.
 pub struct Case {
     pub name: &'static str,
-    needs: fn(&Features) -> bool,
     configure: fn(&QueueName, &mut EngineOptions),
     run: for<'a> fn(&'a Context) -> BoxFuture<'a, CaseResult>,
 }
@@ -86,17 +85,9 @@ impl Case {
     pub fn new(name: &'static str, run: for<'a> fn(&'a Context) -> BoxFuture<'a, CaseResult>) -> Self {
         Self {
             name,
-            needs: |_| true,
             configure: |_, _| {},
             run,
         }
-    }
-
-    /// Runs the case only on engines with certain features.
-    #[must_use]
-    pub fn needs(mut self, needs: fn(&Features) -> bool) -> Self {
-        self.needs = needs;
-        self
     }
 
     /// Sets options before the engines are opened. The function gets the name of the case's queue.
@@ -104,10 +95,6 @@ impl Case {
     pub fn with(mut self, configure: fn(&QueueName, &mut EngineOptions)) -> Self {
         self.configure = configure;
         self
-    }
-
-    pub fn is_supported(&self, features: &Features) -> bool {
-        (self.needs)(features)
     }
 
     pub fn configure(&self, options: &mut EngineOptions) {

@@ -56,7 +56,7 @@ async fn lease_is_settled_once(context: &Context) -> CaseResult {
         context.lease_all().await?.is_empty(),
         "a done message is never delivered again"
     );
-    if context.engine.guarantee().features.done_messages {
+    if context.engine.guarantee().keeps_done {
         let stored = context.stored(id).await?;
         ensure_eq!(
             stored.message.state,

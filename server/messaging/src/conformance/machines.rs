@@ -16,7 +16,7 @@ pub fn cases() -> Vec<Case> {
         case!(machines_share_a_queue),
         case!(consumer_is_woken_by_another_machine),
         case!(message_of_a_lost_machine_is_delivered_again),
-        case!(order_keys_hold_on_all_machines).needs(|features| features.order_keys),
+        case!(order_keys_hold_on_all_machines),
     ]
 }
 

@@ -10,8 +10,8 @@ use crate::{Edit, FailedAttempt, History, Settled};
 pub fn cases() -> Vec<Case> {
     vec![
         case!(unfinished_messages_are_read_in_their_order),
-        case!(moved_message_keeps_its_attempts).needs(|features| features.search),
-        case!(moved_dead_message_holds_up_no_others).needs(|features| features.order_keys && features.search),
+        case!(moved_message_keeps_its_attempts),
+        case!(moved_dead_message_holds_up_no_others),
     ]
 }
 

@@ -21,21 +21,17 @@ const TIME_MIN: Duration = Duration::from_secs(1);
 
 pub fn cases() -> Vec<Case> {
     vec![
-        case!(higher_priority_is_leased_first).needs(|features| features.priorities),
-        case!(messages_with_one_key_are_leased_one_after_the_other).needs(|features| features.order_keys),
-        case!(failed_message_holds_up_only_its_key).needs(|features| features.order_keys),
-        case!(dead_message_does_not_hold_up_its_key).needs(|features| features.order_keys),
-        case!(retried_message_waits_for_its_key).needs(|features| features.order_keys),
-        case!(key_concurrency_limits_messages_of_a_key)
-            .needs(|features| features.order_keys)
-            .with(|queue, options| {
-                set(queue, options, |options| options.key_concurrency = 2);
-            }),
+        case!(higher_priority_is_leased_first),
+        case!(messages_with_one_key_are_leased_one_after_the_other),
+        case!(failed_message_holds_up_only_its_key),
+        case!(dead_message_does_not_hold_up_its_key),
+        case!(retried_message_waits_for_its_key),
+        case!(key_concurrency_limits_messages_of_a_key).with(|queue, options| {
+            set(queue, options, |options| options.key_concurrency = 2);
+        }),
         case!(rate_limits_attempts)
-            .needs(|features| features.rates)
             .with(|queue, options| set(queue, options, |options| options.rate = Some(RATE))),
         case!(key_rate_limits_attempts_of_a_key)
-            .needs(|features| features.rates && features.order_keys)
             .with(|queue, options| set(queue, options, |options| options.key_rate = Some(RATE))),
     ]
 }

@@ -27,11 +27,9 @@ struct Sent {
 }
 
 /// Adds the settings of the first start.
-pub fn configure(options: &mut EngineOptions, has_topics: bool) {
-    if has_topics {
-        let settings = QueueOptions::default();
-        subscribe(options, &queue(OLD_SUBSCRIBER), &queue(TOPIC), settings);
-    }
+pub fn configure(options: &mut EngineOptions) {
+    let settings = QueueOptions::default();
+    subscribe(options, &queue(OLD_SUBSCRIBER), &queue(TOPIC), settings);
 }
 
 /// Closes all engines, opens one again, and checks its data.
@@ -41,22 +39,19 @@ pub async fn check(
     mut options: EngineOptions,
 ) -> CaseResult {
     let [engine, other] = engines;
-    let has_topics = engine.guarantee().features.topics;
     let context = Context {
         queue: queue(MESSAGES),
         engine,
         other,
     };
     let sent = send(&context).await?;
-    if has_topics {
-        publish(&*context.engine, &queue(TOPIC), &["1", "2"]).await?;
-        expect(&*context.engine, &queue(OLD_SUBSCRIBER), &["1", "2"]).await?;
-        let settings = QueueOptions::default();
-        for name in [NEW_SUBSCRIBER, LATE_SUBSCRIBER] {
-            subscribe(&mut options, &queue(name), &queue(TOPIC), settings.clone());
-        }
-        start_late(&mut options, &queue(LATE_SUBSCRIBER));
+    publish(&*context.engine, &queue(TOPIC), &["1", "2"]).await?;
+    expect(&*context.engine, &queue(OLD_SUBSCRIBER), &["1", "2"]).await?;
+    let settings = QueueOptions::default();
+    for name in [NEW_SUBSCRIBER, LATE_SUBSCRIBER] {
+        subscribe(&mut options, &queue(name), &queue(TOPIC), settings.clone());
     }
+    start_late(&mut options, &queue(LATE_SUBSCRIBER));
     context.engine.close().await;
     context.other.close().await;
     let error = context.engine.enqueue(context.message()).await.err();
@@ -72,15 +67,13 @@ pub async fn check(
         engine,
     };
     check_messages(&context, &sent).await?;
-    if has_topics {
-        publish(&*context.engine, &queue(TOPIC), &["3"]).await?;
-        for (name, bodies) in [
-            (OLD_SUBSCRIBER, ["3"].as_slice()),
-            (NEW_SUBSCRIBER, ["1", "2", "3"].as_slice()),
-            (LATE_SUBSCRIBER, ["3"].as_slice()),
-        ] {
-            expect(&*context.engine, &queue(name), bodies).await?;
-        }
+    publish(&*context.engine, &queue(TOPIC), &["3"]).await?;
+    for (name, bodies) in [
+        (OLD_SUBSCRIBER, ["3"].as_slice()),
+        (NEW_SUBSCRIBER, ["1", "2", "3"].as_slice()),
+        (LATE_SUBSCRIBER, ["3"].as_slice()),
+    ] {
+        expect(&*context.engine, &queue(name), bodies).await?;
     }
     context.engine.close().await;
     Ok(())

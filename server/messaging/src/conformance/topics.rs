@@ -12,7 +12,7 @@ use crate::{
 };
 
 pub fn cases() -> Vec<Case> {
-    let cases = vec![
+    vec![
         case!(every_subscribed_queue_receives_every_message).with(|queue, options| {
             let settings = QueueOptions {
                 tries: 7,
@@ -40,11 +40,7 @@ pub fn cases() -> Vec<Case> {
             topic.messages_max = 3;
         }),
         case!(unknown_topic_is_an_error),
-    ];
-    cases
-        .into_iter()
-        .map(|case| case.needs(|features| features.topics))
-        .collect()
+    ]
 }
 
 /// Adds a queue with a subscription that begins with the oldest message.

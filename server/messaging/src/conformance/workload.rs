@@ -33,14 +33,13 @@ pub(super) fn cases() -> Vec<Case> {
 }
 
 async fn random_clients_see_no_broken_promise(context: &Context) -> CaseResult {
-    let has_keys = context.engine.guarantee().features.order_keys;
     let workload = Workload {
         seed: 1,
         queue: context.queue.clone(),
         producers: 4,
         consumers: 8,
         messages: 50,
-        keys: if has_keys { 12 } else { 0 },
+        keys: 12,
         lease: Duration::from_millis(300),
     };
     let engines = [Arc::clone(&context.engine), Arc::clone(&context.other)];
@@ -151,7 +150,6 @@ impl Clients<'_> {
 
     async fn produce(&self, client: u32, engine: &dyn Engine) {
         let mut random = self.random(client);
-        let features = engine.guarantee().features;
         for number in 0..self.workload.messages {
             let label = (u64::from(client) << 32) | u64::from(number);
             let has_key = self.workload.keys > 0 && random.random_bool(0.5);
@@ -165,9 +163,7 @@ impl Clients<'_> {
             // Messages with a key are expected in the order in which they were sent.
             if key.is_none() {
                 message.delay = Duration::from_millis(random.random_range(0..50));
-                if features.priorities {
-                    message.priority = random.random_range(-1..=1);
-                }
+                message.priority = random.random_range(-1..=1);
             }
             let begin = self.begin(
                 client,

@@ -15,7 +15,7 @@ use tokio::time::timeout;
 
 use super::address::Address;
 use super::store::failed;
-use crate::{Durability, EngineKind, Features, Guarantee, Result};
+use crate::{Durability, EngineKind, Guarantee, Result};
 
 /// Time that a monitoring endpoint has for its answer.
 const MONITOR_TIMEOUT: Duration = Duration::from_secs(5);
@@ -109,10 +109,7 @@ impl Preflight<'_> {
                 ("max_payload".to_owned(), self.max_payload.to_string()),
             ],
             advice: advice.or_else(|| self.replicas_advice(replicas)),
-            features: Features {
-                done_messages: false,
-                ..Features::ALL
-            },
+            keeps_done: false,
         };
         guarantee.require(required)
     }

@@ -5,7 +5,7 @@
 
 use std::collections::HashMap;
 
-use crate::{Durability, EngineKind, Features, Guarantee};
+use crate::{Durability, EngineKind, Guarantee};
 
 /// Oldest supported version: older ones get no updates from their makers.
 const VERSION_MIN: u32 = 14;
@@ -110,7 +110,7 @@ pub(super) fn guarantee(address: &str, settings: &Settings, commit: &str) -> Gua
             ),
         ],
         advice: weakest.map(|(_, _, advice)| (*advice).to_owned()),
-        features: Features::ALL,
+        keeps_done: true,
     }
 }
 

@@ -8,7 +8,7 @@ use std::collections::HashMap;
 use ::redis::RedisResult;
 use ::redis::aio::MultiplexedConnection;
 
-use crate::{Durability, EngineKind, Features, Guarantee};
+use crate::{Durability, EngineKind, Guarantee};
 
 /// Settings that decide about the durability.
 const NAMES: [&str; 5] = [
@@ -126,7 +126,7 @@ impl ServerSettings {
             durability,
             settings: settings.collect(),
             advice,
-            features: Features::ALL,
+            keeps_done: true,
         }
     }
 

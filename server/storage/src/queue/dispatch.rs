@@ -104,9 +104,7 @@ impl QueueDispatch {
                     QueueFault::Invalid(format!("`{destination}`: {reason}"))
                 }
             })),
-            Err(error @ (Error::Invalid { .. } | Error::Unsupported { .. })) => {
-                Ok(Err(QueueFault::Invalid(error.to_string())))
-            }
+            Err(error @ Error::Invalid { .. }) => Ok(Err(QueueFault::Invalid(error.to_string()))),
             Err(error) => Err(call_error(error)),
         }
     }

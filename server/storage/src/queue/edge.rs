@@ -163,10 +163,9 @@ pub(super) fn call_error(error: Error) -> CallError {
             reason: RejectReason::Full(_) | RejectReason::TooManyQueues(_),
             ..
         } => CallError::new(ErrorCode::Overloaded, error.to_string()),
-        Error::Invalid { .. }
-        | Error::TooLarge { .. }
-        | Error::Refused { .. }
-        | Error::Unsupported { .. } => CallError::new(ErrorCode::Invalid, error.to_string()),
+        Error::Invalid { .. } | Error::TooLarge { .. } | Error::Refused { .. } => {
+            CallError::new(ErrorCode::Invalid, error.to_string())
+        }
         Error::TooWeak { .. } | Error::Failed { .. } | Error::Closed => {
             let id = new_span_id();
             tracing::error!(error.id = %id, %error, "enqueueing failed");

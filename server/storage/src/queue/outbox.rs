@@ -136,10 +136,7 @@ fn group_length(messages: &[(i64, NewMessage)]) -> usize {
 
 /// Returns true if the engine never accepts the message as it is.
 fn is_final(error: &Error) -> bool {
-    matches!(
-        error,
-        Error::Invalid { .. } | Error::TooLarge { .. } | Error::Unsupported { .. }
-    )
+    matches!(error, Error::Invalid { .. } | Error::TooLarge { .. })
 }
 
 #[cfg(test)]

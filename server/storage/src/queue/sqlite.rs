@@ -32,7 +32,7 @@ use cleave_db::group_commit::{self, OPS_QUEUED_MAX, Request};
 use cleave_db::{self as db, Db, Synchronous, Writer};
 use futures_util::future::BoxFuture;
 use messaging::{
-    Durability, Edit, Engine, EngineKind, EngineOptions, Error, Features, Fence, Guarantee, Lease, MessageId,
+    Durability, Edit, Engine, EngineKind, EngineOptions, Error, Fence, Guarantee, Lease, MessageId,
     NewMessage, QueueStatus, ReplayFrom, Result, Selection, Settled, Settlement, StoredMessage, TopicStatus,
     WatchedQueues,
 };
@@ -205,7 +205,7 @@ fn guarantee(path: &Path, version: String) -> Guarantee {
             .map(|(name, value)| (name.to_owned(), value.to_owned()))
             .into(),
         advice: None,
-        features: Features::ALL,
+        keeps_done: true,
     }
 }
 

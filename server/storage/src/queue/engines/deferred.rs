@@ -10,8 +10,8 @@ use std::time::Duration;
 use cleave_core::shutdown::Tasks;
 use futures_util::future::BoxFuture;
 use messaging::{
-    Durability, Edit, Engine, Error, Features, Fence, Guarantee, Lease, MessageId, NewMessage, QueueStatus,
-    ReplayFrom, Result, Selection, Settled, Settlement, StoredMessage, TopicStatus, WatchedQueues,
+    Durability, Edit, Engine, Error, Fence, Guarantee, Lease, MessageId, NewMessage, QueueStatus, ReplayFrom,
+    Result, Selection, Settled, Settlement, StoredMessage, TopicStatus, WatchedQueues,
 };
 use parking_lot::Mutex;
 use protocol::QueueName;
@@ -177,7 +177,7 @@ fn unknown_guarantee(url: &EngineUrl) -> Guarantee {
         durability: Durability::Memory,
         settings: Vec::new(),
         advice: None,
-        features: Features::ALL,
+        keeps_done: true,
     }
 }
 

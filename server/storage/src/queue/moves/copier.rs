@@ -159,7 +159,7 @@ impl Copier {
             let original = stored.message.id;
             match self.send_copy(stored).await {
                 Ok(copied) => outcomes.push(Ok(copied)),
-                Err(error @ (Error::Invalid { .. } | Error::TooLarge { .. } | Error::Unsupported { .. })) => {
+                Err(error @ (Error::Invalid { .. } | Error::TooLarge { .. })) => {
                     outcomes.push(Err(format!("message {original}: {error}")));
                 }
                 Err(error) => return Err(error),
