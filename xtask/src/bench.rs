@@ -12,7 +12,7 @@ use crate::progress::print_detail;
 use crate::project::Project;
 use crate::server;
 use crate::up::free_bytes;
-use crate::{browser, command};
+use crate::{command, needs};
 
 /// Names of the benchmarks.
 const NAMES: [&str; 13] = [
@@ -124,34 +124,15 @@ pub fn run(project: &Project, options: &Options) -> Result<()> {
         bail!("the handler of this benchmark is not built: run `cargo xtask build --guests` first");
     }
     if matches!(name, CALIBRATION | HTTP | "predict" | QUEUE | "shop" | "ui") {
-        let mut cargo = project.cargo();
-        cargo.args([
-            "build",
-            "--release",
-            "--workspace",
-            "--bin",
-            "cleave",
-            "--bin",
-            "shop-native",
-        ]);
-        // As for the server, the tests make the union of features the same as in other builds.
-        command::run(cargo.args(["--test", "tidy"]))?;
+        server::build(project, &["--bin", "shop-native"])?;
+    }
+    if name == "ui" {
+        needs::find(project, needs::BROWSER)?;
     }
     let mut cargo = project.cargo();
-    if name == "ui" {
-        cargo.env("CHROME", browser::find()?);
-    }
     cargo
-        .args([
-            "bench",
-            "--profile",
-            "release",
-            "--workspace",
-            "--bench",
-            "benchmarks",
-            "--",
-        ])
-        .arg(name)
+        .args(["bench", "--profile", "release", "--workspace"])
+        .args(["--bench", "benchmarks", "--", name])
         .args(arguments(options))
         .env("CLEAVE_BENCH_DIR", project.target.join("bench"))
         .env("CLEAVE_COMPONENTS", project.components_dir());

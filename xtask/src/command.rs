@@ -5,8 +5,7 @@
 
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output, Stdio};
-use std::time::{Duration, Instant};
+use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context, Result, bail};
 
@@ -57,32 +56,34 @@ pub fn capture_stdout(command: &mut Command) -> Result<String> {
         .with_context(|| format!("read the output of `{}`", command_line(command)))
 }
 
-/// Runs a program and captures its output. Kills it after `limit`.
-pub fn output_with_timeout(command: &mut Command, limit: Duration) -> Result<Output> {
-    const POLL: Duration = Duration::from_millis(50);
-    let mut child = command
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .with_context(|| format!("start `{}`", command_line(command)))?;
-    let deadline = Instant::now() + limit;
-    while child.try_wait()?.is_none() {
-        if Instant::now() >= deadline {
-            child.kill()?;
-            child.wait()?;
-            bail!(
-                "`{}` did not finish within {} s",
-                command_line(command),
-                limit.as_secs()
-            );
-        }
-        #[expect(
-            clippy::disallowed_methods,
-            reason = "std has no wait with a deadline; this polls a child under one"
-        )]
-        std::thread::sleep(POLL);
+/// A running program. Dropping it kills the program and its children.
+pub struct ChildGuard(pub Child);
+
+impl ChildGuard {
+    pub fn start(command: &mut Command) -> Result<Self> {
+        let child = command.spawn();
+        Ok(Self(child.with_context(|| {
+            format!("start `{}`", command.get_program().display())
+        })?))
     }
-    Ok(child.wait_with_output()?)
+}
+
+impl Drop for ChildGuard {
+    fn drop(&mut self) {
+        if matches!(self.0.try_wait(), Ok(None)) {
+            // Errors mean that they have just ended, or that the children must notice the end themselves.
+            let _ = program("pkill")
+                .args(["-KILL", "-P", &self.0.id().to_string()])
+                .status();
+            let _ = self.0.kill();
+            let _ = self.0.wait();
+        }
+    }
+}
+
+/// Returns true in continuous integration.
+pub fn is_ci() -> bool {
+    std::env::var_os("CI").is_some_and(|value| value == "true")
 }
 
 /// Returns the last line that is not empty, where most programs print the reason of a failure.
@@ -131,14 +132,6 @@ mod tests {
             capture_stdout(program("sh").args(["-c", "echo first >&2; echo no such thing >&2; exit 1"]))
                 .unwrap_err();
         assert!(error.to_string().ends_with("no such thing"), "{error}");
-    }
-
-    #[test]
-    fn a_program_that_hangs_is_ended_at_its_limit() {
-        let error = output_with_timeout(program("sleep").arg("600"), Duration::from_millis(100))
-            .unwrap_err()
-            .to_string();
-        assert!(error.contains("did not finish within"), "{error}");
     }
 
     #[test]

@@ -5,6 +5,7 @@
 use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
+use std::sync::OnceLock;
 
 use anyhow::{Context, Result, bail};
 
@@ -14,21 +15,28 @@ use crate::progress::print_detail;
 /// Program that Debian's packages ask before they start a service. It exists only if an administrator has written it.
 const SERVICE_POLICY: &str = "/usr/sbin/policy-rc.d";
 
-/// Installs `packages`. `purpose` completes "needed for …" in messages.
-pub fn install(packages: &[&str], purpose: &str) -> Result<()> {
-    check_rights(packages, purpose)?;
-    run_apt_get(packages, purpose)
+/// Packages with a service of the same name. Tests start these servers themselves.
+const SERVICES: [&str; 3] = ["redis-server", "postgresql", "nats-server"];
+
+/// Whether this process may install packages and update their lists.
+pub static MAY_CHANGE: OnceLock<bool> = OnceLock::new();
+
+pub fn may_change() -> bool {
+    MAY_CHANGE.get() == Some(&true)
 }
 
-/// Installs `packages` whose services have the same names. The services do not start, neither now nor with the system.
-pub fn install_without_services(packages: &[&str], purpose: &str) -> Result<()> {
+/// Installs `packages`. Their services do not start, neither now nor with the system. `purpose` completes "needed for …"
+/// in messages.
+pub fn install(packages: &[&str], purpose: &str) -> Result<()> {
     check_rights(packages, purpose)?;
     let policy = ServicePolicy::deny()?;
     run_apt_get(packages, purpose)?;
     drop(policy);
-    if Path::new("/run/systemd/system").is_dir() {
-        command::run(command::program("systemctl").arg("disable").args(packages))
-            .context("keep the installed services from starting with the system")?;
+    for service in packages.iter().filter(|package| SERVICES.contains(package)) {
+        if Path::new("/run/systemd/system").is_dir() {
+            command::run(command::program("systemctl").args(["disable", service]))
+                .context("keep the installed service from starting with the system")?;
+        }
     }
     Ok(())
 }
@@ -48,7 +56,7 @@ pub fn download(package: &str, folder: &Path) -> Result<()> {
 
 /// Updates the package lists if this process can. Container images often have none. If they exist, this takes seconds.
 pub fn update_lists() -> Result<()> {
-    if command::on_path("apt-get").is_none() || !is_root()? {
+    if !may_change() || command::on_path("apt-get").is_none() || !is_root()? {
         return Ok(());
     }
     command::run(apt_get().arg("update").arg("--quiet=2")).context("update the package lists")
@@ -96,18 +104,16 @@ impl Drop for ServicePolicy {
 
 /// Returns an error with the remedy if this process cannot install packages.
 fn check_rights(packages: &[&str], purpose: &str) -> Result<()> {
-    let line = format!("apt-get install --yes {}", packages.join(" "));
+    let needed = format!("{} needed for {purpose}", packages.join(", "));
     if command::on_path("apt-get").is_none() {
-        bail!(
-            "{} needed for {purpose}, and this is not a Debian system: install the equivalent by hand",
-            packages.join(", ")
-        );
+        bail!("{needed}, and this is not a Debian system: install the equivalent by hand");
     }
     if !is_root()? {
-        bail!(
-            "{} needed for {purpose}: run `sudo {line}`, then start again",
-            packages.join(", ")
-        );
+        let packages = packages.join(" ");
+        bail!("{needed}: run `sudo apt-get install --yes {packages}`, then start again");
+    }
+    if !may_change() {
+        bail!("{needed}: add --install");
     }
     Ok(())
 }
@@ -118,18 +124,10 @@ fn run_apt_get(packages: &[&str], purpose: &str) -> Result<()> {
         packages.join(", ")
     ));
     update_lists()?;
-    command::run(
-        apt_get()
-            .args([
-                "install",
-                "--yes",
-                "--no-remove",
-                "--no-install-recommends",
-                "--quiet=2",
-            ])
-            .args(packages),
-    )
-    .with_context(|| format!("install what {purpose} needs"))
+    let mut install = apt_get();
+    install.args(["install", "--yes", "--no-remove", "--no-install-recommends"]);
+    command::run(install.arg("--quiet=2").args(packages))
+        .with_context(|| format!("install packages for {purpose}"))
 }
 
 fn apt_get() -> std::process::Command {

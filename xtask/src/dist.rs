@@ -16,8 +16,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
+use crate::format::size;
 use anyhow::{Context, Result, ensure};
-use protocol::format::size;
 
 use self::binary::{Binary, Requirements};
 use self::licenses::{Licenses, StandardTexts};
@@ -126,11 +126,7 @@ fn check_requirements(project: &Project) -> Result<()> {
 
 /// Packs a binary.
 pub fn pack(project: &Project, binary: &Path) -> Result<Packages> {
-    let folder = project.target.join("dist");
-    if folder.exists() {
-        fs::remove_dir_all(&folder).with_context(|| format!("empty {}", folder.display()))?;
-    }
-    fs::create_dir_all(&folder).with_context(|| format!("create folder {}", folder.display()))?;
+    let folder = Tree::new(project.target.join("dist"))?.root;
     let stage = Tree::new(project.target.join("dist-stage"))?;
     let content = content(project, &stage, binary)?;
     let names = [

@@ -12,8 +12,8 @@ use std::fs;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
+use crate::format::size;
 use anyhow::{Context, Result};
-use protocol::format::size;
 
 use crate::guests::{Guest, GuestKind};
 use crate::progress::print_detail;

@@ -8,8 +8,8 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
+use crate::format::size;
 use anyhow::{Context, Result, bail};
-use protocol::format::size;
 use wit_component::ComponentEncoder;
 
 use crate::command;
@@ -147,6 +147,7 @@ mod tests {
             name: "catalog".into(),
             folder: folder.into(),
             module: module.map(str::to_owned),
+            test_targets: Vec::new(),
         }
     }
 

@@ -13,16 +13,16 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
+use crate::format::size;
 use anyhow::{Result, bail, ensure};
 use clap::Args;
 use clap::builder::PossibleValuesParser;
-use protocol::format::size;
 use serde_json::Value;
 
 use self::sample::{Built, SAMPLES, Sample};
 use self::shop::Shop;
 use crate::progress::{Progress, format_duration, print_detail};
-use crate::project::Project;
+use crate::project::{Project, empty_folder};
 use crate::{build, server};
 
 /// Options of `cargo xtask languages`.
@@ -92,9 +92,7 @@ pub fn run(project: &Project, options: &Options) -> Result<()> {
 /// Runs the components beside the shop, calls each in both placements, and prints a table.
 fn call_all(project: &Project, folder: &Path, built: &[Built], with_edits: bool) -> Result<()> {
     let data = folder.join("data");
-    if data.exists() {
-        fs::remove_dir_all(&data)?;
-    }
+    empty_folder(&data)?;
     let handlers = data.join("handlers");
     fs::create_dir_all(&handlers)?;
     for built in built {

@@ -2,20 +2,22 @@
 //!
 //! Changes no source file. Clippy runs twice: on everything that compiles natively (including handlers), and on the
 //! pages of the web UI, which compile only to WASM. If the WASM standard library, its clippy, the advisory database or
-//! the schemas of Kubernetes are not available, a message says so and the other checks run.
+//! another tool is not available, a message says so and the other checks run. In CI, only the database may be missing.
 
 mod scripts;
 
-use std::time::Duration;
+use std::fs::File;
+use std::path::PathBuf;
+use std::process::Command;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 
-use crate::command;
+use crate::command::{self, ChildGuard};
 use crate::progress::{Progress, print_detail};
 use crate::project::Project;
 use crate::python_tool::PythonTool;
 use crate::wasm_std::{TARGET, WasmStd};
-use crate::web_ui;
+use crate::{debian, web_ui};
 
 /// Details for `cargo xtask lint --help`.
 pub const HELP: &str = "\
@@ -41,93 +43,123 @@ const KUBERNETES_VALIDATE: PythonTool = PythonTool {
 const MANIFESTS: &str = "packaging/kubernetes";
 
 /// Timeout for the advisory database. The download takes seconds or never ends.
-const ADVISORIES_TIMEOUT: Duration = Duration::from_secs(60);
+const ADVISORIES_TIMEOUT: &str = "60s";
+/// Exit code of `timeout`.
+const TIMED_OUT: i32 = 124;
 
-/// Number of steps of [`steps`].
-pub const STEPS: usize = 7;
+/// Start of the line about a check that did not run.
+const NOT_CHECKED: &str = "not checked: ";
 
 pub fn run(project: &Project) -> Result<()> {
-    let mut counted = Progress::new(STEPS + 1);
-    let wasm_std = counted.run("Find the WASM standard library", || {
-        let found = WasmStd::set_up(project);
-        Ok(found
-            .inspect_err(|error| print_detail(&format!("not found: {error:#}")))
-            .ok())
-    })?;
-    steps(project, wasm_std.as_ref(), &mut counted)
-}
-
-/// Runs the steps. `cargo xtask test` runs them too.
-pub fn steps(project: &Project, wasm_std: Option<&WasmStd>, steps: &mut Progress) -> Result<()> {
-    steps.run("Check the format", || {
-        command::run(project.cargo().args(["fmt", "--all", "--check"]))
-            .context("the format differs: run `cargo fmt --all`")
-    })?;
-    steps.run("Run clippy", || clippy(project))?;
-    steps.run("Run clippy on the pages of the web UI", || {
-        clippy_web_ui(project, wasm_std)
-    })?;
+    let mut steps = Progress::new(7);
+    format(project, &mut steps)?;
     steps.run("Check dependencies", || deny(project))?;
     steps.run("Check the Kubernetes manifests", || manifests(project))?;
     steps.run("Run ruff and mypy", || scripts::python(project))?;
-    steps.run("Run ESLint", || scripts::javascript(project))
+    steps.run("Run ESLint", || scripts::javascript(project))?;
+    steps.run("Run clippy on the pages of the web UI", || clippy_web_ui(project))?;
+    // Last, because it has to wait while tests are compiled in the same directory.
+    steps.run("Run clippy", || clippy(project))
+}
+
+pub fn format(project: &Project, steps: &mut Progress) -> Result<()> {
+    steps.run("Check the format", || {
+        command::run(project.cargo().args(["fmt", "--all", "--check"]))
+            .context("the format differs: run `cargo fmt --all`")
+    })
+}
+
+/// `cargo xtask lint` in another process with the lowest priority, which writes to a file.
+pub struct BackgroundLints {
+    pub process: ChildGuard,
+    log: PathBuf,
+}
+
+impl BackgroundLints {
+    pub fn start(project: &Project) -> Result<Self> {
+        let log = project.target.join("lint.log");
+        let file = File::create(&log).with_context(|| format!("create {}", log.display()))?;
+        let mut nice = command::program("nice");
+        nice.args(["-n", "19"]).arg(std::env::current_exe()?).arg("lint");
+        nice.args(debian::may_change().then_some("--install"))
+            .env("CARGO_MANIFEST_DIR", project.root.join("xtask"));
+        let process = ChildGuard::start(nice.stdout(file.try_clone()?).stderr(file))?;
+        Ok(Self { process, log })
+    }
+
+    /// Waits for the end, prints the output, and adds the checks that did not run to `skipped`.
+    pub fn finish(mut self, skipped: &mut Vec<String>) -> Result<()> {
+        let has_passed = self.process.0.wait()?.success();
+        let output = std::fs::read_to_string(&self.log).context("read the output of the lints")?;
+        println!("\nLints\n{output}");
+        let checks = output
+            .lines()
+            .filter_map(|line| line.trim().strip_prefix(NOT_CHECKED));
+        skipped.extend(checks.map(str::to_owned));
+        ensure!(has_passed, "a lint failed: its output is above, under `Lints`");
+        Ok(())
+    }
+}
+
+/// Reports a check whose tool is missing, which is an error in CI.
+fn skip(what: &str, reason: &str) -> Result<()> {
+    ensure!(
+        !command::is_ci(),
+        "with CI=true, {what} must be checked: {reason}"
+    );
+    print_detail(&format!("{NOT_CHECKED}{what}: {reason}"));
+    Ok(())
 }
 
 fn clippy(project: &Project) -> Result<()> {
     let mut cargo = project.cargo();
     // The release profile, so that build scripts and procedural macros are compiled only once.
-    cargo.args([
-        "clippy",
-        "--quiet",
-        "--keep-going",
-        "--release",
-        "--workspace",
-        "--all-targets",
-    ]);
-    command::run(cargo.args(["--", "-D", "warnings"]))
+    cargo.args(["clippy", "--quiet", "--keep-going", "--release"]);
+    command::run(cargo.args(["--workspace", "--all-targets", "--", "-D", "warnings"]))
 }
 
 /// Checks the pages of the web UI with the target and profile that build them.
-fn clippy_web_ui(project: &Project, wasm_std: Option<&WasmStd>) -> Result<()> {
-    let clippy = wasm_std.and_then(|wasm_std| wasm_std.clippy(project));
-    let Some(mut clippy) = clippy else {
-        print_detail("not checked: this needs the WASM standard library and a clippy of the same compiler");
-        return Ok(());
+fn clippy_web_ui(project: &Project) -> Result<()> {
+    let clippy = WasmStd::set_up(project).and_then(|wasm_std| {
+        wasm_std
+            .clippy(project)
+            .context("the compiler for WASM has no clippy")
+    });
+    let mut clippy = match clippy {
+        Ok(clippy) => clippy,
+        Err(reason) => return skip("the pages of the web UI", &format!("{reason:#}")),
     };
-    clippy.args([
-        "--quiet",
-        "--package",
-        web_ui::PACKAGE,
-        "--profile",
-        web_ui::PROFILE,
-    ]);
-    command::run(clippy.args(["--target", TARGET, "--", "-D", "warnings"]))
+    clippy.args(["--package", web_ui::PACKAGE, "--profile", web_ui::PROFILE]);
+    command::run(clippy.args(["--quiet", "--target", TARGET, "--", "-D", "warnings"]))
 }
 
 fn deny(project: &Project) -> Result<()> {
     let Some(cargo_deny) = CARGO_DENY.find(project)? else {
-        print_detail("not checked: cargo-deny is not on PATH, and there is no python3 to install it with");
-        return Ok(());
+        return skip("dependencies", "there is no python3 to install cargo-deny with");
     };
-    let check = |what: &[&str]| {
-        let mut command = command::program(&cargo_deny);
+    let check = |mut command: Command, what: &[&str]| {
         command
             .current_dir(&project.root)
             .args(["--workspace", "--locked", "--log-level", "error"]);
         command.args(["check", "--hide-inclusion-graph"]).args(what);
         command
     };
-    command::run(&mut check(&["licenses", "bans", "sources"]))?;
-    let output = command::output_with_timeout(&mut check(&["advisories"]), ADVISORIES_TIMEOUT);
-    match output {
-        Ok(output) if output.status.success() => print_detail("no security advisories"),
-        Ok(output) if !fetch_failed(&output.stderr) => {
-            eprint!("{}", String::from_utf8_lossy(&output.stderr));
-            bail!(
-                "a dependency has a security advisory: update it, or add the advisory and a reason to deny.toml"
-            );
-        }
-        _ => print_detail("advisories not checked: the database cannot be reached"),
+    command::run(&mut check(
+        command::program(&cargo_deny),
+        &["licenses", "bans", "sources"],
+    ))?;
+    let mut timeout = command::program("timeout");
+    timeout.arg(ADVISORIES_TIMEOUT).arg(&cargo_deny);
+    let output = check(timeout, &["advisories"]).output()?;
+    if output.status.code() == Some(TIMED_OUT) || fetch_failed(&output.stderr) {
+        print_detail(&format!(
+            "{NOT_CHECKED}advisories: the database cannot be reached"
+        ));
+    } else if !output.status.success() {
+        eprint!("{}", String::from_utf8_lossy(&output.stderr));
+        bail!(
+            "a dependency has a security advisory: update it, or add the advisory and a reason to deny.toml"
+        );
     }
     Ok(())
 }
@@ -143,10 +175,7 @@ fn manifests(project: &Project) -> Result<()> {
         found.and_then(|found| found.context("there is no python3 to install kubernetes-validate with"));
     let validate = match found {
         Ok(program) => program,
-        Err(error) => {
-            print_detail(&format!("not checked: {error:#}"));
-            return Ok(());
-        }
+        Err(error) => return skip("Kubernetes manifests", &format!("{error:#}")),
     };
     let folder = project.root.join(MANIFESTS);
     let mut command = command::program(validate);

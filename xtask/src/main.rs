@@ -12,20 +12,21 @@
     reason = "a command line tool: problems go to standard error"
 )]
 
-mod axe;
 mod bench;
-mod browser;
 mod build;
 mod command;
 mod debian;
 mod dist;
 mod embedded;
-mod engines;
+// The rest of `protocol` is not needed, and would have to be optimized before any command can start.
+#[path = "../../server/protocol/src/format.rs"]
+#[expect(dead_code, reason = "only durations and sizes are needed")]
+mod format;
 mod guests;
-mod hosts;
 mod interop;
 mod languages;
 mod lint;
+mod needs;
 mod progress;
 mod project;
 mod python_tool;
@@ -49,8 +50,7 @@ use project::Project;
     bin_name = "cargo xtask",
     args_override_self = true,
     after_help = "\
-Each command installs what it needs: the WASM standard library, and for `test` a browser, Redis,
-Postgres and NATS.
+Each command sets up what it needs, such as the WASM standard library.
 `cargo xtask COMMAND --help` explains a command.
 
 Environment:
@@ -58,23 +58,22 @@ Environment:
   CLEAVE_WASM_STD   source of the WASM standard library: installed, rustup or debian
                     (default: the first one that works)
   CHROME            browser for `test` (default: chromium or google-chrome on PATH)
-  CLEAVE_TEST_ENGINES
-                    `required`: `test` fails if Redis, Postgres or NATS cannot be installed
-                    (default: it skips their tests)
-  CLEAVE_TEST_NAMESPACES
-                    `required`: `test` fails if it cannot create hosts in network namespaces, which
-                    needs root (default: it skips the tests of clusters that need them)"
+  CI                `true`: implies --install, and a test or check that cannot run is a failure"
 )]
 struct Cli {
     #[command(subcommand)]
     command: Option<Command>,
+
+    /// Let `test`, `lint` and `soak` install missing Debian packages, such as Chromium, Redis, Postgres and NATS
+    #[arg(long, global = true)]
+    install: bool,
 }
 
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Build everything and start the shop (first about 15 minutes on 2 cores, then seconds)
     Up(up::Options),
-    /// Run all checks and all tests, including the browser test
+    /// Run all checks and all tests, or some of them
     Test(test::Options),
     /// Build the handlers, the web UI and the server if their sources have changed
     Build(build::Options),
@@ -89,7 +88,7 @@ enum Command {
     Lint,
     /// Run a benchmark that compares Cleave with an alternative
     Bench(bench::Options),
-    /// Test queues and clusters with many more faults than `test` does
+    /// Test queues and clusters with many more faults than `test` does, and upgrades
     Soak(soak::Options),
     /// Build the templates of `cleave new` with the tools of their languages, and call them
     Languages(languages::Options),
@@ -114,6 +113,8 @@ fn run(cli: Cli) -> anyhow::Result<()> {
         return Ok(Cli::command().print_help()?);
     };
     let project = Project::find()?;
+    let is_check = matches!(command, Command::Test(_) | Command::Lint | Command::Soak(_));
+    debian::MAY_CHANGE.get_or_init(|| !is_check || cli.install || command::is_ci());
     match command {
         Command::Up(options) => up::run(&project, &options),
         Command::Test(options) => test::run(&project, &options),

@@ -1,13 +1,14 @@
-//! Prints numbered steps with their total number and duration.
+//! Prints numbered steps with their duration, and their total number if it is known.
 //!
 //! Each step prints its number when it starts and its duration when it ends, so a long step cannot be mistaken for a
 //! hang. Output of a step is indented.
 
 use std::time::{Duration, Instant};
 
-/// A sequence with a known number of steps.
+/// A sequence of steps.
 pub struct Progress {
-    total: usize,
+    /// Text after the number of a step, such as `/7`.
+    total: String,
     started: usize,
     begun: Instant,
 }
@@ -15,7 +16,15 @@ pub struct Progress {
 impl Progress {
     pub fn new(total: usize) -> Self {
         Self {
-            total,
+            total: format!("/{total}"),
+            ..Self::open_ended()
+        }
+    }
+
+    /// Begins a sequence whose steps depend on the results of earlier ones.
+    pub fn open_ended() -> Self {
+        Self {
+            total: String::new(),
             started: 0,
             begun: Instant::now(),
         }
@@ -24,7 +33,7 @@ impl Progress {
     /// Runs one step. The title is an imperative ("Build the handlers").
     pub fn run<T>(&mut self, title: &str, step: impl FnOnce() -> anyhow::Result<T>) -> anyhow::Result<T> {
         self.started += 1;
-        println!("\n[{}/{}] {title}", self.started, self.total);
+        println!("\n[{}{}] {title}", self.started, self.total);
         let begun = Instant::now();
         let outcome = step();
         let verb = if outcome.is_ok() { "done" } else { "failed" };
@@ -48,7 +57,7 @@ pub fn print_detail(line: &str) {
 
 /// Formats a duration: `430 ms`, `52.0 s`, `8 min 51 s`.
 pub fn format_duration(duration: Duration) -> String {
-    protocol::format::duration(duration.as_nanos() as u64)
+    crate::format::duration(duration.as_nanos() as u64)
 }
 
 #[cfg(test)]

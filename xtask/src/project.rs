@@ -24,6 +24,8 @@ pub struct Package {
     pub folder: String,
     /// Name of the library target if it is a `cdylib`, which becomes a WASM module.
     pub module: Option<String>,
+    /// Arguments of cargo that select its tests, except those of the library.
+    pub test_targets: Vec<String>,
 }
 
 impl Project {
@@ -99,7 +101,13 @@ impl Project {
                 .is_some_and(|types| types.iter().any(|kind| kind == "cdylib"))
         };
         let module = package["targets"].as_array()?.iter().find(is_module);
+        let test_targets = package["targets"].as_array()?.iter().filter_map(|target| {
+            let kind = target["kind"][0].as_str()?;
+            let name = target["name"].as_str()?;
+            (target["test"] == true && ["bin", "test"].contains(&kind)).then(|| format!("--{kind}={name}"))
+        });
         Some(Package {
+            test_targets: test_targets.collect(),
             name: package["name"].as_str()?.to_owned(),
             folder,
             module: module
@@ -107,6 +115,14 @@ impl Project {
                 .map(|name| name.replace('-', "_")),
         })
     }
+}
+
+/// Creates a folder, and removes what an earlier run has left in it.
+pub fn empty_folder(folder: &Path) -> Result<()> {
+    if folder.exists() {
+        std::fs::remove_dir_all(folder).with_context(|| format!("empty {}", folder.display()))?;
+    }
+    std::fs::create_dir_all(folder).with_context(|| format!("create folder {}", folder.display()))
 }
 
 /// Writes `bytes` unless the file already has this content. Returns true if it wrote.

@@ -30,7 +30,8 @@ impl PythonTool {
     pub fn find_installed(&self, project: &Project) -> Result<Option<PathBuf>> {
         let environment = project.target.join(self.program);
         let program = environment.join("bin").join(self.program);
-        if program.is_file() {
+        let stamp = environment.join("installed.txt");
+        if std::fs::read_to_string(&stamp).is_ok_and(|installed| installed == self.package) {
             return Ok(Some(program));
         }
         let Some(python) = command::on_path("python3") else {
@@ -43,6 +44,7 @@ impl PythonTool {
         ));
         self.install(&python, &environment)
             .with_context(|| format!("install {}", self.package))?;
+        std::fs::write(stamp, self.package)?;
         Ok(Some(program))
     }
 

@@ -2,17 +2,13 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use anyhow::{Result, bail};
 
 use crate::command;
 use crate::progress::print_detail;
 use crate::project::Project;
-
-/// Arguments that select the same packages as `cargo test --workspace`. Cargo enables the union of the features that
-/// the selected packages need. With only `--package cleave`, wasmtime and 60 other crates would be compiled a second
-/// time.
-const WITH_THE_TESTS_FEATURES: [&str; 5] = ["--workspace", "--bin", "cleave", "--test", "tidy"];
 
 /// Arguments that compile the product's own code without optimization, which takes a fifth of the time. Dependencies
 /// stay optimized, so they are compiled once for both.
@@ -21,15 +17,18 @@ pub const UNOPTIMIZED: [&str; 2] = ["--config", ".cargo/unoptimized.toml"];
 /// Profile of the binary in packages. Cargo gives its folder in the target directory the same name.
 const COMPACT: &str = "compact";
 
+/// Returns a `cargo build` with the features of `cargo test --workspace`. Cargo enables the union of the features that
+/// the selected packages need. With only one package, wasmtime and 60 other crates would be compiled a second time.
+pub fn cargo_build(project: &Project) -> Command {
+    let mut cargo = project.cargo();
+    cargo.args(["build", "--release", "--workspace", "--test", "tidy"]);
+    cargo
+}
+
 /// Builds the server with more arguments for cargo, for example [`UNOPTIMIZED`].
 pub fn build(project: &Project, arguments: &[&str]) -> Result<()> {
     check_c_compiler()?;
-    let mut cargo = project.cargo();
-    cargo
-        .args(["build", "--release"])
-        .args(WITH_THE_TESTS_FEATURES)
-        .args(arguments);
-    command::run(&mut cargo)?;
+    command::run(cargo_build(project).args(["--bin", "cleave"]).args(arguments))?;
     print_detail(&format!("{}", project.relative(&project.binary_path())));
     Ok(())
 }

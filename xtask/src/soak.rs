@@ -1,85 +1,92 @@
-//! `cargo xtask soak`: runs the fault tests of queues and clusters much longer than `cargo xtask test` does.
+//! `cargo xtask soak`: runs the fault tests of queues and clusters much longer than `cargo xtask test` does, and
+//! upgrades a cluster from the previous release.
 //!
 //! Not here: the tests. They read the number of their faults from an environment variable.
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
 use clap::builder::PossibleValuesParser;
 
-use crate::progress::Progress;
-use crate::project::Project;
-use crate::{command, engines, hosts, server};
+use crate::needs::Needs;
+use crate::progress::{Progress, format_duration};
+use crate::project::{Project, empty_folder};
+use crate::test::WITH_ALL_FEATURES;
+use crate::test::binary::{self, SOAK};
+use crate::test::summary::Summary;
+use crate::{command, server};
 
 /// Arguments of `cargo test` for the integration tests, which start nodes with handlers.
 const INTEGRATION: &[&str] = &["--test", "it"];
 
+/// Commit of the previous release, from which clusters must be able to upgrade.
+const PREVIOUS_RELEASE: &str = "1e2c78ae";
+
+/// Time after which a soak test counts as hanging, unless `--count` is set.
+const TIMEOUT: Duration = Duration::from_secs(3 * 3600);
+
 /// A test with a number of faults.
 struct SoakTest {
     name: &'static str,
-    title: &'static str,
     /// Arguments of `cargo test` that select the binary, and the path of the test in it.
     binary: &'static [&'static str],
     test: &'static str,
     variable: &'static str,
     /// Number of faults, unless `--count` sets it.
     count: u32,
-    /// Variable with which the test fails instead of being skipped.
-    required: Option<&'static str>,
 }
 
 const POWER_CUTS: SoakTest = SoakTest {
     name: "power-cuts",
-    title: "Cut the power of a simulated disk",
-    binary: &["--lib"],
+    binary: &["--package", "cleave-storage", "--lib"],
     test: "queue::sqlite::tests::power_cuts::",
     variable: "CLEAVE_POWER_CUTS",
     count: 30_000,
-    required: None,
 };
 
 const KILLS: SoakTest = SoakTest {
     name: "kills",
-    title: "Kill nodes under load",
     binary: INTEGRATION,
     test: "queue_faults::killed_processes",
     variable: "CLEAVE_KILLS",
     count: 200,
-    required: None,
 };
 
 const SERVERS: SoakTest = SoakTest {
     name: "servers",
-    title: "Interrupt Redis, Postgres and NATS under load",
-    binary: &["--test", "faults"],
+    binary: &["--package", "messaging", "--test", "faults"],
     test: "keeps_its_promises",
     variable: "CLEAVE_FAULT_ROUNDS",
     count: 50,
-    required: None,
 };
 
 const MACHINES: SoakTest = SoakTest {
     name: "machines",
-    title: "Let machines of a cluster fail under load",
     binary: INTEGRATION,
     test: "cluster::failures::",
     variable: "CLEAVE_MACHINE_FAILURES",
     count: 50,
-    required: Some("CLEAVE_TEST_NAMESPACES"),
 };
 
 const FAILOVERS: SoakTest = SoakTest {
     name: "failovers",
-    title: "Let home nodes of a cluster fail under load",
     binary: INTEGRATION,
     test: "failover::failing_home_nodes",
     variable: "CLEAVE_FAILOVERS",
     count: 50,
-    required: Some("CLEAVE_TEST_ENGINES"),
 };
 
-const TESTS: [&SoakTest; 5] = [&POWER_CUTS, &KILLS, &SERVERS, &MACHINES, &FAILOVERS];
+const UPGRADE: SoakTest = SoakTest {
+    name: "upgrade",
+    binary: INTEGRATION,
+    test: "upgrade::",
+    variable: "CLEAVE_UPGRADES",
+    count: 2,
+};
+
+const TESTS: [&SoakTest; 6] = [&POWER_CUTS, &KILLS, &SERVERS, &MACHINES, &FAILOVERS, &UPGRADE];
 
 /// Options of `cargo xtask soak`.
 #[derive(Debug, Args)]
@@ -90,14 +97,16 @@ faults can be repeated.
 
 Names (default: all):
   power-cuts  30,000 power cuts of a simulated disk, with the SQLite engine
-  kills       200 kills of the home node and of a handler's node (needs `cargo xtask build` first)
+  kills       200 kills of the home node and of a handler's node
   servers     50 rounds with a lost connection, a restart and a frozen server, for each of Redis,
               Postgres and NATS
   machines    50 failures of a machine in a cluster: lost power, a freeze, and cuts of the network.
               Prints how long the detection and the recovery took, and how many calls failed
-              (about eight minutes; needs root and `cargo xtask build` first)
+              (about eight minutes; needs root)
   failovers   50 failures of the home node, with another one that takes over. Prints the same
-              (about eight minutes; needs Postgres and `cargo xtask build` first)
+              (about eight minutes; needs Postgres)
+  upgrade     2 upgrades of a cluster, machine by machine, with the home node first and last.
+              Builds the previous release once, below target/soak, unless --previous is set
 
 Examples:
   cargo xtask soak
@@ -113,58 +122,83 @@ pub struct Options {
     #[arg(long, visible_alias = "rounds", value_name = "N", requires = "name", value_parser = clap::value_parser!(u32).range(1..))]
     count: Option<u32>,
 
-    /// With `kills`, `machines` and `failovers`: a finished, optimized `cleave` to test, instead of building one
+    /// With `kills`, `machines`, `failovers` and `upgrade`: a finished, optimized `cleave` to test, instead of building one
     #[arg(long, value_name = "FILE")]
     binary: Option<PathBuf>,
+
+    /// With `upgrade`: a `cleave` of the previous release, instead of building one
+    #[arg(long, value_name = "FILE")]
+    previous: Option<PathBuf>,
 }
 
 pub fn run(project: &Project, options: &Options) -> Result<()> {
     server::check_c_compiler()?;
     let is_chosen = |test: &&SoakTest| options.name.as_ref().is_none_or(|name| name == test.name);
     let tests: Vec<&SoakTest> = TESTS.into_iter().filter(is_chosen).collect();
-    let needs = |name: &str| tests.iter().any(|test| test.name == name);
-    let starts_nodes = tests.iter().any(|test| test.binary == INTEGRATION);
-    let guest = project.components_dir().join("guests/message-relay.wasm");
-    if starts_nodes && !guest.exists() {
-        bail!("the handlers of the tests are not built: run `cargo xtask build --guests` first");
+    let (mut steps, mut needs) = (Progress::open_ended(), Needs::default());
+    needs.unmet.insert(SOAK.to_owned(), None);
+    if let Some(file) = &options.binary {
+        let starts_nodes = tests.iter().any(|test| test.binary == INTEGRATION);
+        ensure!(starts_nodes, "--binary has no effect: no `cleave` is started");
+        let copy = copy_binary(project, file)?;
+        needs.variables.insert("CLEAVE_BINARY", copy.into());
     }
-    let binary = match &options.binary {
-        Some(_) if !starts_nodes => bail!("--binary has no effect: this test starts no `cleave`"),
-        Some(file) => Some(copy_binary(project, file)?),
-        None => None,
-    };
-    let has_engines = (needs(SERVERS.name) || needs(FAILOVERS.name)) && engines::find()?;
-    if needs(MACHINES.name) {
-        hosts::find_tools()?;
+    if tests.iter().any(|test| test.name == UPGRADE.name) {
+        let previous = match &options.previous {
+            Some(file) => std::fs::canonicalize(file).context("find the file of --previous")?,
+            None => steps.run("Build the previous release", || build_previous(project))?,
+        };
+        needs.variables.insert("CLEAVE_PREVIOUS_BINARY", previous.into());
     }
-    let mut steps = Progress::new(tests.len());
-    let mut failed = Vec::new();
+    let timeout = options.count.map_or(TIMEOUT, |_| Duration::MAX);
+    let mut summary = Summary::default();
     for test in tests {
         let count = options.count.unwrap_or(test.count);
-        let outcome = steps.run(&format!("{} ({count})", test.title), || {
-            let mut cargo = project.cargo();
-            cargo.args(["test", "--release", "--workspace"]).args(test.binary);
-            if let Some(binary) = binary.as_ref().filter(|_| test.binary == INTEGRATION) {
-                // The test itself is compiled as for `cargo xtask test`, which has often done that before.
-                cargo.args(server::UNOPTIMIZED).env("CLEAVE_BINARY", binary);
+        needs.variables.insert(test.variable, count.to_string().into());
+        let mut cargo = project.cargo();
+        cargo.args(["test", "--release"]).args(test.binary);
+        cargo.args(WITH_ALL_FEATURES.map(|name| format!("--package={name}")));
+        if options.binary.is_some() && test.binary == INTEGRATION {
+            // The test itself is compiled as for `cargo xtask test`, which has often done that before.
+            cargo.args(server::UNOPTIMIZED);
+        }
+        let arguments = [test.test, "--nocapture"].map(str::to_owned);
+        for binary in steps.run("Build the test", || binary::build(cargo))? {
+            let mut selected = Vec::new();
+            for listed in binary.list(&arguments)? {
+                if let Some(reason) = needs.provide(project, &listed.needs, &mut steps)? {
+                    bail!("`{}` {reason}", listed.name);
+                }
+                selected.push(listed.name);
             }
-            cargo
-                .args(["--", test.test, "--nocapture"])
-                .env(test.variable, count.to_string())
-                .env("CLEAVE_COMPONENTS", project.components_dir())
-                .envs(test.required.map(|variable| (variable, "required")));
-            if has_engines {
-                cargo.env("CLEAVE_TEST_ENGINES", engines::REQUIRED);
+            if !selected.is_empty() {
+                let run = || binary.run(&selected, &arguments, &needs, timeout);
+                let outcome = steps.run(&format!("Test {} ({count})", test.name), run)?;
+                summary.outcomes.push(outcome);
             }
-            command::run(&mut cargo)
-        });
-        // The other tests still run, because their results do not depend on this one.
-        failed.extend(outcome.err().map(|error| format!("{}: {error:#}", test.name)));
+        }
     }
-    if !failed.is_empty() {
-        bail!("{}", failed.join("\n"));
+    summary.report(&format_duration(steps.elapsed()))
+}
+
+/// Builds the previous release from the history of the repository, unless that was done before.
+fn build_previous(project: &Project) -> Result<PathBuf> {
+    let folder = project.target.join("soak").join(PREVIOUS_RELEASE);
+    let binary = folder.join("target/release/cleave");
+    if !binary.is_file() {
+        empty_folder(&folder)?;
+        let (mut git, mut tar) = (command::program("git"), command::program("tar"));
+        git.args(["archive", PREVIOUS_RELEASE, "--output"]);
+        command::run(git.arg(folder.join("source.tar")).current_dir(&project.root))
+            .context("read the previous release, which a shallow clone lacks")?;
+        command::run(tar.args(["-xf", "source.tar"]).current_dir(&folder))?;
+        let mut cargo = project.cargo();
+        cargo
+            .current_dir(&folder)
+            .env("CARGO_TARGET_DIR", folder.join("target"));
+        command::run(cargo.args(["build", "--release", "--locked", "--bin", "cleave"]))?;
     }
-    Ok(())
+    Ok(binary)
 }
 
 /// Copies the binary to test, because cargo replaces `target/release/cleave` when it builds the tests.

@@ -9,7 +9,7 @@ use anyhow::{Context, Result};
 
 use crate::command;
 use crate::progress::print_detail;
-use crate::project::{Project, write_if_changed};
+use crate::project::{Project, empty_folder, write_if_changed};
 use crate::wasm_std::{TARGET, WasmStd};
 
 const MANIFEST: &str = r#"[package]
@@ -82,9 +82,7 @@ pub fn build(project: &Project, wasm_std: &WasmStd) -> Result<()> {
 
 /// Creates a git repository with one commit that contains the files of this checkout.
 fn create_git_repository(project: &Project, repository: &Path) -> Result<()> {
-    if repository.exists() {
-        std::fs::remove_dir_all(repository).with_context(|| format!("remove {}", repository.display()))?;
-    }
+    empty_folder(repository)?;
     for file in tracked(project)? {
         let to = repository.join(&file);
         if let Some(parent) = to.parent() {

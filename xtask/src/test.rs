@@ -1,43 +1,54 @@
-//! `cargo xtask test`: sets up the requirements, runs the lints and then all tests.
+//! `cargo xtask test`: builds the selected tests and what they need, and runs them and the lints.
 //!
-//! Dependencies are those of the release profile, so they are compiled once. Tests find components, browser, packages and
-//! container image through `CLEAVE_COMPONENTS`, `CHROME`, `CLEAVE_PACKAGES` and `CLEAVE_IMAGE`. The last lines are the
-//! results of cargo, one per test binary, and the reasons of failed tests.
-//! Not here: the tests. The browser test is the module `browser` of `server/tests/it`.
+//! Dependencies are those of the release profile, so they are compiled once. Test binaries run one after the other.
+//! The lints run beside the build and the tests with the lowest priority, so they use only idle CPU time.
+//! Not here: the tests. docs/internals/testing.md describes them.
 
-mod failures;
+pub mod binary;
+pub mod summary;
 
-use std::io::{BufRead, BufReader, Read};
-use std::process::{Command, Stdio};
-use std::thread;
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, anyhow, ensure};
 use clap::Args;
 
-use crate::command;
-use crate::embedded::{self, Part};
+use self::binary::{Binary, SOAK};
+use self::summary::Summary;
+use crate::lint::{self, BackgroundLints};
+use crate::needs::{BROWSER, EARLY, Needs};
 use crate::progress::{Progress, format_duration};
-use crate::project::Project;
-use crate::{axe, browser, build, dist, engines, hosts, lint, server, standalone};
+use crate::project::{Package, Project};
+use crate::{command, embedded, server};
 
 /// Options of `cargo xtask test`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Builds the examples and the test guests, and the files in server/embedded if they are older than
-their sources. Then runs the lints and all tests. The last lines are the results, one per test
-binary, and the reasons of failed tests.
+Runs the lints and all tests. With --package or a filter, it runs no lints, and builds handlers,
+web UI, packages and image only if a selected test needs them. The summary names each test and
+check that did not run, with the reason. With CI=true, that is a failure.
 
 Examples:
-  cargo xtask test
-  cargo xtask test --optimized                   # the server as it is released
-  cargo xtask test --no-lint -- queue::          # only tests with `queue::` in their path
-  cargo xtask test --no-browser -- --nocapture")]
+  cargo xtask test --fast
+  cargo xtask test -p cleave-storage -- queue::    # tests with `queue::` in their path
+  cargo xtask test -p cleave -- browser:: --nocapture
+  cargo xtask test --install                       # as root: everything")]
 pub struct Options {
+    /// Only format, style rules and unit tests without needs, of the packages with uncommitted changes (not of those
+    /// that depend on them), or of all if there are none
+    #[arg(long)]
+    pub fast: bool,
+
+    /// Only the tests of this package; can be repeated
+    #[arg(long = "package", short, value_name = "NAME")]
+    pub packages: Vec<String>,
+
     /// Skip format, clippy and dependency checks
     #[arg(long)]
     pub no_lint: bool,
 
-    /// Skip the test that needs Chromium
+    /// Skip the tests that need Chromium
     #[arg(long)]
     pub no_browser: bool,
 
@@ -45,231 +56,200 @@ pub struct Options {
     #[arg(long)]
     pub optimized: bool,
 
-    /// Arguments of the test binaries
+    /// Arguments of the test binaries, beginning with the filters
     #[arg(last = true, value_name = "ARGUMENTS")]
     pub passed_on: Vec<String>,
 }
 
-/// Arguments that select the unit tests and the integration tests, but no benchmarks.
-const TESTS: [&str; 4] = ["--lib", "--bins", "--test", "*"];
+/// Packages that together enable the same features of dependencies as the whole workspace does. Selecting them too
+/// keeps cargo from compiling dependencies a second time.
+pub const WITH_ALL_FEATURES: [&str; 6] = ["cleave", "cleave-db", "protocol", "sdk", "ui-bundler", "xtask"];
 
-/// Arguments that skip the test module with the browser.
-const SKIP_BROWSER: [&str; 2] = ["--skip", "browser::"];
+/// Time that a test may still run after the last other one of its binary has ended.
+const TIMEOUT: Duration = Duration::from_secs(15 * 60);
+
+/// Test binary of the style rules.
+const TIDY: &str = "tidy";
+/// Test binary that measures, and so runs last and alone.
+const TUTORIAL: &str = "tutorial";
 
 pub fn run(project: &Project, options: &Options) -> Result<()> {
     server::check_c_compiler()?;
-    let stale = embedded::stale(project)?;
-    let ui = stale.contains(&Part::Ui);
-    // Queue engines, test networks, WASM standard library, handlers, standalone handler, server, packages, container
-    // image, tests.
-    const ALWAYS: usize = 9;
-    let lints = if options.no_lint { 0 } else { lint::STEPS };
-    let total = ALWAYS + usize::from(ui) + usize::from(!options.no_browser) + lints;
-    let mut steps = Progress::new(total);
-    let chrome = if options.no_browser {
-        None
-    } else {
-        Some(steps.run("Find a browser", browser::find)?)
-    };
-    let axe = chrome.as_ref().and_then(|_| axe::find(project));
-    let has_engines = steps.run("Find Redis, Postgres and NATS", engines::find)?;
-    steps.run("Find the tools for test networks", hosts::find_tools)?;
-    let wasm_std = build::wasm_std(project, &mut steps)?;
-    build::handlers(project, &wasm_std, &stale, &mut steps)?;
-    if ui {
-        build::web_ui(project, &wasm_std, &mut steps)?;
+    let is_filter = |word: &String| !word.starts_with('-') || word == "--list";
+    let is_full =
+        !options.fast && options.packages.is_empty() && !options.passed_on.first().is_some_and(is_filter);
+    let (mut steps, mut needs) = (Progress::open_ended(), Needs::default());
+    if options.no_browser {
+        let reason = "--no-browser is set".to_owned();
+        needs.unmet.insert(BROWSER.to_owned(), Some(reason));
     }
-    steps.run("Build a standalone handler", || {
-        standalone::build(project, &wasm_std)
+    if (is_full || options.fast) && !options.no_lint {
+        lint::format(project, &mut steps)?;
+    }
+    let packages = chosen_packages(project, options)?;
+    let build = || binary::build(cargo_test(project, options, &packages));
+    // The server contains the embedded files, so old ones cannot be replaced while it is compiled.
+    let is_stale = !embedded::stale(project)?.is_empty();
+    let mut lints = None;
+    let mut binaries = std::thread::scope(|scope| {
+        let building = (!is_stale).then(|| scope.spawn(build));
+        for need in EARLY.into_iter().filter(|_| is_full) {
+            needs.provide(project, &[need.to_owned()], &mut steps)?;
+        }
+        let building = building.unwrap_or_else(|| scope.spawn(build));
+        if is_full && !options.no_lint {
+            lints = Some(BackgroundLints::start(project)?);
+        }
+        steps.run("Build the tests", || {
+            building.join().map_err(|_| anyhow!("the build panicked"))?
+        })
     })?;
-    if !options.no_lint {
-        lint::steps(project, Some(&wasm_std), &mut steps)?;
+    binaries.retain(|binary| {
+        let is_its = |package: &Package| project.root.join(&package.folder) == binary.folder;
+        packages.is_empty() || packages.iter().any(is_its) || (options.fast && binary.name == TIDY)
+    });
+    binaries.sort_by_key(|binary| (binary.name == TUTORIAL, binary.name.clone()));
+    let (mut summary, mut selection) = (Summary::default(), Vec::new());
+    for binary in binaries {
+        let tests = select(project, &binary, options, &mut needs, &mut steps, &mut summary)?;
+        selection.extend((!tests.is_empty()).then_some((binary, tests)));
     }
-    let profile: &[&str] = if options.optimized {
-        &[]
-    } else {
-        &server::UNOPTIMIZED
-    };
-    steps.run("Build the server", || server::build(project, profile))?;
-    let packages = steps.run("Create the packages", || {
-        dist::pack(project, &project.binary_path())
-    })?;
-    let image = steps.run("Create the container image", || dist::image::for_test(project))?;
-    let mut cargo = project.cargo();
-    cargo
-        .args(["test", "--release", "--workspace", "--no-fail-fast"])
-        .args(TESTS)
-        .args(profile)
-        .arg("--")
-        .args(&options.passed_on);
-    cargo
-        .env("CLEAVE_COMPONENTS", project.components_dir())
-        .env("CLEAVE_PACKAGES", &packages.folder)
-        .envs(image.iter().map(|image| ("CLEAVE_IMAGE", image)));
-    if has_engines {
-        cargo.env("CLEAVE_TEST_ENGINES", engines::REQUIRED);
+    if options.passed_on.iter().any(|word| word == "--list") {
+        return Ok(());
     }
-    match &chrome {
-        Some(chrome) => cargo
-            .env("CHROME", chrome)
-            .envs(axe.iter().map(|axe| ("CLEAVE_AXE", axe))),
-        None => cargo.args(SKIP_BROWSER),
-    };
-    let outcome = steps.run("Run the tests", || tests(&mut cargo))?;
-    report(&outcome, &steps)
-}
-
-/// Output of `cargo test` that the summary needs.
-#[derive(Default)]
-struct TestOutcome {
-    binaries: Vec<String>,
-    /// Lines that the test binaries have printed.
-    output: Vec<String>,
-    succeeded: bool,
-}
-
-/// Runs `cargo test`. Forwards its output line by line and keeps the lines for the summary.
-fn tests(cargo: &mut Command) -> Result<TestOutcome> {
-    let mut child = cargo
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .with_context(|| format!("start `{}`", command::command_line(cargo)))?;
-    let stdout = child.stdout.take().context("capture cargo's output")?;
-    let stderr = child.stderr.take().context("capture cargo's messages")?;
-    let messages = thread::spawn(move || forward_lines(stderr, |line| eprintln!("{line}"), binary));
-    let output = forward_lines(stdout, |line| println!("{line}"), |line| Some(line.to_owned()));
-    let binaries = messages
-        .join()
-        .map_err(|_| anyhow::anyhow!("the reader of cargo's messages panicked"))?;
-    let succeeded = child.wait().context("wait for cargo")?.success();
-    Ok(TestOutcome {
-        binaries,
-        output,
-        succeeded,
-    })
-}
-
-/// Prints every line and returns the results of `keep`.
-fn forward_lines(
-    stream: impl Read,
-    print: impl Fn(&str),
-    keep: impl Fn(&str) -> Option<String>,
-) -> Vec<String> {
-    let mut kept = Vec::new();
-    for bytes in BufReader::new(stream).split(b'\n') {
-        let Ok(bytes) = bytes else { break };
-        let line = String::from_utf8_lossy(&bytes);
-        print(&line);
-        kept.extend(keep(&line));
+    if is_stale && !is_full {
+        // A need may have replaced embedded files.
+        build()?;
     }
-    kept
-}
-
-/// Returns the name of a test binary: `     Running unittests src/lib.rs (target/release/deps/server-0123456789abcdef)`
-/// is `server`.
-fn binary(line: &str) -> Option<String> {
-    let path = line
-        .trim()
-        .strip_prefix("Running ")?
-        .rsplit_once('(')?
-        .1
-        .trim_end_matches(')');
-    let file = path.rsplit('/').next()?;
-    Some(file.rsplit_once('-').map_or(file, |(name, _)| name).to_owned())
-}
-
-/// Returns the line if it is a result, such as `test result: ok. 12 passed; …`.
-fn result(line: &str) -> Option<String> {
-    line.starts_with("test result: ").then(|| line.to_owned())
-}
-
-fn report(outcome: &TestOutcome, steps: &Progress) -> Result<()> {
-    println!("\nSummary");
-    let results: Vec<String> = outcome.output.iter().filter_map(|line| result(line)).collect();
-    // A binary that aborts prints no result. Then results cannot be matched with names.
-    let named = outcome.binaries.len() == results.len();
-    for (index, result) in results.iter().enumerate() {
-        let name = if named {
-            outcome.binaries[index].as_str()
-        } else {
-            ""
-        };
-        println!("{result}  {name}");
+    for (binary, tests) in selection {
+        if let Some(lints) = lints.as_mut().filter(|_| binary.name == TUTORIAL) {
+            steps.run("Wait for the lints", || Ok(lints.process.0.wait()?))?;
+        }
+        let run = || binary.run(&tests, &options.passed_on, &needs, TIMEOUT);
+        let outcome = steps.run(&format!("Test {}", binary.name), run)?;
+        summary.outcomes.push(outcome);
     }
-    for failure in failures::find(&outcome.output) {
-        println!("\nFAILED {}\n    {}", failure.test, failure.reason.join("\n    "));
-    }
-    let passed: u64 = results.iter().map(|result| count(result, "passed")).sum();
-    let failed: u64 = results.iter().map(|result| count(result, "failed")).sum();
-    println!(
-        "{passed} passed, {failed} failed, in {}",
-        format_duration(steps.elapsed())
-    );
-    if !outcome.succeeded {
-        bail!("tests failed: their complete output is above, under `failures:`");
-    }
-    if passed == 0 {
-        bail!("no test matched: run `cargo xtask test -- --list` to list all tests");
-    }
+    let may_skip = options.fast || !command::is_ci();
+    let is_complete = summary.skipped.is_empty() && needs.skipped_checks.is_empty();
+    summary.skipped_checks = needs.skipped_checks;
+    let linted = lints.map_or(Ok(()), |lints| lints.finish(&mut summary.skipped_checks));
+    linted.and(summary.report(&format_duration(steps.elapsed())))?;
+    ensure!(is_complete || may_skip, "with CI=true, nothing may be skipped");
     Ok(())
 }
 
-/// Returns the number before `what` in a result line.
-fn count(result: &str, what: &str) -> u64 {
-    let words: Vec<&str> = result.split([' ', ';']).filter(|word| !word.is_empty()).collect();
-    let pair = words.windows(2).find(|pair| pair[1] == what);
-    pair.and_then(|pair| pair[0].parse().ok()).unwrap_or(0)
+/// Provides the needs of the selected tests of a binary. Returns those that can run, and adds the others to the summary.
+fn select(
+    project: &Project,
+    binary: &Binary,
+    options: &Options,
+    needs: &mut Needs,
+    steps: &mut Progress,
+    summary: &mut Summary,
+) -> Result<Vec<String>> {
+    let mut selected = Vec::new();
+    for test in binary.list(&options.passed_on)? {
+        if options.passed_on.iter().any(|word| word == "--list") {
+            println!("{}  {}", test.name, test.needs.join(", "));
+        } else if !test.needs.iter().any(|need| need == SOAK) {
+            let reason = match test.needs.first() {
+                Some(need) if options.fast => Some(format!("needs {need}: --fast is set")),
+                _ => needs.provide(project, &test.needs, steps)?,
+            };
+            match reason {
+                Some(reason) => summary.skipped.entry(reason).or_default().push(test.name),
+                None => selected.push(test.name),
+            }
+        }
+    }
+    Ok(selected)
+}
+
+/// Returns the packages to test. None means the whole workspace.
+fn chosen_packages(project: &Project, options: &Options) -> Result<Vec<Package>> {
+    let mut packages = project.packages()?;
+    let mut names = options.packages.clone();
+    for name in &names {
+        let is_known = packages.iter().any(|package| package.name == *name);
+        ensure!(is_known, "the workspace has no package `{name}`");
+    }
+    if options.fast && names.is_empty() {
+        let mut git = command::program("git");
+        git.current_dir(&project.root)
+            .args(["status", "--porcelain", "--no-renames", "--untracked-files"]);
+        let status = command::capture_stdout(&mut git)?;
+        let owners = status.lines().filter_map(|line| owner(&packages, line.get(3..)?));
+        names.extend(owners.map(|package| package.name.clone()));
+    }
+    packages.retain(|package| names.contains(&package.name));
+    Ok(packages)
+}
+
+/// Returns the innermost package that contains a file.
+fn owner<'a>(packages: &'a [Package], file: &str) -> Option<&'a Package> {
+    let contains = |package: &&Package| Path::new(file).starts_with(&package.folder);
+    let around = packages.iter().filter(contains);
+    around.max_by_key(|package| package.folder.len())
+}
+
+fn cargo_test(project: &Project, options: &Options, packages: &[Package]) -> Command {
+    let mut cargo = project.cargo();
+    cargo.args(["test", "--release"]);
+    if !options.optimized {
+        cargo.args(server::UNOPTIMIZED);
+    }
+    if options.fast {
+        cargo.args(["--test", TIDY]);
+    }
+    if !packages.is_empty() {
+        cargo.args(WITH_ALL_FEATURES.map(|name| format!("--package={name}")));
+        cargo.arg("--lib");
+    } else if options.fast {
+        cargo.args(["--workspace", "--lib", "--bins"]);
+    } else {
+        cargo.args(["--workspace", "--tests"]);
+    }
+    for package in packages {
+        let targets = package.test_targets.iter();
+        cargo.args(["--package", &package.name]);
+        cargo.args(targets.filter(|target| !options.fast || target.starts_with("--bin")));
+    }
+    cargo
 }
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::*;
 
-    const RESULT: &str =
-        "test result: FAILED. 12 passed; 3 failed; 0 ignored; 0 measured; 1 filtered out; finished in 0.1s";
-
     #[test]
-    fn a_binarys_name_is_read_from_cargos_message() {
-        let line = "     Running unittests src/lib.rs (target/release/deps/web_ui-0123456789abcdef)";
-        assert_eq!(binary(line), Some("web_ui".to_owned()));
-        assert_eq!(binary("   Compiling server v0.1.0"), None);
+    fn files_belong_to_the_innermost_package() {
+        let packages = Project::find().unwrap().packages().unwrap();
+        let owner = |file| owner(&packages, file).map(|package| package.name.as_str());
+        assert_eq!(owner("server/db/src/lib.rs"), Some("cleave-db"));
+        assert_eq!(owner("server/dbx.rs"), Some("cleave"));
+        assert_eq!(owner("docs/README.md"), None);
     }
 
     #[test]
-    fn counts_are_read_from_cargos_result() {
-        assert_eq!(
-            result(RESULT).map(|line| (count(&line, "passed"), count(&line, "failed"))),
-            Some((12, 3))
-        );
-        assert_eq!(count("test result: ok", "passed"), 0);
-        assert_eq!(result("test queue::tests::one ... ok"), None);
-    }
-
-    #[test]
-    fn all_lines_are_passed_on_and_some_are_kept() {
-        let printed = std::cell::RefCell::new(Vec::new());
-        let kept = forward_lines(
-            "a\ntest result: ok\nb".as_bytes(),
-            |line| printed.borrow_mut().push(line.to_owned()),
-            result,
-        );
-        assert_eq!(printed.into_inner(), ["a", "test result: ok", "b"]);
-        assert_eq!(kept, ["test result: ok"]);
-    }
-
-    #[test]
-    fn a_run_without_a_single_test_fails() {
-        let outcome = TestOutcome {
-            binaries: vec![],
-            output: vec!["test result: ok. 0 passed".into()],
-            succeeded: true,
+    fn selecting_a_package_does_not_compile_the_servers_dependencies_again() {
+        let project = Project::find().unwrap();
+        let features = |selection: &[String]| -> BTreeSet<String> {
+            let mut cargo = project.cargo();
+            cargo.args(["tree", "--locked", "--prefix=none", "--format={p} {f}"]);
+            let tree = command::capture_stdout(cargo.args(selection)).unwrap();
+            tree.lines().map(|line| line.replace(" (*)", "")).collect()
         };
-        assert!(
-            report(&outcome, &Progress::new(1))
-                .unwrap_err()
-                .to_string()
-                .contains("no test matched")
-        );
+        let all = features(&["--workspace".to_owned()]);
+        let some = features(&WITH_ALL_FEATURES.map(|name| format!("--package={name}")));
+        let server = features(&["--package=cleave", "--edges=normal,no-proc-macro"].map(str::to_owned));
+        let name = |line: &str| line.split(' ').next().map(str::to_owned);
+        let server: BTreeSet<_> = server.iter().map(|line| name(line)).collect();
+        let other: Vec<_> = some
+            .difference(&all)
+            .filter(|line| server.contains(&name(line)))
+            .collect();
+        assert!(other.is_empty(), "add a package to WITH_ALL_FEATURES: {other:?}");
     }
 }

@@ -8,9 +8,9 @@ use std::fs;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 
+use crate::format::size;
 use anyhow::{Context, Result};
 use clap::Args;
-use protocol::format::size;
 
 use crate::embedded::{self, Part};
 use crate::guests::{Guest, GuestKind};

@@ -8,14 +8,13 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 
 use crate::command;
 use crate::debian;
 use crate::progress::print_detail;
-use crate::project::Project;
+use crate::project::{Project, empty_folder};
 
 pub const TARGET: &str = "wasm32-unknown-unknown";
 
@@ -32,9 +31,6 @@ const RUSTC_MINOR_MIN: u32 = 95;
 
 /// Flags for the standard library. Link-time optimization of guests needs its bitcode.
 const STD_RUSTFLAGS: &str = "-Cembed-bitcode=yes";
-
-/// Timeout for rustup. It fails quickly if its server refuses connections, but not if packets are dropped.
-const RUSTUP_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// Toolchain that compiles for the target.
 pub enum WasmStd {
@@ -176,18 +172,13 @@ fn has_std(sysroot: &Path) -> bool {
 
 /// Returns true if rustup added the target. Prints nothing if it failed.
 fn rustup_target_add() -> bool {
-    if command::on_path("rustup").is_none() {
-        return false;
-    }
     let mut rustup = command::program("rustup");
     rustup.args(["target", "add", TARGET]);
     if let Some(toolchain) = std::env::var_os("RUSTUP_TOOLCHAIN") {
         rustup.arg("--toolchain").arg(toolchain);
     }
-    match command::output_with_timeout(&mut rustup, RUSTUP_TIMEOUT) {
-        Ok(output) => output.status.success(),
-        Err(_) => false,
-    }
+    // rustup has a timeout of its own, for networks that drop packets.
+    command::capture_stdout(&mut rustup).is_ok()
 }
 
 fn sysroot(project: &Project) -> PathBuf {
@@ -214,8 +205,8 @@ fn stamp_is_current(project: &Project) -> bool {
 }
 
 fn rust_lld(pinned: &Path) -> Result<PathBuf> {
-    let host = host(&command::capture_stdout(command::program("rustc").arg("-vV"))?)?;
-    let linker = pinned.join("lib/rustlib").join(host).join("bin/rust-lld");
+    let host = command::capture_stdout(command::program("rustc").args(["--print", "host-tuple"]))?;
+    let linker = pinned.join("lib/rustlib").join(host.trim()).join("bin/rust-lld");
     if !linker.is_file() {
         bail!(
             "the pinned toolchain has no linker at {}: reinstall it with rustup",
@@ -223,12 +214,6 @@ fn rust_lld(pinned: &Path) -> Result<PathBuf> {
         );
     }
     Ok(linker)
-}
-
-fn host(version: &str) -> Result<String> {
-    let line = version.lines().find_map(|line| line.strip_prefix("host: "));
-    line.map(str::to_owned)
-        .context("find the host in the output of `rustc -vV`")
 }
 
 fn make_debian_std(project: &Project) -> Result<()> {
@@ -301,9 +286,7 @@ fn write_dummy_crate(folder: &Path) -> Result<()> {
 /// incomplete copy is built again.
 fn install_libraries(project: &Project, carrier: &Path) -> Result<()> {
     let made = sysroot(project);
-    if made.exists() {
-        std::fs::remove_dir_all(&made).context("remove the old WASM standard library")?;
-    }
+    empty_folder(&made)?;
     let libraries = made.join("lib/rustlib").join(TARGET).join("lib");
     std::fs::create_dir_all(&libraries).context("create the folder of the WASM standard library")?;
     let built = carrier.join("target").join(TARGET).join("release/deps");
@@ -335,8 +318,6 @@ mod tests {
         assert_eq!(minor(VERSION), Some(96));
         assert_eq!(minor("release: 1.97.0-nightly\n"), Some(97));
         assert_eq!(minor("no release"), None);
-        assert_eq!(host(VERSION).unwrap(), "x86_64-unknown-linux-gnu");
-        assert!(host("rustc 1.96.0").is_err());
     }
 
     #[test]

@@ -2,15 +2,15 @@
 //!
 //! Compiles the package to a module and runs `web-ui/bundler` on it. The bundler is a separate program, so its
 //! WebAssembly libraries are compiled only when the UI changes.
-//! Not here: serving the files (`http/assets.rs` of the server).
+//! Not here: serving the files (`assets.rs` of `cleave-http`).
 
 use std::path::PathBuf;
 
 use anyhow::Result;
 
-use crate::command;
 use crate::project::Project;
 use crate::wasm_std::{TARGET, WasmStd};
+use crate::{command, server};
 
 pub const PACKAGE: &str = "web-ui";
 
@@ -26,19 +26,8 @@ const OUTPUT: &str = "server/embedded/ui";
 /// Builds the web UI into `server/embedded/ui`.
 pub fn build(project: &Project, wasm_std: &WasmStd) -> Result<()> {
     let module = compile(project, wasm_std)?;
-    // `cargo run` would build the bundler with other features of its dependencies than the tests do, and so compile
-    // them twice. `server.rs` explains this.
-    let mut cargo = project.cargo();
-    cargo.args([
-        "build",
-        "--release",
-        "--workspace",
-        "--bin",
-        BUNDLER,
-        "--test",
-        "tidy",
-    ]);
-    command::run(&mut cargo)?;
+    // `cargo run` would compile the bundler's dependencies a second time, with other features.
+    command::run(server::cargo_build(project).args(["--bin", BUNDLER]))?;
     let mut bundler = command::program(project.target.join("release").join(BUNDLER));
     bundler
         .arg(module)

@@ -49,15 +49,12 @@ pub fn run(project: &Project) -> Result<()> {
     Ok(())
 }
 
-/// Makes the image of the last built binary for its test. Returns `None` if Debian's packages are not available.
-pub fn for_test(project: &Project) -> Result<Option<PathBuf>> {
+/// Makes the image of the last built binary for its test. The inner error says why Debian's packages are not available.
+pub fn for_test(project: &Project) -> Result<Result<PathBuf>> {
     let stage = stage(project)?;
     match BasePackages::download(&stage) {
-        Ok(packages) => pack(project, &project.binary_path(), &stage, &packages).map(Some),
-        Err(error) => {
-            print_detail(&format!("skipping the test of the container image: {error:#}"));
-            Ok(None)
-        }
+        Ok(packages) => pack(project, &project.binary_path(), &stage, &packages).map(Ok),
+        Err(reason) => Ok(Err(reason)),
     }
 }
 
@@ -100,7 +97,7 @@ fn report(project: &Project, file: &Path) -> Result<()> {
     print_detail(&format!(
         "{}  {}",
         project.relative(file),
-        protocol::format::size(bytes)
+        crate::format::size(bytes)
     ));
     Ok(())
 }

@@ -11,6 +11,8 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, ensure};
 use flate2::{Compression, GzBuilder};
 
+use crate::project::empty_folder;
+
 const MODE_FILE: u32 = 0o644;
 const MODE_PROGRAM: u32 = 0o755;
 /// Mode of a folder in which every user can create files, and delete only those.
@@ -39,10 +41,7 @@ impl Entry {
 impl Tree {
     /// Creates an empty folder and removes leftovers of an earlier run.
     pub fn new(root: PathBuf) -> Result<Self> {
-        if root.exists() {
-            fs::remove_dir_all(&root).with_context(|| format!("empty {}", root.display()))?;
-        }
-        fs::create_dir_all(&root).with_context(|| format!("create folder {}", root.display()))?;
+        empty_folder(&root)?;
         Ok(Self { root })
     }
 

@@ -3,16 +3,16 @@
 use std::fs;
 use std::io::{BufRead as _, BufReader, Lines};
 use std::path::Path;
-use std::process::{Child, ChildStdout, Stdio};
+use std::process::{ChildStdout, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
 
-use crate::command;
+use crate::command::{self, ChildGuard};
 
 /// `cleave dev` in the directory of a project. It ends when this is dropped.
 pub(super) struct DevCommand {
-    process: Child,
+    _process: ChildGuard,
     output: Lines<BufReader<ChildStdout>>,
 }
 
@@ -33,10 +33,14 @@ impl DevCommand {
             .current_dir(project)
             .envs(environment.iter().cloned())
             .stdout(Stdio::piped());
-        let mut process = command.spawn().context("start `cleave dev`")?;
-        let output = process.stdout.take().context("read the output of `cleave dev`")?;
+        let mut process = ChildGuard::start(&mut command)?;
+        let output = process
+            .0
+            .stdout
+            .take()
+            .context("read the output of `cleave dev`")?;
         Ok(Self {
-            process,
+            _process: process,
             output: BufReader::new(output).lines(),
         })
     }
@@ -72,12 +76,5 @@ impl DevCommand {
             }
         }
         bail!("`cleave dev` serves no version:\n{}", lines.join("\n"))
-    }
-}
-
-impl Drop for DevCommand {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
     }
 }

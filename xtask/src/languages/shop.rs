@@ -3,14 +3,14 @@
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Stdio};
+use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
 
 use super::dev_command::DevCommand;
 use super::sample::{Built, Sample};
-use crate::command;
+use crate::command::{self, ChildGuard};
 use crate::project::Project;
 
 /// Timeout of one HTTP request.
@@ -22,7 +22,7 @@ const READY_POLL: Duration = Duration::from_secs(1);
 
 /// The running demo shop.
 pub(super) struct Shop {
-    process: Child,
+    _process: ChildGuard,
     binary: PathBuf,
     /// Addresses of the ingress and of the API, as `HOST:PORT`.
     ingress: String,
@@ -43,10 +43,10 @@ impl Shop {
             "127.0.0.1:0",
             "--data",
         ]);
-        let mut process = command.arg(data).stdout(Stdio::piped()).spawn()?;
-        let output = BufReader::new(process.stdout.take().context("read the output of the shop")?);
+        let mut process = ChildGuard::start(command.arg(data).stdout(Stdio::piped()))?;
+        let output = BufReader::new(process.0.stdout.take().context("read the output of the shop")?);
         let mut shop = Self {
-            process,
+            _process: process,
             binary,
             ingress: String::new(),
             api: String::new(),
@@ -84,10 +84,6 @@ impl Shop {
                 "the components did not load within {} s",
                 READY_TIMEOUT.as_secs()
             );
-            #[expect(
-                clippy::disallowed_methods,
-                reason = "the state of another process is polled under a deadline"
-            )]
             std::thread::sleep(READY_POLL);
         }
         Ok(())
@@ -109,13 +105,6 @@ impl Shop {
         };
         ensure!(answer.contains("Hello"), "unexpected answer: {answer}");
         Ok(())
-    }
-}
-
-impl Drop for Shop {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
     }
 }
 

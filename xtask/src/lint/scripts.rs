@@ -29,8 +29,7 @@ const ESLINT_CONFIG: &str = "eslint.config.mjs";
 
 pub(super) fn python(project: &Project) -> Result<()> {
     let Some(mypy) = PYTHON_TOOLS.find_installed(project)? else {
-        print_detail("not checked: there is no python3");
-        return Ok(());
+        return super::skip("Python", "there is no python3");
     };
     let tool = |name: &str| {
         let mut command = command::program(mypy.with_file_name(name));
@@ -69,8 +68,7 @@ pub(super) fn python(project: &Project) -> Result<()> {
 
 pub(super) fn javascript(project: &Project) -> Result<()> {
     let Some(npm) = command::on_path("npm") else {
-        print_detail("not checked: there is no npm");
-        return Ok(());
+        return super::skip("JavaScript", "there is no npm");
     };
     let folder = project.target.join("eslint");
     let eslint = folder.join("node_modules/.bin/eslint");

@@ -1,0 +1,55 @@
+#!/bin/sh
+# Succeeds if this machine meets a need of tests. Otherwise prints the Debian packages that would meet it, and the
+# reason as the last error. Changes only namespaces of its own, and the target directory.
+#
+# Usage: needs.sh NEED TARGET_DIRECTORY
+
+# Fails with a reason and packages.
+lacks() {
+    echo "$1" >&2
+    echo "${2-}"
+    exit 1
+}
+
+# Succeeds if one of these programs exists. Only root has /usr/sbin on its PATH.
+has() {
+    for program; do
+        PATH=$PATH:/usr/sbin command -v "$program" >/dev/null && return
+    done
+}
+
+case $1 in
+redis) has redis-server valkey-server || lacks "no redis-server found" redis-server ;;
+postgres) has postgres /usr/lib/postgresql/*/bin/postgres || lacks "no postgres found" postgresql ;;
+nats) has nats-server || lacks "no nats-server found" nats-server ;;
+browser)
+    if [ -n "${CHROME-}" ]; then
+        has "$CHROME" || lacks "CHROME names no program"
+    else
+        has chromium chromium-browser google-chrome google-chrome-stable ||
+            lacks "no Chromium or Chrome on PATH or in CHROME" chromium
+    fi
+    ;;
+# Third-party code (MPL-2.0), so it comes from npm and is not in the repository.
+axe)
+    [ -f "$2/axe/package/axe.min.js" ] && exit
+    mkdir -p "$2/axe" && cd "$2/axe" && archive=$(npm pack --silent axe-core@4.14.1) &&
+        tar xzf "$archive" package/axe.min.js || lacks "npm cannot fetch axe-core"
+    ;;
+namespaces)
+    unshare --net --mount true || lacks "this user cannot create network namespaces"
+    has ip || lacks "no ip found" iproute2
+    unshare --net ip link add probe type bridge
+    ;;
+delay)
+    unshare --net tc qdisc add dev lo root netem delay 1ms && exit
+    [ -w /dev/net/tun ] || lacks "the kernel has neither netem nor tun"
+    has vde_switch && has wirefilter || lacks "the kernel has no netem" "vde-switch vde-wirefilter"
+    ;;
+mounts) unshare --mount mount --rbind /proc /tmp || lacks "this user cannot mount" ;;
+user-namespaces)
+    unshare --user --map-root-user --mount mount -t tmpfs tmpfs /tmp || lacks "user namespaces are not allowed"
+    ;;
+dpkg) [ "$(id -u)" = 0 ] && has dpkg || lacks "only root on Debian can install packages" ;;
+*) has "$1" || lacks "no $1 found" ;;
+esac

@@ -1,0 +1,150 @@
+//! `Needs`: finds, installs or builds what tests declare with `#[ignore = "needs redis, packages"]`.
+//!
+//! Each need is provided at most once. One that this machine cannot meet is a reason to skip tests, but a build that
+//! fails is an error.
+//! Not here: finding programs and rights (`xtask/needs.sh`).
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+
+use anyhow::{Context, Result, bail};
+
+use crate::embedded::{self, Part};
+use crate::progress::Progress;
+use crate::project::Project;
+use crate::{build, command, debian, dist, standalone};
+
+/// The handlers, examples and guests. All tests in `server/tests/it` have this need without declaring it.
+pub const COMPONENTS: &str = "components";
+pub const BROWSER: &str = "browser";
+
+/// Needs that can take long, and do not depend on the server. So they can be provided while it is compiled.
+pub const EARLY: [&str; 8] = [
+    "redis",
+    "postgres",
+    "nats",
+    "namespaces",
+    "delay",
+    COMPONENTS,
+    BROWSER,
+    "standalone",
+];
+
+/// The needs that were asked for so far.
+#[derive(Default)]
+pub struct Needs {
+    /// For each need, the reason why it is not met.
+    pub unmet: BTreeMap<String, Option<String>>,
+    /// Variables with which tests find what was provided.
+    pub variables: BTreeMap<&'static str, OsString>,
+    /// Parts of tests that cannot run, with the reason.
+    pub skipped_checks: Vec<String>,
+}
+
+impl Needs {
+    /// Provides all of these needs. Returns the reason if one cannot be met here.
+    pub fn provide(
+        &mut self,
+        project: &Project,
+        needs: &[String],
+        steps: &mut Progress,
+    ) -> Result<Option<String>> {
+        for need in needs {
+            if !self.unmet.contains_key(need) {
+                let reason = self.provide_one(project, need, steps)?.err();
+                self.unmet
+                    .insert(need.clone(), reason.map(|reason| format!("{reason:#}")));
+            }
+            if let Some(reason) = &self.unmet[need] {
+                return Ok(Some(format!("needs {need}: {reason}")));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The inner error is the reason why the need is not met.
+    fn provide_one(&mut self, project: &Project, need: &str, steps: &mut Progress) -> Result<Result<()>> {
+        let (variable, path) = match need {
+            COMPONENTS => {
+                let wasm_std = build::wasm_std(project, steps)?;
+                build::handlers(project, &wasm_std, &embedded::stale(project)?, steps)?;
+                ("CLEAVE_COMPONENTS", project.components_dir())
+            }
+            "standalone" => {
+                let wasm_std = build::wasm_std(project, steps)?;
+                return steps
+                    .run("Build a standalone handler", || {
+                        standalone::build(project, &wasm_std)
+                    })
+                    .map(Ok);
+            }
+            BROWSER => {
+                if let Err(reason) = find(project, BROWSER) {
+                    return Ok(Err(reason));
+                }
+                if embedded::stale(project)?.contains(&Part::Ui) {
+                    build::web_ui(project, &build::wasm_std(project, steps)?, steps)?;
+                }
+                let axe = find(project, "axe").map(|()| project.target.join("axe/package/axe.min.js"));
+                self.skipped_checks.extend(
+                    axe.as_ref()
+                        .err()
+                        .map(|reason| format!("accessibility: {reason}")),
+                );
+                ("CLEAVE_AXE", axe.unwrap_or_default())
+            }
+            "packages" => {
+                let pack = || dist::pack(project, &project.binary_path());
+                ("CLEAVE_PACKAGES", steps.run("Create the packages", pack)?.folder)
+            }
+            "image" => match steps.run("Create the container image", || dist::image::for_test(project))? {
+                Ok(image) => ("CLEAVE_IMAGE", image),
+                Err(reason) => return Ok(Err(reason)),
+            },
+            _ => return Ok(find(project, need)),
+        };
+        self.variables.insert(variable, path.into());
+        Ok(Ok(()))
+    }
+}
+
+/// Checks that the system meets a need. Installs its packages if that is necessary and allowed.
+pub fn find(project: &Project, need: &str) -> Result<()> {
+    let mut probe = command::program("sh");
+    probe
+        .arg(project.root.join("xtask/needs.sh"))
+        .arg(need)
+        .arg(&project.target);
+    let mut output = probe.output().context("start sh")?;
+    let packages = String::from_utf8_lossy(&output.stdout).into_owned();
+    let packages: Vec<&str> = packages.split_whitespace().collect();
+    if !packages.is_empty() {
+        debian::install(&packages, "tests").context(command::last_line(&output.stderr))?;
+        output = probe.output().context("start sh")?;
+    }
+    if !output.status.success() {
+        bail!(command::last_line(&output.stderr));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unknown_needs_are_programs() {
+        let project = Project::find().unwrap();
+        let reason = |needs: &[&str]| {
+            let needs: Vec<String> = needs.iter().map(|need| (*need).to_owned()).collect();
+            Needs::default()
+                .provide(&project, &needs, &mut Progress::open_ended())
+                .unwrap()
+        };
+        assert_eq!(reason(&["sh"]), None);
+        assert_eq!(
+            reason(&["sh", "no-such"]).unwrap(),
+            "needs no-such: no no-such found"
+        );
+    }
+}
