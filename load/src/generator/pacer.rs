@@ -130,9 +130,14 @@ mod tests {
         }
     }
 
+    #[cfg(target_os = "linux")]
     #[tokio::test]
     async fn past_deadline_returns_immediately() {
         let mut pacer = Pacer::open().unwrap();
-        pacer.sleep_until(Instant::now()).await.unwrap();
+        tokio::select! {
+            biased;
+            slept = pacer.sleep_until(Instant::now()) => slept.unwrap(),
+            () = std::future::ready(()) => panic!("it waits for the timer"),
+        }
     }
 }

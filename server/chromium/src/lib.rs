@@ -150,9 +150,7 @@ fn program() -> PathBuf {
     let found = std::env::split_paths(&path)
         .flat_map(|folder| NAMES.map(|name| folder.join(name)))
         .find(|file| file.is_file());
-    found.expect(
-        "no Chromium or Chrome found: set CHROME, put one on PATH, or skip this test with `--skip browser::`",
-    )
+    found.expect("no Chromium or Chrome found: set CHROME, or put one on PATH")
 }
 
 /// Reads the browser's log to its end, because a full pipe would block the browser. Sends the address from the log.

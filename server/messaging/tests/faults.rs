@@ -25,6 +25,7 @@ const OUTAGE: Duration = Duration::from_millis(750);
 const PAUSE: Duration = Duration::from_millis(100);
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs redis"]
 async fn redis_keeps_its_promises() {
     let open = |url: String| -> BoxFuture<'static, _> {
         Box::pin(async move { redis::open(&url, EngineOptions::default(), Durability::Disk).await })
@@ -33,6 +34,7 @@ async fn redis_keeps_its_promises() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs postgres"]
 async fn postgres_keeps_its_promises() {
     let open = |url: String| -> BoxFuture<'static, _> {
         Box::pin(async move { postgres::open(&url, EngineOptions::default(), Durability::Disk).await })
@@ -41,6 +43,7 @@ async fn postgres_keeps_its_promises() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs nats"]
 async fn nats_keeps_its_promises() {
     let open = |url: String| -> BoxFuture<'static, _> {
         Box::pin(async move { nats::open(&url, EngineOptions::default(), Durability::Process).await })
@@ -48,12 +51,11 @@ async fn nats_keeps_its_promises() {
     test_rounds(servers::nats(&[]), open).await;
 }
 
-/// Lets two machines use the server while faults happen. Does nothing if the server is not installed.
+/// Lets two machines use the server while faults happen.
 async fn test_rounds(
-    server: Option<Server>,
+    mut server: Server,
     open: impl Fn(String) -> BoxFuture<'static, messaging::Result<Arc<dyn Engine>>>,
 ) {
-    let Some(mut server) = server else { return };
     let network = Network::new(server.port()).await;
     let engines = [
         open(server.url()).await.expect("the server is up"),
@@ -70,7 +72,9 @@ async fn test_rounds(
             keys: 20,
             lease: LEASE,
         };
-        let (outcome, running) = tokio::join!(workload.run(&engines), inject_faults(server, &network));
+        let (outcome, running) = workload
+            .run_during(&engines, inject_faults(server, &network))
+            .await;
         server = running;
         if let Err(broken) = outcome {
             panic!("{broken}");
@@ -94,5 +98,6 @@ async fn inject_faults(mut server: Server, network: &Network) -> Server {
     server.freeze();
     sleep(OUTAGE).await;
     server.resume();
+    sleep(PAUSE).await;
     server
 }

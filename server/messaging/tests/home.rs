@@ -68,10 +68,9 @@ async fn value(database: &HomeDatabase, key: &str) -> Option<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs postgres"]
 async fn queues_of_a_cluster_keep_the_contract() {
-    let Some(server) = servers::postgres(&[]) else {
-        return;
-    };
+    let server = servers::postgres(&[]);
     let lease = Arc::new(become_home(&server).await);
     conformance::run(|options| {
         let lease = Arc::clone(&lease);
@@ -81,10 +80,9 @@ async fn queues_of_a_cluster_keep_the_contract() {
 }
 
 #[tokio::test]
+#[ignore = "needs postgres"]
 async fn attempt_is_stored_completely_or_not_at_all() {
-    let Some(server) = servers::postgres(&[]) else {
-        return;
-    };
+    let server = servers::postgres(&[]);
     let mut options = EngineOptions::default();
     options.queues.entry(queue("full")).or_default().messages_max = 1;
     let database = become_home(&server).await.open_database(options).await.unwrap();
@@ -149,10 +147,9 @@ async fn attempt_is_stored_completely_or_not_at_all() {
 }
 
 #[tokio::test]
+#[ignore = "needs postgres"]
 async fn concurrent_writes_see_each_other() {
-    let Some(server) = servers::postgres(&[]) else {
-        return;
-    };
+    let server = servers::postgres(&[]);
     let lease = become_home(&server).await;
     let database = lease.open_database(EngineOptions::default()).await.unwrap();
     let write = |key: &str, kind: WriteKind| {
@@ -189,10 +186,9 @@ async fn concurrent_writes_see_each_other() {
 }
 
 #[tokio::test]
+#[ignore = "needs postgres"]
 async fn home_node_decides_how_long_others_wait() {
-    let Some(server) = servers::postgres(&[]) else {
-        return;
-    };
+    let server = servers::postgres(&[]);
     let open = async |takeover_after: Duration| {
         let opened = HomeStore::open(&server.url(), Durability::Disk, takeover_after).await;
         // Higher than the clock, as after a start with a wrong one.
@@ -208,10 +204,9 @@ async fn home_node_decides_how_long_others_wait() {
 }
 
 #[tokio::test]
+#[ignore = "needs postgres"]
 async fn files_and_document_stay_for_the_next_home_node() {
-    let Some(server) = servers::postgres(&[]) else {
-        return;
-    };
+    let server = servers::postgres(&[]);
     let first = become_home(&server).await;
     let file = StoredFile {
         name: "handlers/cart.wasm".to_owned(),
@@ -333,10 +328,9 @@ async fn count_once(database: &HomeDatabase) -> Result<Option<u64>> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs postgres"]
 async fn two_home_nodes_never_write_at_the_same_time() {
-    let Some(server) = servers::postgres(&[]) else {
-        return;
-    };
+    let server = servers::postgres(&[]);
     let networks = [
         Network::new(server.port()).await,
         Network::new(server.port()).await,

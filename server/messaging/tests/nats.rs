@@ -7,13 +7,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use common::polling::eventually;
 use messaging::conformance::servers::{self, Server};
 use messaging::{
     Durability, Engine, EngineOptions, Error, NewMessage, QueueOptions, Result, Selection, Settled,
     Settlement, conformance, nats,
 };
 use protocol::{HandlerName, QueueName};
-use tokio::time::{Instant, sleep};
 
 /// Time after which a condition that does not come true is a failure.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -49,19 +49,10 @@ async fn restart(mut server: Server) -> Server {
     restarted.await.unwrap()
 }
 
-async fn wait_until(condition: impl Fn() -> bool, what: &str) {
-    let deadline = Instant::now() + TIMEOUT;
-    while !condition() {
-        assert!(Instant::now() < deadline, "{what}");
-        sleep(Duration::from_millis(20)).await;
-    }
-}
-
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs nats"]
 async fn engine_keeps_the_contract() {
-    let Some(server) = servers::nats(&[LARGE_MESSAGES]) else {
-        return;
-    };
+    let server = servers::nats(&[LARGE_MESSAGES]);
     let url = server.url();
     conformance::run(|options| {
         let url = url.clone();
@@ -71,10 +62,9 @@ async fn engine_keeps_the_contract() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs nats"]
 async fn lost_server_is_reported_until_it_returns() {
-    let Some(mut server) = servers::nats(&[]) else {
-        return;
-    };
+    let mut server = servers::nats(&[]);
     let with_password = server.url().replace("nats://", "nats://me:hunter2@");
     let engine = open(&with_password, Durability::Process).await.unwrap();
     assert_eq!(engine.guarantee().address, server.url());
@@ -86,24 +76,23 @@ async fn lost_server_is_reported_until_it_returns() {
         .remove(0);
     assert_eq!(lease.id, id);
     server.kill();
-    wait_until(|| engine.problem().is_some(), "a lost server is a problem").await;
+    eventually(async || engine.problem().is_some()).await;
     let error = open(&with_password, Durability::Process)
         .await
         .unwrap_err()
         .to_string();
     assert!(!error.contains("hunter2"), "{error}");
     server = restart(server).await;
-    wait_until(|| engine.problem().is_none(), "the engine connects again").await;
+    eventually(async || engine.problem().is_none()).await;
     let settled = engine.settle(lease.fence(), Settlement::Done).await.unwrap();
     assert_eq!(settled, Settled::Done, "a lease survives a restart of the server");
     drop(server);
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs nats"]
 async fn unreadable_message_is_listed_and_does_not_hold_up_others() {
-    let Some(server) = servers::nats(&[]) else {
-        return;
-    };
+    let server = servers::nats(&[]);
     let engine = open(&server.url(), Durability::Process).await.unwrap();
     let queue = message("mail").queue;
     engine.enqueue(message("mail")).await.unwrap();
@@ -121,18 +110,10 @@ async fn unreadable_message_is_listed_and_does_not_hold_up_others() {
         .unwrap();
     client.flush().await.unwrap();
     let all = Selection::all(queue.clone());
-    let deadline = Instant::now() + TIMEOUT;
-    while engine.count(&all).await.unwrap() == 0 {
-        assert!(Instant::now() < deadline, "the message arrives");
-        sleep(Duration::from_millis(20)).await;
-    }
+    eventually(async || engine.count(&all).await.unwrap() > 0).await;
     let readable = engine.enqueue(message("mail")).await.unwrap();
-    let mut leased = Vec::new();
-    while leased.is_empty() {
-        assert!(Instant::now() < deadline, "the other message can be leased");
-        leased = engine.lease(&queue, 1, TIMEOUT).await.unwrap();
-    }
-    assert_eq!(leased[0].id, readable);
+    let lease = eventually(async || engine.lease(&queue, 1, TIMEOUT).await.unwrap().pop()).await;
+    assert_eq!(lease.id, readable);
     let listed = engine.messages(&all, None, 10).await.unwrap();
     assert_eq!(listed.len(), 2);
     let error = listed[1].message.last_error.as_ref().unwrap();
@@ -142,10 +123,9 @@ async fn unreadable_message_is_listed_and_does_not_hold_up_others() {
 
 /// Old versions of the server count records that do not exist as soon as a stream has a second file.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs nats"]
 async fn another_machine_reads_a_stream_with_several_files() {
-    let Some(server) = servers::nats(&[]) else {
-        return;
-    };
+    let server = servers::nats(&[]);
     let engine = open(&server.url(), Durability::Process).await.unwrap();
     let large = NewMessage {
         body: Bytes::from(vec![0; 800 << 10]),
@@ -164,13 +144,12 @@ async fn another_machine_reads_a_stream_with_several_files() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs nats"]
 async fn weak_durability_is_refused_with_the_setting_to_change() {
     let monitor = free_address();
     let http = format!("\"{monitor}\"");
     let settings = [("http", http.as_str()), ("jetstream.sync_interval", "\"10s\"")];
-    let Some(server) = servers::nats(&settings) else {
-        return;
-    };
+    let server = servers::nats(&settings);
     let url = server.url();
     for query in ["", "?monitor=M", "?monitor=M&durability=disk"] {
         let url = format!("{url}{}", query.replace('M', &monitor));
@@ -188,23 +167,27 @@ async fn weak_durability_is_refused_with_the_setting_to_change() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs nats"]
 async fn durability_is_read_from_the_monitoring_endpoint() {
     let monitor = free_address();
     let http = format!("\"{monitor}\"");
-    let Some(server) = servers::nats(&[("http", &http)]) else {
-        return;
-    };
+    let server = servers::nats(&[("http", &http)]);
     let url = format!("{}?monitor={monitor}", server.url());
     let engine = open(&url, Durability::Process).await.unwrap();
     let guarantee = engine.guarantee();
-    // Versions before 2.10 cannot write each message to the disk.
-    if !guarantee.version.starts_with("2.9.") {
+    let on_disk = open(&url, Durability::Disk).await;
+    if server.is_durable() {
         assert_eq!(guarantee.durability, Durability::Disk);
         assert!(
             guarantee
                 .settings
                 .contains(&("sync_interval".to_owned(), "always".to_owned()))
         );
-        open(&url, Durability::Disk).await.unwrap();
+        on_disk.unwrap();
+    } else {
+        // Versions before 2.10 cannot write each message to the disk, so the engine must not promise it.
+        assert_eq!(guarantee.durability, Durability::Process);
+        let error = on_disk.unwrap_err();
+        assert!(matches!(error, Error::TooWeak { .. }), "{error}");
     }
 }

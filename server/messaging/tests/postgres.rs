@@ -1,12 +1,10 @@
 //! Tests of the Postgres engine with real servers: the contract, a failover, unsafe settings and the schema.
 
-#[path = "support/polling.rs"]
-mod polling;
-
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use common::polling::{WATCHDOG, eventually};
 use futures_util::FutureExt;
 use messaging::conformance;
 use messaging::conformance::servers::{self, Server};
@@ -17,8 +15,6 @@ use messaging::{
 use protocol::{HandlerName, QueueName};
 use sqlx::{Connection, PgConnection};
 use tokio::time::timeout;
-
-use polling::{TIMEOUT, eventually};
 
 const MINUTE: Duration = Duration::from_secs(60);
 
@@ -50,10 +46,9 @@ async fn execute(server: &Server, sql: &'static str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs postgres"]
 async fn postgres_keeps_the_contract() {
-    let Some(server) = servers::postgres(&[]) else {
-        return;
-    };
+    let server = servers::postgres(&[]);
     let url = server.url();
     conformance::run(|options| {
         let url = url.clone();
@@ -67,10 +62,9 @@ async fn postgres_keeps_the_contract() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs postgres"]
 async fn read_only_server_is_reported_until_it_accepts_messages() {
-    let Some(server) = servers::postgres(&[]) else {
-        return;
-    };
+    let server = servers::postgres(&[]);
     let engine = open(&server, Durability::Disk).await.unwrap();
     // A primary that becomes a standby behaves like this.
     execute(
@@ -93,10 +87,9 @@ async fn read_only_server_is_reported_until_it_accepts_messages() {
 }
 
 #[tokio::test]
+#[ignore = "needs postgres"]
 async fn unsafe_settings_are_corrected_or_refused() {
-    let Some(server) = servers::postgres(&[("fsync", "off"), ("synchronous_commit", "off")]) else {
-        return;
-    };
+    let server = servers::postgres(&[("fsync", "off"), ("synchronous_commit", "off")]);
     let error = open(&server, Durability::Disk).await.unwrap_err();
     assert!(matches!(error, Error::TooWeak { .. }), "{error}");
     assert!(error.to_string().contains("fsync = on"), "{error}");
@@ -115,10 +108,9 @@ async fn unsafe_settings_are_corrected_or_refused() {
 }
 
 #[tokio::test]
+#[ignore = "needs postgres"]
 async fn closed_engine_wakes_waiting_consumers() {
-    let Some(server) = servers::postgres(&[]) else {
-        return;
-    };
+    let server = servers::postgres(&[]);
     let engine = open(&server, Durability::Disk).await.unwrap();
     let queue = queue();
     // A consumer waits only after it has found the queue empty.
@@ -127,16 +119,15 @@ async fn closed_engine_wakes_waiting_consumers() {
     let mut waiting = engine.ready(&queue);
     assert!((&mut waiting).now_or_never().is_none(), "there is no message");
     engine.close().await;
-    timeout(TIMEOUT, waiting).await.expect("the consumer wakes");
+    timeout(WATCHDOG, waiting).await.expect("the consumer wakes");
     let error = engine.lease(&queue, 1, MINUTE).await.unwrap_err();
     assert!(matches!(error, Error::Closed), "{error}");
 }
 
 #[tokio::test]
+#[ignore = "needs postgres"]
 async fn schema_is_created_once_and_never_downgraded() {
-    let Some(server) = servers::postgres(&[]) else {
-        return;
-    };
+    let server = servers::postgres(&[]);
     let machines = tokio::join!(
         open(&server, Durability::Disk),
         open(&server, Durability::Disk),
@@ -155,10 +146,9 @@ async fn schema_is_created_once_and_never_downgraded() {
 }
 
 #[tokio::test]
+#[ignore = "needs postgres"]
 async fn backoff_of_the_database_is_that_of_the_contract() {
-    let Some(server) = servers::postgres(&[]) else {
-        return;
-    };
+    let server = servers::postgres(&[]);
     open(&server, Durability::Disk).await.unwrap().close().await;
     let mut connection = PgConnection::connect(&server.url())
         .await
@@ -190,10 +180,9 @@ async fn backoff_of_the_database_is_that_of_the_contract() {
 
 /// Messages with a rate per key start one after the other, but can be processed at the same time.
 #[tokio::test]
+#[ignore = "needs postgres"]
 async fn rate_of_a_key_leaves_its_concurrency() {
-    let Some(server) = servers::postgres(&[]) else {
-        return;
-    };
+    let server = servers::postgres(&[]);
     let mut options = EngineOptions::default();
     let settings = QueueOptions {
         key_concurrency: 2,

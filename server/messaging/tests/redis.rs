@@ -3,14 +3,12 @@
 
 #![expect(clippy::unwrap_used, reason = "a failed step fails the test")]
 
-#[path = "support/polling.rs"]
-mod polling;
-
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use common::polling::{WATCHDOG, eventually};
 use futures_util::future::join_all;
 use messaging::conformance;
 use messaging::conformance::servers::{self, Server};
@@ -24,8 +22,6 @@ use redis::{AsyncConnectionConfig, RedisResult};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{sleep, timeout};
-
-use polling::{TIMEOUT, eventually};
 
 const MINUTE: Duration = Duration::from_secs(60);
 
@@ -44,8 +40,8 @@ async fn open(url: &str, required: Durability) -> Result<Arc<dyn Engine>> {
 
 async fn connect(server: &Server) -> MultiplexedConnection {
     let config = AsyncConnectionConfig::new()
-        .set_connection_timeout(Some(TIMEOUT))
-        .set_response_timeout(Some(TIMEOUT));
+        .set_connection_timeout(Some(WATCHDOG))
+        .set_response_timeout(Some(WATCHDOG));
     let client = redis::Client::open(server.url()).unwrap();
     client
         .get_multiplexed_async_connection_with_config(&config)
@@ -79,8 +75,9 @@ async fn process(engine: &dyn Engine) -> Bytes {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs redis"]
 async fn redis_keeps_the_contract() {
-    let Some(server) = servers::redis(&[]) else { return };
+    let server = servers::redis(&[]);
     let url = server.url();
     conformance::run(|options| {
         let url = url.clone();
@@ -94,10 +91,9 @@ async fn redis_keeps_the_contract() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs redis"]
 async fn consumers_wait_while_the_server_is_gone() {
-    let Some(mut server) = servers::redis(&[]) else {
-        return;
-    };
+    let mut server = servers::redis(&[]);
     let engine = open(&server.url(), Durability::Disk).await.unwrap();
     tokio::task::block_in_place(|| server.kill());
     eventually(|| async { engine.problem() }).await;
@@ -113,14 +109,13 @@ async fn consumers_wait_while_the_server_is_gone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs redis"]
 async fn full_memory_refuses_messages_until_some_are_processed() {
-    let Some(server) = servers::redis(&[("maxmemory", "24mb")]) else {
-        return;
-    };
+    let server = servers::redis(&[("maxmemory", "24mb")]);
     let engine = open(&server.url(), Durability::Disk).await.unwrap();
     let send = || engine.enqueue(message(vec![7; 50_000]));
     let fill = async { while send().await.is_ok() {} };
-    timeout(TIMEOUT, fill).await.unwrap();
+    timeout(WATCHDOG, fill).await.unwrap();
     let refused = || async {
         send().await.err()?;
         engine.problem()
@@ -135,15 +130,14 @@ async fn full_memory_refuses_messages_until_some_are_processed() {
     for _ in 0..stored / 4 {
         eventually(|| async { send().await.ok() }).await;
     }
-    eventually(|| async { engine.problem().is_none().then_some(()) }).await;
+    eventually(|| async { engine.problem().is_none() }).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs redis"]
 async fn done_messages_are_deleted_after_a_downtime() {
     const KEPT: Duration = Duration::from_millis(300);
-    let Some(server) = servers::redis(&[]) else {
-        return;
-    };
+    let server = servers::redis(&[]);
     let url = server.url();
     let mut options = EngineOptions::default();
     options.default.keep_done = KEPT;
@@ -170,10 +164,9 @@ async fn done_messages_are_deleted_after_a_downtime() {
 }
 
 #[tokio::test]
+#[ignore = "needs redis"]
 async fn unsafe_settings_are_refused_with_the_remedy() {
-    let Some(server) = servers::redis(&[("appendfsync", "everysec")]) else {
-        return;
-    };
+    let server = servers::redis(&[("appendfsync", "everysec")]);
     let url = server.url();
     let error = open(&url, Durability::Disk).await.unwrap_err();
     assert!(matches!(error, Error::TooWeak { .. }), "{error}");
@@ -211,10 +204,9 @@ async fn unsafe_settings_are_refused_with_the_remedy() {
 }
 
 #[tokio::test]
+#[ignore = "needs redis"]
 async fn failover_continues_on_the_new_master() {
-    let (Some(old), Some(new)) = (servers::redis(&[]), servers::redis(&[])) else {
-        return;
-    };
+    let (old, new) = (servers::redis(&[]), servers::redis(&[]));
     let (mut at_old, mut at_new) = (connect(&old).await, connect(&new).await);
     command(&mut at_new, &replicate(&old)).await.unwrap();
     let master = AtomicU16::new(old.port());
@@ -224,13 +216,9 @@ async fn failover_continues_on_the_new_master() {
         let url = format!("redis://{sentinel}?sentinel=main");
         let engine = open(&url, Durability::Disk).await.unwrap();
         engine.enqueue(message("before")).await.unwrap();
-        let replicated = async {
-            // The replica answers with an error while it loads the data.
-            while command(&mut at_new, "XLEN cleave:queue:mail:messages").await != Ok("1".into()) {
-                sleep(Duration::from_millis(10)).await;
-            }
-        };
-        timeout(TIMEOUT, replicated).await.unwrap();
+        // The replica answers with an error while it loads the data.
+        let length = "XLEN cleave:queue:mail:messages";
+        eventually(async || command(&mut at_new, length).await == Ok("1".into())).await;
         command(&mut at_new, "REPLICAOF NO ONE").await.unwrap();
         master.store(new.port(), Ordering::Relaxed);
         command(&mut at_old, &replicate(&new)).await.unwrap();

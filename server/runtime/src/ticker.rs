@@ -70,7 +70,7 @@ fn run(engine: &EngineWeak, running: &AtomicUsize) {
             // Add to the previous due time, so that delays do not add up. Missed ticks are not repeated.
             let now = Instant::now();
             due = Some(due + TICK).filter(|due| *due > now).unwrap_or(now + TICK);
-            thread::park_timeout(due - now);
+            thread::sleep(due - now);
         }
     }
 }
@@ -78,7 +78,7 @@ fn run(engine: &EngineWeak, running: &AtomicUsize) {
 fn sleep_on_cpu_clock() {
     let slept = clock_nanosleep_relative(ClockId::ProcessCPUTime, &WATCH_CPU_TIME);
     if let NanosleepRelativeResult::Err(_) = slept {
-        thread::park_timeout(WATCH_INTERVAL);
+        thread::sleep(WATCH_INTERVAL);
     }
 }
 
@@ -129,8 +129,10 @@ mod tests {
     #[test]
     fn thread_ends_after_its_engine() {
         let ticker = Ticker::start(&counter().0).unwrap();
-        // The loop uses the CPU time that wakes the thread. Without its end, this test never ends.
+        let deadline = Instant::now() + Duration::from_secs(60);
+        // The loop uses the CPU time that wakes the thread.
         while Arc::strong_count(&ticker.running) > 1 {
+            assert!(Instant::now() < deadline, "the thread still runs");
             std::hint::spin_loop();
         }
     }

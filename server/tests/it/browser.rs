@@ -1,7 +1,7 @@
-//! Tests in a real browser: the tour through the shop and Cleave, and screenshots of the pages.
+//! Tests in a real browser: the tour through the shop and Cleave, and the layout of the pages.
 //!
 //! Every click and key press needs a visible target. The pages report no problems (console, exceptions, content
-//! security policy) and never scroll horizontally. Without Chromium, skip these tests with `--skip browser::`.
+//! security policy) and never scroll horizontally.
 
 #![expect(
     clippy::unwrap_used,
@@ -17,6 +17,7 @@ mod handlers;
 mod jobs;
 mod labs;
 mod late_lists;
+mod layout;
 mod learn;
 mod load_runs;
 mod malformed_trace;
@@ -24,7 +25,6 @@ mod map;
 mod own_application;
 mod queues;
 mod resilience;
-mod screenshots;
 mod shop;
 mod trace;
 mod traces;
@@ -41,6 +41,7 @@ const CHECKOUT_HANDLERS: [&str; 6] = ["frontend", "checkout", "cart", "catalog",
 
 /// Scenario: a page has every problem that the other tests must detect.
 #[tokio::test]
+#[ignore = "needs browser"]
 async fn detects_console_errors_and_overflow() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("bad.html");
@@ -48,8 +49,10 @@ async fn detects_console_errors_and_overflow() {
         <meta http-equiv='content-security-policy' content=\"style-src 'none'\">
         <img src='missing.png' alt=''><p style='color: red'>styled</p><div id='wide'>&nbsp;</div>
         <button id='button'>press</button><input id='field' value='before'>
+        <h1>above</h1><h2>below</h2><h3 hidden>unseen</h3>
         <script>
             document.querySelector('#wide').style.width = '3000px';
+            document.querySelector('h2').style.marginTop = '-40px';
             console.error('a word');
             document.querySelector('#button').onclick = () => { document.title = 'pressed'; throw new Error('thrown') };
         </script>";
@@ -81,11 +84,16 @@ async fn detects_console_errors_and_overflow() {
     }
     let wide = page.horizontal_overflow().await;
     assert!(wide.iter().any(|element| element.starts_with("div.")), "{wide:?}");
+    assert_eq!(
+        layout::problems(&mut page, &["h1", "h3"]).await,
+        ["`h3` is not visible", "h1. overlaps h2."]
+    );
 }
 
 /// Scenario: a user buys something in the shop, reads the trace in Cleave and switches to Apart. The trace of a second
 /// purchase then spans several processes.
 #[test]
+#[ignore = "needs browser"]
 fn a_purchase_is_followed_together_and_apart() {
     let home = Home::shop().start();
     let (shop, ui) = (format!("http://{}/", home.ingress.address()), home.url());
@@ -95,12 +103,13 @@ fn a_purchase_is_followed_together_and_apart() {
         tour.press_apart().await;
         tour.buy_apart().await;
         tour.look_at_lists().await;
-        screenshots::record(&mut tour.cleave, &ui, &tour.purchases[1], &tour.purchases[0]).await;
+        layout::record(&mut tour.cleave, &ui, &tour.purchases[1], &tour.purchases[0]).await;
     });
 }
 
 /// Scenario: a user reads a handler's contract, calls a function and uploads another handler.
 #[test]
+#[ignore = "needs browser"]
 fn calls_a_function_manually_and_uploads_a_handler() {
     let home = Home::with(&["currency"])
         .rules("[traces]\narguments = true\n")
@@ -123,6 +132,7 @@ fn calls_a_function_manually_and_uploads_a_handler() {
 
 /// Scenario: a user without handlers reads how to install one and runs the displayed command.
 #[test]
+#[ignore = "needs browser"]
 fn a_first_handler_is_installed_as_the_page_says() {
     let home = Home::with(&[]).start();
     run_scenario(async {
@@ -137,6 +147,7 @@ fn a_first_handler_is_installed_as_the_page_says() {
 /// Scenario: a platform engineer finds a slow and a failed request, searches by name, sends a failed e-mail to the right
 /// address and measures a split.
 #[test]
+#[ignore = "needs browser"]
 fn everyday_jobs_need_no_detour() {
     let home = Home::shop().start();
     home.visitor().buy_something();
@@ -166,6 +177,7 @@ fn everyday_jobs_need_no_detour() {
 
 /// Scenario: a user pauses a queue, sends a message that its handler rejects, reads the errors, and corrects the message.
 #[test]
+#[ignore = "needs browser"]
 fn a_rejected_message_is_corrected_and_retried() {
     let rules =
         "[traces]\nsampling = \"all\"\n[queue.orders]\nhandler = \"clerk\"\ntries = 2\nbackoff = \"20ms\"\n";
@@ -186,6 +198,7 @@ fn a_rejected_message_is_corrected_and_retried() {
 /// Scenario: a user compares two stored load tests and sends the address of the comparison to a colleague. Then the user
 /// opens the address of a deleted one.
 #[test]
+#[ignore = "needs browser"]
 fn compares_two_stored_load_tests() {
     let home = Home::with(&["currency"]).start();
     load_runs::store_two(&home);
@@ -204,6 +217,7 @@ fn compares_two_stored_load_tests() {
 /// Scenario: a user completes the whole tour by keyboard and undoes its changes. Then the user repeats a step and opens
 /// another page.
 #[test]
+#[ignore = "needs browser"]
 fn the_tour_is_walked_by_keyboard_alone() {
     let home = Home::shop().start();
     run_scenario(async {
@@ -226,6 +240,7 @@ fn the_tour_is_walked_by_keyboard_alone() {
 
 /// Scenario: a user completes the labs, whose participants are real handlers.
 #[test]
+#[ignore = "needs browser"]
 fn every_lab_is_completed() {
     let home = labs::start();
     run_scenario(async {
@@ -244,6 +259,7 @@ fn every_lab_is_completed() {
 /// hides a handler and reads the activity of an edge. Finally the user views the state of the last hour and the edge
 /// costs.
 #[test]
+#[ignore = "needs browser"]
 fn drags_a_handler_out_and_reads_edge_costs() {
     let home = Home::shop().start();
     let (shop, ui) = (format!("http://{}/", home.ingress.address()), home.url());
@@ -260,6 +276,7 @@ fn drags_a_handler_out_and_reads_edge_costs() {
 /// Scenario: a user searches traces by a query, on the heatmap, by facets and with a saved search. The user then
 /// compares the results and scrolls down while new traces arrive.
 #[test]
+#[ignore = "needs browser"]
 fn traces_are_searched_selected_saved_and_compared() {
     let home = Home::shop().start();
     let (shop, ui) = (format!("http://{}/", home.ingress.address()), home.url());
@@ -272,6 +289,7 @@ fn traces_are_searched_selected_saved_and_compared() {
 
 /// Scenario: a user opens a malformed trace of another program.
 #[test]
+#[ignore = "needs browser"]
 fn shows_a_malformed_trace() {
     let home = Home::with(&["currency"]).start();
     malformed_trace::import(&home);
@@ -286,6 +304,7 @@ fn shows_a_malformed_trace() {
 
 /// Scenario: `cargo xtask bench ui` measures the pages.
 #[test]
+#[ignore = "needs browser"]
 fn the_ui_benchmark_finds_what_it_measures() {
     let home = Home::with(&["currency"]).start();
     malformed_trace::import(&home);
@@ -295,20 +314,23 @@ fn the_ui_benchmark_finds_what_it_measures() {
 /// Scenario: the server is killed and restarted while a list and a trace are open. The last restart is without its
 /// traces.
 #[test]
+#[ignore = "needs browser"]
 fn pages_reconnect_after_a_server_restart() {
     let mut home = Home::with(&["currency"]).start();
     run_scenario(resilience::restart(&mut home));
 }
 
-/// Scenario: every page, with fixed data, matches the screenshot in the documentation.
+/// Scenario: a user opens every page in both themes, on a desktop and on a phone.
 #[test]
-fn pages_match_their_screenshots() {
+#[ignore = "needs browser"]
+fn every_page_has_a_sound_layout() {
     let home = Home::with(&["currency"]).start();
-    run_scenario(screenshots::compare(&home));
+    run_scenario(layout::check(&home));
 }
 
 /// Scenario: a user has two tabs with Cleave.
 #[test]
+#[ignore = "needs browser"]
 fn two_tabs_stay_live() {
     let home = Home::with(&["currency"]).start();
     run_scenario(resilience::two_tabs(&home));
@@ -316,6 +338,7 @@ fn two_tabs_stay_live() {
 
 /// Scenario: a trace finishes while a list of traces is fetched.
 #[test]
+#[ignore = "needs browser"]
 fn lists_keep_traces_that_finish_during_their_request() {
     let home = Home::with(&["currency"]).start();
     run_scenario(late_lists::keep_new_traces(&home));
@@ -323,6 +346,7 @@ fn lists_keep_traces_that_finish_during_their_request() {
 
 /// Scenario: a response arrives after newer events.
 #[test]
+#[ignore = "needs browser"]
 fn ignores_stale_responses() {
     let home = Home::with(&["currency"]).start();
     run_scenario(resilience::stale_response(&home));
@@ -330,6 +354,7 @@ fn ignores_stale_responses() {
 
 /// Scenario: a user opens Cleave over a slow mobile connection.
 #[test]
+#[ignore = "needs browser"]
 fn shows_loading_state_on_slow_connections() {
     let home = Home::with(&["currency"]).start();
     run_scenario(resilience::slow_network(&home));
@@ -337,6 +362,7 @@ fn shows_loading_state_on_slow_connections() {
 
 /// Scenario: the first download of the UI's module fails.
 #[test]
+#[ignore = "needs browser"]
 fn retries_a_failed_module_load() {
     let home = Home::with(&["currency"]).start();
     run_scenario(resilience::module_load_failure(&home));
@@ -344,6 +370,7 @@ fn retries_a_failed_module_load() {
 
 /// Scenario: another program sends spans with names that contain markup, control characters and right-to-left marks.
 #[test]
+#[ignore = "needs browser"]
 fn escapes_malicious_names() {
     let rules = "[traces]\nsampling = \"all\"\n[otlp]\nlisten = \"127.0.0.1:0\"\n";
     let home = Home::with(&["currency"]).rules(rules).start();
@@ -353,6 +380,10 @@ fn escapes_malicious_names() {
 /// Returns `target/screenshots`.
 fn screenshots_dir() -> PathBuf {
     Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("screenshots")
+}
+
+fn is_set(variable: &str) -> bool {
+    std::env::var_os(variable).is_some_and(|value| value == "1")
 }
 
 /// Runs a scenario. This thread drives the browser.

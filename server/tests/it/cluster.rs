@@ -1,6 +1,6 @@
 //! Clusters on three hosts with a network of their own: `a` has the home node, `b` and `c` join it.
 //!
-//! The hosts are network namespaces. Where these are not allowed, the tests are skipped; see `support/hosts.rs`.
+//! The hosts are network namespaces.
 
 mod access;
 mod failures;
@@ -42,8 +42,9 @@ fn used_machines(home: &Home) -> BTreeSet<String> {
 }
 
 #[test]
+#[ignore = "needs namespaces"]
 fn shop_runs_on_three_hosts_over_ipv6() {
-    let Some(hosts) = Hosts::create() else { return };
+    let hosts = Hosts::create();
     let (home, _joined) = start(&hosts, Home::shop().more_rules(PATIENT), Host::address_v6);
     assert_eq!(
         used_machines(&home),
@@ -71,8 +72,9 @@ fn shop_runs_on_three_hosts_over_ipv6() {
 }
 
 #[test]
+#[ignore = "needs namespaces"]
 fn doctor_names_the_port_that_is_blocked() {
-    let Some(hosts) = Hosts::create() else { return };
+    let hosts = Hosts::create();
     let (home, joined) = start(
         &hosts,
         Home::with(&["currency"]).more_rules(PATIENT),
@@ -98,8 +100,9 @@ fn doctor_names_the_port_that_is_blocked() {
 
 /// Home does not move handlers that others cannot reach, but replicas help.
 #[test]
+#[ignore = "needs namespaces"]
 fn callers_behind_a_cut_use_another_replica() {
-    let Some(hosts) = Hosts::create() else { return };
+    let hosts = Hosts::create();
     let rules = "[handler.recommendation]\nmachines = [\"b\"]\n\n\
                  [handler.catalog]\nmachines = [\"home\", \"c\"]\nreplicas = 2\n";
     let builder = Home::with(&["recommendation", "catalog"])
@@ -128,8 +131,9 @@ fn callers_behind_a_cut_use_another_replica() {
 }
 
 #[test]
+#[ignore = "needs namespaces"]
 fn machine_with_a_full_disk_runs_handlers() {
-    let Some(hosts) = Hosts::create() else { return };
+    let hosts = Hosts::create();
     let home = Home::with(&["catalog"])
         .more_rules(PATIENT)
         .more_rules("[handler.catalog]\nmachines = [\"b\"]\n")
@@ -154,11 +158,10 @@ fn machine_with_a_full_disk_runs_handlers() {
 }
 
 #[test]
+#[ignore = "needs namespaces, delay"]
 fn slow_network_with_losses_carries_a_cluster() {
-    let Some(mut hosts) = Hosts::create() else { return };
-    if !hosts.slow_down(Host::C) {
-        return;
-    }
+    let mut hosts = Hosts::create();
+    hosts.slow_down(Host::C);
     let (home, joined) = start(&hosts, Home::shop().more_rules(PATIENT), Host::address);
     home.place_apart();
     home.visitor().buy_something();
@@ -171,8 +174,9 @@ fn slow_network_with_losses_carries_a_cluster() {
 }
 
 #[test]
+#[ignore = "needs namespaces"]
 fn isolated_home_gets_its_machines_back() {
-    let Some(hosts) = Hosts::create() else { return };
+    let hosts = Hosts::create();
     let (home, joined) = start(
         &hosts,
         Home::with(&["currency", "catalog", "cart"]),

@@ -434,31 +434,21 @@ fn opens_a_browser_and_discards_its_output() {
     );
 }
 
-/// Starts the shop in a new file system with these options, mounted at `mount`. Returns `None` if mounting is not
-/// allowed.
-fn start_on_mount(workspace: &Workspace, mount: &str, options: &str, arguments: &[&str]) -> Option<Shop> {
-    let own_mounts = ["--user", "--map-root-user", "--mount"];
-    let allowed = Command::new("unshare")
-        .args(own_mounts)
-        .args(["mount", "-t", "tmpfs", "tmpfs"])
-        .arg(workspace.temporary())
-        .output();
-    if !allowed.is_ok_and(|output| output.status.success()) {
-        eprintln!("left out: this system lets nobody mount in a namespace of his own");
-        return None;
-    }
+/// Starts the shop in a new file system with these options, mounted at `mount`.
+fn start_on_mount(workspace: &Workspace, mount: &str, options: &str, arguments: &[&str]) -> Shop {
     let script =
         format!("mkdir -p {mount} && mount -t tmpfs -o {options} tmpfs {mount} && exec \"$0\" \"$@\"");
     let mut command = Command::new("unshare");
     command
-        .args(own_mounts)
+        .args(["--user", "--map-root-user", "--mount"])
         .args(["sh", "-c", &script, env!("CARGO_BIN_EXE_cleave")])
         .args(arguments);
     workspace.prepare(&mut command);
-    Some(Shop::open(command))
+    Shop::open(command)
 }
 
 #[test]
+#[ignore = "needs user-namespaces"]
 fn serves_without_an_executable_code_cache() {
     let workspace = Workspace::new();
     for (mount, options, word) in [
@@ -466,9 +456,7 @@ fn serves_without_an_executable_code_cache() {
         ("shop/code", "size=64k,mode=700", "cannot write compiled code"),
     ] {
         let arguments = ["demo", "--data", "shop", "--placement", "apart"];
-        let Some(shop) = start_on_mount(&workspace, mount, options, &arguments) else {
-            return;
-        };
+        let shop = start_on_mount(&workspace, mount, options, &arguments);
         shop.buy(NODES_APART);
         let handlers: Vec<Handler> = shop.cleave.list("/api/v1/handlers");
         assert!(

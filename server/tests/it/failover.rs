@@ -24,9 +24,9 @@ fn store(server: &Server) -> String {
     )
 }
 
-/// Lets home nodes fail one after the other while messages flow. Returns `None` if there is no Postgres.
-fn test_failovers(rounds: u32, report: &mut FailureReport) -> Option<()> {
-    let server = servers::postgres(&[])?;
+/// Lets home nodes fail one after the other while messages flow.
+fn test_failovers(rounds: u32, report: &mut FailureReport) {
+    let server = servers::postgres(&[]);
     let first = Home::with(&["guests/message-relay"])
         .rules(MessageHistory::RULES)
         .more_rules(&store(&server));
@@ -60,10 +60,10 @@ fn test_failovers(rounds: u32, report: &mut FailureReport) -> Option<()> {
         std::mem::swap(&mut home, &mut standby);
     }
     report.check_messages(&history.finish(&home));
-    Some(())
 }
 
 #[test]
+#[ignore = "needs postgres"]
 fn failing_home_nodes_lose_no_message() {
     let mut report = FailureReport::new("home nodes", "CLEAVE_FAILOVERS", FAILOVERS);
     report.run(test_failovers);
@@ -81,10 +81,9 @@ fn is_ready(home: &Home) -> bool {
 }
 
 #[test]
+#[ignore = "needs postgres"]
 fn next_home_node_continues_with_state_handlers_and_placement() {
-    let Some(mut server) = servers::postgres(&[]) else {
-        return;
-    };
+    let mut server = servers::postgres(&[]);
     let mut home = Home::with(&["cart", "catalog"])
         .more_rules(&store(&server))
         .start();
@@ -126,10 +125,9 @@ fn next_home_node_continues_with_state_handlers_and_placement() {
 }
 
 #[test]
+#[ignore = "needs postgres"]
 fn node_that_cannot_start_lets_another_one_take_over() {
-    let Some(server) = servers::postgres(&[]) else {
-        return;
-    };
+    let server = servers::postgres(&[]);
     let taken = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
     let address = taken.local_addr().expect("a bound socket has an address");
     let mut first = Home::with(&[])

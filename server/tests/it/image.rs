@@ -1,8 +1,7 @@
 //! Tests the container image of `cargo xtask image`: unpacks it and runs the demo shop with nothing but its files, as
 //! its user.
 //!
-//! `cargo xtask test` makes the image from the binary under test and sets its path in CLEAVE_IMAGE. Without the image,
-//! or without the right to change the root directory, the test prints the reason and passes.
+//! `cargo xtask test` makes the image from the binary under test and sets its path in CLEAVE_IMAGE.
 
 use std::fs;
 use std::path::Path;
@@ -16,20 +15,15 @@ use crate::support::{Slot, finish};
 /// Makes `/proc` and `/dev/null` available below the new root directory, as container engines do. They disappear with
 /// the process, because it has mounts of its own.
 const ENTER: &str = r#"
-mount --rbind /proc "$0/proc" && mount --bind /dev/null "$0/dev/null" || exit 125
+mount --rbind /proc "$0/proc" && mount --bind /dev/null "$0/dev/null" || exit
 user="$1"; shift
 exec chroot --userspec="$user" "$0" "$@"
 "#;
 
-/// Exit code if the mounts are not allowed.
-const NOT_ALLOWED: i32 = 125;
-
 #[test]
+#[ignore = "needs mounts, image"]
 fn image_has_everything_that_the_demo_needs() {
-    let Some(image) = std::env::var_os("CLEAVE_IMAGE") else {
-        eprintln!("skipped: CLEAVE_IMAGE is not set; `cargo xtask image` makes an image");
-        return;
-    };
+    let image = std::env::var_os("CLEAVE_IMAGE").expect("CLEAVE_IMAGE names the file of `cargo xtask image`");
     let _slot = Slot::take();
     let directory = tempfile::tempdir().unwrap();
     let (archive, root) = (directory.path().join("archive"), directory.path().join("root"));
@@ -67,10 +61,6 @@ fn image_has_everything_that_the_demo_needs() {
         command
     };
     let version = finish(&mut command(&["--version"]));
-    if version.code == Some(NOT_ALLOWED) || version.stderr.starts_with("unshare: ") {
-        eprintln!("skipped: {}", version.stderr);
-        return;
-    }
     assert!(version.ok().stdout.starts_with("cleave "));
     let shop = Shop::open(command(&["demo", "--no-open", "--data", "data/shop"]));
     shop.buy(1);

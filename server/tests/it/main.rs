@@ -2,7 +2,7 @@
 //! signals, files and the command line, and check responses, API and traces.
 //!
 //! Tests check order and results under a watchdog, but never absolute times. The components come from `cargo xtask
-//! build --guests`, or from the folder in CLEAVE_COMPONENTS.
+//! build --guests`, or from the folder in CLEAVE_COMPONENTS. A test that needs more says so in `#[ignore = "needs …"]`.
 
 #![expect(
     clippy::print_stderr,
@@ -39,6 +39,7 @@ mod machines;
 mod mcp;
 mod message_consumers;
 mod names;
+mod openapi;
 mod otlp;
 mod packages;
 mod permissions;

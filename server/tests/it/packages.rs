@@ -220,6 +220,7 @@ fn check_documents(share: &Path, zsh: &str, compressed: &str) {
 }
 
 #[test]
+#[ignore = "needs packages"]
 fn the_checksums_are_those_of_the_packages() {
     let sums = package("SHA256SUMS");
     let folder = sums.parent().expect("it is in a folder");
@@ -228,6 +229,7 @@ fn the_checksums_are_those_of_the_packages() {
 }
 
 #[test]
+#[ignore = "needs packages"]
 fn archive_runs_installs_and_uninstalls() {
     let root = Root::new();
     let archive = package("-linux.tar.gz").display().to_string();
@@ -275,23 +277,24 @@ fn archive_runs_installs_and_uninstalls() {
     assert_eq!(root.files(), ["etc/cleave/cleave.toml"]);
 }
 
-/// Returns a `dpkg` command for an empty root with this system's C library. `None` if it is missing or not allowed.
-fn dpkg(root: &Root) -> Option<impl Fn(&[&str]) -> CommandOutput + '_> {
-    let required = ["--status", "libc6", "libgcc-s1"];
-    let status = Command::new("dpkg-query").args(required).output().ok()?;
-    if !status.status.success() || !is_root() {
-        return None;
-    }
+/// Returns a `dpkg` command for an empty root with this system's C library.
+fn dpkg(root: &Root) -> impl Fn(&[&str]) -> CommandOutput + '_ {
+    let status = run(
+        "dpkg-query",
+        &root.path("home"),
+        &["--status", "libc6", "libgcc-s1"],
+    )
+    .ok();
     for folder in ["info", "updates", "triggers"] {
         fs::create_dir_all(root.system("var/lib/dpkg").join(folder)).expect("a directory");
     }
     fs::write(root.system("var/lib/dpkg/status"), status.stdout).expect("a file");
-    Some(|arguments: &[&str]| {
+    |arguments: &[&str]| {
         let root_argument = format!("--root={}", root.path("system").display());
         // The root has no shell. The scripts of the package stay within DPKG_ROOT.
         let fixed = [root_argument.as_str(), "--force-script-chrootless"];
         run("dpkg", &root.path("home"), &[&fixed, arguments].concat())
-    })
+    }
 }
 
 /// Returns the installed files without Debian's package database.
@@ -302,16 +305,12 @@ fn installed(root: &Root) -> Vec<String> {
 }
 
 #[test]
-fn the_debian_package_installs_runs_and_is_purged() {
+#[ignore = "needs packages"]
+fn the_debian_package_has_its_files_and_their_checksums() {
     let root = Root::new();
-    let package = package(".deb");
-    let members = unpack(&package, &root.path("members"));
+    let members = unpack(&package(".deb"), &root.path("members"));
     let system = root.path("system").display().to_string();
-    let dpkg = dpkg(&root);
-    match &dpkg {
-        Some(dpkg) => dpkg(&["--install", &package.display().to_string()]).ok(),
-        None => run("tar", &members, &["-xzf", "data.tar.gz", "-C", &system]).ok(),
-    };
+    run("tar", &members, &["-xzf", "data.tar.gz", "-C", &system]).ok();
     run("tar", &members, &["-xzf", "control.tar.gz"]).ok();
     let sums = members.join("md5sums").display().to_string();
     run(
@@ -321,27 +320,25 @@ fn the_debian_package_installs_runs_and_is_purged() {
     )
     .ok();
     check_documents(&root.system("usr/share"), "zsh/vendor-completions/_cleave", ".gz");
+    assert_eq!(text(&members.join("conffiles")), "/etc/cleave/cleave.toml\n");
+}
+
+#[test]
+#[ignore = "needs dpkg, packages"]
+fn the_debian_package_installs_runs_and_is_purged() {
+    let root = Root::new();
+    let dpkg = dpkg(&root);
+    dpkg(&["--install", &package(".deb").display().to_string()]).ok();
     root.try_demo("usr/bin/cleave");
     root.try_service("usr/lib/systemd/system/cleave.service");
     assert!(root.system("var/lib/cleave/queue.db").exists());
 
-    let configuration = "etc/cleave/cleave.toml";
-    assert_eq!(text(&members.join("conffiles")), format!("/{configuration}\n"));
-    if let Some(dpkg) = &dpkg {
-        dpkg(&["--remove", "cleave"]).ok();
-    } else {
-        let listed = text(Path::new(&sums));
-        for (_, file) in listed.lines().filter_map(|line| line.split_once("  ")) {
-            fs::remove_file(root.system(file)).unwrap();
-        }
-    }
+    dpkg(&["--remove", "cleave"]).ok();
     let mut left = installed(&root);
     left.retain(|file| !file.starts_with("var/lib/cleave/"));
-    assert_eq!(left, [configuration]);
-    if let Some(dpkg) = &dpkg {
-        dpkg(&["--purge", "cleave"]).ok();
-        assert_eq!(installed(&root), [] as [&str; 0]);
-    }
+    assert_eq!(left, ["etc/cleave/cleave.toml"]);
+    dpkg(&["--purge", "cleave"]).ok();
+    assert_eq!(installed(&root), [] as [&str; 0]);
 }
 
 /// Unpacks a `.deb` without Debian's tools: an `ar` archive of members with headers of 60 bytes.

@@ -79,24 +79,21 @@ fn check_move(server: &Server, engine: &str) {
 }
 
 #[test]
+#[ignore = "needs redis"]
 fn queue_moves_to_redis() {
-    if let Some(server) = servers::redis(&[]) {
-        check_move(&server, "Redis");
-    }
+    check_move(&servers::redis(&[]), "Redis");
 }
 
 #[test]
+#[ignore = "needs postgres"]
 fn queue_moves_to_postgres() {
-    if let Some(server) = servers::postgres(&[]) {
-        check_move(&server, "Postgres");
-    }
+    check_move(&servers::postgres(&[]), "Postgres");
 }
 
 #[test]
+#[ignore = "needs redis"]
 fn weak_engine_is_refused() {
-    let Some(server) = servers::redis(&[("appendfsync", "everysec")]) else {
-        return;
-    };
+    let server = servers::redis(&[("appendfsync", "everysec")]);
     let home = Home::with(&["currency"]).start();
     send(&home, &json!({"text": "stays"}));
     let refused = run(&home, &["queue", "move", "orders", "--to", &server.url()]).failed(1);

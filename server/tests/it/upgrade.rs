@@ -22,7 +22,9 @@ machines = [\"b\", \"c\"]
 #[ignore = "soak: needs a build of the previous release"]
 fn cluster_keeps_working_while_its_machines_are_upgraded() {
     let previous = std::env::var("CLEAVE_PREVIOUS_BINARY").expect("`cargo xtask soak upgrade` sets it");
-    for (order, port) in [(["home", "b", "c"], 8_543), (["b", "c", "home"], 8_643)] {
+    let rounds = std::env::var("CLEAVE_UPGRADES").map_or(2, |rounds| rounds.parse().expect("a number"));
+    let orders = [(["home", "b", "c"], 8_543), (["b", "c", "home"], 8_643)];
+    for (order, port) in orders.into_iter().cycle().take(rounds) {
         let mut home = Home::shop()
             .more_rules(RULES)
             .placement("apart")

@@ -2,7 +2,7 @@
 
 use async_nats::jetstream::{self, Context, stream};
 use bytes::Bytes;
-use messaging::conformance::servers::{self, Server};
+use messaging::conformance::servers::{self, Program, Server};
 
 use super::producer::{BODY, Producer};
 
@@ -18,7 +18,10 @@ pub struct NatsStream {
 impl NatsStream {
     /// Starts the server. The error is the reason why it cannot be compared.
     pub fn start(executor: &tokio::runtime::Runtime) -> Result<Self, &'static str> {
-        let server = servers::nats(&[]).ok_or("NATS is not installed")?;
+        if !Program::Nats.is_installed() {
+            return Err("NATS is not installed");
+        }
+        let server = servers::nats(&[]);
         if !server.is_durable() {
             return Err(
                 "this NATS does not write each message to the disk before it answers; install 2.10 or later",

@@ -6,7 +6,7 @@
 use std::time::Instant;
 
 use cleave_core::shutdown::Tasks;
-use messaging::conformance::servers::{self, Server};
+use messaging::conformance::servers::{self, Program, Server};
 use redis::aio::MultiplexedConnection;
 use redis::{AsyncConnectionConfig, Client, RedisResult, Value};
 use tempfile::TempDir;
@@ -40,7 +40,7 @@ impl RedisServer {
             // Otherwise it sometimes compacts its log during a measurement.
             ("auto-aof-rewrite-percentage", "0"),
         ];
-        let server = servers::redis(&settings)?;
+        let server = Program::Redis.is_installed().then(|| servers::redis(&settings))?;
         Some(Self {
             client: Client::open(format!("redis+unix://{socket}")).expect("a valid URL"),
             _server: server,

@@ -2,8 +2,7 @@
 //!
 //! - Each server has its data in a temporary directory and listens on a free port of 127.0.0.1. Dropping it ends its
 //!   process and deletes its data.
-//! - If a program is missing, a message on standard error says so, and the test skips itself. With
-//!   `CLEAVE_TEST_ENGINES=required`, the test fails instead.
+//! - A missing program is a panic. So tests declare it with `#[ignore = "needs redis"]`, `postgres` or `nats`.
 //! - The functions block the thread: starting Postgres takes one to two seconds, the others a few milliseconds.
 
 use std::fs::{self, File};
@@ -25,14 +24,20 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Number of ports that are tried, because another program can take a free port first.
 const PORTS_TRIED: usize = 5;
 
+/// The program of a server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Program {
+pub enum Program {
     Redis,
     Postgres,
     Nats,
 }
 
 impl Program {
+    /// Returns true if its server can be started. Benchmarks leave out the others.
+    pub fn is_installed(self) -> bool {
+        find(self).is_some()
+    }
+
     /// Returns the names of suitable executables, the preferred one first.
     fn names(self) -> &'static [&'static str] {
         match self {
@@ -59,14 +64,14 @@ pub struct Server {
 /// Starts Redis or Valkey, which writes every change to the disk before it answers.
 ///
 /// `settings` are names and values as in `redis.conf`. They replace those of the test.
-pub fn redis(settings: &[(&str, &str)]) -> Option<Server> {
+pub fn redis(settings: &[(&str, &str)]) -> Server {
     let durable = [("appendonly", "yes"), ("appendfsync", "always"), ("save", "")];
     Server::start(Program::Redis, &durable, settings)
 }
 
 /// Starts Postgres with an empty database and its default durability. `settings` are names and values as in
 /// `postgresql.conf`.
-pub fn postgres(settings: &[(&str, &str)]) -> Option<Server> {
+pub fn postgres(settings: &[(&str, &str)]) -> Server {
     Server::start(Program::Postgres, &[], settings)
 }
 
@@ -75,16 +80,16 @@ pub fn postgres(settings: &[(&str, &str)]) -> Option<Server> {
 ///
 /// `settings` are names and values as in `nats-server.conf`; those of JetStream begin with `jetstream.`. They replace
 /// those of the test.
-pub fn nats(settings: &[(&str, &str)]) -> Option<Server> {
+pub fn nats(settings: &[(&str, &str)]) -> Server {
     Server::start(Program::Nats, &[("jetstream.sync_interval", "always")], settings)
 }
 
 impl Server {
-    fn start(program: Program, defaults: &[(&str, &str)], settings: &[(&str, &str)]) -> Option<Self> {
-        let Some(executable) = find(program) else {
-            report_missing(program);
-            return None;
-        };
+    fn start(program: Program, defaults: &[(&str, &str)], settings: &[(&str, &str)]) -> Self {
+        let executable = find(program).unwrap_or_else(|| {
+            let names = program.names().join("` or `");
+            panic!("no `{names}` found; `cargo xtask test --install` installs it on Debian")
+        });
         let replaced = |name: &str| settings.iter().any(|(other, _)| *other == name);
         let mut server = Self {
             program,
@@ -106,7 +111,7 @@ impl Server {
         for _ in 0..PORTS_TRIED {
             server.port = free_port();
             match server.launch() {
-                Ok(()) => return Some(server),
+                Ok(()) => return server,
                 Err(end) => log = end,
             }
         }
@@ -359,15 +364,6 @@ fn newest_postgres() -> Option<PathBuf> {
     folders.max().map(|(_, folder)| folder)
 }
 
-fn report_missing(program: Program) {
-    let names = program.names().join("` or `");
-    let message = format!("no `{names}` found; `cargo xtask test` installs it on Debian");
-    let is_required = std::env::var_os("CLEAVE_TEST_ENGINES").is_some_and(|value| value == "required");
-    assert!(!is_required, "{message}");
-    // The output of `eprintln!` is hidden if the test passes.
-    let _ = writeln!(io::stderr(), "test skipped: {message}");
-}
-
 /// Returns user and group for Postgres if this process runs as root, which Postgres refuses.
 fn postgres_user() -> Option<(u32, u32)> {
     if !geteuid().is_root() {
@@ -405,10 +401,6 @@ fn free_port() -> u16 {
     listener.local_addr().expect("a listener has an address").port()
 }
 
-#[expect(
-    clippy::disallowed_methods,
-    reason = "polls a process, always with a deadline"
-)]
 fn pause() {
     std::thread::sleep(Duration::from_millis(5));
 }

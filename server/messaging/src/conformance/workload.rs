@@ -27,6 +27,8 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(120);
 const RUN_TIMEOUT: Duration = Duration::from_secs(300);
 /// Interval between two looks at a queue.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// Pause before each message that a producer sends only because faults go on.
+const FURTHER_MESSAGE_INTERVAL: Duration = Duration::from_millis(50);
 
 pub(super) fn cases() -> Vec<Case> {
     vec![case!(random_clients_see_no_broken_promise)]
@@ -97,8 +99,29 @@ impl Workload {
     /// must share one server. An error contains the seed, the broken promises and the events of the messages in the first
     /// one. If the run does not end in time, it contains the state of all engines and clients.
     pub async fn run(&self, engines: &[Arc<dyn Engine>]) -> Result<Report, String> {
+        self.run_during(engines, async {}).await.0
+    }
+
+    /// Like [`run`](Self::run), but the producers send further messages until `faults` has ended. So every fault meets
+    /// working clients, however fast the machine is.
+    pub async fn run_during<T>(
+        &self,
+        engines: &[Arc<dyn Engine>],
+        faults: impl Future<Output = T>,
+    ) -> (Result<Report, String>, T) {
+        let has_faults = AtomicBool::new(true);
+        let faults = faults.inspect(|_| has_faults.store(false, Ordering::Relaxed));
+        tokio::join!(self.run_clients(engines, &has_faults), faults)
+    }
+
+    async fn run_clients(
+        &self,
+        engines: &[Arc<dyn Engine>],
+        has_faults: &AtomicBool,
+    ) -> Result<Report, String> {
         let clients = Clients {
             workload: self,
+            has_faults,
             recorder: Recorder::default(),
             is_drained: AtomicBool::new(false),
         };
@@ -130,6 +153,8 @@ impl Workload {
 /// State that all clients of a run share.
 struct Clients<'a> {
     workload: &'a Workload,
+    /// True as long as producers must go on.
+    has_faults: &'a AtomicBool,
     recorder: Recorder,
     /// True if consumers can stop.
     is_drained: AtomicBool,
@@ -150,7 +175,13 @@ impl Clients<'_> {
 
     async fn produce(&self, client: u32, engine: &dyn Engine) {
         let mut random = self.random(client);
-        for number in 0..self.workload.messages {
+        for number in 0..u32::MAX {
+            if number >= self.workload.messages {
+                if !self.has_faults.load(Ordering::Relaxed) {
+                    break;
+                }
+                sleep(FURTHER_MESSAGE_INTERVAL).await;
+            }
             let label = (u64::from(client) << 32) | u64::from(number);
             let has_key = self.workload.keys > 0 && random.random_bool(0.5);
             let key = has_key.then(|| random.random_range(0..self.workload.keys));

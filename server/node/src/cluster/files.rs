@@ -280,10 +280,9 @@ mod tests {
     }
 
     #[tokio::test]
+    #[ignore = "needs postgres"]
     async fn next_home_node_has_exactly_the_files_of_the_last_one() {
-        let Some(server) = servers::postgres(&[]) else {
-            return;
-        };
+        let server = servers::postgres(&[]);
         let store = HomeStore::open(&server.url(), Durability::Disk, CHECK_INTERVAL)
             .await
             .unwrap();

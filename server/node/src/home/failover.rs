@@ -160,10 +160,9 @@ mod tests {
     const WATCHDOG: Duration = Duration::from_secs(60);
 
     #[tokio::test]
+    #[ignore = "needs postgres"]
     async fn interrupted_start_lets_another_node_take_over() {
-        let Some(server) = servers::postgres(&[]) else {
-            return;
-        };
+        let server = servers::postgres(&[]);
         let url = server.url();
         let open = || HomeStore::open(&url, Durability::Disk, TAKEOVER_AFTER);
         let folder = tempfile::tempdir().unwrap();

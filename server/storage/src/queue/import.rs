@@ -117,10 +117,9 @@ mod tests {
     }
 
     #[tokio::test]
+    #[ignore = "needs postgres"]
     async fn state_moves_to_the_cluster_unless_messages_wait() {
-        let Some(server) = servers::postgres(&[]) else {
-            return;
-        };
+        let server = servers::postgres(&[]);
         let harness = Harness::new().await;
         let state = harness.queues.state(Synchronous::Normal);
         for number in 0..PAGE_LENGTH + 3 {

@@ -1,17 +1,18 @@
 //! Accessibility check with axe-core: no page may have serious problems for users of screen readers or keyboards.
 //!
-//! `cargo xtask test` fetches this third-party script and sets its path in CLEAVE_AXE. Without it, nothing is checked,
-//! and the log says so.
+//! `cargo xtask test` fetches this third-party script and sets its path in CLEAVE_AXE. If it cannot, it sets an
+//! empty path and reports the check as skipped.
 
 use chromium::Page;
 
 /// Adds serious and critical findings to the problems of the page, so that one test run reports all of them.
 pub(super) async fn check(page: &mut Page, what: &str) {
-    let Some(file) = std::env::var_os("CLEAVE_AXE") else {
-        eprintln!("{what}: accessibility is not checked, CLEAVE_AXE names no script");
+    let default = concat!(env!("CARGO_MANIFEST_DIR"), "/../target/axe/package/axe.min.js");
+    let file = std::env::var_os("CLEAVE_AXE").unwrap_or_else(|| default.into());
+    if file.is_empty() {
         return;
-    };
-    let script = std::fs::read_to_string(&file).expect("CLEAVE_AXE names a script that can be read");
+    }
+    let script = std::fs::read_to_string(&file).expect("`cargo xtask test` has fetched axe-core");
     page.evaluate(&format!("window.axe ? 0 : (() => {{ {script}\n; return 0 }})()"))
         .await;
     let found = page

@@ -1,40 +1,44 @@
-//! Screenshots of the pages in both themes, in desktop and phone size.
+//! Checks the current state of a page in both themes, in desktop and phone size.
 //!
-//! Each screenshot shows the whole page without running animations. A page fails if it scrolls horizontally or is not
-//! accessible (`axe.rs`). The screenshots are in `target/screenshots`. Those of the documentation are written only if
-//! CLEAVE_UPDATE_DOCS is `1`.
+//! A page fails if it scrolls horizontally or is not accessible (`axe.rs`). If CLEAVE_SCREENSHOTS is `1`, pictures of it
+//! are written to `target/screenshots`. Those of the documentation are written if CLEAVE_UPDATE_DOCS is `1`.
 
 use std::path::Path;
 
 use chromium::{Page, Theme};
 
-use super::axe;
-use super::screenshots_dir;
+use super::{axe, is_set, screenshots_dir};
 
-const WIDTHS: [(u32, u32); 2] = [(1280, 800), (390, 844)];
+pub(super) const WIDTHS: [(u32, u32); 2] = [(1280, 800), (390, 844)];
 
 /// Device pixels per CSS pixel: sharp on dense screens, but still small files.
 const SCALE_DOCS: f64 = 1.5;
 
 pub(super) struct Gallery {
+    takes_screenshots: bool,
     update_docs: bool,
 }
 
 impl Gallery {
     pub(super) fn new() -> Self {
         Self {
-            update_docs: std::env::var_os("CLEAVE_UPDATE_DOCS").is_some_and(|update| update == "1"),
+            takes_screenshots: is_set("CLEAVE_SCREENSHOTS"),
+            update_docs: is_set("CLEAVE_UPDATE_DOCS"),
         }
     }
 
-    /// Takes four screenshots of a page: `NAME-THEME-WIDTH.png`. Restores the page's theme and size.
+    /// Checks a page four times; its pictures are `NAME-THEME-WIDTH.png`. Restores the page's theme and size.
     pub(super) async fn take(&self, page: &mut Page, name: &str) {
         for (width, height) in WIDTHS {
             page.set_viewport(width, height, 1.0).await;
             for theme in [Theme::Light, Theme::Dark] {
                 page.set_theme(theme).await;
                 let file = format!("{name}-{}-{width}.png", theme.name());
-                page.screenshot(&screenshots_dir().join(&file)).await;
+                page.evaluate("scrollTo(0, 0)").await;
+                page.wait_until_idle().await;
+                if self.takes_screenshots {
+                    page.screenshot(&screenshots_dir().join(&file)).await;
+                }
                 axe::check(page, &file).await;
             }
             let wide = page.horizontal_overflow().await;

@@ -29,6 +29,7 @@ const SHORTEN_LOAD_TEST: &str = "(real => { window.fetch = (url, init) => {
 
 /// Scenario: a user tries Apart and Together, then splits one handler off and measures that.
 #[test]
+#[ignore = "needs browser"]
 fn figures_are_measurements_of_the_current_placement_or_unknown() {
     let home = Home::with(&[])
         .copies("guests/call-graph", &["api", "notes", "users"])

@@ -6,8 +6,9 @@ use super::PORT;
 use crate::support::{Home, Host, Hosts, cleave, wait_for};
 
 #[test]
+#[ignore = "needs namespaces"]
 fn user_on_another_host_needs_a_token_with_the_right_role() {
-    let Some(hosts) = Hosts::create() else { return };
+    let hosts = Hosts::create();
     let home = Home::with(&["currency"])
         .on_host(&hosts, Host::A, Host::A.address(PORT))
         .with_public_ui()

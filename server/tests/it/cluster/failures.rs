@@ -112,8 +112,7 @@ impl CartClient<'_> {
     fn run(&mut self, is_over: &AtomicBool) {
         while !is_over.load(Ordering::Relaxed) {
             self.add_item();
-            // Nothing unparks this thread, so this is a plain pause.
-            std::thread::park_timeout(PAUSE);
+            std::thread::sleep(PAUSE);
         }
     }
 
@@ -196,9 +195,9 @@ fn fail(
     (detected, recovered)
 }
 
-/// Starts a cluster, and lets one machine after the other fail. Returns `None` if its hosts cannot be created.
-fn test_failures(rounds: u32, tally: &Tally, report: &mut FailureReport) -> Option<()> {
-    let hosts = Hosts::create()?;
+/// Starts a cluster, and lets one machine after the other fail.
+fn test_failures(rounds: u32, tally: &Tally, report: &mut FailureReport) {
+    let hosts = Hosts::create();
     let components = ["cart", "catalog", "guests/message-relay"];
     let builder = Home::with(&components)
         .rules(MessageHistory::RULES)
@@ -232,10 +231,10 @@ fn test_failures(rounds: u32, tally: &Tally, report: &mut FailureReport) -> Opti
         }
     });
     report.check_messages(&history.finish(&home));
-    Some(())
 }
 
 #[test]
+#[ignore = "needs namespaces"]
 fn failing_machines_lose_nothing() {
     let tally = Tally::default();
     let mut report = FailureReport::new("machines", "CLEAVE_MACHINE_FAILURES", FAILURES);

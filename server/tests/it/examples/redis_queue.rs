@@ -1,4 +1,4 @@
-//! `examples/redis-queue`: two home nodes that work on the same queue. Skipped if Redis is not installed.
+//! `examples/redis-queue`: two home nodes that work on the same queue.
 
 use messaging::conformance::servers::{Server, redis};
 use protocol::api::queues::Queue;
@@ -25,8 +25,9 @@ fn packed(home: &Home) -> u64 {
 }
 
 #[test]
+#[ignore = "needs redis"]
 fn two_nodes_share_the_messages_of_a_queue() {
-    let Some(server) = redis(&[]) else { return };
+    let server = redis(&[]);
     let rules = rules(&server);
     let mut one = Home::with(&[]).rules(&rules).start();
     let two = Home::with(&[]).rules(&rules).beside(&one).start();
@@ -74,10 +75,9 @@ fn two_nodes_share_the_messages_of_a_queue() {
 }
 
 #[test]
+#[ignore = "needs redis"]
 fn node_refuses_a_server_that_can_lose_messages() {
-    let Some(server) = redis(&[("appendonly", "no")]) else {
-        return;
-    };
+    let server = redis(&[("appendonly", "no")]);
     let directory = tempfile::tempdir().expect("a directory for the node");
     std::fs::write(directory.path().join("cleave.toml"), rules(&server)).expect("the directory is writable");
     let arguments = [

@@ -53,17 +53,15 @@ impl FailureReport {
         }
     }
 
-    /// Runs clusters until all rounds have begun. `test_cluster` gets the number of its rounds, and returns `None` if
-    /// the test is skipped.
-    pub(crate) fn run(&mut self, mut test_cluster: impl FnMut(u32, &mut Self) -> Option<()>) {
+    /// Runs clusters until all rounds have begun. `test_cluster` gets the number of its rounds.
+    pub(crate) fn run(&mut self, mut test_cluster: impl FnMut(u32, &mut Self)) {
         let mut failed_starts = 0;
         while self.begun < self.rounds && failed_starts < FAILED_STARTS_MAX {
             let begun = self.begun;
             let rounds = CLUSTER_ROUNDS.min(self.rounds - begun);
             let outcome = catch_unwind(AssertUnwindSafe(|| test_cluster(rounds, self)));
             match outcome {
-                Ok(Some(())) => failed_starts = 0,
-                Ok(None) => return,
+                Ok(()) => failed_starts = 0,
                 Err(panic) => {
                     let has_started = self.begun > begun;
                     failed_starts = if has_started { 0 } else { failed_starts + 1 };
@@ -124,10 +122,7 @@ impl FailureReport {
 
     /// Prints the results as a table. Panics if a round has failed.
     pub(crate) fn finish(self) {
-        if self.begun == 0 {
-            // The reason was printed.
-            return;
-        }
+        assert!(self.begun > 0, "no round has begun");
         eprintln!(
             "\n| failures | detection: p50, max | recovery: p50, max | failed calls | lost messages |\n\
              |---|---|---|---|---|\n\
@@ -191,7 +186,6 @@ fn rounds_continue_after_a_failed_one() {
             );
             report.end_round("a test", Duration::from_secs(1), Duration::from_secs(2));
         }
-        Some(())
     });
     assert_eq!((report.begun, report.recovered.len()), (25, 24));
     assert_eq!(

@@ -3,7 +3,7 @@
 //! A bridge in a fourth namespace connects them, so the network of the machine itself stays as it is. Packets get lost as
 //! in a real network: silently, in one direction or in both. Dropping the hosts removes everything.
 //!
-//! Without root or `ip`, tests are skipped with a message. `CLEAVE_TEST_NAMESPACES=required` makes that a failure.
+//! This needs root and `ip`, which tests declare with `#[ignore = "needs namespaces"]`.
 
 use std::fs::File;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -17,7 +17,7 @@ use tempfile::TempDir;
 use super::command::{CommandOutput, finish};
 use super::logged_process::cleave_command;
 use super::port_forwarder::PortForwarder;
-use super::wait::wait_for;
+use super::wait_for;
 
 /// Folder in which `ip` names namespaces.
 const NAMESPACES: &str = "/run/netns";
@@ -73,8 +73,8 @@ pub(crate) struct Hosts {
 }
 
 impl Hosts {
-    /// Creates the hosts. Returns `None` if that is not possible here.
-    pub(crate) fn create() -> Option<Self> {
+    /// Creates the hosts. Panics if that is not possible here.
+    pub(crate) fn create() -> Self {
         remove_leftovers();
         let number = CREATED.fetch_add(1, Ordering::Relaxed);
         let hosts = Self {
@@ -82,10 +82,8 @@ impl Hosts {
             directory: tempfile::tempdir().expect("a directory for the wires"),
             wires: Vec::new(),
         };
-        match hosts.connect_all() {
-            Ok(()) => Some(hosts),
-            Err(reason) => skip(&reason),
-        }
+        hosts.connect_all().expect("the hosts can be created");
+        hosts
     }
 
     fn connect_all(&self) -> Result<(), String> {
@@ -161,33 +159,21 @@ impl Hosts {
         }
     }
 
-    /// Delays all packets of a host by 15 to 25 ms in each direction, and loses 1 % of them. Returns false if neither the
+    /// Delays all packets of a host by 15 to 25 ms in each direction, and loses 1 % of them. Panics if neither the
     /// kernel nor vde can do that. Connections of the host break.
-    pub(crate) fn slow_down(&mut self, host: Host) -> bool {
+    pub(crate) fn slow_down(&mut self, host: Host) {
         let delay = |interface: &str| format!("qdisc add dev {interface} root netem delay 20ms 5ms loss 1%");
         let (name, port) = (host.name(), format!("port-{}", host.name()));
         if self.tc(SWITCH, &delay(&port)).is_ok() {
             self.tc(name, &delay("eth0"))
                 .expect("both directions can be delayed");
-            return true;
-        }
-        match self.replace_wire(host) {
-            Ok(()) => true,
-            Err(reason) => {
-                eprintln!("skipped delay and loss: {reason}");
-                false
-            }
+        } else {
+            self.replace_wire(host).expect("vde can delay packets");
         }
     }
 
     /// Replaces the wire of a host by two virtual switches with a filter between them.
     fn replace_wire(&mut self, host: Host) -> Result<(), String> {
-        for program in ["vde_switch", "wirefilter"] {
-            Command::new(program)
-                .arg("--help")
-                .output()
-                .map_err(|error| format!("`{program}`: {error}"))?;
-        }
         let name = host.name();
         self.ip(SWITCH, &format!("link del port-{name}"))?;
         let ends = [(SWITCH, format!("port-{name}")), (name, "eth0".to_owned())];
@@ -304,12 +290,4 @@ fn remove_leftovers() {
             let _ = ip(&["netns", "del", &name]);
         }
     }
-}
-
-/// Reports why a test is skipped. Panics if the tests are required.
-fn skip<T>(reason: &str) -> Option<T> {
-    let is_required = std::env::var_os("CLEAVE_TEST_NAMESPACES").is_some_and(|value| value == "required");
-    assert!(!is_required, "the hosts of the test cannot be created: {reason}");
-    eprintln!("skipped, because its hosts cannot be created: {reason}");
-    None
 }

@@ -1,7 +1,6 @@
 //! Tests of `Engines`, mostly without servers.
 
-use std::time::Instant;
-
+use common::polling::eventually;
 use messaging::conformance::servers;
 use messaging::{ReplayFrom, Subscription, TopicOptions};
 
@@ -88,10 +87,9 @@ async fn missing_variable_names_the_key() {
 }
 
 #[tokio::test]
+#[ignore = "needs redis"]
 async fn server_of_a_single_queue_can_come_later() {
-    let Some(mut server) = servers::redis(&[]) else {
-        return;
-    };
+    let mut server = servers::redis(&[]);
     server.kill();
     let url = server.url();
     let mut settings = with_engines(&[("a", url.as_str())]);
@@ -112,11 +110,7 @@ async fn server_of_a_single_queue_can_come_later() {
     );
 
     server.restart();
-    let deadline = Instant::now() + WATCHDOG;
-    while let Err(error) = queues.enqueue(plain_message("a")).await {
-        assert!(Instant::now() < deadline, "{error}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    eventually(async || queues.enqueue(plain_message("a")).await.is_ok()).await;
     let listed = queues.list().await.unwrap();
     assert_eq!(
         (

@@ -1,9 +1,9 @@
-//! Compares the pages with the screenshots of the documentation, with fixed data and a fixed clock.
+//! Asserts the layout of every page in the DOM, with fixed data and a fixed clock, and makes the documentation's
+//! pictures.
 //!
 //! The data are recorded responses of a home node (`frozen.json`, written by the tour if CLEAVE_UPDATE_FROZEN is `1`).
-//! A screenshot fails if more than [`DIFFERENCE_MAX`] of its pixels differ. The new one is then in
-//! `target/screenshots`; CLEAVE_UPDATE_DOCS=1 accepts it. Other browser versions render text differently, so
-//! screenshots are compared only with the version that made them.
+//! Pixels are not compared, because each browser version renders text differently. CLEAVE_UPDATE_DOCS=1 writes the
+//! pictures to `docs/pages`.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -14,16 +14,15 @@ use chromium::{Chromium, Page, Theme};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::screenshots_dir;
+use super::gallery::WIDTHS;
+use super::{is_set, screenshots_dir};
 use crate::support::Home;
 
-/// Allowed share of different pixels, for a cursor or a rounding difference.
-const DIFFERENCE_MAX: f64 = 0.002;
 /// Window size of the documentation's screenshots.
 const SIZE: (u32, u32) = (1280, 860);
 const QUALITY: u32 = 62;
 
-/// Name of the screenshot, path, and selector that shows that the page is ready. `A` and `B` are the two purchases.
+/// Name of the picture, path, and selector of the main content. `A` and `B` are the two purchases.
 const PAGES: [(&str, &str, &str); 15] = [
     ("map", "/", ".map-line.crossing"),
     ("traces", "/traces", "tr[data-trace]"),
@@ -83,23 +82,46 @@ const REPLAY: &str = "(() => {
     };
 })()";
 
-/// Returns the share of pixels that differ between two images.
-const DIFFERENCE: &str = "(async ([a, b]) => {
-    const read = async text => {
-        const bytes = Uint8Array.from(atob(text), letter => letter.charCodeAt(0));
-        const picture = await createImageBitmap(new Blob([bytes], { type: 'image/webp' }));
-        const canvas = new OffscreenCanvas(picture.width, picture.height);
-        const context = canvas.getContext('2d');
-        context.drawImage(picture, 0, 0);
-        return context.getImageData(0, 0, picture.width, picture.height);
+/// Lists the parts that are not visible, and neighbours that overlap although the normal flow places them.
+const PROBLEMS: &str = "(parts => {
+    const isVisible = element => {
+        const box = element.getBoundingClientRect();
+        return element.checkVisibility({ opacityProperty: true, visibilityProperty: true }) && box.width + box.height > 0;
     };
-    const [one, two] = [await read(a), await read(b)];
-    if (one.width !== two.width || one.height !== two.height) return 1;
-    let different = 0;
-    for (let at = 0; at < one.data.length; at += 4)
-        if ([0, 1, 2].some(channel => Math.abs(one.data[at + channel] - two.data[at + channel]) > 40)) different++;
-    return different / (one.width * one.height);
+    const problems = parts.filter(part => !Array.from(document.querySelectorAll(part)).some(isVisible))
+        .map(part => '`' + part + '` is not visible');
+    const isInFlow = element => {
+        const style = getComputedStyle(element);
+        return element instanceof HTMLElement && isVisible(element) && style.display !== 'inline'
+            && style.float === 'none' && !['absolute', 'fixed'].includes(style.position);
+    };
+    const name = element => `${element.localName}.${element.className}`;
+    for (const parent of document.querySelectorAll('body, body *')) {
+        const boxes = Array.from(parent.children).filter(isInFlow).map(child => [child, child.getBoundingClientRect()]);
+        boxes.forEach(([one, a], index) => boxes.slice(index + 1).forEach(([other, b]) => {
+            const width = Math.min(a.right, b.right) - Math.max(a.left, b.left);
+            const height = Math.min(a.bottom, b.bottom) - Math.max(a.top, b.top);
+            // Borders may be shared, and positions are rounded.
+            if (width > 2 && height > 2) problems.push(`${name(one)} overlaps ${name(other)}`);
+        }));
+    }
+    return Array.from(new Set(problems));
 })";
+
+/// The padding of the map's search bar reaches into the margin above it. On a phone, the details of a span stay at the
+/// bottom of the window.
+const INTENDED_OVERLAPS: [&str; 2] = [
+    "div.map-controls overlaps div.map-area",
+    "div.stack overlaps aside.trace-details",
+];
+
+/// Returns the theme that the colour of the page's background belongs to.
+const SHOWN_THEME: &str = "(() => {
+    const context = new OffscreenCanvas(1, 1).getContext('2d');
+    context.fillStyle = getComputedStyle(document.documentElement).backgroundColor;
+    context.fillRect(0, 0, 1, 1);
+    return context.getImageData(0, 0, 1, 1).data[1] < 128 ? 'dark' : 'light';
+})()";
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct RecordedResponses {
@@ -140,76 +162,58 @@ pub(super) async fn record(page: &mut Page, url: &str, a: &str, b: &str) {
     std::fs::write(file(), text + "\n").expect("the source can be written");
 }
 
-/// Compares every page in both themes with its screenshot.
-pub(super) async fn compare(home: &Home) {
+/// Checks every page in both themes, in desktop and phone size.
+pub(super) async fn check(home: &Home) {
     let text = std::fs::read_to_string(file()).expect("what was recorded");
     let frozen: RecordedResponses = serde_json::from_str(&text).expect("what was recorded");
     let mut chromium = Chromium::start(screenshots_dir()).await;
     let mut page = chromium.open().await;
-    let mut judge = chromium.open().await;
-    let browser = page.command("Browser.getVersion", json!({})).await["product"].clone();
-    let browser = browser.as_str().expect("a name").to_owned();
-    let update = is_set("CLEAVE_UPDATE_DOCS");
-    let made_by = std::fs::read_to_string(folder().join("browser.txt")).unwrap_or_default();
-    if !update && made_by.trim() != browser {
-        eprintln!(
-            "the pictures were made by `{}`, this is `{browser}`: nothing is compared",
-            made_by.trim()
-        );
-        return;
-    }
-    let script = REPLAY.replace("const FROZEN = {}", &format!("const FROZEN = {text}"));
-    page.command(
-        "Page.addScriptToEvaluateOnNewDocument",
-        json!({ "source": script }),
-    )
-    .await;
+    page.add_init_script(&REPLAY.replace("const FROZEN = {}", &format!("const FROZEN = {text}")))
+        .await;
     page.command("Emulation.setTimezoneOverride", json!({ "timezoneId": "UTC" }))
         .await;
-    page.set_viewport(SIZE.0, SIZE.1, 1.0).await;
-    let mut different = Vec::new();
+    let mut found = Vec::new();
     for theme in [Theme::Light, Theme::Dark] {
         page.set_theme(theme).await;
-        for (name, address, ready) in PAGES {
-            open(&mut page, &home.url(), &frozen, address, ready).await;
-            let missing = page.evaluate("window.missing").await;
+        for (name, address, content) in PAGES {
+            page.set_viewport(SIZE.0, SIZE.1, 1.0).await;
+            open(&mut page, &home.url(), &frozen, address, content).await;
             assert_eq!(
-                missing,
+                page.evaluate("window.missing").await,
                 json!([]),
                 "{name} asks for what was not recorded: CLEAVE_UPDATE_FROZEN=1"
             );
-            page.wait_until_idle().await;
-            let picture = page
-                .command(
-                    "Page.captureScreenshot",
-                    json!({ "format": "webp", "quality": QUALITY }),
-                )
-                .await;
-            let picture = picture["data"].as_str().expect("a picture").to_owned();
-            let file = format!("{name}-{}.webp", theme.name());
-            let expected = folder().join(&file);
-            let to = if update {
-                expected.clone()
-            } else {
-                screenshots_dir().join(&file)
-            };
-            write(&to, &BASE64_STANDARD.decode(&picture).expect("base64"));
-            let before = BASE64_STANDARD.encode(std::fs::read(&expected).unwrap_or_default());
-            let script = format!("{DIFFERENCE}({})", json!([before, picture]));
-            let share = judge.evaluate(&script).await;
-            if share.as_f64().is_none_or(|share| share > DIFFERENCE_MAX) {
-                different.push(format!("{file} ({share})"));
+            assert_eq!(page.evaluate(SHOWN_THEME).await, theme.name(), "{name}");
+            let name = format!("{name}-{}", theme.name());
+            if is_set("CLEAVE_UPDATE_DOCS") {
+                save_picture(&mut page, &name).await;
+            }
+            for (width, height) in WIDTHS {
+                page.set_viewport(width, height, 1.0).await;
+                page.wait_until_idle().await;
+                page.wait_for(content).await;
+                let mut all = problems(&mut page, &["[data-nav]", "main h1", content]).await;
+                all.retain(|problem| !INTENDED_OVERLAPS.contains(&problem.as_str()));
+                all.extend(page.horizontal_overflow().await);
+                found.extend(all.iter().map(|problem| format!("{name} at {width}: {problem}")));
             }
         }
     }
-    if update {
-        write(&folder().join("browser.txt"), format!("{browser}\n").as_bytes());
-    }
-    assert!(
-        different.is_empty(),
-        "these look different: {different:?}; see {}, and keep them with CLEAVE_UPDATE_DOCS=1",
-        screenshots_dir().display()
-    );
+    assert!(found.is_empty(), "{}", found.join("\n"));
+}
+
+/// Returns the problems of the current layout. Each of the selectors in `parts` must match a visible element.
+pub(super) async fn problems(page: &mut Page, parts: &[&str]) -> Vec<String> {
+    let found = page.evaluate(&format!("{PROBLEMS}({})", json!(parts))).await;
+    serde_json::from_value(found).expect("a list of texts")
+}
+
+async fn save_picture(page: &mut Page, name: &str) {
+    let format = json!({ "format": "webp", "quality": QUALITY });
+    let picture = page.command("Page.captureScreenshot", format).await;
+    let picture = BASE64_STANDARD.decode(picture["data"].as_str().expect("a picture"));
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../docs/pages/{name}.webp"));
+    std::fs::write(file, picture.expect("base64")).expect("a picture can be written");
 }
 
 async fn open(page: &mut Page, url: &str, frozen: &RecordedResponses, address: &str, ready: &str) {
@@ -224,19 +228,6 @@ async fn open(page: &mut Page, url: &str, frozen: &RecordedResponses, address: &
     page.wait_until_idle().await;
 }
 
-fn write(file: &Path, bytes: &[u8]) {
-    std::fs::create_dir_all(file.parent().expect("a folder")).expect("a folder for pictures");
-    std::fs::write(file, bytes).expect("a picture can be written");
-}
-
-fn is_set(name: &str) -> bool {
-    std::env::var_os(name).is_some_and(|value| value == "1")
-}
-
 fn file() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/browser/frozen.json")
-}
-
-fn folder() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/pages")
 }
