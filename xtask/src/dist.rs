@@ -21,6 +21,7 @@ use anyhow::{Context, Result, ensure};
 
 use self::binary::{Binary, Requirements};
 use self::licenses::{Licenses, StandardTexts};
+pub use self::tree::GZIP_LEVEL;
 use self::tree::{Tree, gz};
 use crate::command;
 use crate::embedded::{self, Part};

@@ -53,13 +53,14 @@ const NOT_CHECKED: &str = "not checked: ";
 pub fn run(project: &Project) -> Result<()> {
     let mut steps = Progress::new(7);
     format(project, &mut steps)?;
-    steps.run("Check dependencies", || deny(project))?;
     steps.run("Check the Kubernetes manifests", || manifests(project))?;
     steps.run("Run ruff and mypy", || scripts::python(project))?;
     steps.run("Run ESLint", || scripts::javascript(project))?;
     steps.run("Run clippy on the pages of the web UI", || clippy_web_ui(project))?;
-    // Last, because it has to wait while tests are compiled in the same directory.
-    steps.run("Run clippy", || clippy(project))
+    // Late, because it has to wait while tests are compiled in the same directory.
+    steps.run("Run clippy", || clippy(project))?;
+    // Beside the compiler, it would get too little CPU time for its timeout.
+    steps.run("Check dependencies", || deny(project))
 }
 
 pub fn format(project: &Project, steps: &mut Progress) -> Result<()> {

@@ -9,6 +9,7 @@ pub mod summary;
 
 use std::path::Path;
 use std::process::Command;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use anyhow::{Result, anyhow, ensure};
@@ -20,7 +21,7 @@ use crate::lint::{self, BackgroundLints};
 use crate::needs::{BROWSER, EARLY, Needs};
 use crate::progress::{Progress, format_duration};
 use crate::project::{Package, Project};
-use crate::{command, embedded, server};
+use crate::{command, dist, embedded, server};
 
 /// Options of `cargo xtask test`.
 #[derive(Debug, Args)]
@@ -75,6 +76,7 @@ const TUTORIAL: &str = "tutorial";
 
 pub fn run(project: &Project, options: &Options) -> Result<()> {
     server::check_c_compiler()?;
+    dist::GZIP_LEVEL.store(1, Ordering::Relaxed);
     let is_filter = |word: &String| !word.starts_with('-') || word == "--list";
     let is_full =
         !options.fast && options.packages.is_empty() && !options.passed_on.first().is_some_and(is_filter);

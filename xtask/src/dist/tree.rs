@@ -7,6 +7,7 @@ use std::fs;
 use std::io::Write;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU32, Ordering};
 
 use anyhow::{Context, Result, ensure};
 use flate2::{Compression, GzBuilder};
@@ -112,9 +113,13 @@ impl Tree {
     }
 }
 
-/// Compresses like `gzip -9n`: without name and time.
+/// Level of compression. Tests lower it, because the highest one takes a minute for their large binary.
+pub static GZIP_LEVEL: AtomicU32 = AtomicU32::new(9);
+
+/// Compresses like `gzip -n`: without name and time.
 pub fn gz(content: &[u8]) -> Result<Vec<u8>> {
-    let mut gzip = GzBuilder::new().write(Vec::new(), Compression::best());
+    let level = Compression::new(GZIP_LEVEL.load(Ordering::Relaxed));
+    let mut gzip = GzBuilder::new().write(Vec::new(), level);
     gzip.write_all(content)?;
     Ok(gzip.finish()?)
 }
