@@ -54,7 +54,7 @@ impl VariableValues {
     }
 
     /// Gives a variable a new value. `index` is its index, and `user` the number of the user.
-    pub fn draw(&self, (index, variable): (usize, &Variable), user: u64, draw: Draw, value: &mut Value) {
+    pub fn draw(&self, index: usize, variable: &Variable, user: u64, draw: Draw, value: &mut Value) {
         let (random, position) = match draw {
             Draw::Arrival(draw) => (splitmix64(draw, variable.definition as u64), None),
             Draw::Setup => (splitmix64(user, variable.definition as u64), Some(user)),

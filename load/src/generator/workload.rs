@@ -93,7 +93,7 @@ impl Workload {
         for &index in &step.draws {
             let value = &mut session.state.values[index];
             self.values
-                .draw((index, &variables[index]), session.id, draw, value);
+                .draw(index, &variables[index], session.id, draw, value);
         }
         let mut request = self.build(step, &session.state.values)?;
         session.state.add_cookies(request.headers_mut());

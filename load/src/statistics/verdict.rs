@@ -62,7 +62,7 @@ impl Difference {
             other - base
         });
         let uncertainty = estimate.map(|estimate| Uncertainty::StandardError(estimate.standard_error));
-        Self::new(values(None), (rounds, questions), uncertainty)
+        Self::new(values(None), rounds, questions, uncertainty)
     }
 
     /// Compares a quantile over all requests of several rounds. `rounds` has the response times of (base, other).
@@ -72,7 +72,7 @@ impl Difference {
             let (base, other) = (Tail::new(&base, quantile), Tail::new(&other, quantile));
             let values = (base.value, other.value);
             let uncertainty = (rounds.len() >= ROUNDS_MIN).then_some(Uncertainty::Tails(base, other));
-            return Self::new(values, (rounds.len(), questions), uncertainty);
+            return Self::new(values, rounds.len(), questions, uncertainty);
         }
         Self::judge(rounds.len(), questions, |omitted| {
             let kept = jackknife::without(rounds, omitted);
@@ -86,7 +86,8 @@ impl Difference {
     /// Judges the values of (base, other). `uncertainty` is `None` if there are too few rounds.
     fn new(
         (base, other): (f64, f64),
-        (rounds, questions): (usize, usize),
+        rounds: usize,
+        questions: usize,
         uncertainty: Option<Uncertainty>,
     ) -> Self {
         let evidence = uncertainty.map(|uncertainty| Evidence {

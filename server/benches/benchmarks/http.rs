@@ -102,7 +102,7 @@ fn cleave(directory: &Path, component: &Path) -> Process {
         .starts_with("HTTP/1.1 204")
     {
         assert!(began.elapsed() < WATCHDOG, "the handler serves");
-        std::thread::park_timeout(Duration::from_millis(20));
+        std::thread::sleep(Duration::from_millis(20));
     }
     cleave
 }

@@ -153,7 +153,7 @@ impl IsolationHarness<'_> {
                     .checked_duration_since(Instant::now())
                     .filter(|d| !d.is_zero())
                 {
-                    std::thread::park_timeout(left);
+                    std::thread::sleep(left);
                 }
                 let (router, seen) = (Arc::clone(&self.router), Arc::clone(seen));
                 self.executor.spawn({

@@ -151,7 +151,7 @@ fn idle_mb(server: &Process) -> f64 {
     let began = Instant::now();
     loop {
         let before = server.cpu_ns();
-        std::thread::park_timeout(IDLE_PERIOD);
+        std::thread::sleep(IDLE_PERIOD);
         if server.cpu_ns() - before < QUIET_NS || began.elapsed() > WATCHDOG {
             break;
         }

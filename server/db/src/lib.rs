@@ -224,8 +224,7 @@ impl Db {
             readers,
             health: Health::default(),
         };
-        let options = (writing, synchronous);
-        let writer = Writer::new(path, options, connection, schema, db.health.clone());
+        let writer = Writer::new(path, writing, synchronous, connection, schema, db.health.clone());
         Ok((db, writer))
     }
 

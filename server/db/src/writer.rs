@@ -45,7 +45,8 @@ impl Writer {
     /// Wraps a connection to a file with this schema version. `options` are used to open a replacement.
     pub(super) fn new(
         path: &Path,
-        (options, synchronous): (SqliteConnectOptions, Synchronous),
+        options: SqliteConnectOptions,
+        synchronous: Synchronous,
         connection: BlockingConnection,
         schema: i32,
         health: Health,

@@ -147,10 +147,13 @@ impl LocalNode {
             });
         }
         let route = routes.nodes.iter().find(|route| route.name == *node)?;
-        let by = (config.between_nodes, config.emulation);
-        let client = self
-            .quic
-            .client_with_transport(by, &route.name, route.address, route.incarnation);
+        let client = self.quic.client_with_transport(
+            config.between_nodes,
+            config.emulation,
+            &route.name,
+            route.address,
+            route.incarnation,
+        );
         let transport = self.quic.transport_to(route.address, config.between_nodes);
         Some(Target {
             dispatcher: client,

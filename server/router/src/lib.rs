@@ -276,7 +276,7 @@ impl Router {
         match result.outcome {
             Ok(mut reply) => {
                 if let Some(span) = &mut span {
-                    close_span(span, call, &reply, (result.send, latency, entered));
+                    close_span(span, call, &reply, result.send, latency, entered);
                 } else if counters.is_slow(latency.as_nanos() as u64) {
                     self.record_standalone_span(
                         span_fields,

@@ -34,8 +34,14 @@ impl Router {
             |bound_route| Arc::clone(bound_route.name()),
         );
         let began = entered - Duration::from_nanos(call.lift_ns);
-        let of = (SpanKind::Client, &call.caller, &name);
-        let mut span = OpenSpan::begin_at(&self.recorder, &call.trace, of, began);
+        let mut span = OpenSpan::begin_at(
+            &self.recorder,
+            &call.trace,
+            SpanKind::Client,
+            &call.caller,
+            &name,
+            began,
+        );
         let record = span.span_mut();
         let route = attempt.route;
         record.peer = Some(route.callee.clone());
@@ -72,8 +78,7 @@ impl Router {
             fault,
         } = span_fields;
         let name = Arc::from(function.to_string());
-        let of = (SpanKind::Client, caller, &name);
-        let mut span = OpenSpan::begin_at(&self.recorder, trace, of, entered);
+        let mut span = OpenSpan::begin_at(&self.recorder, trace, SpanKind::Client, caller, &name, entered);
         let record = span.span_mut();
         if !trace.sampled {
             record.parent_id = None;
@@ -119,7 +124,9 @@ pub(super) fn close_span(
     span: &mut OpenSpan,
     call: &Call,
     reply: &Reply,
-    (send, latency, entered): (Duration, Duration, Instant),
+    send: Duration,
+    latency: Duration,
+    entered: Instant,
 ) {
     let ns = |duration: Duration| duration.as_nanos() as u64;
     let callee = reply.stages.unwrap_or_default();

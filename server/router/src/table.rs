@@ -146,8 +146,12 @@ impl RouteTable {
         let web_handlers = routes.handlers.iter().filter(|handler| handler.http);
         table.web_handlers = web_handlers.map(|handler| handler.name.clone()).collect();
         for edge in &routes.edge_providers {
-            let key = (&edge.caller, &edge.interface);
-            insert_edge(&mut table.edge_providers, key, &edge.provider);
+            insert_edge(
+                &mut table.edge_providers,
+                &edge.caller,
+                &edge.interface,
+                &edge.provider,
+            );
         }
         for edge in &routes.queued_edges {
             // Messages wait while no node serves the callee. Its name is then taken from the queue's.
@@ -169,12 +173,12 @@ impl RouteTable {
                     queue: HandlerName::queue(),
                     replicas: Arc::new(replicas),
                 });
-                insert_edge(&mut table.queued, (&edge.caller, &edge.interface), &route);
+                insert_edge(&mut table.queued, &edge.caller, &edge.interface, &route);
             }
         }
         for edge in &routes.edge_timeouts {
             let timeout = Duration::from_millis(edge.timeout_ms);
-            insert_edge(&mut table.timeouts, (&edge.caller, &edge.interface), &timeout);
+            insert_edge(&mut table.timeouts, &edge.caller, &edge.interface, &timeout);
         }
         table.apply_transport_overrides(routes, target);
         table
@@ -206,7 +210,7 @@ impl RouteTable {
             let transport_override = callees.into_iter().filter_map(over_transport).collect();
             let index = self.transport_overrides.len();
             self.transport_overrides.push(transport_override);
-            insert_edge(&mut self.override_index, (&edge.caller, &edge.interface), &index);
+            insert_edge(&mut self.override_index, &edge.caller, &edge.interface, &index);
         }
     }
 
@@ -331,11 +335,7 @@ pub(super) fn node_down_error(callee: &HandlerName) -> CallError {
     CallError::new(ErrorCode::Unreachable, message)
 }
 
-fn insert_edge<T: Clone>(
-    edges: &mut ByEdge<T>,
-    (caller, interface): (&HandlerName, &InterfaceName),
-    value: &T,
-) {
+fn insert_edge<T: Clone>(edges: &mut ByEdge<T>, caller: &HandlerName, interface: &InterfaceName, value: &T) {
     let of_caller = edges.entry(caller.clone()).or_default();
     of_caller.extend(lookup_keys(interface).map(|key| (key, value.clone())));
 }

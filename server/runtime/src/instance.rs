@@ -133,8 +133,15 @@ impl Instance {
         let cpu_permit = Arc::clone(&store.data().cpu_permit);
         let made = {
             let made = pin!(deployed.pre.instantiate_async(&mut store));
-            let guards = (&*cpu_permit, &*deployed.kill_switch);
-            run_until_deadline(executor, &deadline, false, guards, made).await
+            run_until_deadline(
+                executor,
+                &deadline,
+                false,
+                &cpu_permit,
+                &deployed.kill_switch,
+                made,
+            )
+            .await
         };
         let error = match made {
             Some(Ok(instance)) => {
@@ -211,8 +218,15 @@ impl Instance {
             // Boxed, because it is large, and each future that contains it would copy it.
             let mut called = boxed_in_place(|| export.call_async(&mut self.store, args));
             let called = called.as_mut();
-            let guards = (&*self.cpu_permit, &*deployed.kill_switch);
-            run_until_deadline(executor, &deadline, since.is_some(), guards, called).await
+            run_until_deadline(
+                executor,
+                &deadline,
+                since.is_some(),
+                &self.cpu_permit,
+                &deployed.kill_switch,
+                called,
+            )
+            .await
         };
         deployed.load_score.record_call(&self.cpu_permit);
         let end = since.map(|_| Instant::now());
@@ -287,8 +301,15 @@ impl Instance {
                 request,
                 early
             ));
-            let guards = (&*self.cpu_permit, &*deployed.kill_switch);
-            run_until_deadline(executor, &deadline, since.is_some(), guards, handled).await
+            run_until_deadline(
+                executor,
+                &deadline,
+                since.is_some(),
+                &self.cpu_permit,
+                &deployed.kill_switch,
+                handled,
+            )
+            .await
         };
         deployed.load_score.record_call(&self.cpu_permit);
         let ran = since.map(|_| Instant::now());
@@ -348,7 +369,8 @@ async fn run_until_deadline<F: Future>(
     executor: &Executor,
     deadline: &MovingDeadline,
     is_timed: bool,
-    (cpu_permit, kill_switch): (&CpuPermit, &KillSwitch),
+    cpu_permit: &CpuPermit,
+    kill_switch: &KillSwitch,
     mut future: Pin<&mut F>,
 ) -> Option<F::Output> {
     let mut moment = deadline.time();

@@ -144,8 +144,8 @@ fn drained_machines_fail_no_call() {
         });
         while !drained.is_finished() {
             list_products(&home);
-            // Leaves CPU time for the new processes. The end of the other thread may end the pause early.
-            std::thread::park_timeout(PAUSE);
+            // Leaves CPU time for the new processes.
+            std::thread::sleep(PAUSE);
         }
     });
 }

@@ -118,8 +118,7 @@ fn run_caller(home: &Home, tally: &Tally, caller: usize) {
             tally.record(call(home, "shop:cart/cart", "empty-cart", json!([user])));
             added = 0;
         }
-        // Nothing unparks this thread, so this is a plain pause.
-        std::thread::park_timeout(PAUSE);
+        std::thread::sleep(PAUSE);
     }
 }
 

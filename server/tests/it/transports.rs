@@ -105,8 +105,7 @@ fn run_caller(home: &Home, tally: &Tally, caller: usize) {
                 tally.failed.lock().push(failure);
             }
         }
-        // Nothing unparks this thread, so this is a plain pause.
-        std::thread::park_timeout(PAUSE);
+        std::thread::sleep(PAUSE);
     }
 }
 

@@ -349,7 +349,7 @@ impl Traces {
             .await
             .map_err(fault)?;
         let Some(row) = row else { return Ok(None) };
-        let linked = links::linked_traces(&mut connection, &inner.strings, (row, trace_id), span).await;
+        let linked = links::linked_traces(&mut connection, &inner.strings, row, trace_id, span).await;
         Ok(Some(linked.map_err(fault)?))
     }
 

@@ -87,7 +87,8 @@ impl PeerClient {
         quic: Arc<PeerTransport>,
         peer: Arc<Peer>,
         (address, incarnation): DialTarget,
-        (transport, emulation): (TransportChoice, NetworkEmulation),
+        transport: TransportChoice,
+        emulation: NetworkEmulation,
     ) -> Self {
         Self {
             quic,

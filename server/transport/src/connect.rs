@@ -102,7 +102,7 @@ impl PeerTransport {
             match timeout_at(until, connecting).await {
                 Ok(Ok(connection)) => {
                     return self
-                        .establish(connection, Arc::clone(peer), (incarnation, cert_generation))
+                        .establish(connection, Arc::clone(peer), incarnation, cert_generation)
                         .await;
                 }
                 Ok(Err(ConnectionError::TimedOut)) => {}

@@ -91,7 +91,7 @@ impl IncomingCall {
         let deadline = arrived + head.remaining;
         let mut permit = None;
         let is_whole = rest.len() >= head.len;
-        let call = self.read_call(&head, (&mut recv, &mut rest), deadline, &mut permit);
+        let call = self.read_call(&head, &mut recv, &mut rest, deadline, &mut permit);
         let mut call = match with_deadline(|| deadline, call).await {
             Some(call) => call?,
             None => Err(CallError::new(
@@ -125,7 +125,7 @@ impl IncomingCall {
         }
         // The body can take an hour, and nobody needs the arguments any more.
         drop(permit);
-        Box::pin(self.write_with_bodies((bytes, value), body, call_body)).await?;
+        Box::pin(self.write_with_bodies(bytes, value, body, call_body)).await?;
         Ok(None)
     }
 
@@ -152,7 +152,8 @@ impl IncomingCall {
     /// caller has stalled. Finishes the stream when the callee also reads no more of the call.
     async fn write_with_bodies(
         &mut self,
-        (bytes, value): (BytesMut, Bytes),
+        bytes: BytesMut,
+        value: Bytes,
         body: Option<BodyStream>,
         mut call_body: Option<CallBody>,
     ) -> Result<(), FrameIoError> {
@@ -222,7 +223,8 @@ impl IncomingCall {
     async fn read_call(
         &self,
         head: &CallHead,
-        (recv, rest): (&mut Receiver, &mut Bytes),
+        recv: &mut Receiver,
+        rest: &mut Bytes,
         deadline: Instant,
         permit: &mut Option<OwnedSemaphorePermit>,
     ) -> Result<Result<Call, CallError>, FrameIoError> {

@@ -215,12 +215,14 @@ impl PeerTransport {
                 source,
             })?;
         let endpoint = quic_config::endpoint_config();
-        Self::bind_with_socket((socket, endpoint, listeners), config, local, control, tasks)
+        Self::bind_with_socket(socket, endpoint, listeners, config, local, control, tasks)
     }
 
     /// Starts an endpoint on an existing socket, so that tests can simulate the network.
     fn bind_with_socket(
-        (socket, endpoint, listeners): (Arc<dyn AsyncUdpSocket>, EndpointConfig, Listeners),
+        socket: Arc<dyn AsyncUdpSocket>,
+        endpoint: EndpointConfig,
+        listeners: Listeners,
         config: Config,
         local: Dispatcher,
         control: mpsc::Sender<(NodeName, Control)>,
@@ -337,7 +339,8 @@ impl PeerTransport {
         incarnation: u64,
     ) -> Arc<PeerClient> {
         self.client_with_transport(
-            (TransportChoice::Quic, NetworkEmulation::default()),
+            TransportChoice::Quic,
+            NetworkEmulation::default(),
             node,
             address,
             incarnation,
@@ -348,18 +351,19 @@ impl PeerTransport {
     /// network emulation has its own connection.
     pub fn client_with_transport(
         self: &Arc<Self>,
-        transport: (TransportChoice, NetworkEmulation),
+        transport: TransportChoice,
+        emulation: NetworkEmulation,
         node: &NodeName,
         address: SocketAddr,
         incarnation: u64,
     ) -> Arc<PeerClient> {
         let peer = self.peer(node);
-        let (transport, emulation) = transport;
         Arc::new(PeerClient::new(
             Arc::clone(self),
             peer,
             (address, incarnation),
-            (self.transport_to(address, transport), emulation),
+            self.transport_to(address, transport),
+            emulation,
         ))
     }
 

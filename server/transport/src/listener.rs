@@ -97,7 +97,7 @@ impl PeerTransport {
                     Ok(())
                 }
                 _ => {
-                    let peer_connection = self.establish(connection, peer, (0, cert_generation)).await?;
+                    let peer_connection = self.establish(connection, peer, 0, cert_generation).await?;
                     // The machine may have been removed during the handshake.
                     self.check_machine(&peer_connection.peer.node).inspect_err(|_| {
                         peer_connection.close(CloseReason::Unauthenticated, "its machine was removed");
@@ -136,8 +136,8 @@ impl PeerTransport {
         Ok(self.peer(&node))
     }
 
-    /// Exchanges hellos on a connection and starts its tasks. The numbers are the required incarnation of the peer, 0
-    /// for any, and the certificate generation that this node presented at least.
+    /// Exchanges hellos on a connection and starts its tasks. `expected` is the required incarnation of the peer, 0 for
+    /// any. This node presented at least the certificate generation `cert_generation`.
     ///
     /// The peer uses the connection once it has this node's hello. So it is served, or closed, even if the returned
     /// future is dropped.
@@ -145,11 +145,13 @@ impl PeerTransport {
         self: &Arc<Self>,
         connection: Connection,
         peer: Arc<Peer>,
-        numbers: (u64, u64),
+        expected: u64,
+        cert_generation: u64,
     ) -> Result<Arc<PeerConnection>, String> {
         let quic = Arc::clone(self);
         let established = self.tasks.spawn("quic hello", async move {
-            quic.exchange_hellos(connection, peer, numbers).await
+            quic.exchange_hellos(connection, peer, expected, cert_generation)
+                .await
         });
         let established = established.await.ok().flatten();
         established.unwrap_or_else(|| Err("this node is shutting down".to_owned()))
@@ -159,7 +161,8 @@ impl PeerTransport {
         self: &Arc<Self>,
         connection: Connection,
         peer: Arc<Peer>,
-        (expected, cert_generation): (u64, u64),
+        expected: u64,
+        cert_generation: u64,
     ) -> Result<Arc<PeerConnection>, String> {
         self.quic_byte_counters.add_connection(&connection);
         let version = alpn_protocol(&connection).and_then(|protocol| Version::from_alpn(&protocol));
@@ -179,7 +182,7 @@ impl PeerTransport {
             let (hello, rest) = control::read_hello(&mut recv)
                 .await
                 .map_err(|fault| format!("no hello: {fault:?}"))?;
-            self.check_hello(&peer, &hello, (version, expected))?;
+            self.check_hello(&peer, &hello, version, expected)?;
             Ok((send, recv, rest, hello))
         };
         let hellos = match timeout(HANDSHAKE_TIMEOUT, hellos).await {
@@ -197,7 +200,8 @@ impl PeerTransport {
         let peer_connection = Arc::new(PeerConnection::new(
             connection,
             peer,
-            (hello, cert_generation),
+            hello,
+            cert_generation,
             control,
         ));
         peer_connection
@@ -221,7 +225,7 @@ impl PeerTransport {
     }
 
     /// Checks the peer's hello against the version of the connection and the expected incarnation.
-    fn check_hello(&self, peer: &Peer, hello: &Hello, (version, expected): (u32, u64)) -> Result<(), String> {
+    fn check_hello(&self, peer: &Peer, hello: &Hello, version: u32, expected: u64) -> Result<(), String> {
         let incarnation = hello.incarnation;
         if hello.version != version {
             return Err(format!(

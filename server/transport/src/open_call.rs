@@ -73,7 +73,7 @@ impl OpenCall {
         let (head, value, rest) = start?;
         let mut body = None;
         if head.has_body || self.upload.has_begun() {
-            let frames = self.reply_frames((recv, rest), quic, call);
+            let frames = self.reply_frames(recv, rest, quic, call);
             let guard = (std::mem::take(&mut self.upload), self.in_flight.take());
             if head.has_body {
                 let progress = match &call.body {
@@ -102,7 +102,8 @@ impl OpenCall {
     /// Returns what follows the value of a reply. After that, the callee can still read the streamed body of the call.
     fn reply_frames(
         &self,
-        (recv, rest): (Receiver, Bytes),
+        recv: Receiver,
+        rest: Bytes,
         quic: &Arc<PeerTransport>,
         call: &Call,
     ) -> BodyFrames {

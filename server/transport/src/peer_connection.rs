@@ -121,7 +121,8 @@ impl PeerConnection {
     pub(super) fn new(
         connection: Connection,
         peer: Arc<Peer>,
-        (hello, cert_generation): (Hello, u64),
+        hello: Hello,
+        cert_generation: u64,
         control: mpsc::Sender<Bytes>,
     ) -> Self {
         Self {

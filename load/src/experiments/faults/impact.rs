@@ -67,7 +67,8 @@ impl OperationImpact {
 impl Impact {
     /// Evaluates the operations since the start of a fault. `operations` are the names of the scenario's operations.
     pub(super) fn new(
-        (fault, placement): (FaultKind, Mode),
+        fault: FaultKind,
+        placement: Mode,
         handlers: Vec<HandlerName>,
         operations: &[String],
         observed: &Observation,
@@ -160,7 +161,7 @@ mod tests {
             complete_until: start + Duration::from_secs(3),
         };
         let names = ["browse".to_owned(), "check out".to_owned()];
-        Impact::new((FaultKind::Killed, Mode::Apart), Vec::new(), &names, &observed)
+        Impact::new(FaultKind::Killed, Mode::Apart, Vec::new(), &names, &observed)
     }
 
     #[test]

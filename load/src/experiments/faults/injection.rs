@@ -112,7 +112,7 @@ impl Run<'_> {
             self.wait_restarted(&node, incarnation).await?;
         }
         let names = &self.prepared.operations;
-        Ok(Some(Impact::new((kind, mode), handlers, names, &observed)))
+        Ok(Some(Impact::new(kind, mode, handlers, names, &observed)))
     }
 
     /// Kills the process of a handler. Returns its node and incarnation.

@@ -158,7 +158,7 @@ impl<'i> Input<'i> {
             let extra: Vec<f64> = changes
                 .iter()
                 .enumerate()
-                .map(|(index, change)| change.extra_ns(slowdown, (draw, index)))
+                .map(|(index, change)| change.extra_ns(slowdown, draw, index))
                 .collect();
             request.replay(slowdown, &extra)
         })
@@ -197,7 +197,7 @@ impl<'i> Input<'i> {
 impl Change<'_> {
     /// Returns the additional time of the call, in ns. `draw` has the random number of the request and the index of the
     /// call.
-    fn extra_ns(&self, slowdown: f64, (draw, index): (u64, usize)) -> f64 {
+    fn extra_ns(&self, slowdown: f64, draw: u64, index: usize) -> f64 {
         let emulated = self.to.emulated_ns() - self.from.emulated_ns();
         let Some(costs) = self.costs else { return emulated };
         let old = match self.call.transport {

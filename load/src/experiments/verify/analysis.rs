@@ -146,8 +146,13 @@ impl StepAnalysis<'_> {
                 .map(answer::describe)
                 .unwrap_or_default()
         };
-        let results = (describe(base), describe(self.observed));
-        Some(self.finding(FindingKind::Error, (first, 1 + affected.count()), results))
+        Some(self.finding(
+            FindingKind::Error,
+            first,
+            1 + affected.count(),
+            describe(base),
+            describe(self.observed),
+        ))
     }
 
     /// Finds answers that differ in the same way in all replays. There is one finding for each kind of difference.
@@ -167,8 +172,13 @@ impl StepAnalysis<'_> {
         let findings = by_kind.into_iter().filter_map(|(kind, changes)| {
             let is_stable = changes.len() > count_unstable(&compared, &changes);
             let (index, change) = changes.first().filter(|_| is_stable)?;
-            let results = (change.expected.clone(), change.found.clone());
-            Some(self.finding(kind, (*index, changes.len()), results))
+            Some(self.finding(
+                kind,
+                *index,
+                changes.len(),
+                change.expected.clone(),
+                change.found.clone(),
+            ))
         });
         findings.collect()
     }
@@ -193,8 +203,15 @@ impl StepAnalysis<'_> {
         let contrary = before.len() + count_unstable(&compared, &after);
         let (index, change) = after.first()?;
         let is_lost = after.len() >= LOST_MIN && after.len() > 2 * contrary;
-        let results = (change.expected.clone(), change.found.clone());
-        is_lost.then(|| self.finding(FindingKind::InstanceState, (*index, after.len()), results))
+        is_lost.then(|| {
+            self.finding(
+                FindingKind::InstanceState,
+                *index,
+                after.len(),
+                change.expected.clone(),
+                change.found.clone(),
+            )
+        })
     }
 
     /// Finds functions that are called more often for the same requests.
@@ -220,10 +237,15 @@ impl StepAnalysis<'_> {
             let unstable = unstable.get(call).copied().unwrap_or_default();
             let (index, expected, found) = *requests.first().filter(|_| requests.len() > unstable)?;
             let calls = |count: u32| plural(count.into(), "call", "calls");
-            let results = (calls(expected), calls(found));
             Some(Finding {
                 call: Some(call.to_owned()),
-                ..self.finding(FindingKind::Duplicate, (index, requests.len()), results)
+                ..self.finding(
+                    FindingKind::Duplicate,
+                    index,
+                    requests.len(),
+                    calls(expected),
+                    calls(found),
+                )
             })
         });
         findings.collect()
@@ -233,8 +255,10 @@ impl StepAnalysis<'_> {
     fn finding(
         &self,
         kind: FindingKind,
-        (index, affected): (usize, usize),
-        (expected, found): (String, String),
+        index: usize,
+        affected: usize,
+        expected: String,
+        found: String,
     ) -> Finding {
         let request = &self.plan.requests[index];
         let exchanges = self.observed.replays.iter().map(|replay| &replay[index]);

@@ -135,7 +135,8 @@ pub(super) fn describe_request(work: &Workload, request: &PlannedRequest) -> Str
         }
         let draw = Draw::Arrival(request.draw);
         work.values.draw(
-            (index, &variables[index]),
+            index,
+            &variables[index],
             request.visitor,
             draw,
             &mut values[index],

@@ -105,8 +105,13 @@ impl CleaveNodes {
             Some(TransportChoice::Codec) => CodecLoopback::wrap(Arc::clone(&self.served)),
             _ => {
                 let cart_name = NodeName::parse("cart").expect("a node's name");
-                let by = (transport.between_nodes, transport.emulation);
-                web.client_with_transport(by, &cart_name, cart.local_addr(), 1)
+                web.client_with_transport(
+                    transport.between_nodes,
+                    transport.emulation,
+                    &cart_name,
+                    cart.local_addr(),
+                    1,
+                )
             }
         };
         Self {

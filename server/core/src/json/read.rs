@@ -96,7 +96,7 @@ pub(super) fn value(
         WitType::Variant(cases) => variant(ty, cases, json, path, out)?,
         WitType::Enum(names) => put_leb(out, position(names, json, path)? as u64),
         WitType::Option(inner) => option(inner, json, path, out)?,
-        WitType::Result(ok, err) => result(ty, (ok.as_deref(), err.as_deref()), json, path, out)?,
+        WitType::Result(ok, err) => result(ty, ok.as_deref(), err.as_deref(), json, path, out)?,
         WitType::Flags(names) => flags(names, json, path, out)?,
         WitType::StoreBound(what) | WitType::Unsupported(what) => {
             return Err(path.error(format!("{what} cannot be written as JSON")));
@@ -240,7 +240,8 @@ fn option(inner: &WitType, json: &Value, path: &mut JsonPath, out: &mut Vec<u8>)
 
 fn result(
     ty: &WitType,
-    (ok, err): (Option<&WitType>, Option<&WitType>),
+    ok: Option<&WitType>,
+    err: Option<&WitType>,
     json: &Value,
     path: &mut JsonPath,
     out: &mut Vec<u8>,

@@ -38,14 +38,16 @@ impl OpenSpan {
         handler: &HandlerName,
         name: &Arc<str>,
     ) -> Self {
-        Self::begin_at(recorder, parent, (kind, handler, name), Instant::now())
+        Self::begin_at(recorder, parent, kind, handler, name, Instant::now())
     }
 
     /// Starts a span at an earlier time, even if the trace is not sampled.
     pub fn begin_at(
         recorder: &Arc<Recorder>,
         parent: &TraceContext,
-        (kind, handler, name): (SpanKind, &HandlerName, &Arc<str>),
+        kind: SpanKind,
+        handler: &HandlerName,
+        name: &Arc<str>,
         began: Instant,
     ) -> Self {
         let span = Span {

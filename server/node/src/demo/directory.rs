@@ -78,7 +78,7 @@ fn delete(path: &Path) -> io::Result<()> {
     loop {
         match fs::remove_dir_all(path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-            Err(_) if began.elapsed() < DELETE_TIMEOUT => std::thread::park_timeout(DELETE_RETRY_PAUSE),
+            Err(_) if began.elapsed() < DELETE_TIMEOUT => std::thread::sleep(DELETE_RETRY_PAUSE),
             outcome => return outcome,
         }
     }

@@ -132,7 +132,7 @@ fn report(
         calls: count(sampled.iter().map(|calls| calls.len()).sum()),
         handlers,
         edges: costs
-            .map(|(index, edge)| edge_costs(edge, &by_edge[index], (index, &medians), &durations))
+            .map(|(index, edge)| edge_costs(edge, &by_edge[index], index, &medians, &durations))
             .collect(),
     }
 }
@@ -181,7 +181,8 @@ fn medians(by_edge: &[CallsByTransport<'_>]) -> Medians {
 fn edge_costs(
     edge: Edge,
     by_transport: &CallsByTransport<'_>,
-    others: (usize, &Medians),
+    index: usize,
+    medians: &Medians,
     durations: &[u64],
 ) -> EdgeCost {
     let per_call = |bytes: u64| bytes / edge.calls.max(1);
@@ -191,7 +192,7 @@ fn edge_costs(
         Transport::Queue => Vec::new(),
         _ => TransportChoice::ALL
             .into_iter()
-            .map(|transport| transport_cost(transport, by_transport, others, sample.as_ref()))
+            .map(|transport| transport_cost(transport, by_transport, index, medians, sample.as_ref()))
             .collect(),
     };
     EdgeCost {
@@ -270,7 +271,8 @@ fn busy_and_total_time(calls: &[&StoredCall<'_>]) -> (u64, u64) {
 fn transport_cost(
     choice: TransportChoice,
     by_transport: &CallsByTransport<'_>,
-    (edge, medians): (usize, &Medians),
+    edge: usize,
+    medians: &Medians,
     sample: Option<&CostSample>,
 ) -> TransportCost {
     let transport = choice.transport();

@@ -240,7 +240,7 @@ impl History {
             buckets: u32::try_from(buckets).unwrap_or(u32::MAX),
             edges: edges
                 .into_iter()
-                .map(|(key, series)| series.to_api(key, first, (buckets, factor)))
+                .map(|(key, series)| series.to_api(key, first, buckets, factor))
                 .collect(),
             left_out: self.omitted_edges,
             events: self
@@ -276,7 +276,7 @@ impl EdgeSeries {
         })
     }
 
-    fn to_api(&self, key: &EdgeKey, first: u64, (buckets, factor): (u64, u64)) -> EdgeHistory {
+    fn to_api(&self, key: &EdgeKey, first: u64, buckets: u64, factor: u64) -> EdgeHistory {
         let length = usize::try_from(buckets).unwrap_or_default();
         let last_transport = self
             .points

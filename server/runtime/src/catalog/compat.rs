@@ -112,7 +112,7 @@ impl CompatCheck<'_> {
                 let blamed = blamed.into_iter().flatten().find(|name| chosen.contains(*name));
                 if let Some(blamed) = blamed {
                     let found = incompatibilities.entry(blamed.clone()).or_default();
-                    found.add((importer, import), (callee, missing), blamed);
+                    found.add(importer, import, callee, missing, blamed);
                 }
             }
         }
@@ -163,8 +163,10 @@ impl Incompatibilities {
     /// Adds an import that would lose its provider. `blamed` is the version that causes this.
     fn add(
         &mut self,
-        (importer, import): (&HandlerName, &ImportedInterface),
-        (callee, missing): (Option<&HandlerName>, Vec<MissingFunction>),
+        importer: &HandlerName,
+        import: &ImportedInterface,
+        callee: Option<&HandlerName>,
+        missing: Vec<MissingFunction>,
         blamed: &HandlerName,
     ) {
         if blamed == importer {

@@ -120,7 +120,7 @@ impl HttpExchange {
         }
         let uses = checkout.uses();
         let mut attempt = self
-            .attempt(&mut checkout, (request, &progress), parsed, &mut early)
+            .attempt(&mut checkout, request, &progress, parsed, &mut early)
             .await?;
         if uses > 0
             && self.call.body.is_none()
@@ -131,7 +131,7 @@ impl HttpExchange {
         {
             checkout.end(TerminationReason::InvalidResult);
             attempt = self
-                .attempt(&mut checkout, (request, &progress), parsed, &mut early)
+                .attempt(&mut checkout, request, &progress, parsed, &mut early)
                 .await?;
             if uses == 1 && attempt.is_response() {
                 deployed.record_single_use();
@@ -163,7 +163,8 @@ impl HttpExchange {
     async fn attempt(
         &self,
         checkout: &mut Checkout,
-        (request, progress): (Request, &Arc<Progress>),
+        request: Request,
+        progress: &Arc<Progress>,
         parsed: Option<Duration>,
         early: &mut Option<EarlyResponse>,
     ) -> Result<AttemptResult, CallError> {
@@ -176,7 +177,7 @@ impl HttpExchange {
             return Err(self.call.deadline_error());
         }
         let since = self.arrived.map(|_| Instant::now());
-        let completed = |finished| self.complete(finished, (parsed, since), cold);
+        let completed = |finished| self.complete(finished, parsed, since, cold);
         let answer = |outcome: Result<FinishedCall, CallError>| {
             if let Some(early) = early.take() {
                 send_early(early, outcome.and_then(&completed));
@@ -267,7 +268,7 @@ impl HttpExchange {
             http_status,
             ..outcome?
         };
-        let completed = self.complete(finished, (parsed, started_at), cold)?;
+        let completed = self.complete(finished, parsed, started_at, cold)?;
         Ok(self.record(completed))
     }
 
@@ -283,7 +284,7 @@ impl HttpExchange {
         let Some(finished) = answer.read().await else {
             return Ok(None);
         };
-        let completed = finished.and_then(|finished| self.complete(finished, (parsed, since), false));
+        let completed = finished.and_then(|finished| self.complete(finished, parsed, since, false));
         let status = completed.as_ref().map(|completed| completed.finished.http_status);
         let status = status.map_err(CallError::clone);
         send_early(early, completed);
@@ -321,7 +322,8 @@ impl HttpExchange {
     fn complete(
         &self,
         mut finished: FinishedCall,
-        (parsed, since): (Option<Duration>, Option<Instant>),
+        parsed: Option<Duration>,
+        since: Option<Instant>,
         cold: bool,
     ) -> Result<Completed, CallError> {
         check_result(&self.call.function, &finished.value)?;

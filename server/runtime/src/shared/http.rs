@@ -139,10 +139,10 @@ pub(super) fn start<'a>(
     let exchange = Exchange { request, answers };
     match &spec.http {
         Some(HttpExport::Handler(service)) => {
-            start_handler(accessor, (instance, service), (head, rest), exchange)
+            start_handler(accessor, instance, service, (head, rest), exchange)
         }
         Some(HttpExport::IncomingHandler(proxy)) => {
-            start_incoming_handler(accessor, (instance, proxy), (head, rest), exchange)
+            start_incoming_handler(accessor, instance, proxy, (head, rest), exchange)
         }
         None => Err(failure::no_http(&spec.handler).into()),
     }
@@ -151,7 +151,8 @@ pub(super) fn start<'a>(
 /// Calls `wasi:http/handler@0.3`. It returns the response, and the guest then writes the body.
 fn start_handler<'a>(
     accessor: &'a Accessor<StoreState>,
-    (instance, service): (&Instance, &ServiceIndices),
+    instance: &Instance,
+    service: &ServiceIndices,
     (head, rest): (Request, Option<BodyStream>),
     exchange: Exchange,
 ) -> wasmtime::Result<(GuestTaskId, JobFuture<'a>)> {
@@ -190,7 +191,8 @@ fn start_handler<'a>(
 /// Calls `wasi:http/incoming-handler@0.2`. The guest writes the response before it returns.
 fn start_incoming_handler<'a>(
     accessor: &'a Accessor<StoreState>,
-    (instance, proxy): (&Instance, &ProxyIndices),
+    instance: &Instance,
+    proxy: &ProxyIndices,
     request: (Request, Option<BodyStream>),
     exchange: Exchange,
 ) -> wasmtime::Result<(GuestTaskId, JobFuture<'a>)> {

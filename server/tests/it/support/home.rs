@@ -565,7 +565,7 @@ fn wait_started(mut running: LoggedProcess) -> (LoggedProcess, Client, Client) {
             running.kill();
             panic!("home did not start ({ended:?}):\n{}", running.tail());
         }
-        std::thread::park_timeout(Duration::from_millis(5));
+        std::thread::sleep(Duration::from_millis(5));
     }
 }
 

@@ -17,8 +17,7 @@ pub(crate) fn wait_for<T>(what: &str, mut check: impl FnMut() -> Result<T, Strin
             Err(reason) if began.elapsed() > WATCHDOG => {
                 panic!("waited {WATCHDOG:?} for {what}; last: {reason}")
             }
-            // Nothing unparks this thread, so this is a plain pause.
-            Err(_) => std::thread::park_timeout(PAUSE),
+            Err(_) => std::thread::sleep(PAUSE),
         }
     }
 }

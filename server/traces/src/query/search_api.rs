@@ -151,14 +151,10 @@ impl Inner {
         };
         let needed_blocks = search.needed_blocks();
         if !needed_blocks.is_empty() {
-            blocks::read_blocks(
-                connection,
-                (stored.id, &needed_blocks),
-                |number, head, details| {
-                    search.add_block(number, head, details)?;
-                    Ok(true)
-                },
-            )
+            blocks::read_blocks(connection, stored.id, &needed_blocks, |number, head, details| {
+                search.add_block(number, head, details)?;
+                Ok(true)
+            })
             .await?;
         }
         Ok(Some((columns, search.finish())))

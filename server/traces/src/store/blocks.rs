@@ -45,7 +45,8 @@ pub(crate) async fn list(
 /// Passes the heads of a trace's blocks to `show`, in order, starting with a block number.
 pub(crate) async fn read_heads(
     connection: &mut SqliteConnection,
-    (trace, from): (i64, u32),
+    trace: i64,
+    from: u32,
     mut show: impl FnMut(u32, &Head<'_>),
 ) -> Result<(), sqlx::Error> {
     let mut rows = sqlx::query("SELECT id, head FROM blocks WHERE id >= ? AND id < ? ORDER BY id")
@@ -63,7 +64,8 @@ pub(crate) async fn read_heads(
 /// Passes complete blocks of a trace to `show`, in order, until it returns false.
 pub(crate) async fn read_blocks(
     connection: &mut SqliteConnection,
-    (trace, numbers): (i64, &[u32]),
+    trace: i64,
+    numbers: &[u32],
     mut show: impl FnMut(u32, &Head<'_>, &Details<'_>) -> Result<bool, block::CorruptBlock>,
 ) -> Result<(), sqlx::Error> {
     let ids: Vec<i64> = numbers.iter().map(|number| block_id(trace, *number)).collect();
@@ -144,7 +146,7 @@ pub(super) async fn load_active_trace(
 ) -> Result<ActiveTrace, sqlx::Error> {
     let ingress = strings.id(INGRESS).unwrap_or_default();
     let mut open = ActiveTrace::new(trace);
-    read_heads(connection, (trace, 0), |number, head| {
+    read_heads(connection, trace, 0, |number, head| {
         for at in 0..head.len() {
             open.add(&SpanFacts::from_head(head, at, ingress));
         }
@@ -180,7 +182,7 @@ pub(super) async fn merge_blocks(
     // The trace id is not stored in blocks, so any value works.
     let mut resolver = NameResolver::new(TraceId(0), &resolve);
     let mut spans: Vec<(Span, StringIds)> = Vec::new();
-    read_blocks(&mut *connection, (trace, &numbers), |_, head, details| {
+    read_blocks(&mut *connection, trace, &numbers, |_, head, details| {
         for at in 0..head.len() {
             spans.push((details.read_span(head, at, &mut resolver)?, head.string_ids(at)));
         }

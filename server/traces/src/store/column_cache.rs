@@ -75,7 +75,7 @@ impl ColumnCache {
         let resolve = |number| strings.get(number);
         let columns = {
             let mut builder = SpanColumnsBuilder::extend(cached, &resolve);
-            blocks::read_heads(&mut *connection, (row, first), |number, head| {
+            blocks::read_heads(&mut *connection, row, first, |number, head| {
                 builder.add_block(number, head, std::mem::take(&mut skip));
             })
             .await?;
@@ -152,7 +152,7 @@ pub(crate) async fn spans_at(
     let resolve = |number| strings.get(number);
     let mut resolver = NameResolver::new(columns.trace_id, &resolve);
     let mut spans: Vec<Option<Span>> = vec![None; indices.len()];
-    blocks::read_blocks(connection, (row, &numbers), |number, head, details| {
+    blocks::read_blocks(connection, row, &numbers, |number, head, details| {
         for (at, place) in places.get(&number).into_iter().flatten() {
             spans[*at] = Some(details.read_span(head, *place, &mut resolver)?);
         }

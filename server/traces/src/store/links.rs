@@ -30,7 +30,8 @@ struct PendingLink {
 pub(crate) async fn linked_traces(
     connection: &mut SqliteConnection,
     strings: &StringTable,
-    (trace, trace_id): (i64, TraceId),
+    trace: i64,
+    trace_id: TraceId,
     span: Option<SpanId>,
 ) -> Result<Vec<LinkedTrace>, sqlx::Error> {
     let span = span.map(|span| span.0.cast_signed());
@@ -96,7 +97,7 @@ async fn add_waits(
     traces.sort_unstable();
     traces.dedup();
     for trace in traces {
-        blocks::read_heads(&mut *connection, (trace, 0), |_, head| {
+        blocks::read_heads(&mut *connection, trace, 0, |_, head| {
             for at in 0..head.len() {
                 if let Some(end) = ends.get_mut(&(trace, head.id[at])) {
                     *end = Some(head.start_ns[at].saturating_add(head.duration_ns[at]));

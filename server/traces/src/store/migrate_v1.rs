@@ -105,7 +105,7 @@ async fn migrate_slice(
         .fetch_optional(&mut *connection)
         .await?;
         let Some((trace, bytes)) = next else { break };
-        read_count += migrate_trace(connection, strings, (trace, trace_id(&bytes)?))
+        read_count += migrate_trace(connection, strings, trace, trace_id(&bytes)?)
             .await?
             .max(1);
     }
@@ -115,7 +115,8 @@ async fn migrate_slice(
 async fn migrate_trace(
     connection: &mut SqliteConnection,
     strings: &StringTable,
-    (trace, trace_id): (i64, TraceId),
+    trace: i64,
+    trace_id: TraceId,
 ) -> Result<usize, sqlx::Error> {
     let columns = SPAN_COLUMNS.join(", ");
     let statement = format!("SELECT {columns} FROM spans WHERE trace = ? ORDER BY rowid");

@@ -61,11 +61,13 @@ pub(crate) async fn call_samples(
                 }
                 numbers.push(number);
             }
-            blocks::read_blocks(&mut *connection, (trace, &numbers), |_, head, details| {
+            blocks::read_blocks(&mut *connection, trace, &numbers, |_, head, details| {
                 add_samples(
                     head,
                     details,
-                    (caller, callee.flatten(), &query.function),
+                    caller,
+                    callee.flatten(),
+                    &query.function,
                     &mut samples,
                 )?;
                 Ok(samples.len() - before < SAMPLES_MAX)
@@ -82,7 +84,9 @@ pub(crate) async fn call_samples(
 fn add_samples(
     head: &Head<'_>,
     details: &Details<'_>,
-    (caller, callee, function): (u32, Option<u32>, &str),
+    caller: u32,
+    callee: Option<u32>,
+    function: &str,
     samples: &mut Vec<Sample>,
 ) -> Result<(), crate::store::block::CorruptBlock> {
     let Some(name) = head.names.iter().position(|name| *name == function) else {

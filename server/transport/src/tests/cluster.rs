@@ -59,8 +59,9 @@ async fn neighbouring_versions_exchange_calls_and_messages() {
         let address = cart.quic.local_addr();
         // The Unix socket does not reach another machine.
         for choice in [TransportChoice::Quic, TransportChoice::Tcp, TransportChoice::Uds] {
-            let by = (choice, NetworkEmulation::default());
-            let client = home.quic.client_with_transport(by, &cart.name, address, 1);
+            let client =
+                home.quic
+                    .client_with_transport(choice, NetworkEmulation::default(), &cart.name, address, 1);
             let reply = with_watchdog(client.dispatch(call("echo", "hello"))).await;
             assert_eq!(reply.unwrap().value, "hello", "{versions:?} {choice:?}");
         }
@@ -83,8 +84,9 @@ async fn fastest_is_a_unix_socket_within_the_machine_and_quic_to_others() {
     let config = fastest.unwrap().resolve();
     for (callee, expected) in [(&near, TransportChoice::Uds), (&far, TransportChoice::Quic)] {
         let address = callee.quic.local_addr();
-        let by = (config.between_nodes, config.emulation);
-        let client = home.quic.client_with_transport(by, &callee.name, address, 1);
+        let client =
+            home.quic
+                .client_with_transport(config.between_nodes, config.emulation, &callee.name, address, 1);
         let reply = with_watchdog(client.dispatch(call("echo", "hello"))).await;
         assert_eq!(reply.unwrap().value, "hello", "{expected:?}");
         assert_eq!(home.quic.transport_to(address, config.between_nodes), expected);

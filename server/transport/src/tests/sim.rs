@@ -142,7 +142,9 @@ impl Cluster<'_> {
         endpoint.rng_seed(Some(self.network.random_seed()));
         let socket = self.network.connect_socket();
         let quic = PeerTransport::bind_with_socket(
-            (socket, endpoint, Listeners::none()),
+            socket,
+            endpoint,
+            Listeners::none(),
             config,
             worker,
             sender,

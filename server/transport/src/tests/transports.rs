@@ -51,8 +51,9 @@ pub(super) fn pair(harness: &Harness) -> (Node, Node) {
 }
 
 pub(super) fn dial(from: &Node, to: &Node, transport: &str) -> Arc<PeerClient> {
+    let (choice, emulation) = parse_transport(transport);
     from.quic
-        .client_with_transport(parse_transport(transport), &to.name, to.quic.local_addr(), 1)
+        .client_with_transport(choice, emulation, &to.name, to.quic.local_addr(), 1)
 }
 
 /// Returns the node's only peer connection.

@@ -133,8 +133,7 @@ impl HomeDatabase {
     ) -> Result<Vec<(i64, NewMessage)>> {
         let read = limited(async {
             let mut session = self.engine.shared.connections.acquire().await?;
-            let destination = (is_topic, destination);
-            let messages = store::outbox::messages(session.connection(), destination, limit).await;
+            let messages = store::outbox::messages(session.connection(), is_topic, destination, limit).await;
             session.finish(messages)
         });
         Ok(read.await?)

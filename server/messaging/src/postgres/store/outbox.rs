@@ -63,7 +63,8 @@ pub(in crate::postgres) async fn destinations(
 /// Returns the oldest waiting messages of a destination with their ids.
 pub(in crate::postgres) async fn messages(
     connection: &mut PgConnection,
-    (is_topic, destination): (bool, &QueueName),
+    is_topic: bool,
+    destination: &QueueName,
     limit: u32,
 ) -> Result<Vec<(i64, NewMessage)>> {
     let rows = sqlx::query(
