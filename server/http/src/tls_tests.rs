@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
+use common::polling::eventually;
 use http::{Request, Version};
 use http_body_util::{BodyExt, Full};
 use hyper::client::conn::http2;
@@ -12,7 +13,7 @@ use rustls::{ClientConfig, RootCertStore};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-use super::test_harness::{Harness, WATCHDOG, request};
+use super::test_harness::{Harness, request};
 use super::*;
 use crate::https::{CertificateFiles, CertificateSource, TlsListener, write_pair};
 
@@ -106,10 +107,5 @@ async fn replaced_certificate_applies_without_a_failed_request() {
     let ingress = TlsIngress::open().await;
     let second = write_pair(&ingress.files[0], &ingress.files[1]);
     let trusted = [ingress.first.clone(), second.clone()];
-    let replacing = async {
-        while ingress.get("/", &trusted).await.1 != second {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    };
-    tokio::time::timeout(WATCHDOG, replacing).await.unwrap();
+    eventually(async || Box::pin(ingress.get("/", &trusted)).await.1 == second).await;
 }

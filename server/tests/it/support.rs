@@ -19,11 +19,11 @@ mod port_forwarder;
 mod process;
 mod slots;
 mod visitor;
-mod wait;
 
 pub(crate) use client::{Client, Req, Response};
 pub(crate) use closed_port::ClosedPort;
 pub(crate) use command::{CommandOutput, cleave, cleave_in, finish};
+pub(crate) use common::polling::{WATCHDOG, wait_for};
 pub(crate) use components::{
     SHOP, blob_user, component, faulty_consumer, large_component, message_forwarder, read_component,
     rejecting_consumer, settings_reader, trapping_email,
@@ -39,4 +39,3 @@ pub(crate) use output_lines::OutputLines;
 pub(crate) use process::{children_of, is_alive, limit_file_size, send_signal};
 pub(crate) use slots::Slot;
 pub(crate) use visitor::{Visitor, between, card_form};
-pub(crate) use wait::{WATCHDOG, wait_for};

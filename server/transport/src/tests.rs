@@ -24,6 +24,7 @@ use bytes::Bytes;
 use cleave_core::clock::Clock;
 use cleave_core::dispatch::{Call, Dispatch, Dispatcher, Reply, ReplyFuture};
 use cleave_core::shutdown::Tasks;
+use common::polling::eventually;
 use parking_lot::Mutex;
 use protocol::control::Control;
 use protocol::{
@@ -44,15 +45,6 @@ async fn with_watchdog<F: Future>(future: F) -> F::Output {
     tokio::time::timeout(WATCHDOG, future)
         .await
         .expect("it happens before the watchdog barks")
-}
-
-async fn wait_until(condition: impl Fn() -> bool) {
-    with_watchdog(async {
-        while !condition() {
-            tokio::time::sleep(Duration::from_millis(1)).await;
-        }
-    })
-    .await;
 }
 
 fn loopback() -> SocketAddr {

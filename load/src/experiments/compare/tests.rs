@@ -1,5 +1,7 @@
 //! Full comparisons against a fake shop and a fake API.
 
+use common::polling::eventually;
+
 use super::*;
 use crate::experiments::run::USERS;
 use crate::model::scenario::Scenario;
@@ -284,9 +286,7 @@ async fn stop_restores_placement_and_reports() {
     compare.options.seed = seed_that_starts_apart();
     compare.timing.block_min = Duration::from_secs(3600);
     let watch = async {
-        while fake.requests() < 40 {
-            tokio::time::sleep(MS(5)).await;
-        }
+        eventually(async || fake.requests() >= 40).await;
         handle.stop();
     };
     let quiet = no_progress();

@@ -137,6 +137,8 @@ async fn send(work: Arc<Workload>, seed: u64, operations_per_s: f64, log: Log) {
 
 #[cfg(test)]
 mod tests {
+    use common::polling::eventually;
+
     use super::*;
     use crate::generator::client::Target;
     use crate::generator::variables::VariableValues;
@@ -163,17 +165,8 @@ mod tests {
             values,
         };
         let traffic = Traffic::start(Arc::new(work), 7, 200.0);
-        let observe = async {
-            loop {
-                let observed = traffic.observe();
-                if observed.completed() >= 10 {
-                    return observed;
-                }
-                tokio::time::sleep(Duration::from_millis(5)).await;
-            }
-        };
-        let observed = tokio::time::timeout(Duration::from_secs(60), observe).await;
-        let observed = observed.expect("the test server answers");
+        let observed =
+            eventually(async || Some(traffic.observe()).filter(|seen| seen.completed() >= 10)).await;
         let (failed, failure) = observed.failures().unwrap();
         assert!((3..=observed.completed() - 3).contains(&failed), "{observed:?}");
         assert_eq!(failure, Failure::Status(500));

@@ -2,6 +2,8 @@
 
 use std::io::{Read, Write};
 
+use common::polling::eventually;
+
 use super::*;
 use crate::generator::client::{Failure, Target};
 use crate::generator::recorder::WindowCounts;
@@ -158,9 +160,7 @@ async fn stop_returns_partial_results() {
     let mut plan = plan(&fake.url, ONE_PAGE, 200.0, 4).await;
     plan.duration = Duration::from_secs(3600);
     let watch = async {
-        while fake.requests() < 100 {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
+        eventually(async || fake.requests() >= 100).await;
         handle.stop();
     };
     let (outcome, ()) = tokio::join!(run_quietly(&plan, &stop), watch);

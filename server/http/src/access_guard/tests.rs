@@ -1,10 +1,10 @@
 //! Tests of the guard: each kind of client, credential and role, and what pages of other sites can do.
 
 use std::convert::Infallible;
-use std::time::Duration;
 
 use axum::Router;
 use bytes::Bytes;
+use common::polling::eventually;
 use futures_util::FutureExt as _;
 use futures_util::stream::pending;
 use http::StatusCode;
@@ -16,7 +16,7 @@ use tower::Service as _;
 use super::*;
 use crate::api;
 use crate::events::Hub;
-use crate::test_harness::{Harness, WATCHDOG};
+use crate::test_harness::Harness;
 
 const HOST_NAME: &str = "cleave.example";
 const JSON: (&str, &str) = ("content-type", "application/json");
@@ -267,15 +267,11 @@ async fn change_is_recorded_although_its_client_has_gone() {
         .unwrap();
     assert!(guarded.router.clone().call(request).now_or_never().is_none());
     let access = guarded.harness.context.access.as_ref().unwrap();
-    let recorded = async {
-        loop {
-            if let [entry] = access.audit_entries(10).unwrap().as_slice() {
-                return entry.clone();
-            }
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    };
-    let entry = tokio::time::timeout(WATCHDOG, recorded).await.unwrap();
+    let entry = eventually(async || match access.audit_entries(10).unwrap().as_slice() {
+        [entry] => Some(entry.clone()),
+        _ => None,
+    })
+    .await;
     assert_eq!(
         (entry.action.as_str(), entry.status),
         ("PUT /api/v1/handlers/x", 499)
@@ -304,23 +300,18 @@ async fn changes_and_failed_logins_are_recorded() {
         waits += usize::from(response.status().as_u16() == 429 && response.headers()[RETRY_AFTER] == "1");
     }
     assert_eq!(waits, 1);
-    let recorded = async {
-        loop {
-            let other = Peer {
-                ip: "10.0.0.8".parse().unwrap(),
-                ..client
-            };
-            let response = guarded
-                .send(other, "GET /api/v1/audit?limit=10", &headers, "")
-                .await;
-            let page: serde_json::Value = serde_json::from_str(&text_of(response).await).unwrap();
-            if page["items"].as_array().unwrap().len() == 6 {
-                return page;
-            }
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    };
-    let page = tokio::time::timeout(WATCHDOG, recorded).await.unwrap();
+    let page = eventually(async || {
+        let other = Peer {
+            ip: "10.0.0.8".parse().unwrap(),
+            ..client
+        };
+        let response = guarded
+            .send(other, "GET /api/v1/audit?limit=10", &headers, "")
+            .await;
+        let page: serde_json::Value = serde_json::from_str(&text_of(response).await).unwrap();
+        (page["items"].as_array().unwrap().len() == 6).then_some(page)
+    })
+    .await;
     let (last, first) = (&page["items"][0], &page["items"][5]);
     assert_eq!(last["action"], "login");
     assert_eq!(last["status"], 401);

@@ -16,7 +16,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::runtime::Runtime;
 
-use super::wait::WATCHDOG;
+use super::WATCHDOG;
 
 /// Runtime for the connections of all clients. Tests themselves are plain threads.
 static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| {

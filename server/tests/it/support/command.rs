@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Instant;
 
-use super::wait::WATCHDOG;
+use super::WATCHDOG;
 
 /// Output and exit status of a command.
 #[derive(Debug)]

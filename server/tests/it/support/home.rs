@@ -29,7 +29,7 @@ use super::port_forwarder::PortForwarder;
 use super::process::{children_of, is_alive, send_signal};
 use super::slots::Slot;
 use super::visitor::Visitor;
-use super::wait::{WATCHDOG, wait_for};
+use super::{WATCHDOG, wait_for};
 
 /// Configuration of the shop, with every trace recorded and short pauses between retries.
 pub(crate) const RULES: &str = r#"

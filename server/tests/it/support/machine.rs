@@ -16,7 +16,7 @@ use super::home::{Home, copy_code_cache_to};
 use super::hosts::{Host, Hosts};
 use super::logged_process::{LoggedProcess, cleave_command};
 use super::process::{children_of, is_alive, send_signal};
-use super::wait::wait_for;
+use super::wait_for;
 
 /// Returns an address on loopback that no other test process uses. `host` is 1 to 3; the ports of two clusters must be
 /// 100 apart.

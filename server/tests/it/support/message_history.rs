@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use super::client::{Client, Req};
 use super::home::Home;
-use super::wait::wait_for;
+use super::wait_for;
 
 const SENDERS: u32 = 4;
 /// Number of messages that each client sends per fault.

@@ -131,7 +131,7 @@ async fn bodies_arrive_complete_on_every_transport() {
         let body = with_watchdog(body.collect()).await.unwrap();
         assert_eq!(body.trailers().unwrap()["checksum"], "7", "{transport}");
         assert!(body.to_bytes() == data, "{transport}");
-        wait_until(|| cart.quic.incoming_calls.count() == 0).await;
+        eventually(async || cart.quic.incoming_calls.count() == 0).await;
         assert_eq!(
             cart.quic.rejection_counters(),
             super::super::RejectionCounters::default(),
@@ -161,7 +161,7 @@ async fn unwanted_body_is_not_sent() {
             );
             assert!(!body.is_taken(), "{transport}: {function} did not read it");
         }
-        wait_until(|| cart.quic.incoming_calls.count() == 0).await;
+        eventually(async || cart.quic.incoming_calls.count() == 0).await;
     }
 }
 
@@ -191,7 +191,7 @@ async fn callee_can_answer_after_it_has_stopped_reading() {
         };
         let reply = with_watchdog(client.dispatch(call)).await;
         assert_eq!(reply.unwrap().value, "enough", "{transport}");
-        wait_until(|| cart.quic.incoming_calls.count() == 0).await;
+        eventually(async || cart.quic.incoming_calls.count() == 0).await;
     }
 }
 
@@ -230,8 +230,8 @@ async fn callee_can_read_on_after_its_reply() {
             }
             drop(sender);
             let body_bytes = || cart.handler.body_bytes.swap(0, Ordering::SeqCst);
-            wait_until(|| body_bytes() == 41 * CHUNK_BYTES).await;
-            wait_until(|| cart.quic.incoming_calls.count() == 0).await;
+            eventually(async || body_bytes() == 41 * CHUNK_BYTES).await;
+            eventually(async || cart.quic.incoming_calls.count() == 0).await;
         }
         let rejected = cart.quic.rejection_counters();
         assert_eq!(
@@ -254,13 +254,13 @@ async fn slow_reader_blocks_neither_memory_nor_other_calls() {
         assert_eq!(first.into_data().unwrap()[0], 7);
         let produced = || cart.handler.produced_chunks.load(Ordering::SeqCst) * CHUNK_BYTES;
         // The window of the stream fills up.
-        wait_until(|| produced() > 512 << 10).await;
+        eventually(async || produced() > 512 << 10).await;
         let large = vec![1; 5 << 20];
         let reply = with_watchdog(client.dispatch(call("echo", large.clone()))).await;
         assert!(reply.unwrap().value == large, "{transport}");
         assert!(produced() < 2 << 20, "{transport}: {}", produced());
         drop(body);
-        wait_until(|| cart.quic.incoming_calls.count() == 0).await;
+        eventually(async || cart.quic.incoming_calls.count() == 0).await;
         with_watchdog(client.dispatch(call("echo", ""))).await.unwrap();
     }
 }
@@ -311,7 +311,7 @@ async fn stalled_call_ends_without_progress() {
         error_code(with_watchdog(client.dispatch(stalled)).await),
         ErrorCode::Deadline
     );
-    wait_until(|| cart.quic.incoming_calls.count() == 0).await;
+    eventually(async || cart.quic.incoming_calls.count() == 0).await;
 }
 
 #[tokio::test]

@@ -284,7 +284,7 @@ async fn dropping_a_call_cancels_it_remotely() {
         .await
         .unwrap()
         .forget();
-    wait_until(|| cart.quic.incoming_calls.count() == 0).await;
+    eventually(async || cart.quic.incoming_calls.count() == 0).await;
     // The connection still works.
     with_watchdog(client.dispatch(call("echo", ""))).await.unwrap();
     assert_eq!(cart.quic.endpoint.open_connections(), 1);
@@ -308,7 +308,7 @@ async fn dropping_a_call_during_upload_is_harmless() {
             tokio::task::yield_now().await;
         }
     }
-    wait_until(|| cart.quic.incoming_calls.count() == 0).await;
+    eventually(async || cart.quic.incoming_calls.count() == 0).await;
     with_watchdog(client.dispatch(call("echo", ""))).await.unwrap();
     assert_eq!(
         cart.quic.rejection_counters(),
@@ -331,7 +331,7 @@ async fn deadline_ends_call_on_both_sides() {
         ErrorCode::Deadline
     );
     // The callee cancelled the call, or its deadline passed before it arrived.
-    wait_until(|| cart.quic.incoming_calls.count() == 0).await;
+    eventually(async || cart.quic.incoming_calls.count() == 0).await;
     assert_eq!(
         cart.handler.started_waits.available_permits(),
         cart.handler.cancelled_waits.available_permits()

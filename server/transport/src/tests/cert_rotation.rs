@@ -24,7 +24,7 @@ async fn rotate_certificate(harness: &Harness, node: &Node, peer: &Node) {
     let identity = harness.identity(node.name.as_str());
     let certificate = identity.certificate().unwrap();
     node.quic.rotate_certificate(&identity).unwrap();
-    wait_until(|| {
+    eventually(async || {
         let shown = peer_certificates(peer);
         !shown.is_empty() && shown.iter().all(|shown| *shown == certificate)
     })
@@ -81,11 +81,11 @@ async fn cert_rotation_fails_no_call() {
         assert!(with_watchdog(calls).await.unwrap().unwrap() > 0);
     }
     // Only the long call keeps its old connection, which closes after it.
-    wait_until(|| web.quic.endpoint.open_connections() == 2).await;
+    eventually(async || web.quic.endpoint.open_connections() == 2).await;
     cart.handler.release_waits.add_permits(1);
     assert_eq!(with_watchdog(long).await.unwrap().value, "old");
-    wait_until(|| web.quic.endpoint.open_connections() == 1).await;
-    wait_until(|| cart.quic.endpoint.open_connections() == 1).await;
+    eventually(async || web.quic.endpoint.open_connections() == 1).await;
+    eventually(async || cart.quic.endpoint.open_connections() == 1).await;
     assert_eq!(
         cart.quic.rejection_counters(),
         super::super::RejectionCounters::default()
@@ -109,7 +109,7 @@ async fn simultaneous_rotations_do_not_multiply_connections() {
             node.quic.rotate_certificate(&identity).unwrap();
         }
         let generation = web.quic.cert_generation();
-        wait_until(|| {
+        eventually(async || {
             let connections = web.quic.connections();
             let mut generations = connections.iter().map(|connection| connection.cert_generation);
             !connections.is_empty() && generations.all(|of_connection| of_connection == generation)
@@ -143,7 +143,7 @@ async fn rotation_preserves_message_order() {
         }
     };
     with_watchdog(async { tokio::join!(sending, receiving) }).await;
-    wait_until(|| cart.quic.endpoint.open_connections() == 1).await;
+    eventually(async || cart.quic.endpoint.open_connections() == 1).await;
 }
 
 #[tokio::test]
@@ -229,6 +229,6 @@ async fn peer_down_cancels_replacement_connection() {
         .unwrap();
     cart.quic.close().await;
     web.quic.rotate_certificate(&harness.identity("web")).unwrap();
-    wait_until(|| web.quic.endpoint.open_connections() == 0).await;
+    eventually(async || web.quic.endpoint.open_connections() == 0).await;
     assert_eq!(with_watchdog(web.tasks.drain(WATCHDOG)).await, Ok(()));
 }

@@ -143,10 +143,10 @@ async fn removed_machine_loses_its_connections() {
         .await
         .unwrap();
     home.quic.set_machines(HashSet::new());
-    wait_until(|| cart.quic.connections().is_empty()).await;
+    eventually(async || cart.quic.connections().is_empty()).await;
     let refused = with_watchdog(cart.quic.send(&home.name, address, ready())).await;
     assert!(matches!(refused, Err(Error::Unreachable { .. })), "{refused:?}");
-    wait_until(|| home.quic.rejection_counters().unauthenticated == 1).await;
+    eventually(async || home.quic.rejection_counters().unauthenticated == 1).await;
 }
 
 #[tokio::test]
@@ -179,7 +179,7 @@ async fn probe_verifies_the_node_and_leaves_no_connection() {
     assert!(with_watchdog(home.quic.probe(&cart.name, address)).await.is_ok());
     let other = with_watchdog(home.quic.probe(&node_name("email"), address)).await;
     assert!(other.is_err());
-    wait_until(|| cart.quic.endpoint.open_connections() == 0).await;
+    eventually(async || cart.quic.endpoint.open_connections() == 0).await;
     assert!(cart.quic.connections().is_empty());
 }
 

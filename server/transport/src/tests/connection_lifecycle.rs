@@ -84,7 +84,7 @@ async fn message_waits_until_a_closing_connection_has_ended() {
     assert_eq!(first, Some((home.name.clone(), ready(1))));
     let closing = Arc::clone(&home.quic.connections()[0]);
     closing.close_requested.cancel();
-    wait_until(|| closing.control.is_closed()).await;
+    eventually(async || closing.control.is_closed()).await;
     // If sending did not wait, the connection would never be closed here.
     let sending = home.quic.send(&cart.name, address, ready(2));
     let closed = async { closing.close(CloseReason::Done, "closed") };
@@ -114,7 +114,7 @@ async fn abandoned_dial_leaves_no_connection_without_service() {
             }))
             .await;
         }
-        wait_until(|| {
+        eventually(async || {
             let open = cart.quic.endpoint.open_connections();
             open == web.quic.endpoint.open_connections() && open == cart.quic.connections().len()
         })
@@ -232,7 +232,7 @@ async fn drain_rejects_new_and_finishes_running_calls() {
         .tasks
         .spawn("drain", async move { quic.drain(WATCHDOG).await });
     let is_draining = || web.quic.connections().iter().any(|peer| peer.is_peer_draining());
-    wait_until(is_draining).await;
+    eventually(async || is_draining()).await;
     assert_eq!(
         error_code(with_watchdog(client.dispatch(call("echo", "new"))).await),
         ErrorCode::NotFound
@@ -242,7 +242,7 @@ async fn drain_rejects_new_and_finishes_running_calls() {
     cart.handler.release_waits.add_permits(1);
     assert_eq!(with_watchdog(waiting).await.unwrap().value, "old");
     with_watchdog(drain).await.unwrap().unwrap().unwrap();
-    wait_until(|| web.quic.endpoint.open_connections() == 0).await;
+    eventually(async || web.quic.endpoint.open_connections() == 0).await;
 }
 
 #[tokio::test]
@@ -323,7 +323,7 @@ async fn byte_counters_survive_closed_connections() {
     let (sent, received) = web.quic.transferred_bytes();
     assert!(sent > body as u64 && received > body as u64, "{sent} {received}");
     with_watchdog(cart.quic.drain(WATCHDOG)).await.unwrap();
-    wait_until(|| web.quic.endpoint.open_connections() == 0).await;
+    eventually(async || web.quic.endpoint.open_connections() == 0).await;
     for node in [&web, &cart] {
         let (sent, received) = node.quic.transferred_bytes();
         assert!(sent > body as u64 && received > body as u64, "{sent} {received}");

@@ -182,7 +182,7 @@ async fn expect_unauthenticated(identity: &Identity, cart: &Node, alter: impl Fn
             "{reason}"
         );
     }
-    wait_until(|| cart.quic.rejection_counters().unauthenticated == before + 1).await;
+    eventually(async || cart.quic.rejection_counters().unauthenticated == before + 1).await;
 }
 
 #[tokio::test]
@@ -434,7 +434,7 @@ async fn malformed_shared_stream_ends_alone_and_has_no_successor() {
     send.write_all(b"\x02\x09\x00").await.unwrap();
     let rest = with_watchdog(recv.read_to_end(64)).await.unwrap();
     assert_eq!(rest, b"");
-    wait_until(|| cart.quic.rejection_counters().malformed == 1).await;
+    eventually(async || cart.quic.rejection_counters().malformed == 1).await;
     // The connection still works, but has no second shared stream.
     let mut recv = raw.open_call_stream(&call_frame(b"arguments")).await;
     let reply = with_watchdog(recv.read_to_end(64)).await.unwrap();
@@ -468,7 +468,7 @@ async fn missing_arguments_end_at_deadline() {
     for (_send, recv) in slow {
         assert_eq!(read_error_code(recv).await, ErrorCode::Deadline);
     }
-    wait_until(|| cart.quic.incoming_calls.count() == 0).await;
+    eventually(async || cart.quic.incoming_calls.count() == 0).await;
     expect_witness_served(&cart, &home, &witness).await;
 }
 
@@ -484,7 +484,7 @@ async fn incomplete_head_closes_only_its_connection() {
         slow.push((send, recv));
     }
     raw.expect_close(CloseReason::Malformed).await;
-    wait_until(|| cart.quic.incoming_calls.count() == 0).await;
+    eventually(async || cart.quic.incoming_calls.count() == 0).await;
     expect_witness_served(&cart, &home, &witness).await;
 }
 
@@ -533,7 +533,7 @@ async fn replayed_packets_run_no_call() {
     let recorded = proxy.recorded.lock().clone();
     assert!(recorded.len() > 3, "a handshake, hellos and a call");
     // While the recorded connection still exists, replayed packets would count as late duplicates.
-    wait_until(|| cart.quic.endpoint.open_connections() == 1).await;
+    eventually(async || cart.quic.endpoint.open_connections() == 1).await;
     let attacker = tokio::net::UdpSocket::bind(loopback()).await.unwrap();
     for _ in 0..3 {
         for datagram in &recorded {
@@ -541,10 +541,10 @@ async fn replayed_packets_run_no_call() {
         }
     }
     // The replay starts a handshake that it cannot finish.
-    wait_until(|| cart.quic.rejection_counters().unauthenticated > 0).await;
+    eventually(async || cart.quic.rejection_counters().unauthenticated > 0).await;
     assert_eq!(cart.handler.received_calls().len(), ran, "nothing ran twice");
     // Only the witness is connected.
-    wait_until(|| cart.quic.endpoint.open_connections() == 1).await;
+    eventually(async || cart.quic.endpoint.open_connections() == 1).await;
     assert_eq!(cart.quic.rejection_counters().malformed, 0);
     with_watchdog(witness.dispatch(call("echo", "well?")))
         .await
@@ -594,9 +594,9 @@ async fn rejects_functions_not_imported_by_caller() {
     // rejected.
     cart.permit(&["web"], &[]);
     let waiting = call_of(3).await;
-    wait_until(|| cart.quic.incoming_calls.count() == 1).await;
+    eventually(async || cart.quic.incoming_calls.count() == 1).await;
     cart.permit(&["web"], &FUNCTIONS.map(|function| exported("cart", function)));
-    wait_until(|| cart.handler.received_calls().len() == 2).await;
+    eventually(async || cart.handler.received_calls().len() == 2).await;
     cart.handler.release_waits.add_permits(1);
     let mut answered = waiting;
     let reply = with_watchdog(answered.read_to_end(4096)).await.unwrap();

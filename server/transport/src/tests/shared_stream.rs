@@ -78,7 +78,7 @@ async fn slow_reader_blocks_no_call_on_the_same_stream() {
     // Nobody reads the body of this reply, so its window fills up.
     let slow = with_watchdog(client.dispatch(call("source", ""))).await.unwrap();
     assert!(slow.body.is_some());
-    wait_until(|| cart.handler.produced_chunks.load(Ordering::SeqCst) > 8).await;
+    eventually(async || cart.handler.produced_chunks.load(Ordering::SeqCst) > 8).await;
     for n in 0..100u32 {
         let args = n.to_be_bytes().to_vec();
         let reply = with_watchdog(client.dispatch(call("echo", args.clone()))).await;
@@ -90,7 +90,7 @@ async fn slow_reader_blocks_no_call_on_the_same_stream() {
         "all used the shared one"
     );
     drop(slow);
-    wait_until(|| cart.quic.incoming_calls.count() == waiting.len()).await;
+    eventually(async || cart.quic.incoming_calls.count() == waiting.len()).await;
 }
 
 #[tokio::test]
@@ -111,7 +111,7 @@ async fn cancelled_call_ends_alone_and_drain_waits_for_the_others() {
     let drained = cart.quic.drain(WATCHDOG);
     let ended = async {
         let is_draining = || web.quic.connections().iter().any(|peer| peer.is_peer_draining());
-        wait_until(is_draining).await;
+        eventually(async || is_draining()).await;
         cart.handler.release_waits.add_permits(waiting.len());
         join_all(waiting).await
     };
@@ -140,7 +140,7 @@ async fn limit_of_concurrent_calls_includes_the_shared_stream() {
     let released = async {
         for ended in 0..=CALLS - CALLS_MAX {
             let expected = 1 + CALLS_MAX + ended;
-            wait_until(|| {
+            eventually(async || {
                 let started = cart.handler.received_calls().len();
                 assert!(
                     started <= expected,

@@ -160,7 +160,7 @@ async fn cancelled_and_late_calls_end_at_callee() {
             .unwrap()
             .forget();
         with_watchdog(client.dispatch(call("echo", ""))).await.unwrap();
-        wait_until(|| cart.quic.incoming_calls.count() == 0).await;
+        eventually(async || cart.quic.incoming_calls.count() == 0).await;
     }
 }
 
@@ -179,7 +179,7 @@ async fn drain_finishes_calls_but_crash_fails_them() {
         let drained = cart.quic.drain(WATCHDOG);
         let ended = async {
             // New calls are rejected before the running one ends.
-            wait_until(|| peer_connection(&web).is_peer_draining()).await;
+            eventually(async || peer_connection(&web).is_peer_draining()).await;
             assert_eq!(
                 error_code(client.dispatch(call("echo", "")).await),
                 ErrorCode::NotFound
@@ -232,14 +232,15 @@ async fn cert_rotation_replaces_side_connections() {
             answered
         })
     });
-    wait_until(|| cart.handler.received_calls().len() > 100 && !web.quic.connections().is_empty()).await;
+    eventually(async || cart.handler.received_calls().len() > 100 && !web.quic.connections().is_empty())
+        .await;
     for _ in 0..3 {
         for (node, peer) in [(&web, &cart), (&cart, &web)] {
             let old: Vec<_> = peer.quic.connections();
             node.quic
                 .rotate_certificate(&harness.identity(node.name.as_str()))
                 .unwrap();
-            wait_until(|| old.iter().all(|connection| !connection.is_open())).await;
+            eventually(async || old.iter().all(|connection| !connection.is_open())).await;
         }
     }
     stop.cancel();
@@ -370,7 +371,7 @@ async fn rejects_side_connection_without_token() {
         // The connection may be reset or closed normally.
         let _ = with_watchdog(socket.read_to_end(&mut answer)).await;
         assert!(answer.is_empty());
-        wait_until(|| cart.quic.rejection_counters().unauthenticated == rejected).await;
+        eventually(async || cart.quic.rejection_counters().unauthenticated == rejected).await;
     }
     // A valid certificate is not enough without the token, nor with the token of another node's connection.
     let address = SocketAddr::from(([127, 0, 0, 1], reached.tcp_port));
@@ -395,7 +396,7 @@ async fn rejects_side_connection_without_token() {
         let mut answer = Vec::new();
         let _ = with_watchdog(stream.read_to_end(&mut answer)).await;
         assert!(answer.is_empty(), "{node}");
-        wait_until(|| cart.quic.rejection_counters().unauthenticated == rejected).await;
+        eventually(async || cart.quic.rejection_counters().unauthenticated == rejected).await;
     }
     // A certificate of another CA fails in the TLS handshake.
     let other_cluster = Harness::new();
@@ -406,7 +407,7 @@ async fn rejects_side_connection_without_token() {
     let connector = tokio_rustls::TlsConnector::from(foreign_tls);
     let name = rustls::pki_types::ServerName::try_from(SERVER_NAME).unwrap();
     assert!(with_watchdog(connector.connect(name, socket)).await.is_err());
-    wait_until(|| cart.quic.rejection_counters().unauthenticated == 5).await;
+    eventually(async || cart.quic.rejection_counters().unauthenticated == 5).await;
     // Other connections are not affected.
     with_watchdog(dial(&web, &cart, "tcp").dispatch(call("echo", "")))
         .await
@@ -436,7 +437,7 @@ async fn malformed_frames_close_only_side_connection() {
     socket.write_all(b"\x01\x09\x00").await.unwrap();
     let mut rest = Vec::new();
     let _ = with_watchdog(socket.read_to_end(&mut rest)).await;
-    wait_until(|| cart.quic.rejection_counters().malformed == 1).await;
+    eventually(async || cart.quic.rejection_counters().malformed == 1).await;
     with_watchdog(client.dispatch(call("echo", ""))).await.unwrap();
     assert!(connection.is_open());
 }

@@ -1,7 +1,6 @@
 //! Tests of attempts whose handler writes and sends, with a native handler that makes the calls of a guest.
 
 use std::result::Result;
-use std::time::Instant;
 
 use bytes::Bytes;
 use cleave_core::clock::Clock;
@@ -9,6 +8,7 @@ use cleave_core::dispatch::{Dispatch, Dispatcher, Reply, ReplyFuture};
 use cleave_core::shutdown::Tasks;
 use cleave_core::telemetry::Recorder;
 use cleave_db::Synchronous;
+use common::polling::eventually;
 use futures_util::future::BoxFuture;
 use messaging::{Selection, Settled, Settlement};
 use parking_lot::Mutex;
@@ -518,11 +518,7 @@ async fn messages_for_a_moved_queue_wait_for_earlier_ones_in_the_outbox() {
     harness
         .wait_for_count(&name("mail"), MessageState::Ready, 40)
         .await;
-    let deadline = Instant::now() + WATCHDOG;
-    while !database.outbox_destinations().await.unwrap().is_empty() {
-        assert!(Instant::now() < deadline, "sent messages are removed");
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
+    eventually(async || database.outbox_destinations().await.unwrap().is_empty()).await;
     let mut messages = harness.messages(&name("mail"), MessageState::Ready).await;
     messages.reverse();
     let bodies: Vec<String> = messages

@@ -3,6 +3,7 @@
 use std::sync::LazyLock;
 
 use bytes::Bytes;
+use common::polling::eventually;
 use messaging::NewMessage;
 use protocol::api::queues::MessageState;
 use protocol::builtin::messaging as wasi_messaging;
@@ -237,28 +238,18 @@ async fn failed_attempts_are_retried_until_tries_run_out() {
         }
     ));
     // The last attempt is counted just after its message is dead.
-    let counted = async {
-        while harness.queues().list().await.unwrap()[0].failed_attempts != 3 {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    tokio::time::timeout(WATCHDOG, counted).await.unwrap();
+    eventually(async || harness.queues().list().await.unwrap()[0].failed_attempts == 3).await;
 }
 
 #[tokio::test]
 async fn missing_handler_of_calls_is_listed() {
     let harness = harness(&[FakeBehavior::Fail(ErrorCode::NotFound)]).await;
     harness.queues().enqueue(call_message()).await.unwrap();
-    let listed = async {
-        while harness.queues().list().await.unwrap()[0]
-            .consumer_problem
-            .as_deref()
-            != Some("on purpose")
-        {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    tokio::time::timeout(WATCHDOG, listed).await.unwrap();
+    eventually(async || {
+        let listed = harness.queues().list().await.unwrap();
+        listed[0].consumer_problem.as_deref() == Some("on purpose")
+    })
+    .await;
 }
 
 #[tokio::test]
@@ -316,14 +307,8 @@ async fn slow_attempt_extends_its_lease() {
     // Each extension must move the end of the lease beyond the previous one.
     for _ in 0..4 {
         let until_ms = harness.single_message(&queue, leased).await.message.due_unix_ms;
-        let extended = async {
-            while harness.single_message(&queue, leased).await.message.due_unix_ms <= until_ms {
-                tokio::time::sleep(Duration::from_millis(5)).await;
-            }
-        };
-        tokio::time::timeout(WATCHDOG, extended)
-            .await
-            .expect("the lease is extended");
+        eventually(async || harness.single_message(&queue, leased).await.message.due_unix_ms > until_ms)
+            .await;
     }
     harness.handler.open_gate(1);
     harness.wait_for_count(&queue, MessageState::Done, 1).await;

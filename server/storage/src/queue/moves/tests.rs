@@ -5,9 +5,10 @@ use std::os::unix::fs::PermissionsExt;
 
 use cleave_core::clock::Clock;
 use cleave_core::shutdown::Tasks;
+use common::polling::eventually;
 use messaging::{Backoff, EngineOptions, Growth, Lease, Settlement, StoredMessage};
 use protocol::api::queues::{LastError, MessageState};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use super::*;
 use crate::queue::engines::OldRoute;
@@ -222,9 +223,7 @@ async fn messages_wait_for_running_attempt_with_their_key() {
     test.send("other", |_| {}).await;
     let copier = test.copier().await;
     let finish = async {
-        while test.moved().await.is_empty() {
-            sleep(Duration::from_millis(5)).await;
-        }
+        eventually(async || !test.moved().await.is_empty()).await;
         assert_eq!(test.moved().await.into_keys().collect::<Vec<_>>(), ["other"]);
         assert!(*copier.old.takes_keys.read().await);
         test.settle(&running, Settlement::Done).await;
