@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use common::polling::eventually;
-use common::polling::eventually;
 use messaging::conformance::servers::{self, Server};
 use messaging::{
     Durability, Engine, EngineOptions, Error, NewMessage, QueueOptions, Result, Selection, Settled,

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use common::polling::{WATCHDOG, eventually};
-use common::polling::{WATCHDOG, eventually};
 use futures_util::FutureExt;
 use messaging::conformance;
 use messaging::conformance::servers::{self, Server};

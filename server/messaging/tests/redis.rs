@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use common::polling::{WATCHDOG, eventually};
-use common::polling::{WATCHDOG, eventually};
 use futures_util::future::join_all;
 use messaging::conformance;
 use messaging::conformance::servers::{self, Server};

@@ -1,7 +1,6 @@
 //! Tests of `Engines`, mostly without servers.
 
 use common::polling::eventually;
-use common::polling::eventually;
 use messaging::conformance::servers;
 use messaging::{ReplayFrom, Subscription, TopicOptions};
 
