@@ -3,4 +3,3 @@
 pub mod scenario;
 pub mod schedule;
 pub mod secrets;
-pub(crate) mod users;

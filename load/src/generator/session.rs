@@ -9,7 +9,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use crate::generator::client::Connection;
-use crate::model::users::{SetUpUsers, UserState};
+use crate::model::scenario::users::{SetUpUsers, UserState};
 
 pub use request_timeout::RequestTimeout;
 

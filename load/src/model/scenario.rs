@@ -9,6 +9,7 @@ pub mod convert;
 mod csv;
 mod parse;
 mod template;
+pub(crate) mod users;
 
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -21,10 +22,10 @@ use http::HeaderName;
 use protocol::suggest;
 use regex::bytes::Regex;
 
+use users::SetUpUsers;
+
 pub(crate) use template::{Piece, split};
 pub use template::{Template, Unusable, Value};
-
-use crate::model::users::SetUpUsers;
 
 /// Text of the default scenario.
 pub const SHOP: &str = include_str!("../../scenarios/shop.toml");

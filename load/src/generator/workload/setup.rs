@@ -12,7 +12,7 @@ use crate::generator::progress::{Event, Sink};
 use crate::generator::session::Session;
 use crate::generator::variables::Draw;
 use crate::generator::worker_thread::users_per_thread;
-use crate::model::users::UserState;
+use crate::model::scenario::users::UserState;
 use crate::stop::Stop;
 
 /// Users that are prepared at the same time. A login is often slow on purpose, so more would only wait and time out.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use http::header::{COOKIE, HeaderMap, HeaderValue, SET_COOKIE};
 use parking_lot::Mutex;
 
-use crate::model::scenario::Value;
+use super::Value;
 
 /// Limit of cookies per user. A normal mix needs far fewer.
 const COOKIES_MAX: usize = 32;
