@@ -5,5 +5,4 @@ pub(crate) mod edges;
 pub(crate) mod machine;
 pub mod placement;
 pub(crate) mod process;
-pub mod server;
 pub(crate) mod server_stats;

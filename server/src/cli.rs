@@ -47,6 +47,10 @@ use std::process::ExitCode;
 
 use clap::{Args, Parser, Subcommand};
 use cleave_node as node;
+use protocol::api::Page;
+use protocol::api::endpoint::Endpoint;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 
 use client::Client;
 use error::Error;
@@ -160,7 +164,21 @@ struct Remote {
 
 impl Remote {
     fn client(&self) -> Client {
-        Client::new(&self.server)
+        client::for_server(&self.server)
+    }
+
+    /// Prints a list of the API, as JSON or as the text that `table` returns.
+    async fn print_list<Q, T: Serialize + DeserializeOwned>(
+        &self,
+        list: &Endpoint<Q, (), Page<T>>,
+        table: impl FnOnce(&[T]) -> String,
+    ) -> Result<(), Error> {
+        let items = self.client().fetch(list).await?.items;
+        if self.json {
+            output::print_json(&items)
+        } else {
+            output::print(&table(&items))
+        }
     }
 }
 
@@ -240,5 +258,7 @@ fn run_single_threaded(name: &str, command: impl Future<Output = Result<(), Erro
     }
 }
 
+#[cfg(test)]
+mod reference_tests;
 #[cfg(test)]
 mod tests;

@@ -89,9 +89,7 @@ pub async fn run(compare: &Compare, stop: &Stop, sink: &Sink) -> anyhow::Result<
         bail!("a comparison needs at least two placements");
     }
     let began = Instant::now();
-    let mut api = Api::resolve(&compare.options.server)
-        .await
-        .context("find the API")?;
+    let api = Api::new(&compare.options.server);
     let found = api.placement().await.context("read the placement")?.desired;
     let sampling = api.status().await.context("read the status")?.sampling;
     api.check_target(&compare.options.target).await?;

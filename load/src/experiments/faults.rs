@@ -68,10 +68,10 @@ pub struct FaultPlan {
 /// early; the report then has the faults so far.
 pub async fn run(plan: &FaultPlan, stop: &Stop, sink: &Sink) -> anyhow::Result<FaultReport> {
     check_rate(&plan.options.scenario, plan.rate_per_s)?;
-    let mut api = Api::resolve(&plan.options.server).await.context("find the API")?;
+    let api = Api::new(&plan.options.server);
     api.check_target(&plan.options.target).await?;
     let found = api.placement().await.context("read the placement")?.desired;
-    let handlers = serving_handlers(&mut api).await?;
+    let handlers = serving_handlers(&api).await?;
     check_handlers(&plan.handlers, &handlers)?;
     if let Some(active) = api.faults().await.context("read the active faults")?.first() {
         let (handler, fault) = (&active.handler, &active.fault);
@@ -124,7 +124,7 @@ fn check_rate(scenario: &Scenario, rate_per_s: f64) -> anyhow::Result<()> {
     Ok(())
 }
 
-async fn serving_handlers(api: &mut Api) -> anyhow::Result<Vec<HandlerName>> {
+async fn serving_handlers(api: &Api) -> anyhow::Result<Vec<HandlerName>> {
     let mut handlers = api.handlers().await.context("list the handlers")?;
     handlers.retain(|handler| handler.state == HandlerState::Serving);
     Ok(handlers.into_iter().map(|handler| handler.name).collect())
@@ -297,7 +297,7 @@ impl Run<'_> {
     async fn restore(&mut self, found: Placement) -> anyhow::Result<()> {
         let cleared = self.api.clear_faults().await;
         PlacementSwitch::new(&[], found)
-            .restore(&mut self.api, self.sink)
+            .restore(&self.api, self.sink)
             .await?;
         cleared
     }

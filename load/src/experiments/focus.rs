@@ -48,11 +48,11 @@ impl Focus {
     /// Finds the operations that use the moved handlers. Also returns a rate at which requests seldom wait for each
     /// other. Fails if there is no such operation.
     pub async fn find(options: &Options, sides: &[Side]) -> anyhow::Result<(Self, f64)> {
-        let mut api = Api::resolve(&options.server).await.context("find the API")?;
+        let api = Api::new(&options.server);
         let deployed = api.placement().await.context("read the placement")?.handlers;
         api.check_target(&options.target).await?;
         let handlers = moved(sides, &deployed.into_keys().collect::<Vec<_>>());
-        let trials = try_operations(&mut api, options).await?;
+        let trials = try_operations(&api, options).await?;
         let focus = Self::new(&options.scenario, handlers, &trials);
         if focus.operations.is_empty() {
             let names: Vec<String> = focus.handlers.iter().map(|name| format!("`{name}`")).collect();
@@ -115,7 +115,7 @@ fn moved(sides: &[Side], deployed: &[HandlerName]) -> Vec<HandlerName> {
 }
 
 /// Sends each operation several times and reads its traces.
-async fn try_operations(api: &mut Api, options: &Options) -> anyhow::Result<Vec<Trial>> {
+async fn try_operations(api: &Api, options: &Options) -> anyhow::Result<Vec<Trial>> {
     let operations = &options.scenario.operations;
     let mut trials = vec![Trial::default(); operations.len()];
     if api.status().await.context("read the status")?.sampling == "off" {

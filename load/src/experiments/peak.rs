@@ -94,7 +94,7 @@ impl Run<'_> {
             format::significant(rate_per_s * self.plan.factor),
             humantime::format_duration(Duration::from_nanos(self.plan.duration_ns()))
         )));
-        let mut queues = self.open_queues().await;
+        let mut queues = self.open_queues();
         let outcome = self.send(&name, scenario, queues.as_mut()).await?;
         if let Some(queues) = &mut queues {
             (self.sink)(&Event::Phase(format!("{name} · waiting for empty queues")));
@@ -123,10 +123,10 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Opens another connection to the API for the queues. Returns `None` if the target has no API.
-    async fn open_queues(&mut self) -> Option<QueueReader> {
+    /// Returns a reader of the queues. Returns `None` if the target has no API.
+    fn open_queues(&self) -> Option<QueueReader> {
         self.server.meter.api()?;
-        let api = Api::resolve(&self.options.server).await.ok()?;
+        let api = Api::new(&self.options.server);
         let slice = Duration::from_nanos(self.plan.duration_ns() / SLICES_MAX as u64);
         Some(QueueReader::new(api, slice.max(READ_INTERVAL_MIN)))
     }

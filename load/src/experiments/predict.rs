@@ -78,9 +78,7 @@ pub struct Load {
 /// Makes the prediction, and measures the predicted placement if the requests are [`Traffic::Sent`]. `stop` ends the
 /// measurement early. The original placement is restored in any case.
 pub async fn run(predict: &Predict, stop: &Stop, sink: &Sink) -> anyhow::Result<Report> {
-    let mut api = Api::resolve(&predict.options.server)
-        .await
-        .context("find the API")?;
+    let api = Api::new(&predict.options.server);
     let status = api.status().await.context("read the status")?;
     if status.sampling == "off" {
         bail!("no traces are stored; set `sampling` in the section [traces] of cleave.toml");
@@ -111,7 +109,7 @@ pub async fn run(predict: &Predict, stop: &Stop, sink: &Sink) -> anyhow::Result<
     };
     let estimate = input.estimate();
     let mut notes = notes(&stored, &estimate, &costs, &predict.target);
-    if status.spans.sampled_out_traces > 0 {
+    if status.spans.sampled_out_traces.max(status.spans.let_go_traces) > 0 {
         notes.push(
             "`[traces] keep` deletes fast requests, so the predicted latencies are too high".to_owned(),
         );

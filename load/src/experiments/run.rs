@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
+use cleave_client::Client;
 
 use crate::generator::client::Target;
 use crate::generator::open_loop::{self, OpenLoopPlan};
@@ -19,7 +20,7 @@ use crate::model::secrets;
 use crate::node::api::{Api, serves};
 use crate::node::edges;
 use crate::node::machine::Machine;
-use crate::node::server::Server;
+
 use crate::node::server_stats::StatsReader;
 use crate::reports::plan::{Measurement, RunPlan, SinglePlan, schedule_hash};
 use crate::reports::report::{PlacementResult, Report, SCHEMA, UNKNOWN_SAMPLING};
@@ -34,7 +35,7 @@ pub struct Options {
     /// URL of the target.
     pub target: String,
     /// Address of Cleave's API.
-    pub server: Server,
+    pub server: Client,
     /// The scenario to run.
     pub scenario: Scenario,
     /// Distribution of the arrivals.
@@ -63,7 +64,7 @@ impl RunPlan {
         let redacted = secrets::redact(&options.scenario.source);
         Self {
             target: options.target.clone(),
-            server: options.server.url.clone(),
+            server: options.server.server().to_owned(),
             demo: false,
             scenario: redacted.toml,
             secrets: redacted.names,
@@ -215,13 +216,13 @@ impl ServerAccess {
 
 /// Returns the API with the current placement and the sampling mode. Fails if no Cleave answers, or another server than
 /// the target.
-async fn open_api(server: &Server, target: &Target) -> anyhow::Result<(Api, String, String)> {
-    let mut api = Api::resolve(server).await?;
+async fn open_api(server: &Client, target: &Target) -> anyhow::Result<(Api, String, String)> {
+    let api = Api::new(server);
     let status = api.status().await?;
     if !serves(&status, target).await {
         bail!(
             "the Cleave at {} is another server than the target; if the target is a Cleave, name its API with --server",
-            server.url
+            server.server()
         );
     }
     let placement = api.placement().await?.actual.mode.as_str().to_owned();

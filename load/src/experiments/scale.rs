@@ -111,9 +111,7 @@ struct Block {
 /// Measures all variants, restores the placement and returns the report.
 pub async fn run(scale: &Scale, stop: &Stop, sink: &Sink) -> anyhow::Result<ScaleReport> {
     let began = Instant::now();
-    let mut api = Api::resolve(&scale.options.server)
-        .await
-        .context("find the API")?;
+    let api = Api::new(&scale.options.server);
     if api.is_remote() {
         bail!(
             "--scale reads the CPU time of the server's processes from /proc; run it on the machine of the server, with \

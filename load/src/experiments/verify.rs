@@ -58,7 +58,7 @@ pub async fn run(verify: &Verify, stop: &Stop, sink: &Sink) -> anyhow::Result<Ve
     if sides.len() < 2 {
         bail!("a verification needs at least two placements");
     }
-    let mut api = Api::resolve(&options.server).await.context("find the API")?;
+    let api = Api::new(&options.server);
     let found = api.placement().await.context("read the placement")?.desired;
     let sampling = api.status().await.context("read the status")?.sampling;
     api.check_target(&options.target).await?;
@@ -76,7 +76,7 @@ pub async fn run(verify: &Verify, stop: &Stop, sink: &Sink) -> anyhow::Result<Ve
         sink,
     };
     let replayed = run.replay_all().await;
-    let restored = run.placements.restore(&mut run.api, sink).await;
+    let restored = run.placements.restore(&run.api, sink).await;
     with_restore_error(replayed, &restored)?;
     let mut notes = run.notes(*visits);
     if let Err(error) = restored {
@@ -161,14 +161,14 @@ impl Run<'_> {
         let rest = self.plan.middle..self.plan.requests.len();
         replay.extend(self.send(rest, &mut visitors).await?);
         if self.has_traces {
-            calls::read(&mut self.api, &mut replay).await;
+            calls::read(&self.api, &mut replay).await;
         }
         Ok(replay)
     }
 
     /// Applies a placement. Its child processes are new, even if it was applied before.
     async fn apply(&mut self, side: usize) -> anyhow::Result<()> {
-        let is_applied = self.placements.apply(side, &mut self.api, self.stop).await?;
+        let is_applied = self.placements.apply(side, &self.api, self.stop).await?;
         if !is_applied {
             return self.stopped();
         }

@@ -1,27 +1,25 @@
-//! Client for the parts of Cleave's API that a comparison needs. It uses one connection at a time.
+//! The requests to Cleave's API that experiments need.
 
 mod faults;
 mod ingress;
-mod plain_http;
 mod traces;
 
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
-use http::Method;
+use cleave_client::Client;
 use protocol::api::edge_costs::EdgeCosts;
+use protocol::api::endpoint::Endpoint;
 use protocol::api::handlers::Handler;
 use protocol::api::nodes::Node;
 use protocol::api::placement::{Accepted, Placement, PlacementStatus};
-use protocol::api::{Page, Status};
+use protocol::api::{Status, endpoints};
 use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
 
-use crate::node::server::{HttpsClient, Server};
 use crate::stop::Stop;
 
 pub use ingress::serves;
-use plain_http::PlainHttp;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 const POLL: Duration = Duration::from_millis(50);
@@ -29,84 +27,68 @@ const POLL: Duration = Duration::from_millis(50);
 /// A client of Cleave's API.
 #[derive(Debug)]
 pub struct Api {
-    url: String,
     client: Client,
 }
 
-/// The client that sends the requests.
-#[derive(Debug)]
-enum Client {
-    Http(PlainHttp),
-    Https(Arc<dyn HttpsClient>),
-}
-
 impl Api {
-    /// Resolves the address of an API. The first call connects.
-    pub async fn resolve(server: &Server) -> anyhow::Result<Self> {
-        Ok(Self {
-            url: server.url.trim_end_matches('/').to_owned(),
-            client: match &server.https {
-                Some(client) => Client::Https(Arc::clone(client)),
-                None => Client::Http(PlainHttp::resolve(&server.url).await?),
-            },
-        })
+    pub fn new(client: &Client) -> Self {
+        let mut api = Self {
+            client: client.clone(),
+        };
+        if !api.is_remote() {
+            api.client.timeout = TIMEOUT;
+        }
+        api
     }
 
     /// Returns true if the server is on another machine, so that `/proc` of this one says nothing about it. Only an API
     /// on the same machine works without HTTPS.
     pub fn is_remote(&self) -> bool {
-        matches!(self.client, Client::Https(_))
+        self.client.server().starts_with("https:")
+    }
+
+    /// Sends a request that has no body.
+    pub async fn fetch<Q, R: DeserializeOwned>(&self, endpoint: &Endpoint<Q, (), R>) -> anyhow::Result<R> {
+        Ok(self.client.fetch(endpoint).await?)
     }
 
     /// Returns the status of the node.
-    pub async fn status(&mut self) -> anyhow::Result<Status> {
-        self.call(Method::GET, "/api/v1/status", None).await
+    pub async fn status(&self) -> anyhow::Result<Status> {
+        self.fetch(&endpoints::STATUS).await
     }
 
-    pub async fn nodes(&mut self) -> anyhow::Result<Vec<Node>> {
-        let page: Page<Node> = self.call(Method::GET, "/api/v1/nodes", None).await?;
-        Ok(page.items)
+    pub async fn nodes(&self) -> anyhow::Result<Vec<Node>> {
+        Ok(self.fetch(&endpoints::NODES).await?.items)
     }
 
-    pub async fn handlers(&mut self) -> anyhow::Result<Vec<Handler>> {
-        let page: Page<Handler> = self.call(Method::GET, "/api/v1/handlers", None).await?;
-        Ok(page.items)
+    pub async fn handlers(&self) -> anyhow::Result<Vec<Handler>> {
+        Ok(self.fetch(&endpoints::HANDLERS).await?.items)
     }
 
     /// Returns the costs of the calls between handlers in requests that started in this period, in ms since the Unix
     /// epoch.
-    pub async fn edge_costs(&mut self, since: u64, until: u64) -> anyhow::Result<EdgeCosts> {
-        let path = format!("/api/v1/edges/bill?since={since}&until={until}");
-        self.call(Method::GET, &path, None).await
+    pub async fn edge_costs(&self, since: u64, until: u64) -> anyhow::Result<EdgeCosts> {
+        let costs = endpoints::EDGE_COSTS.with("since", since).with("until", until);
+        self.fetch(&costs).await
     }
 
     /// Returns the desired and the actual placement.
-    pub async fn placement(&mut self) -> anyhow::Result<PlacementStatus> {
-        self.call(Method::GET, "/api/v1/placement", None).await
-    }
-
-    /// Returns any other resource. `path` begins with `/api/v1/`.
-    pub async fn get<T: DeserializeOwned>(&mut self, path: &str) -> anyhow::Result<T> {
-        self.call(Method::GET, path, None).await
+    pub async fn placement(&self) -> anyhow::Result<PlacementStatus> {
+        self.fetch(&endpoints::PLACEMENT).await
     }
 
     /// Requests exactly this placement and waits until it is applied. Returns false if `stop` came first.
-    pub async fn place(
-        &mut self,
-        placement: &Placement,
-        limit: Duration,
-        stop: &Stop,
-    ) -> anyhow::Result<bool> {
+    pub async fn place(&self, placement: &Placement, limit: Duration, stop: &Stop) -> anyhow::Result<bool> {
         let deadline = Instant::now() + limit;
         let mut json_body = serde_json::to_value(placement).context("write the placement as JSON")?;
         // Sent even if empty, because the API leaves omitted keys unchanged.
         if let Some(json_body) = json_body.as_object_mut() {
             for key in ["replicas", "edges"] {
-                json_body.entry(key).or_insert_with(|| serde_json::json!({}));
+                json_body.entry(key).or_insert_with(|| json!({}));
             }
         }
-        let body = serde_json::to_vec(&json_body).context("write the placement as JSON")?;
-        let accepted: Accepted = self.call(Method::PUT, "/api/v1/placement", Some(body)).await?;
+        let place = endpoints::PLACE.cast::<Value, Accepted>();
+        let accepted = self.client.send(&place, &json_body).await?;
         loop {
             let now = self.placement().await?;
             if now.generation > accepted.generation {
@@ -130,22 +112,5 @@ impl Api {
             }
             tokio::time::sleep(POLL).await;
         }
-    }
-
-    async fn call<T: DeserializeOwned>(
-        &mut self,
-        method: Method,
-        path: &str,
-        json: Option<Vec<u8>>,
-    ) -> anyhow::Result<T> {
-        let body = match &mut self.client {
-            Client::Http(client) => client.send(method, path, json).await?,
-            Client::Https(client) => client.send_json(method, path, json).await?,
-        };
-        let json = match body.is_empty() {
-            true => b"null".as_slice(),
-            false => &body,
-        };
-        serde_json::from_slice(json).with_context(|| format!("read the answer of `{}{path}`", self.url))
     }
 }

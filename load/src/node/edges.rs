@@ -50,7 +50,7 @@ pub struct EdgeStats {
 }
 
 /// Reads the calls of requests that started in one of these periods.
-pub async fn read(api: &mut Api, periods: &[Range<Instant>]) -> anyhow::Result<TracedCalls> {
+pub async fn read(api: &Api, periods: &[Range<Instant>]) -> anyhow::Result<TracedCalls> {
     if let Some(last) = periods.last() {
         tokio::time::sleep_until((last.end.min(Instant::now()) + STORE_TIME).into()).await;
     }
@@ -88,7 +88,7 @@ struct Counted {
 }
 
 /// Counts the calls of the newest requests of each period.
-async fn count(api: &mut Api, periods: &[Range<u64>]) -> anyhow::Result<Counted> {
+async fn count(api: &Api, periods: &[Range<u64>]) -> anyhow::Result<Counted> {
     let deadline = Instant::now() + WAIT_MAX;
     let mut counted = Counted::default();
     for period in periods {

@@ -112,7 +112,7 @@ impl PlacementSwitch {
 
     /// Applies the placement of a side, with new child processes. Otherwise all rounds would share the luck of one start.
     /// Returns false if `stop` came first.
-    pub async fn apply(&mut self, side: usize, api: &mut Api, stop: &Stop) -> anyhow::Result<bool> {
+    pub async fn apply(&mut self, side: usize, api: &Api, stop: &Stop) -> anyhow::Result<bool> {
         if stop.is_stopped() {
             return Ok(false);
         }
@@ -141,7 +141,7 @@ impl PlacementSwitch {
         &mut self,
         placement: &Placement,
         name: &str,
-        api: &mut Api,
+        api: &Api,
         stop: &Stop,
     ) -> anyhow::Result<bool> {
         let began = Instant::now();
@@ -155,7 +155,7 @@ impl PlacementSwitch {
     }
 
     /// Restores the original placement, also after the run was stopped.
-    pub async fn restore(&mut self, api: &mut Api, sink: &Sink) -> anyhow::Result<()> {
+    pub async fn restore(&mut self, api: &Api, sink: &Sink) -> anyhow::Result<()> {
         let is_applied = self
             .active
             .is_some_and(|side| self.requested[side].1 == self.found);

@@ -66,8 +66,8 @@ impl StatsReader {
     }
 
     /// Returns the API, if there is one.
-    pub fn api(&mut self) -> Option<&mut Api> {
-        self.api.as_mut()
+    pub fn api(&self) -> Option<&Api> {
+        self.api.as_ref()
     }
 }
 
@@ -77,11 +77,11 @@ impl Meter for StatsReader {
     /// Reads everything except memory. A value that cannot be read is missing; the run continues.
     async fn read(&mut self) -> ServerStats {
         let generator_cpu_seconds = ProcessStat::read("self").map(|stat| stat.cpu_seconds());
-        let nodes = match &mut self.api {
+        let nodes = match &self.api {
             Some(api) => api.nodes().await.ok(),
             None => None,
         };
-        let handlers = match &mut self.api {
+        let handlers = match &self.api {
             Some(api) => api.handlers().await.ok(),
             None => None,
         };

@@ -28,25 +28,28 @@ mod tokens;
 mod topics;
 mod trace_view;
 mod traces;
+mod typed_router;
 
 use std::sync::Arc;
 
 use axum::extract::{OriginalUri, State};
 use axum::http::Method;
 use axum::response::{IntoResponse, Response};
-use axum::routing::{delete, get, post, put};
+use axum::routing::get;
 use axum::{Json, Router};
 use cleave_core::text::escape;
 use http::HeaderValue;
-use http::header::CACHE_CONTROL;
+use http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use protocol::api::handlers::HandlerAction;
-use protocol::api::{Page, Status, StoreFault};
+use protocol::api::{Page, Status, StoreFault, endpoints};
 
 use super::access_guard::{self, AccessGuard};
 use super::error::Failure;
 use super::events::{self, Hub};
+use super::request_guard::APPLICATION_JSON;
 use super::state::AppState;
 use super::{Context, assets, jaeger, login, metrics, tempo};
+use typed_router::TypedRouter;
 
 /// Returns the router for all paths on the UI's port.
 pub(super) fn router(context: Arc<Context>, hub: Arc<Hub>, guard: AccessGuard) -> Router {
@@ -62,49 +65,10 @@ pub(super) fn router(context: Arc<Context>, hub: Arc<Hub>, guard: AccessGuard) -
 
 /// Returns all routes. `route_roles` has the role that each of them needs.
 pub(super) fn routes(hub: Arc<Hub>) -> Router<AppState> {
-    let api = Router::new()
-        .route("/status", get(status))
-        .route("/nodes", get(nodes::list))
-        .route("/nodes/usage", get(nodes::usage))
-        .route("/chronicle", get(event_log::list))
-        .route("/edges", get(edges::list))
-        .route("/edges/delivery", put(edges::set_delivery))
-        .route("/edges/bill", get(edge_costs::show))
-        .route("/edges/history", get(map::history))
-        .route("/map", get(map::show))
-        .route(
-            "/placement",
-            get(placement::show).put(placement::put).patch(placement::scale),
-        )
-        .route("/logs", get(logs::list))
-        .route("/nodes/{name}/drain", post(placement::drain))
-        .route("/nodes/{name}/kill", post(nodes::kill))
-        .route(
-            "/faults",
-            get(faults::list).post(faults::post).delete(faults::clear),
-        )
-        .route("/faults/{name}", put(faults::put).delete(faults::delete))
-        .route("/faults/{name}/kill", post(faults::kill))
-        .route("/steps", get(traces::steps))
-        .route("/call/{package}/{interface}/{function}", post(calls::call))
-        .route(
-            "/call/{package}/{interface}/{function}/recorded",
-            get(recorded_calls::list),
-        )
-        .route("/call/{interface}/{function}/recorded", get(recorded_calls::list))
-        .route("/call/{interface}/{function}", post(calls::call))
-        .merge(handler_routes())
-        .merge(machine_routes())
-        .merge(queue_routes())
-        .merge(trace_routes())
-        .merge(load_routes())
-        .route("/tokens", get(tokens::list).post(tokens::create))
-        .route("/tokens/{id}", delete(tokens::revoke))
-        .route("/audit", get(tokens::audit))
-        .route("/events", get(events::stream).with_state(hub))
-        .layer(axum::middleware::map_response(uncached));
-    Router::new()
-        .nest("/api/v1", api)
+    let events = get(events::stream).with_state(hub);
+    let api = node_routes().merge(queue_routes()).merge(measurement_routes());
+    api.route(endpoints::EVENTS.route.path, events)
+        .layer(axum::middleware::map_response(uncached))
         .nest("/jaeger", jaeger::router())
         .nest("/tempo", tempo::router())
         .route("/metrics", get(metrics::show))
@@ -113,86 +77,107 @@ pub(super) fn routes(hub: Arc<Hub>) -> Router<AppState> {
         .merge(login::routes())
 }
 
-fn handler_routes() -> Router<AppState> {
-    let control = |action| post(async move |state, name, body| handlers::control(action, state, name, body));
-    Router::new()
-        .route("/handlers", get(handlers::list))
-        .route(
-            "/handlers/{name}",
-            get(handlers::show).put(handlers::put).delete(handlers::delete),
-        )
-        .route("/handlers/{name}/logs", get(logs::of_handler))
-        .route("/handlers/{name}/restart", control(HandlerAction::Restart))
-        .route("/handlers/{name}/stop", control(HandlerAction::Stop))
-        .route("/handlers/{name}/start", control(HandlerAction::Start))
-}
-
-fn machine_routes() -> Router<AppState> {
-    Router::new()
-        .route("/machines", get(machines::list))
-        .route("/machines/{name}", delete(machines::remove))
-        .route("/machines/{name}/draining", put(machines::set_draining))
-        .route(
-            "/machine-tokens",
-            get(machines::tokens).post(machines::create_token),
-        )
-        .route("/machine-tokens/{id}", delete(machines::revoke_token))
-        .route("/doctor", post(doctor::test))
+fn node_routes() -> Router<AppState> {
+    let control = |action| async move |state, name, body| handlers::control(action, state, name, body);
+    TypedRouter::default()
+        .serve(endpoints::STATUS, status)
+        .serve(endpoints::EVENT_LOG, event_log::list)
+        .serve(endpoints::LOGS, logs::list)
+        .serve(endpoints::OPENAPI, openapi)
+        .serve(endpoints::HANDLERS, handlers::list)
+        .serve(endpoints::HANDLER, handlers::show)
+        .serve(endpoints::DEPLOY_HANDLER, handlers::put)
+        .serve(endpoints::DELETE_HANDLER, handlers::delete)
+        .serve(endpoints::HANDLER_LOGS, logs::of_handler)
+        .serve(endpoints::RESTART_HANDLER, control(HandlerAction::Restart))
+        .serve(endpoints::STOP_HANDLER, control(HandlerAction::Stop))
+        .serve(endpoints::START_HANDLER, control(HandlerAction::Start))
+        .serve(endpoints::CALL, calls::call)
+        .serve(endpoints::CALL_IN_PACKAGE, calls::call)
+        .serve(endpoints::RECORDED_CALLS, recorded_calls::list)
+        .serve(endpoints::RECORDED_CALLS_IN_PACKAGE, recorded_calls::list)
+        .serve(endpoints::EDGES, edges::list)
+        .serve(endpoints::SET_DELIVERY, edges::set_delivery)
+        .serve(endpoints::EDGE_COSTS, edge_costs::show)
+        .serve(endpoints::EDGE_HISTORY, map::history)
+        .serve(endpoints::MAP, map::show)
+        .serve(endpoints::PLACEMENT, placement::show)
+        .serve(endpoints::PLACE, placement::put)
+        .serve(endpoints::SCALE, placement::scale)
+        .serve(endpoints::NODES, nodes::list)
+        .serve(endpoints::NODE_USAGE, nodes::usage)
+        .serve(endpoints::DRAIN_NODE, placement::drain)
+        .serve(endpoints::KILL_NODE, nodes::kill)
+        .serve(endpoints::FAULTS, faults::list)
+        .serve(endpoints::SET_FAULTS, faults::post)
+        .serve(endpoints::CLEAR_FAULTS, faults::clear)
+        .serve(endpoints::SET_FAULT, faults::put)
+        .serve(endpoints::CLEAR_FAULT, faults::delete)
+        .serve(endpoints::KILL_HANDLER, faults::kill)
+        .serve(endpoints::MACHINES, machines::list)
+        .serve(endpoints::REMOVE_MACHINE, machines::remove)
+        .serve(endpoints::DRAIN_MACHINE, machines::set_draining)
+        .serve(endpoints::DOCTOR, doctor::test)
+        .serve(endpoints::MACHINE_TOKENS, machines::tokens)
+        .serve(endpoints::CREATE_MACHINE_TOKEN, machines::create_token)
+        .serve(endpoints::REVOKE_MACHINE_TOKEN, machines::revoke_token)
+        .serve(endpoints::TOKENS, tokens::list)
+        .serve(endpoints::CREATE_TOKEN, tokens::create)
+        .serve(endpoints::REVOKE_TOKEN, tokens::revoke)
+        .serve(endpoints::AUDIT, tokens::audit)
+        .0
 }
 
 fn queue_routes() -> Router<AppState> {
     use queues::{edit, messages, moves, selection, send, work};
-    Router::new()
-        .route("/queues", get(queues::list))
-        .route("/queues/{name}", get(queues::show))
-        .route("/queues/{name}/paused", put(queues::pause))
-        .route("/queues/{name}/replay", post(queues::replay))
-        .route("/queues/{name}/move", get(moves::show).post(moves::start))
-        .route("/queues/{name}/messages", get(messages::list).post(send::enqueue))
-        .route(
-            "/queues/{name}/messages/{id}",
-            get(messages::show).patch(edit::edit),
-        )
-        .route("/queues/{name}/count", post(selection::count))
-        .route("/queues/{name}/retry", post(selection::retry))
-        .route("/queues/{name}/delete", post(selection::delete))
-        .route("/queues/{name}/consumers", post(work::start))
-        .route("/queues/{name}/consumers/{id}", delete(work::stop))
-        .route("/schedules", get(schedules::list))
-        .route("/topics", get(topics::list))
-        .route("/topics/{name}/messages", post(send::publish))
+    TypedRouter::default()
+        .serve(endpoints::QUEUES, queues::list)
+        .serve(endpoints::QUEUE, queues::show)
+        .serve(endpoints::PAUSE_QUEUE, queues::pause)
+        .serve(endpoints::REPLAY_QUEUE, queues::replay)
+        .serve(endpoints::QUEUE_MOVE, moves::show)
+        .serve(endpoints::MOVE_QUEUE, moves::start)
+        .serve(endpoints::START_CONSUMER, work::start)
+        .serve(endpoints::STOP_CONSUMER, work::stop)
+        .serve(endpoints::TOPICS, topics::list)
+        .serve(endpoints::SCHEDULES, schedules::list)
+        .serve(endpoints::MESSAGES, messages::list)
+        .serve(endpoints::SEND_MESSAGE, send::enqueue)
+        .serve(endpoints::PUBLISH_MESSAGE, send::publish)
+        .serve(endpoints::MESSAGE, messages::show)
+        .serve(endpoints::EDIT_MESSAGE, edit::edit)
+        .serve(endpoints::COUNT_MESSAGES, selection::count)
+        .serve(endpoints::RETRY_MESSAGES, selection::retry)
+        .serve(endpoints::DELETE_MESSAGES, selection::delete)
+        .0
 }
 
-fn trace_routes() -> Router<AppState> {
-    Router::new()
-        .route("/traces", get(traces::list))
-        .route("/heat", get(heatmap::show))
-        .route("/facets", get(facets::show))
-        .route("/traces/{id}", get(traces::show))
-        .route("/traces/{id}/export", get(import_export::export))
-        .route("/traces/import", post(import_export::import))
-        .route("/traces/{id}/path", get(trace_view::path))
-        .route("/traces/{id}/rows", get(trace_view::rows))
-        .route("/traces/{id}/overview", get(trace_view::overview))
-        .route("/traces/{id}/spans/{span}", get(trace_view::call))
-        .route("/diff", get(diff::diff))
-        .route("/traces/{id}/find", get(traces::find))
-        .route("/traces/{id}/links", get(traces::links))
-}
-
-fn load_routes() -> Router<AppState> {
-    Router::new()
-        .route(
-            "/load-tests",
-            get(load_tests::current)
-                .post(load_tests::start)
-                .delete(load_tests::stop),
-        )
-        .route("/load-runs", get(load_tests::runs))
-        .route("/load-runs/{id}", get(load_tests::run).delete(load_tests::remove))
-        .route("/load-runs/{id}/report", get(load_tests::report))
-        .route("/load-runs/{id}/summary", get(load_tests::summary))
-        .route("/load-runs/{id}/diff", get(load_tests::diff))
+fn measurement_routes() -> Router<AppState> {
+    TypedRouter::default()
+        .serve(endpoints::TRACES, traces::list)
+        .serve(endpoints::HEATMAP, heatmap::show)
+        .serve(endpoints::FACETS, facets::show)
+        .serve(endpoints::DIFF, diff::diff)
+        .serve(endpoints::STEPS, traces::steps)
+        .serve(endpoints::TRACE, traces::show)
+        .serve(endpoints::TRACE_ROWS, trace_view::rows)
+        .serve(endpoints::TRACE_OVERVIEW, trace_view::overview)
+        .serve(endpoints::TRACE_PATH, trace_view::path)
+        .serve(endpoints::SPAN, trace_view::call)
+        .serve(endpoints::FIND_SPANS, traces::find)
+        .serve(endpoints::TRACE_LINKS, traces::links)
+        .serve(endpoints::EXPORT_TRACE, import_export::export)
+        .serve(endpoints::IMPORT_TRACES, import_export::import)
+        .serve(endpoints::LOAD_TEST, load_tests::current)
+        .serve(endpoints::START_LOAD_TEST, load_tests::start)
+        .serve(endpoints::STOP_LOAD_TEST, load_tests::stop)
+        .serve(endpoints::LOAD_RUNS, load_tests::runs)
+        .serve(endpoints::LOAD_RUN, load_tests::run)
+        .serve(endpoints::DELETE_LOAD_RUN, load_tests::remove)
+        .serve(endpoints::LOAD_RUN_REPORT, load_tests::report)
+        .serve(endpoints::LOAD_RUN_SUMMARY, load_tests::summary)
+        .serve(endpoints::LOAD_RUN_DIFF, load_tests::diff)
+        .0
 }
 
 /// Disables browser caching, because the data changes all the time.
@@ -206,6 +191,12 @@ async fn uncached(mut response: Response) -> Response {
 
 async fn status(State(shared): State<AppState>) -> Json<Status> {
     Json(shared.context.home.status())
+}
+
+/// Returns the document that a test of `protocol` generates from the table of endpoints.
+async fn openapi(_: State<AppState>) -> Response {
+    let document = include_str!("../../../docs/reference/openapi.json");
+    ([(CONTENT_TYPE, APPLICATION_JSON)], document).into_response()
 }
 
 /// Reports whether requests should be sent to this node.

@@ -1,12 +1,10 @@
-//! TLS for HTTP: listeners whose certificate can be replaced at any time, and the connections of the command line.
+//! TLS for HTTP: listeners whose certificate can be replaced at any time.
 //!
 //! Not here: TLS between nodes, which is in `transport`.
 
 mod certificate_files;
-mod connector;
 mod issued_certificates;
 mod pem;
-mod server_verifier;
 #[cfg(test)]
 mod tests;
 
@@ -23,15 +21,11 @@ use tokio_rustls::TlsAcceptor;
 pub use certificate_files::CertificateFiles;
 #[cfg(test)]
 pub use certificate_files::tests::write_pair;
-pub use connector::Connector;
 pub use issued_certificates::{IssuedCertificates, IssuedPem};
+pub use protocol::api::access::HOME_NAME;
 
 /// A connection after its TLS handshake.
 pub type TlsStream<S> = tokio_rustls::server::TlsStream<S>;
-
-/// Name in all certificates of the built-in CA for home's UI, whatever its address is. Certificates of nodes do not have
-/// it, so no other machine can pretend to be home.
-pub const HOME_NAME: &str = "home.cleave.internal";
 
 /// ALPN names of the supported HTTP versions, the preferred one first.
 const HTTP_VERSIONS: [&[u8]; 2] = [HTTP_2, b"http/1.1"];
@@ -64,15 +58,6 @@ pub enum Error {
     /// The built-in CA has issued no certificate.
     #[error("cannot issue a certificate: {0}")]
     NotIssued(String),
-    /// A server has a certificate of an unknown authority, or for another name.
-    #[error(
-        "its certificate is not trusted ({0}); set CLEAVE_TOKEN to a token of this node, or SSL_CERT_FILE to the \
-         certificate of its authority"
-    )]
-    Untrusted(String),
-    /// The handshake with a server failed for another reason.
-    #[error("TLS failed: {0}")]
-    Handshake(String),
 }
 
 /// Where the certificate of a listener comes from.

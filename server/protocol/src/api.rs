@@ -1,4 +1,4 @@
-//! JSON types of `/api/v1`, used by scripts, the CLI and the web UI. Only additive changes are allowed.
+//! Endpoints and JSON types of `/api/v1`, used by scripts, the CLI and the web UI. Only additive changes are allowed.
 //!
 //! Lists are paged by cursor ([`Page`]). Times are integers with the unit in their name. Values of `*_unix_ns` exceed
 //! 2^53, so JavaScript must parse them as `BigInt`.
@@ -9,6 +9,8 @@ pub mod diff;
 pub mod doctor;
 pub mod edge_costs;
 pub mod edges;
+pub mod endpoint;
+pub mod endpoints;
 pub mod event_log;
 pub mod events;
 pub mod facets;
@@ -22,6 +24,8 @@ pub mod logs;
 pub mod machines;
 pub mod map;
 pub mod nodes;
+#[cfg(test)]
+mod openapi_tests;
 pub mod path;
 pub mod placement;
 pub mod problem;
@@ -161,10 +165,14 @@ pub struct SpanCounts {
     pub retention_age_s: u64,
     /// Spans dropped by tail sampling (`[traces] keep`).
     #[serde(default)]
-    #[serde(rename = "let_go")]
     pub sampled_out_spans: u64,
     /// Traces dropped by tail sampling.
     #[serde(default)]
-    #[serde(rename = "let_go_traces")]
     pub sampled_out_traces: u64,
+    /// Deprecated name of `sampled_out_spans`. Older servers send only this one.
+    #[serde(default)]
+    pub let_go: u64,
+    /// Deprecated name of `sampled_out_traces`. Older servers send only this one.
+    #[serde(default)]
+    pub let_go_traces: u64,
 }

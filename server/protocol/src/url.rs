@@ -14,6 +14,16 @@ pub fn encode(text: &str) -> String {
     utf8_percent_encode(text, VALUE).to_string()
 }
 
+/// Appends parameters to a path, which may have a query already.
+pub fn with_query(path: &str, parameters: &[(impl AsRef<str>, String)]) -> String {
+    let mut url = path.to_owned();
+    for (name, value) in parameters {
+        let separator = if url.contains('?') { '&' } else { '?' };
+        url.push_str(&format!("{separator}{}={}", name.as_ref(), encode(value)));
+    }
+    url
+}
+
 /// Decodes a value of a query or form, where a `+` is a space. Keeps malformed escape sequences, and replaces invalid
 /// UTF-8.
 pub fn decode(text: &str) -> String {

@@ -1,12 +1,12 @@
 //! `cleave audit`: prints what users have changed, and failed logins.
 
 use clap::Args;
-use protocol::api::Page;
 use protocol::api::access::AuditEntry;
+use protocol::api::endpoints;
 
 use super::Remote;
 use super::error::Error;
-use super::output::{Table, print, print_json, time};
+use super::output::{Table, time};
 
 /// Arguments of `cleave audit`.
 #[derive(Debug, Args)]
@@ -27,12 +27,8 @@ pub(super) struct AuditArgs {
 }
 
 pub(super) async fn run(args: &AuditArgs) -> Result<(), Error> {
-    let path = format!("audit?limit={}", args.limit);
-    let page: Page<AuditEntry> = args.remote.client().get(&path).await?;
-    match args.remote.json {
-        true => print_json(&page.items),
-        false => print(&table(&page.items)),
-    }
+    let entries = endpoints::AUDIT.with("limit", args.limit);
+    args.remote.print_list(&entries, table).await
 }
 
 fn table(entries: &[AuditEntry]) -> String {

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use clap::Args;
 use cleave_core::text;
-use http::Method;
-use protocol::api::calls::{CallReply, CallRequest};
+use protocol::api::calls::CallRequest;
+use protocol::api::endpoints;
 use protocol::{HandlerName, InterfaceName};
 use serde_json::Value;
 
@@ -58,12 +58,9 @@ pub(super) async fn run(args: &CallArgs) -> Result<(), Error> {
         sampled: None,
         trace_id: None,
     };
-    let path = format!("call/{}/{}", args.interface, args.function);
-    let reply: CallReply = args
-        .remote
-        .client()
-        .send(Method::POST, &path, &request, args.timeout)
-        .await?;
+    let call = endpoints::call(&args.interface, &args.function);
+    let client = args.remote.client().waiting(args.timeout);
+    let reply = client.send(&call, &request).await?;
     if args.remote.json {
         return print_json(&reply);
     }

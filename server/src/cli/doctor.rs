@@ -3,14 +3,12 @@
 use std::time::Duration;
 
 use clap::Args;
-use http::Method;
 use protocol::NodeName;
-use protocol::api::Page;
 use protocol::api::doctor::TestedConnection;
+use protocol::api::endpoints;
 use protocol::api::machines::{Machine, MachineState};
 use protocol::format::plural;
 use serde::Serialize;
-use serde_json::json;
 
 use super::Remote;
 use super::error::Error;
@@ -46,8 +44,8 @@ struct Diagnosis {
 
 pub(super) async fn run(args: &DoctorArgs) -> Result<(), Error> {
     let client = args.remote.client();
-    let machines: Page<Machine> = client.get("machines").await?;
-    let tested: Page<TestedConnection> = client.send(Method::POST, "doctor", &json!({}), TEST_TIME).await?;
+    let machines = client.fetch(&endpoints::MACHINES).await?;
+    let tested = client.waiting(TEST_TIME).fetch(&endpoints::DOCTOR).await?;
     let diagnosis = Diagnosis {
         problems: problems(&machines.items, &tested.items),
         connections: tested.items,
@@ -147,6 +145,8 @@ fn table(connections: &[TestedConnection]) -> String {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]

@@ -3,9 +3,8 @@
 use std::time::Duration;
 
 use clap::Args;
-use http::Method;
 use protocol::NodeName;
-use serde_json::json;
+use protocol::api::endpoints;
 
 use super::Remote;
 use super::error::Error;
@@ -35,8 +34,8 @@ pub(super) struct DrainArgs {
 }
 
 pub(super) async fn run(args: &DrainArgs) -> Result<(), Error> {
-    let path = format!("nodes/{}/drain", args.node);
-    let status = apply_and_wait(&args.remote, (Method::POST, &path), &json!({}), args.timeout).await?;
+    let drain = endpoints::DRAIN_NODE.at(&args.node);
+    let status = apply_and_wait(&args.remote, &drain, &(), args.timeout).await?;
     if args.remote.json {
         return print_json(&status);
     }

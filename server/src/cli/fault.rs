@@ -5,10 +5,9 @@ mod partition;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use http::Method;
 use protocol::HandlerName;
-use protocol::api::Page;
-use protocol::api::faults::{Fault, HandlerFault};
+use protocol::api::endpoints;
+use protocol::api::faults::{Fault, FaultQuery, FaultSelection, HandlerFault};
 use serde_json::json;
 
 use super::Remote;
@@ -151,13 +150,7 @@ pub(super) async fn run(args: &FaultArgs) -> Result<(), Error> {
         FaultCommand::Set(args) => set(args).await,
         FaultCommand::Kill(args) => kill(args).await,
         FaultCommand::Partition(args) => partition::run(args).await,
-        FaultCommand::Ls { remote } => {
-            let page: Page<HandlerFault> = remote.client().get("faults").await?;
-            match remote.json {
-                true => print_json(&page.items),
-                false => print(&table(&page.items)),
-            }
-        }
+        FaultCommand::Ls { remote } => remote.print_list(&endpoints::FAULTS, table).await,
         FaultCommand::Clear(args) => clear(args).await,
     }
 }
@@ -181,7 +174,7 @@ async fn set(args: &SetArgs) -> Result<(), Error> {
         seed: args.seed,
         expires_in_ms: args.expires_in,
     };
-    inject(&args.remote, &path(&args.handler, args.caller.as_ref()), &fault).await
+    inject(&args.remote, &args.handler, args.caller.clone(), &fault).await
 }
 
 async fn kill(args: &KillArgs) -> Result<(), Error> {
@@ -191,13 +184,10 @@ async fn kill(args: &KillArgs) -> Result<(), Error> {
             expires_in_ms,
             ..Fault::default()
         };
-        return inject(&args.remote, &path(&args.handler, None), &fault).await;
+        return inject(&args.remote, &args.handler, None, &fault).await;
     }
-    let path = format!("faults/{}/kill", args.handler);
-    let client = args.remote.client();
-    let () = client
-        .send(Method::POST, &path, &json!({}), APPLY_TIMEOUT)
-        .await?;
+    let client = args.remote.client().waiting(APPLY_TIMEOUT);
+    client.fetch(&endpoints::KILL_HANDLER.at(&args.handler)).await?;
     if args.remote.json {
         return print_json(&json!({}));
     }
@@ -205,9 +195,18 @@ async fn kill(args: &KillArgs) -> Result<(), Error> {
 }
 
 /// Sends a fault and prints it as the node applies it.
-async fn inject(remote: &Remote, path: &str, fault: &Fault) -> Result<(), Error> {
-    let client = remote.client();
-    let set: HandlerFault = client.send(Method::PUT, path, fault, APPLY_TIMEOUT).await?;
+async fn inject(
+    remote: &Remote,
+    handler: &HandlerName,
+    from: Option<HandlerName>,
+    fault: &Fault,
+) -> Result<(), Error> {
+    let endpoint = endpoints::SET_FAULT.at(handler).query(&FaultQuery { from });
+    let set = remote
+        .client()
+        .waiting(APPLY_TIMEOUT)
+        .send(&endpoint, fault)
+        .await?;
     if remote.json {
         return print_json(&set);
     }
@@ -220,14 +219,19 @@ async fn inject(remote: &Remote, path: &str, fault: &Fault) -> Result<(), Error>
 }
 
 async fn clear(args: &ClearArgs) -> Result<(), Error> {
-    let path = match &args.handler {
-        Some(handler) => path(handler, args.caller.as_ref()),
-        None => "faults".to_owned(),
+    let client = args.remote.client().waiting(APPLY_TIMEOUT);
+    let selection = FaultSelection {
+        from: args.caller.clone(),
+        own: false,
     };
-    let client = args.remote.client();
-    let () = client
-        .send(Method::DELETE, &path, &json!({}), APPLY_TIMEOUT)
-        .await?;
+    match &args.handler {
+        Some(handler) => {
+            client
+                .fetch(&endpoints::CLEAR_FAULT.at(handler).query(&selection))
+                .await?
+        }
+        None => client.fetch(&endpoints::CLEAR_FAULTS).await?,
+    }
     if args.remote.json {
         return print_json(&json!({}));
     }
@@ -236,12 +240,6 @@ async fn clear(args: &ClearArgs) -> Result<(), Error> {
         (Some(handler), None) => format!("{handler}: no fault\n"),
         (None, _) => "no faults\n".to_owned(),
     })
-}
-
-/// Returns the path of a fault in the API.
-fn path(handler: &HandlerName, caller: Option<&HandlerName>) -> String {
-    let from = caller.map(|caller| format!("?from={caller}"));
-    format!("faults/{handler}{}", from.unwrap_or_default())
 }
 
 fn table(faults: &[HandlerFault]) -> String {

@@ -1,12 +1,9 @@
 //! `cleave handler`: restarts, stops or starts a handler.
 
-use std::time::Duration;
-
 use clap::{Args, Subcommand};
-use http::Method;
 use protocol::HandlerName;
-use protocol::api::handlers::{HandlerAction, HandlerDetail};
-use serde_json::json;
+use protocol::api::endpoints;
+use protocol::api::handlers::HandlerAction;
 
 use super::Remote;
 use super::error::Error;
@@ -51,12 +48,9 @@ pub(super) async fn run(args: &HandlerArgs) -> Result<(), Error> {
         Action::Start(selection) => (selection, HandlerAction::Start, "started"),
     };
     let (client, name) = (selection.remote.client(), &selection.name);
-    let path = format!("handlers/{name}/{}", action.as_str());
-    let () = client
-        .send(Method::POST, &path, &json!({}), Duration::ZERO)
-        .await?;
+    client.fetch(&endpoints::control_handler(name, action)).await?;
     if selection.remote.json {
-        let detail: HandlerDetail = client.get(&format!("handlers/{name}")).await?;
+        let detail = client.fetch(&endpoints::HANDLER.at(name)).await?;
         return print_json(&detail.handler);
     }
     print(&format!("{name} {done}\n"))

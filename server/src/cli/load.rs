@@ -57,7 +57,7 @@ pub(super) use self::scenario_file::read_scenario;
 use self::split::SplitArgs;
 use self::write_document::write_document;
 use super::SERVER;
-use super::client::{self, api_server};
+use super::client;
 use super::error::Error;
 use super::output::{self, eprint_line};
 
@@ -402,7 +402,7 @@ fn check_sides(option: &str, sides: &[Side]) -> Result<(), String> {
 fn options(args: &LoadArgs, scenario: Scenario) -> Options {
     Options {
         target: args.target.clone(),
-        server: api_server(&args.server),
+        server: client::for_server(&args.server),
         scenario,
         arrivals: match args.arrivals {
             Spacing::Poisson => Arrivals::Poisson,

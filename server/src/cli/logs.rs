@@ -5,8 +5,10 @@ use std::time::Duration;
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use cleave_core::text::escape;
-use protocol::api::logs::{LINES_MAX, LogLine, LogPage, Severity};
-use protocol::{HandlerName, NodeName, TraceId, url};
+use protocol::api::endpoint::Endpoint;
+use protocol::api::endpoints;
+use protocol::api::logs::{LINES_MAX, LogLine, LogPage, LogQuery, Severity};
+use protocol::{HandlerName, NodeName, TraceId};
 
 use super::Remote;
 use super::client::Client;
@@ -80,9 +82,9 @@ pub(super) async fn run(args: &LogsArgs) -> Result<(), Error> {
     let has_lines = !lines.is_empty();
     args.print_sorted(lines)?;
     if args.follow {
-        let path = args.path();
+        let logs = args.endpoint();
         return tokio::select! {
-            ended = follow(&client, &path, last, |lines| args.print_sorted(lines)) => ended,
+            ended = follow(&client, &logs, last, |lines| args.print_sorted(lines)) => ended,
             () = stdout_closed() => Ok(()),
         };
     }
@@ -96,33 +98,31 @@ pub(super) async fn run(args: &LogsArgs) -> Result<(), Error> {
 async fn newest(client: &Client, args: &LogsArgs) -> Result<(Vec<LogLine>, u64), Error> {
     let mut lines: Vec<LogLine> = Vec::new();
     let mut last = None;
-    let mut before = String::new();
+    let mut logs = args.endpoint();
     while lines.len() < args.limit as usize {
         let limit = (args.limit - lines.len() as u32).min(LINES_MAX);
-        let page: LogPage = client
-            .get(&format!("{}limit={limit}{before}", args.path()))
-            .await?;
+        let page = client.fetch(&logs.with("limit", limit)).await?;
         // Lines that arrive after the first page are not on the others, so they follow later.
         last.get_or_insert(page.newest);
         lines.extend(page.items);
         let Some(next) = page.next else { break };
-        before = format!("&before={next}");
+        logs = args.endpoint().with("before", next);
     }
     lines.reverse();
     Ok((lines, last.unwrap_or_default()))
 }
 
-/// Passes the lines after the given one to `take` as they arrive. `path` is that of the list with its filters.
+/// Passes the lines after the given one to `take` as they arrive. `logs` has the filters.
 pub(super) async fn follow(
     client: &Client,
-    path: &str,
+    logs: &Endpoint<LogQuery, (), LogPage>,
     last: u64,
     mut take: impl FnMut(Vec<LogLine>) -> Result<(), Error>,
 ) -> Result<(), Error> {
     let mut after = last.to_string();
     loop {
-        let page: LogPage = client
-            .get(&format!("{path}limit={LINES_MAX}&after={after}"))
+        let page = client
+            .fetch(&logs.with("limit", LINES_MAX).with("after", after))
             .await?;
         take(page.items)?;
         after = match page.next {
@@ -136,22 +136,18 @@ pub(super) async fn follow(
 }
 
 impl LogsArgs {
-    /// Returns the path of the list with its filters, but without a limit.
-    fn path(&self) -> String {
-        let mut path = "logs?".to_owned();
-        let mut add = |name: &str, value: Option<String>| {
-            if let Some(value) = value {
-                path.push_str(&format!("{name}={}&", url::encode(&value)));
-            }
-        };
-        add("handler", self.handler.as_ref().map(ToString::to_string));
-        add("node", self.node.as_ref().map(ToString::to_string));
-        add("trace", self.trace.map(|trace| trace.to_string()));
-        add("level", self.level.map(|level| level.as_str().to_owned()));
-        add("q", self.grep.clone());
-        add("from", self.since.map(|ms| ms.to_string()));
-        add("to", self.until.map(|ms| ms.to_string()));
-        path
+    /// Returns the list with its filters, but without a limit.
+    fn endpoint(&self) -> Endpoint<LogQuery, (), LogPage> {
+        endpoints::LOGS.query(&LogQuery {
+            handler: self.handler.clone(),
+            node: self.node.clone(),
+            trace: self.trace,
+            level: self.level,
+            q: self.grep.clone(),
+            from: self.since,
+            to: self.until,
+            ..LogQuery::default()
+        })
     }
 
     /// Prints lines by time, because those of different nodes arrive some tenths of a second out of order.

@@ -3,8 +3,8 @@
 use clap::{Args, ValueEnum};
 use cleave_core::text::escape;
 use protocol::Grants;
-use protocol::api::Page;
 use protocol::api::edges::Edge;
+use protocol::api::endpoints;
 use protocol::api::handlers::{Handler, HandlerState};
 use protocol::api::nodes::Node;
 use protocol::api::queues::Queue;
@@ -14,7 +14,7 @@ use protocol::{Transport, TransportChoice, TransportOptions, TransportSetting};
 
 use super::Remote;
 use super::error::Error;
-use super::output::{Table, duration, enum_name, list, print, print_json, size};
+use super::output::{Table, duration, enum_name, list, size};
 
 /// Arguments of `cleave ls`.
 #[derive(Debug, Args)]
@@ -43,23 +43,12 @@ enum Resource {
 }
 
 pub(super) async fn run(args: &LsArgs) -> Result<(), Error> {
+    let remote = &args.remote;
     match args.what {
-        Resource::Handlers => show(args, "handlers", handlers).await,
-        Resource::Nodes => show(args, "nodes", nodes).await,
-        Resource::Edges => show(args, "edges", edges).await,
-        Resource::Queues => show(args, "queues", queues).await,
-    }
-}
-
-async fn show<T>(args: &LsArgs, path: &str, table: fn(&[T]) -> String) -> Result<(), Error>
-where
-    T: serde::Serialize + serde::de::DeserializeOwned,
-{
-    let page: Page<T> = args.remote.client().get(path).await?;
-    if args.remote.json {
-        print_json(&page.items)
-    } else {
-        print(&table(&page.items))
+        Resource::Handlers => remote.print_list(&endpoints::HANDLERS, handlers).await,
+        Resource::Nodes => remote.print_list(&endpoints::NODES, nodes).await,
+        Resource::Edges => remote.print_list(&endpoints::EDGES, edges).await,
+        Resource::Queues => remote.print_list(&endpoints::QUEUES, queues).await,
     }
 }
 

@@ -6,8 +6,7 @@ use std::time::{Duration, Instant};
 
 use clap::{Args, Subcommand};
 use cleave_core::text::escape;
-use http::Method;
-use protocol::api::Page;
+use protocol::api::endpoints;
 use protocol::api::machines::{Draining, Machine, MachineState};
 use protocol::machine::MachineStatus;
 use protocol::{MachineName, NodeName};
@@ -97,13 +96,7 @@ struct RemoveArgs {
 
 pub(super) async fn run(args: &MachineArgs) -> Result<(), Error> {
     match &args.command {
-        MachineCommand::Ls { remote } => {
-            let page: Page<Machine> = remote.client().get("machines").await?;
-            match remote.json {
-                true => print_json(&page.items),
-                false => print(&table(&page.items)),
-            }
-        }
+        MachineCommand::Ls { remote } => remote.print_list(&endpoints::MACHINES, table).await,
         MachineCommand::Drain(args) => drain(args).await,
         MachineCommand::Remove(args) => remove(args).await,
         MachineCommand::Token(args) => token::run(args).await,
@@ -133,10 +126,7 @@ async fn remove(args: &RemoveArgs) -> Result<(), Error> {
         set_draining(&client, name, true).await?;
         wait_until_empty(&client, name, args.timeout).await?;
     }
-    let path = format!("machines/{name}");
-    let () = client
-        .send(Method::DELETE, &path, &json!({}), Duration::ZERO)
-        .await?;
+    client.fetch(&endpoints::REMOVE_MACHINE.at(name)).await?;
     if args.remote.json {
         return print_json(&json!({}));
     }
@@ -144,10 +134,8 @@ async fn remove(args: &RemoveArgs) -> Result<(), Error> {
 }
 
 async fn set_draining(client: &Client, machine: &MachineName, draining: bool) -> Result<(), Error> {
-    let path = format!("machines/{machine}/draining");
-    let _: Draining = client
-        .send(Method::PUT, &path, &Draining { draining }, Duration::ZERO)
-        .await?;
+    let endpoint = endpoints::DRAIN_MACHINE.at(machine);
+    client.send(&endpoint, &Draining { draining }).await?;
     Ok(())
 }
 
@@ -178,7 +166,7 @@ async fn wait_until_empty(client: &Client, name: &MachineName, timeout: Duration
 }
 
 async fn find(client: &Client, name: &MachineName) -> Result<Machine, Error> {
-    let page: Page<Machine> = client.get("machines").await?;
+    let page = client.fetch(&endpoints::MACHINES).await?;
     let found = page.items.into_iter().find(|machine| machine.name == *name);
     found.ok_or_else(|| Error::Failed(format!("there is no machine `{name}`; see `cleave machine ls`")))
 }

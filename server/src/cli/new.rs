@@ -13,13 +13,12 @@ use std::io;
 use std::path::Path;
 
 use clap::Args;
-use protocol::api::Page;
-use protocol::api::handlers::{Handler, HandlerDetail};
+use protocol::api::endpoints;
 use protocol::{HandlerName, InterfaceName, suggest};
 use serde_json::json;
 
 use super::Remote;
-use super::error::Error;
+use super::error::{ApiError, Error};
 use super::output::{Table, print, print_json};
 use super::project::wit_packages::{self, WitPackages};
 use super::project::{CONFIG, Project};
@@ -169,16 +168,16 @@ fn list(as_json: bool) -> Result<(), Error> {
 /// that could be meant.
 async fn find_on_node(remote: &Remote, interface: &InterfaceName, known: &[String]) -> Result<String, Error> {
     let client = remote.client();
-    let handlers: Page<Handler> = match client.get("handlers").await {
+    let handlers = match client.fetch(&endpoints::HANDLERS).await {
         Ok(handlers) => handlers,
-        Err(Error::NotRunning { server, .. }) => {
+        Err(ApiError::NotRunning { server, .. }) => {
             return Err(Error::Failed(format!(
                 "`{interface}` is no interface of the project, of Cleave or of the demo shop, and no node is running at \
                  {server} that could have it{}",
                 did_you_mean(interface, known.iter().map(String::as_str))
             )));
         }
-        Err(error) => return Err(error),
+        Err(error) => return Err(error.into()),
     };
     let exports: Vec<(&HandlerName, &InterfaceName)> = handlers
         .items
@@ -196,8 +195,7 @@ async fn find_on_node(remote: &Remote, interface: &InterfaceName, known: &[Strin
             did_you_mean(interface, exported.chain(known.iter().map(String::as_str)))
         )));
     };
-    let detail: HandlerDetail = client.get(&format!("handlers/{handler}")).await?;
-    Ok(detail.wit)
+    Ok(client.fetch(&endpoints::HANDLER.at(handler)).await?.wit)
 }
 
 /// Returns the end of an error message: the most similar name, if there is one.

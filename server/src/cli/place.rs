@@ -5,8 +5,8 @@ use std::time::Duration;
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use cleave_node::config;
-use http::Method;
-use protocol::api::placement::{Placement, PlacementStatus};
+use protocol::api::endpoints;
+use protocol::api::placement::Placement;
 use protocol::transport::{Bandwidth, Delay, Loss};
 use protocol::{HandlerName, TransportOptions, TransportSetting};
 
@@ -97,10 +97,7 @@ impl PlaceArgs {
                 config::placement_argument(text).map_err(|error| Error::Usage(error.to_string()))?
             }
             None if options.is_empty() && self.split.is_empty() => return Ok(None),
-            None => {
-                let status: PlacementStatus = self.remote.client().get("placement").await?;
-                status.desired
-            }
+            None => self.remote.client().fetch(&endpoints::PLACEMENT).await?.desired,
         };
         if !self.split.is_empty() {
             let deployment = Deployment::read(&self.remote.client()).await?;
@@ -113,10 +110,8 @@ impl PlaceArgs {
 
 pub(super) async fn run(args: &PlaceArgs) -> Result<(), Error> {
     let status = match args.requested_placement().await? {
-        None => args.remote.client().get("placement").await?,
-        Some(placement) => {
-            apply_and_wait(&args.remote, (Method::PUT, "placement"), &placement, args.timeout).await?
-        }
+        None => args.remote.client().fetch(&endpoints::PLACEMENT).await?,
+        Some(placement) => apply_and_wait(&args.remote, &endpoints::PLACE, &placement, args.timeout).await?,
     };
     if args.remote.json {
         return print_json(&status);

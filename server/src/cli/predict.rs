@@ -19,7 +19,7 @@ use protocol::HandlerName;
 use protocol::api::placement::Placement;
 
 use super::Remote;
-use super::client::api_server;
+use super::client;
 use super::error::Error;
 use super::load::{measured_time, progress_sink, rate, read_scenario, stop_on_ctrl_c, time, url};
 use super::output::{eprint_line, print, print_json_text};
@@ -161,7 +161,7 @@ async fn prediction(args: &PredictArgs) -> Result<Predict, Error> {
     Ok(Predict {
         options: Options {
             target: args.target.clone(),
-            server: api_server(&args.remote.server),
+            server: client::for_server(&args.remote.server),
             scenario,
             arrivals: Arrivals::Poisson,
             users: USERS,

@@ -7,10 +7,9 @@ mod selection;
 mod show;
 
 use clap::{Args, Subcommand, ValueEnum};
-use http::Method;
 use protocol::QueueName;
-use protocol::api::Page;
-use protocol::api::queues::{MessageCount, MessageState, Paused, Queue, ReplayRequest};
+use protocol::api::endpoints;
+use protocol::api::queues::{MessageState, Paused, ReplayRequest};
 use protocol::format::plural;
 
 use super::Remote;
@@ -126,13 +125,7 @@ impl From<State> for MessageState {
 
 pub(super) async fn run(args: &QueueArgs) -> Result<(), Error> {
     match &args.command {
-        QueueCommand::Ls { remote } => {
-            let page: Page<Queue> = remote.client().get("queues").await?;
-            match remote.json {
-                true => print_json(&page.items),
-                false => print(&ls::queues(&page.items)),
-            }
-        }
+        QueueCommand::Ls { remote } => remote.print_list(&endpoints::QUEUES, ls::queues).await,
         QueueCommand::Show(args) => show::show(args).await,
         QueueCommand::Peek(args) => show::peek(args).await,
         QueueCommand::Publish(args) => publish::publish(args).await,
@@ -147,10 +140,9 @@ pub(super) async fn run(args: &QueueArgs) -> Result<(), Error> {
 }
 
 async fn set_paused(args: &ControlArgs, paused: bool) -> Result<(), Error> {
-    let path = format!("queues/{}/paused", args.queue);
-    let client = args.remote.client();
-    let set: Paused = client
-        .send(Method::PUT, &path, &Paused { paused }, selection::CHANGE_TIMEOUT)
+    let client = args.remote.client().waiting(selection::CHANGE_TIMEOUT);
+    let set = client
+        .send(&endpoints::PAUSE_QUEUE.at(&args.queue), &Paused { paused })
         .await?;
     if args.remote.json {
         return print_json(&set);
@@ -162,10 +154,9 @@ async fn set_paused(args: &ControlArgs, paused: bool) -> Result<(), Error> {
 }
 
 async fn replay(args: &ReplayArgs) -> Result<(), Error> {
-    let path = format!("queues/{}/replay", args.queue);
-    let client = args.remote.client();
-    let count: MessageCount = client
-        .send(Method::POST, &path, &args.from, selection::CHANGE_TIMEOUT)
+    let client = args.remote.client().waiting(selection::CHANGE_TIMEOUT);
+    let count = client
+        .send(&endpoints::REPLAY_QUEUE.at(&args.queue), &args.from)
         .await?;
     if args.remote.json {
         return print_json(&count);

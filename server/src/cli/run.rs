@@ -12,15 +12,16 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use clap::Args;
 use cleave_core::telemetry::new_trace_id;
-use http::Method;
 use protocol::HandlerName;
 use protocol::api::calls::{CallReply, CallRequest};
-use protocol::api::logs::{LINES_MAX, LogLine, LogPage};
+use protocol::api::endpoint::Endpoint;
+use protocol::api::endpoints;
+use protocol::api::logs::{LINES_MAX, LogLine, LogPage, LogQuery};
 use serde_json::json;
 
 use super::Remote;
 use super::client::Client;
-use super::error::Error;
+use super::error::{ApiError, Error};
 use super::output::{eprint_line, print, print_json};
 
 /// Time between two requests for new lines.
@@ -70,15 +71,20 @@ pub(super) async fn run(args: &RunArgs) -> Result<(), Error> {
         sampled: None,
         trace_id: Some(trace_id),
     };
-    let path = format!("call/{}@wasi:cli/run/run", args.handler);
+    let call = endpoints::call(&format!("{}@wasi:cli/run", args.handler), "run");
+    let logs = endpoints::LOGS
+        .with("trace", trace_id)
+        .with("handler", &args.handler);
+    let newest = client.fetch(&endpoints::LOGS.with("limit", 1)).await?.newest;
     let mut output = Output {
         client: &client,
-        path: format!("logs?trace={trace_id}&handler={}&limit={LINES_MAX}", args.handler),
-        after: client.get::<LogPage>("logs?limit=1").await?.newest.to_string(),
+        logs: logs.with("limit", LINES_MAX),
+        after: newest.to_string(),
         lines: args.remote.json.then(Vec::new),
     };
-    let ended = output.follow(client.send(Method::POST, &path, &request, args.timeout));
-    let reply: CallReply = ended.await?;
+    let reply = output
+        .follow(client.waiting(args.timeout).send(&call, &request))
+        .await?;
     let code = reply.result.get("err").and_then(serde_json::Value::as_u64);
     let code = u8::try_from(code.unwrap_or_default()).unwrap_or(u8::MAX);
     if let Some(lines) = output.lines {
@@ -125,8 +131,8 @@ fn read_limited(from: impl Read, bytes: &mut Vec<u8>) -> std::io::Result<usize> 
 /// What the program has printed.
 struct Output<'c> {
     client: &'c Client,
-    /// Path of its log lines.
-    path: String,
+    /// Its log lines.
+    logs: Endpoint<LogQuery, (), LogPage>,
     /// Number of the last known line.
     after: String,
     /// All lines, if they are printed as JSON at the end.
@@ -137,7 +143,7 @@ impl Output<'_> {
     /// Prints the lines until the call has ended and its last lines have arrived.
     async fn follow(
         &mut self,
-        call: impl Future<Output = Result<CallReply, Error>>,
+        call: impl Future<Output = Result<CallReply, ApiError>>,
     ) -> Result<CallReply, Error> {
         let mut call = pin!(call);
         let reply = loop {
@@ -147,19 +153,16 @@ impl Output<'_> {
                 () = tokio::time::sleep(POLL_INTERVAL) => self.print_new().await?,
             }
         };
-        if !matches!(reply, Err(Error::NotRunning { .. })) {
+        if !matches!(reply, Err(ApiError::NotRunning { .. })) {
             tokio::time::sleep(LAST_LINES_DELAY).await;
             self.print_new().await?;
         }
-        reply
+        Ok(reply?)
     }
 
     async fn print_new(&mut self) -> Result<(), Error> {
         loop {
-            let page: LogPage = self
-                .client
-                .get(&format!("{}&after={}", self.path, self.after))
-                .await?;
+            let page = self.client.fetch(&self.logs.with("after", &self.after)).await?;
             let is_last = page.next.is_none();
             self.after = page.next.unwrap_or_else(|| page.newest.to_string());
             match &mut self.lines {

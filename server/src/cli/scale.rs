@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::Args;
-use http::Method;
 use protocol::HandlerName;
+use protocol::api::endpoints;
 use protocol::api::placement::{REPLICAS_MAX, Scale};
 
 use super::Remote;
@@ -54,7 +54,7 @@ pub(super) fn parse_replicas(text: &str) -> Result<(HandlerName, u32), String> {
 pub(super) async fn run(args: &ScaleArgs) -> Result<(), Error> {
     let replicas: BTreeMap<HandlerName, u32> = args.wanted.iter().cloned().collect();
     let change = Scale { replicas };
-    let status = apply_and_wait(&args.remote, (Method::PATCH, "placement"), &change, args.timeout).await?;
+    let status = apply_and_wait(&args.remote, &endpoints::SCALE, &change, args.timeout).await?;
     if args.remote.json {
         return print_json(&status);
     }

@@ -3,13 +3,13 @@
 use clap::{Args, Subcommand};
 use cleave_core::clock::Clock;
 use cleave_core::text::escape;
-use protocol::api::Page;
+use protocol::api::endpoints;
 use protocol::api::schedules::Schedule;
 use protocol::format::age;
 
 use super::Remote;
 use super::error::Error;
-use super::output::{Table, print, print_json, time};
+use super::output::{Table, time};
 
 /// Arguments of `cleave schedule`.
 #[derive(Debug, Args)]
@@ -36,11 +36,10 @@ enum ScheduleCommand {
 
 pub(super) async fn run(args: &ScheduleArgs) -> Result<(), Error> {
     let ScheduleCommand::Ls { remote } = &args.command;
-    let page: Page<Schedule> = remote.client().get("schedules").await?;
-    match remote.json {
-        true => print_json(&page.items),
-        false => print(&table(&page.items, Clock::system().unix_ms())),
-    }
+    let now_ms = Clock::system().unix_ms();
+    remote
+        .print_list(&endpoints::SCHEDULES, |items| table(items, now_ms))
+        .await
 }
 
 fn table(schedules: &[Schedule], now_ms: i64) -> String {

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use cleave_placement::plan::{CHILDREN_MAX, members, plan};
-use protocol::api::Page;
+use protocol::api::endpoints;
 use protocol::api::handlers::Handler;
-use protocol::api::placement::{Mode, Placement, PlacementStatus};
+use protocol::api::placement::{Mode, Placement};
 use protocol::{HandlerName, NodeName};
 
 use super::client::Client;
@@ -25,8 +25,8 @@ pub(super) struct Deployment {
 
 impl Deployment {
     pub(super) async fn read(client: &Client) -> Result<Self, Error> {
-        let status: PlacementStatus = client.get("placement").await?;
-        let handlers: Page<Handler> = client.get("handlers").await?;
+        let status = client.fetch(&endpoints::PLACEMENT).await?;
+        let handlers = client.fetch(&endpoints::HANDLERS).await?;
         Ok(Self {
             placement: status.desired,
             is_settled: status.settled,

@@ -306,8 +306,8 @@ async fn unreachable_server_error_suggests_remedy() {
     // A socket that does not listen refuses connections, and no other process can get its port.
     let closed = tokio::net::TcpSocket::new_v4().unwrap();
     closed.bind("127.0.0.1:0".parse().unwrap()).unwrap();
-    let client = Client::new(&format!("http://{}", closed.local_addr().unwrap()));
-    let error = client.get::<protocol::api::Status>("status").await.unwrap_err();
+    let client = client::for_server(&format!("http://{}", closed.local_addr().unwrap()));
+    let error = Error::from(client.fetch(&protocol::api::endpoints::STATUS).await.unwrap_err());
     assert!(error.to_string().contains("cleave up"), "{error}");
     assert_eq!(error.exit_code(), 1);
 }

@@ -1,14 +1,11 @@
 //! `cleave token`: creates, lists and revokes the access tokens of users on other machines.
 
-use std::time::Duration;
-
 use clap::{Args, Subcommand, ValueEnum};
 use cleave_core::clock::Clock;
-use http::Method;
-use protocol::api::Page;
-use protocol::api::access::{AccessToken, CreatedAccessToken, NewAccessToken, UserRole};
+use protocol::api::access::{AccessToken, NewAccessToken, UserRole};
+use protocol::api::endpoint::Endpoint;
+use protocol::api::endpoints;
 use protocol::format::age;
-use protocol::url;
 use serde_json::json;
 
 use super::Remote;
@@ -41,13 +38,16 @@ enum TokenCommand {
         remote: Remote,
     },
     /// Revoke a token. Its user loses access at once
-    Revoke {
-        /// Id of the token, as `ls` shows it
-        id: String,
+    Revoke(RevokeArgs),
+}
 
-        #[command(flatten)]
-        remote: Remote,
-    },
+#[derive(Debug, Args)]
+pub(super) struct RevokeArgs {
+    /// Id of the token, as `ls` shows it
+    id: String,
+
+    #[command(flatten)]
+    remote: Remote,
 }
 
 #[derive(Debug, Args)]
@@ -92,22 +92,18 @@ pub(super) async fn run(args: &TokenArgs) -> Result<(), Error> {
     match &args.command {
         TokenCommand::Create(args) => create(args).await,
         TokenCommand::Ls { remote } => {
-            let page: Page<AccessToken> = remote.client().get("tokens").await?;
-            match remote.json {
-                true => print_json(&page.items),
-                false => print(&table(&page.items, Clock::system().now_ms())),
-            }
+            remote
+                .print_list(&endpoints::TOKENS, |items| table(items, Clock::system().now_ms()))
+                .await
         }
-        TokenCommand::Revoke { id, remote } => revoke(remote, "tokens", id).await,
+        TokenCommand::Revoke(args) => revoke(args, &endpoints::REVOKE_TOKEN).await,
     }
 }
 
-/// Revokes a token in a list of the API: `tokens` or `machine-tokens`.
-pub(super) async fn revoke(remote: &Remote, list: &str, id: &str) -> Result<(), Error> {
-    let (client, path) = (remote.client(), format!("{list}/{}", url::encode(id)));
-    let () = client
-        .send(Method::DELETE, &path, &json!({}), Duration::ZERO)
-        .await?;
+/// Revokes a token of a user or of machines.
+pub(super) async fn revoke(args: &RevokeArgs, endpoint: &Endpoint<(), (), (), 1>) -> Result<(), Error> {
+    let RevokeArgs { id, remote } = args;
+    remote.client().fetch(&endpoint.at(id)).await?;
     match remote.json {
         true => print_json(&json!({})),
         false => print(&format!("{id} revoked\n")),
@@ -120,8 +116,7 @@ async fn create(args: &CreateArgs) -> Result<(), Error> {
         role: args.role.into(),
         expires_in_ms: args.expires,
     };
-    let client = args.remote.client();
-    let created: CreatedAccessToken = client.send(Method::POST, "tokens", &new, Duration::ZERO).await?;
+    let created = args.remote.client().send(&endpoints::CREATE_TOKEN, &new).await?;
     if args.remote.json {
         return print_json(&created);
     }

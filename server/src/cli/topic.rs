@@ -3,13 +3,13 @@
 use clap::{Args, Subcommand};
 use cleave_core::clock::Clock;
 use protocol::QueueName;
-use protocol::api::Page;
+use protocol::api::endpoints;
 use protocol::api::queues::Topic;
 use protocol::format::age;
 
 use super::Remote;
 use super::error::Error;
-use super::output::{Table, list, print, print_json};
+use super::output::{Table, list};
 use super::queue::{MessageArgs, send};
 
 /// Arguments of `cleave topic`.
@@ -57,13 +57,21 @@ struct PublishArgs {
 pub(super) async fn run(args: &TopicArgs) -> Result<(), Error> {
     match &args.command {
         TopicCommand::Ls { remote } => {
-            let page: Page<Topic> = remote.client().get("topics").await?;
-            match remote.json {
-                true => print_json(&page.items),
-                false => print(&table(&page.items, Clock::system().unix_ms())),
-            }
+            remote
+                .print_list(&endpoints::TOPICS, |items| {
+                    table(items, Clock::system().unix_ms())
+                })
+                .await
         }
-        TopicCommand::Publish(args) => send("topics", &args.topic, &args.message, &args.remote).await,
+        TopicCommand::Publish(args) => {
+            send(
+                &endpoints::PUBLISH_MESSAGE,
+                &args.topic,
+                &args.message,
+                &args.remote,
+            )
+            .await
+        }
     }
 }
 

@@ -9,10 +9,12 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use cleave_core::text::escape;
+use protocol::api::endpoints;
 use protocol::api::events::Event;
-use protocol::api::traces::{TraceDetail, TraceSort, TraceSummary};
+use protocol::api::logs::LINES_MAX;
+use protocol::api::traces::{TraceQuery, TraceSort, TraceSummary};
 use protocol::format::{noun, plural};
-use protocol::{HandlerName, TraceId, url};
+use protocol::{HandlerName, TraceId};
 
 pub(super) use pagination::parse_time;
 
@@ -107,11 +109,12 @@ pub(super) async fn run(args: &TraceArgs) -> Result<(), Error> {
 
 async fn show(args: &TraceArgs, id: TraceId) -> Result<(), Error> {
     let client = args.remote.client();
-    let detail: TraceDetail = client.get(&format!("traces/{id}")).await?;
+    let detail = client.fetch(&endpoints::TRACE.at(id)).await?;
     if args.remote.json {
         return print_json(&detail);
     }
-    let lines = client.get(&log_lines::path(id)).await?;
+    let first_lines = endpoints::LOGS.with("trace", id).with("after", 0);
+    let lines = client.fetch(&first_lines.with("limit", LINES_MAX)).await?;
     let lines = log_lines::render(&detail.summary, lines);
     print(&format!("{}{lines}", tree::render(&detail)))
 }
@@ -121,7 +124,7 @@ async fn export(args: &TraceArgs, file: &Path) -> Result<(), Error> {
     let traces = match args.id {
         Some(id) => vec![id],
         None => {
-            let page = pagination::list(&client, &args.path(), args.limit).await?;
+            let page = pagination::list(&client, args.filters(), args.limit).await?;
             // Oldest first, so that an import stores them in the original order.
             page.items.iter().rev().map(|summary| summary.trace_id).collect()
         }
@@ -160,7 +163,7 @@ async fn import(args: &TraceArgs, file: &Path) -> Result<(), Error> {
 }
 
 async fn recent(args: &TraceArgs) -> Result<(), Error> {
-    let page = pagination::list(&args.remote.client(), &args.path(), args.limit).await?;
+    let page = pagination::list(&args.remote.client(), args.filters(), args.limit).await?;
     if args.remote.json {
         return print_json(&page);
     }
@@ -169,9 +172,10 @@ async fn recent(args: &TraceArgs) -> Result<(), Error> {
     }
     print(&table(&page.items).render())?;
     if page.searched_to_unix_ns.is_some() {
-        eprint_line(
-            "older traces are not searched yet; narrow the query, or continue with `/api/v1/traces?before=`",
-        );
+        eprint_line(&format!(
+            "older traces are not searched yet; narrow the query, or continue with `{}?before=`",
+            endpoints::TRACES.url()
+        ));
     }
     Ok(())
 }
@@ -179,53 +183,54 @@ async fn recent(args: &TraceArgs) -> Result<(), Error> {
 async fn follow(args: &TraceArgs) -> Result<(), Error> {
     eprint_line("waiting for traces; press Ctrl-C to stop");
     let client = args.remote.client();
-    let ended = client.events(|name, data| match name {
-        "traces" => {
-            let traces: Vec<TraceSummary> = serde_json::from_str(data)
-                .map_err(|error| Error::Failed(format!("cannot parse an event with traces: {error}")))?;
+    let printing = async {
+        let mut events = client.events().await?;
+        while let Some((name, data)) = events.next_event().await? {
+            if name == Event::Lagged.name() {
+                eprint_line("too many traces at once; some were skipped");
+            }
+            let traces = new_traces(&name, &data)?;
             let mut wanted = traces.iter().filter(|trace| args.matches(trace));
-            wanted.try_for_each(|trace| match args.remote.json {
-                true => print_json_text(&json_line(trace)),
-                false => print(&line(trace)),
-            })
+            wanted.try_for_each(|trace| {
+                if args.remote.json {
+                    print_json_text(&json_line(trace))
+                } else {
+                    print(&line(trace))
+                }
+            })?;
         }
-        name if name == Event::Lagged.name() => {
-            eprint_line("too many traces at once; some were skipped");
-            Ok(())
-        }
-        _ => Ok(()),
-    });
-    let ended = tokio::select! {
-        ended = ended => ended,
-        () = stdout_closed() => return Ok(()),
-    };
-    match ended {
-        Ok(()) => Err(Error::Failed(
+        Err(Error::Failed(
             "the node closed the stream; is it shutting down?".to_owned(),
-        )),
-        Err(error) => Err(error),
+        ))
+    };
+    tokio::select! {
+        ended = printing => ended,
+        () = stdout_closed() => Ok(()),
     }
 }
 
+/// Returns the traces of an event, or none for another kind of event.
+pub(super) fn new_traces(name: &str, data: &str) -> Result<Vec<TraceSummary>, Error> {
+    if name != "traces" {
+        return Ok(Vec::new());
+    }
+    serde_json::from_str(data)
+        .map_err(|error| Error::Failed(format!("cannot parse an event with traces: {error}")))
+}
+
 impl TraceArgs {
-    /// Returns the path of the list with its filters, but without a limit.
-    fn path(&self) -> String {
-        let mut path = "traces?".to_owned();
-        let mut add = |name: &str, value: Option<String>| {
-            if let Some(value) = value {
-                path.push_str(&format!("{name}={}&", url::encode(&value)));
-            }
-        };
-        add("handler", self.handler.as_ref().map(ToString::to_string));
-        add("edge", self.edge.clone());
-        add("min_ms", self.min_ms.map(|ms| ms.to_string()));
-        add("status", self.status.clone());
-        add("q", self.query.clone());
-        add("from", self.since.map(|ms| ms.to_string()));
-        add("to", self.until.map(|ms| ms.to_string()));
-        let sort = (self.sort != TraceSort::Newest).then(|| self.sort.as_str().to_owned());
-        add("sort", sort);
-        path
+    fn filters(&self) -> TraceQuery {
+        TraceQuery {
+            handler: self.handler.clone(),
+            edge: self.edge.clone(),
+            min_ms: self.min_ms,
+            status: self.status.clone(),
+            q: self.query.clone(),
+            from: self.since,
+            to: self.until,
+            sort: Some(self.sort).filter(|sort| *sort != TraceSort::Newest),
+            ..TraceQuery::default()
+        }
     }
 
     fn matches(&self, trace: &TraceSummary) -> bool {

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use http::Method;
 use protocol::NodeName;
-use protocol::api::Page;
+use protocol::api::endpoint::Endpoint;
+use protocol::api::endpoints;
 use protocol::api::nodes::Node;
 use protocol::api::placement::{Accepted, PlacementStatus};
 use protocol::format::plural;
@@ -28,14 +28,14 @@ struct WaitOptions {
 }
 
 /// Sends a change to a node and waits until it is applied.
-pub(super) async fn apply_and_wait(
+pub(super) async fn apply_and_wait<B: Serialize>(
     remote: &Remote,
-    (method, path): (Method, &str),
-    change: &impl Serialize,
+    endpoint: &Endpoint<(), B, Accepted>,
+    change: &B,
     timeout: Duration,
 ) -> Result<PlacementStatus, Error> {
     let client = remote.client();
-    let accepted: Accepted = client.send(method, path, change, Duration::ZERO).await?;
+    let accepted = client.send(endpoint, change).await?;
     let options = WaitOptions {
         timeout,
         is_quiet: remote.json,
@@ -53,7 +53,7 @@ async fn wait_until_applied(
     let mut printed = String::new();
     let mut nodes = BTreeMap::new();
     loop {
-        let status: PlacementStatus = client.get("placement").await?;
+        let status = client.fetch(&endpoints::PLACEMENT).await?;
         if status.generation > accepted.generation {
             return Err(Error::Failed(format!(
                 "superseded by another change ({} is now requested)",
@@ -61,7 +61,7 @@ async fn wait_until_applied(
             )));
         }
         if !options.is_quiet {
-            let page: Page<Node> = client.get("nodes").await?;
+            let page = client.fetch(&endpoints::NODES).await?;
             describe_node_changes(&mut nodes, &page.items)
                 .iter()
                 .for_each(|line| eprint_line(line));

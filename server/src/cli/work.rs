@@ -4,18 +4,18 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use clap::Args;
+use cleave_client::ResponseStream;
 use cleave_core::clock::Clock;
 use cleave_core::shutdown_signals::ShutdownSignals;
 use cleave_core::text::escape;
-use http::Method;
 use messaging::TIMEOUT_MAX;
+use protocol::api::endpoints;
 use protocol::api::queues::{WorkEvent, WorkOutcome, WorkRequest};
 use protocol::{HandlerName, QueueName};
-use serde_json::json;
 
 use super::Remote;
-use super::client::{Client, JsonLines};
-use super::error::{Error, INTERRUPTED};
+use super::client::Client;
+use super::error::{ApiError, Error, INTERRUPTED};
 use super::output::{duration, eprint_line, print, print_json_text, stdout_closed, time};
 
 /// Arguments of `cleave work`.
@@ -78,8 +78,8 @@ impl WorkArgs {
 
 pub(super) async fn run(args: &WorkArgs) -> Result<(), Error> {
     let client = args.remote.client();
-    let path = format!("queues/{}/consumers", args.queue);
-    let events = client.stream(&path, &args.request()).await?;
+    let consumers = endpoints::START_CONSUMER.at(&args.queue);
+    let events = client.stream(&consumers, &args.request()).await?;
     if !args.remote.json {
         eprint_line(&format!(
             "processing the messages of {}; press Ctrl-C to stop",
@@ -101,7 +101,7 @@ fn attempt_timeout(text: &str) -> Result<Duration, String> {
 }
 
 /// Prints the events until the consumer ends. The first signal stops it, the second one exits at once.
-async fn process(args: &WorkArgs, client: &Client, mut events: JsonLines) -> Result<(), Error> {
+async fn process(args: &WorkArgs, client: &Client, mut events: ResponseStream) -> Result<(), Error> {
     let signals = ShutdownSignals::listen().and_then(ShutdownSignals::with_hangup);
     let mut signals = signals.map_err(|error| Error::Failed(format!("cannot wait for signals: {error}")))?;
     let mut printer = EventPrinter::new(args.remote.json);
@@ -115,10 +115,10 @@ async fn process(args: &WorkArgs, client: &Client, mut events: JsonLines) -> Res
                 }
                 is_stopping = true;
                 eprint_line("finishing the running messages; press Ctrl-C again to exit immediately");
-                stop(client, &events).await?;
+                stop(client, &args.queue, &events).await?;
                 signals.skip_duplicates().await;
             }
-            event = events.next::<WorkEvent>() => match event? {
+            event = events.next_line::<WorkEvent>() => match event? {
                 Some(event) => printer.print(&event)?,
                 None if is_stopping || args.stop_when_empty => return Ok(()),
                 None => return Err(Error::Failed(format!(
@@ -131,16 +131,14 @@ async fn process(args: &WorkArgs, client: &Client, mut events: JsonLines) -> Res
 }
 
 /// Makes the consumer lease no more messages.
-async fn stop(client: &Client, events: &JsonLines) -> Result<(), Error> {
-    let path = events.location().and_then(|path| path.strip_prefix("/api/v1/"));
-    let Some(path) = path else { return Ok(()) };
-    match client
-        .send(Method::DELETE, path, &json!({}), Duration::ZERO)
-        .await
-    {
+async fn stop(client: &Client, queue: &QueueName, events: &ResponseStream) -> Result<(), Error> {
+    let Some(id) = events.created_id() else {
+        return Ok(());
+    };
+    match client.fetch(&endpoints::STOP_CONSUMER.at(queue).at(id)).await {
         // The consumer has ended in the meantime.
-        Err(Error::Refused(problem)) if problem.status == 404 => Ok(()),
-        stopped => stopped,
+        Err(ApiError::Refused(problem)) if problem.status == 404 => Ok(()),
+        stopped => Ok(stopped?),
     }
 }
 

@@ -87,6 +87,8 @@ fn event_stream_sends_snapshot_then_changes() {
     until("handlers", &|handlers| {
         handlers.as_array().is_some_and(|list| list.len() == 2)
     });
+    // The list also has handlers that are still being compiled.
+    home.wait_serving("hello");
     home.place_apart();
     until("placement", &|placement| {
         placement["settled"] == json!(true) && placement["actual"]["mode"] == json!("apart")

@@ -376,7 +376,7 @@ async fn stops_while_placement_is_unsettled() {
         ..Behaviour::default()
     })
     .await;
-    let mut api = Api::resolve(&fake.url.as_str().into()).await.unwrap();
+    let api = Api::new(&fake.url.as_str().into());
     let apart = side(Mode::Apart).placement;
     let (handle, stop) = stop::channel();
     let error = api.place(&apart, MS(200), &stop).await.unwrap_err();

@@ -5,7 +5,7 @@
 
 use std::time::{Duration, Instant};
 
-use protocol::api::Page;
+use protocol::api::endpoints;
 use protocol::api::queues::Queue;
 
 use crate::node::api::Api;
@@ -51,7 +51,7 @@ impl QueueReader {
         tokio::time::sleep_until(self.next.into()).await;
         let now = Instant::now();
         self.next = now + self.interval;
-        let queues: Page<Queue> = self.api.get("/api/v1/queues").await?;
+        let queues = self.api.fetch(&endpoints::QUEUES).await?;
         let depth = QueueDepth::from_queues(&queues.items);
         self.depths.push((now, depth));
         Ok(depth)

@@ -6,9 +6,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use protocol::HandlerName;
-use protocol::api::Page;
 use protocol::api::edge_costs::EdgeCosts;
-use protocol::api::edges::Edge;
+use protocol::api::endpoints;
 use protocol::api::load_tests::LoadWarning;
 
 use super::costs::Costs;
@@ -64,11 +63,15 @@ impl<'p> Source<'p> {
     /// Reads the stored requests of the current placement, and measures the use of the CPU now.
     pub(super) async fn stored(&mut self, age_max: Duration) -> anyhow::Result<(Stored, Option<Usage>)> {
         let now = (self.predict.now_ms)();
-        let current = traces::periods(&mut self.api, now).await?.into_iter().next();
+        let current = traces::periods(&self.api, now).await?.into_iter().next();
         let oldest = now.saturating_sub(age_max.as_millis() as u64);
         let start = current.map_or(oldest, |current| current.times.start.max(oldest));
         let stored = self.read(&(start..now), REQUESTS_MAX).await?;
-        let edges: Page<Edge> = self.api.get("/api/v1/edges").await.context("list the edges")?;
+        let edges = self
+            .api
+            .fetch(&endpoints::EDGES)
+            .await
+            .context("list the edges")?;
         let requests = edges
             .items
             .iter()
@@ -105,7 +108,7 @@ impl<'p> Source<'p> {
             .await?;
         let meter = UsageMeter::start(&self.api);
         let start = (self.predict.now_ms)() + load.warmup.as_millis() as u64;
-        let mut stats = StatsReader::new(Api::resolve(&options.server).await?);
+        let mut stats = StatsReader::new(Api::new(&options.server));
         let outcome = open_loop::run(&plan, &mut stats, self.stop, self.sink).await?;
         let recorder = &outcome.recorder;
         if recorder.requests > 0 && recorder.errors == recorder.requests {
@@ -145,12 +148,12 @@ impl<'p> Source<'p> {
         (self.sink)(&Event::Phase(format!("applying {}", side.placement)));
         let found = self.predict.current.placement.clone();
         let mut placements = PlacementSwitch::new(std::slice::from_ref(&side), found);
-        let measured = match placements.apply(0, &mut self.api, self.stop).await {
+        let measured = match placements.apply(0, &self.api, self.stop).await {
             Ok(true) => self.send(load, &side.name).await.map(|(stored, _)| Some(stored)),
             Ok(false) => Ok(None),
             Err(error) => Err(error),
         };
-        let restored = placements.restore(&mut self.api, self.sink).await;
+        let restored = placements.restore(&self.api, self.sink).await;
         let measured = with_restore_error(measured, &restored)?;
         restored.context("restore the original placement")?;
         Ok(measured.filter(|_| !self.stop.is_stopped()))
@@ -161,10 +164,10 @@ impl<'p> Source<'p> {
     pub(super) async fn costs(&mut self, requests: &[Request]) -> anyhow::Result<Costs> {
         let estimates: EdgeCosts = self
             .api
-            .get("/api/v1/edges/bill")
+            .fetch(&endpoints::EDGE_COSTS)
             .await
             .context("read the costs of edges")?;
-        let periods = traces::periods(&mut self.api, (self.predict.now_ms)()).await?;
+        let periods = traces::periods(&self.api, (self.predict.now_ms)()).await?;
         let periods = periods.iter().skip(1).filter(|period| !period.is_emulated);
         let mut past = Vec::new();
         for period in periods.take(PERIODS_MAX) {
@@ -185,7 +188,7 @@ impl<'p> Source<'p> {
 
     async fn read(&mut self, times: &Range<u64>, requests_max: usize) -> anyhow::Result<Stored> {
         (self.sink)(&Event::Phase("reading traces".to_owned()));
-        traces::read(&mut self.api, times, requests_max, self.stop).await
+        traces::read(&self.api, times, requests_max, self.stop).await
     }
 }
 

@@ -6,9 +6,8 @@ use std::time::Instant;
 
 use anyhow::Context;
 use protocol::TransportOptions;
-use protocol::api::Page;
+use protocol::api::endpoints;
 use protocol::api::event_log::{ENTRIES_MAX, EventKind, LifecycleEvent};
-use protocol::api::traces::TraceDetail;
 
 use super::request::{Request, Unusable};
 use crate::node::api::Api;
@@ -33,12 +32,7 @@ pub struct Period {
 }
 
 /// Reads at most `requests_max` requests that started within these times. `stop` ends the reading early.
-pub async fn read(
-    api: &mut Api,
-    times: &Range<u64>,
-    requests_max: usize,
-    stop: &Stop,
-) -> anyhow::Result<Stored> {
+pub async fn read(api: &Api, times: &Range<u64>, requests_max: usize, stop: &Stop) -> anyhow::Result<Stored> {
     let mut stored = Stored::default();
     let mut cursor: Option<String> = None;
     loop {
@@ -47,9 +41,9 @@ pub async fn read(
             if stored.requests.len() >= requests_max || stop.is_stopped() {
                 return Ok(stored);
             }
-            let path = format!("/api/v1/traces/{}", summary.trace_id);
+            let path = endpoints::TRACE.at(summary.trace_id);
             // A trace can be deleted in the meantime.
-            let Ok(trace) = api.get::<TraceDetail>(&path).await else {
+            let Ok(trace) = api.fetch(&path).await else {
                 *stored.unusable.entry(Unusable::Incomplete).or_default() += 1;
                 continue;
             };
@@ -78,9 +72,9 @@ pub async fn read(
 }
 
 /// Returns the periods since the start of the home node, the newest first. The first one ends at `now_ms`.
-pub async fn periods(api: &mut Api, now_ms: u64) -> anyhow::Result<Vec<Period>> {
-    let path = format!("/api/v1/chronicle?limit={ENTRIES_MAX}");
-    let events: Page<LifecycleEvent> = api.get(&path).await.context("read the past placements")?;
+pub async fn periods(api: &Api, now_ms: u64) -> anyhow::Result<Vec<Period>> {
+    let path = endpoints::EVENT_LOG.with("limit", ENTRIES_MAX);
+    let events = api.fetch(&path).await.context("read the past placements")?;
     let mut end = now_ms;
     let placed = events
         .items

@@ -36,7 +36,7 @@ pub async fn count(options: &Options, stop: &Stop) -> Vec<OperationCalls> {
 }
 
 async fn count_all(options: &Options) -> anyhow::Result<Vec<OperationCalls>> {
-    let mut api = Api::resolve(&options.server).await?;
+    let api = Api::new(&options.server);
     let work = prepare(options).await?.work;
     tokio::time::sleep(PAUSE).await;
     let mut traced = Vec::new();
@@ -48,7 +48,7 @@ async fn count_all(options: &Options) -> anyhow::Result<Vec<OperationCalls>> {
     let deadline = Instant::now() + WAIT_MAX;
     let mut counted = Vec::new();
     for (operation, traces) in traced {
-        if let Some(edges) = count_calls(&mut api, &traces, deadline).await {
+        if let Some(edges) = count_calls(&api, &traces, deadline).await {
             counted.push(OperationCalls {
                 operation: operation.name.clone(),
                 edges,
@@ -78,7 +78,7 @@ pub(crate) async fn perform(
 }
 
 /// Waits until the traces are complete and returns their calls. Returns `None` after `deadline`.
-async fn count_calls(api: &mut Api, traces: &[TraceId], deadline: Instant) -> Option<Vec<EdgeCalls>> {
+async fn count_calls(api: &Api, traces: &[TraceId], deadline: Instant) -> Option<Vec<EdgeCalls>> {
     let mut edges = BTreeMap::new();
     for id in traces {
         let trace = api.complete_trace(*id, deadline).await?;

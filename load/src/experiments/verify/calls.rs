@@ -16,7 +16,7 @@ const WAIT_MAX: Duration = Duration::from_secs(3);
 pub(super) type CallCounts = BTreeMap<String, u32>;
 
 /// Counts the calls of all requests with a complete trace.
-pub(super) async fn read(api: &mut Api, exchanges: &mut [Exchange]) {
+pub(super) async fn read(api: &Api, exchanges: &mut [Exchange]) {
     let deadline = Instant::now() + WAIT_MAX;
     for exchange in exchanges {
         let Some(id) = exchange.trace_id else { continue };

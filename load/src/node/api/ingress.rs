@@ -12,7 +12,7 @@ use crate::generator::client::{Connection, Target};
 
 impl Api {
     /// Fails if requests to the target do not reach this Cleave. `target` is a URL.
-    pub async fn check_target(&mut self, target: &str) -> anyhow::Result<()> {
+    pub async fn check_target(&self, target: &str) -> anyhow::Result<()> {
         let status = self.status().await.context("read the status")?;
         let target = Target::resolve(target).await.context("find the target")?;
         if !serves(&status, &target).await {
@@ -22,7 +22,7 @@ impl Api {
                 "requests to `{}` do not reach the Cleave at `{}`, so its placement has no effect on them; name the API \
                  of the target with --server, or send the requests to `{ingress}` with --target",
                 target.url(),
-                self.url,
+                self.client.server(),
             );
         }
         Ok(())

@@ -5,8 +5,9 @@ use std::ops::Range;
 use std::time::Instant;
 
 use anyhow::Context;
-use protocol::api::traces::{TraceDetail, TracePage};
-use protocol::{HandlerName, SpanKind, TraceId, url};
+use protocol::api::endpoints;
+use protocol::api::traces::{TraceDetail, TracePage, TraceQuery};
+use protocol::{HandlerName, SpanKind, TraceId};
 
 use super::{Api, POLL};
 
@@ -19,27 +20,27 @@ impl Api {
     /// Returns a page of the traces with an HTTP request that started within these times, in ms since the Unix epoch.
     /// The newest is first. `cursor` is that of the page before.
     pub async fn request_traces(
-        &mut self,
+        &self,
         times: &Range<u64>,
         limit: usize,
         cursor: Option<&str>,
     ) -> anyhow::Result<TracePage> {
-        let mut path = format!(
-            "/api/v1/traces?limit={}&handler={}&from={}&to={}",
-            limit.min(PAGE),
-            HandlerName::ingress(),
-            times.start,
-            times.end
-        );
-        if let Some(cursor) = cursor {
-            path.push_str(&format!("&before={}", url::encode(cursor)));
-        }
-        self.get(&path).await.context("list the traces")
+        let query = TraceQuery {
+            handler: Some(HandlerName::ingress()),
+            from: Some(times.start),
+            to: Some(times.end),
+            limit: Some(limit.min(PAGE) as u32),
+            before: cursor.map(str::to_owned),
+            ..TraceQuery::default()
+        };
+        self.fetch(&endpoints::TRACES.query(&query))
+            .await
+            .context("list the traces")
     }
 
     /// Waits for the trace of a request, whose spans arrive a moment after the response. Returns `None` after `deadline`,
     /// for example if the request was not sampled.
-    pub async fn complete_trace(&mut self, id: TraceId, deadline: Instant) -> Option<TraceDetail> {
+    pub async fn complete_trace(&self, id: TraceId, deadline: Instant) -> Option<TraceDetail> {
         // A trace that was not sampled can have single spans of slow or failed calls, but none of its request.
         let is_ready =
             |trace: &TraceDetail| is_complete(trace) && trace.spans.iter().any(|row| row.span.is_request());
@@ -48,7 +49,7 @@ impl Api {
 
     /// Returns the traces of the messages that a trace sent, and of those that their consumers sent. Waits for the
     /// consumers until `deadline`.
-    pub async fn message_traces(&mut self, trace: &TraceDetail, deadline: Instant) -> Vec<TraceDetail> {
+    pub async fn message_traces(&self, trace: &TraceDetail, deadline: Instant) -> Vec<TraceDetail> {
         let first = trace.summary.trace_id;
         let mut waiting = Vec::from_iter((sent_messages(trace) > 0).then_some(first));
         let mut seen = HashSet::from([first]);
@@ -67,15 +68,14 @@ impl Api {
 
     /// Reads a trace until it is ready. After `deadline`, returns it as it is.
     async fn wait_for_trace(
-        &mut self,
+        &self,
         id: TraceId,
         deadline: Instant,
         is_ready: impl Fn(&TraceDetail) -> bool,
     ) -> Option<TraceDetail> {
-        let path = format!("/api/v1/traces/{id}");
         loop {
             // An error can mean that no span has arrived yet.
-            let trace: Option<TraceDetail> = self.get(&path).await.ok();
+            let trace = self.fetch(&endpoints::TRACE.at(id)).await.ok();
             if trace.as_ref().is_some_and(&is_ready) || Instant::now() >= deadline {
                 return trace;
             }

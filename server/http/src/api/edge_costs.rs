@@ -1,4 +1,4 @@
-//! `edges/bill`: the cost report of all edges. The report of the newest requests is cached for all clients.
+//! `edges/costs`: the cost report of all edges. The report of the newest requests is cached for all clients.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

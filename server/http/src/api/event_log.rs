@@ -1,4 +1,4 @@
-//! `chronicle`: lifecycle events of nodes, handlers and the placement.
+//! `event-log`: lifecycle events of nodes, handlers and the placement.
 
 use axum::Json;
 use axum::extract::State;

@@ -9,31 +9,12 @@ use axum::extract::State;
 use http::StatusCode;
 use protocol::HandlerName;
 use protocol::api::Page;
-use protocol::api::faults::{Fault, HandlerFault};
-use serde::Deserialize;
+use protocol::api::faults::{Fault, FaultQuery, FaultSelection, HandlerFault};
 
 use super::extract::{EmptyBody, JsonBody, PathParam, QueryParams};
 use super::handlers::handler_not_found;
 use super::{AppState, single_page};
 use crate::error::Failure;
-
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(super) struct CallerParam {
-    /// The only caller whose calls are affected.
-    from: Option<HandlerName>,
-}
-
-/// Selects faults of a handler. By default all are selected, also those of its calls from one caller.
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(super) struct FaultSelection {
-    /// Only the fault of the calls from this handler.
-    from: Option<HandlerName>,
-    /// Only the fault that concerns all callers.
-    #[serde(default)]
-    own: bool,
-}
 
 pub(super) async fn list(State(shared): State<AppState>) -> Json<Page<HandlerFault>> {
     single_page(shared.context.home.faults())
@@ -42,7 +23,7 @@ pub(super) async fn list(State(shared): State<AppState>) -> Json<Page<HandlerFau
 pub(super) async fn put(
     State(shared): State<AppState>,
     PathParam(handler): PathParam<HandlerName>,
-    QueryParams(CallerParam { from: caller }): QueryParams<CallerParam>,
+    QueryParams(FaultQuery { from: caller }): QueryParams<FaultQuery>,
     JsonBody(fault): JsonBody<Fault>,
 ) -> Result<Json<HandlerFault>, Failure> {
     let fault = HandlerFault {

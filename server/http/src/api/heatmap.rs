@@ -1,4 +1,4 @@
-//! `heat`: latency over time for the traces that match the filters of `traces`.
+//! `heatmap`: latency over time for the traces that match the filters of `traces`.
 
 use axum::Json;
 use axum::extract::{Query, RawQuery, State};

@@ -7,8 +7,7 @@ use axum::extract::State;
 use cleave_placement::cluster::access::Access;
 use http::StatusCode;
 use protocol::api::Page;
-use protocol::api::access::{AccessToken, AuditEntry, CreatedAccessToken, NewAccessToken};
-use serde::Deserialize;
+use protocol::api::access::{AccessToken, AuditEntry, AuditQuery, CreatedAccessToken, NewAccessToken};
 
 use super::extract::{JsonBody, PathParam, QueryParams};
 use super::{AppState, single_page};
@@ -20,13 +19,6 @@ const NAME_BYTES_MAX: usize = 100;
 /// Number of entries of the audit log in an answer.
 const ENTRIES_DEFAULT: usize = 100;
 const ENTRIES_MAX: usize = 10_000;
-
-/// Query of `audit`.
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(super) struct AuditQuery {
-    limit: Option<usize>,
-}
 
 pub(super) async fn list(State(shared): State<AppState>) -> Json<Page<AccessToken>> {
     let access = shared.context.access.as_ref();

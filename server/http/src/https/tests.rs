@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use cleave_client::Connector;
 use cleave_core::clock::Clock;
 use cleave_core::shutdown::Tasks;
 use cleave_transport::CertificateAuthority;

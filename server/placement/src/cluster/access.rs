@@ -228,11 +228,7 @@ impl Access {
     pub async fn create_token(&self, new: NewAccessToken) -> Result<Token, Error> {
         let lifetime_ms = Some(new.expires_in_ms).filter(|ms| *ms > 0);
         let new = NewToken {
-            role: match new.role {
-                UserRole::View => Role::View,
-                UserRole::Operate => Role::Operate,
-                UserRole::Admin => Role::Admin,
-            },
+            role: new.role.into(),
             name: new.name,
             expires_unix_ms: lifetime_ms.map(|ms| self.clock.now_ms().saturating_add(ms)),
             uses: None,

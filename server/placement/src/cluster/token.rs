@@ -5,6 +5,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use protocol::api::access::UserRole;
 use serde::{Deserialize, Serialize};
 
 /// Beginning of every token. The number changes with the format.
@@ -22,6 +23,16 @@ pub enum Role {
     Operate,
     /// Manage handler files, machines and tokens.
     Admin,
+}
+
+impl From<UserRole> for Role {
+    fn from(role: UserRole) -> Self {
+        match role {
+            UserRole::View => Self::View,
+            UserRole::Operate => Self::Operate,
+            UserRole::Admin => Self::Admin,
+        }
+    }
 }
 
 impl Role {

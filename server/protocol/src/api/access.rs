@@ -2,6 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
+/// Name in all certificates of the built-in CA for home's UI, whatever its address is. Certificates of nodes do not have
+/// it, so no other machine can pretend to be home.
+pub const HOME_NAME: &str = "home.cleave.internal";
+
 /// What a user may do. Each role includes those before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -56,6 +60,14 @@ impl std::fmt::Debug for CreatedAccessToken {
             .field("id", &self.id)
             .finish_non_exhaustive()
     }
+}
+
+/// Parameters of `audit`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct AuditQuery {
+    /// Maximum number of entries, at most 10,000, by default 100.
+    pub limit: Option<usize>,
 }
 
 /// `GET audit`, and a line of the audit log: a change, a login or a failed login.

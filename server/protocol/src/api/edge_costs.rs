@@ -1,4 +1,4 @@
-//! `edges/bill`: latency breakdown of each edge's calls, their share of request time, and estimates for other
+//! `edges/costs`: latency breakdown of each edge's calls, their share of request time, and estimates for other
 //! transports.
 
 use serde::{Deserialize, Serialize};
@@ -8,7 +8,7 @@ use crate::name::{HandlerName, InterfaceName};
 use crate::span::CallerStages;
 use crate::transport::{Transport, TransportChoice, TransportOptions};
 
-/// Query parameters of `edges/bill`. With one of them, the report covers only requests of that period, and the transport
+/// Query parameters of `edges/costs`. With one of them, the report covers only requests of that period, and the transport
 /// of an edge is the one that most of its stored calls used.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -1,4 +1,4 @@
-//! `chronicle`: log of lifecycle events of nodes, handlers and the placement since the home node started, newest first.
+//! `event-log`: log of lifecycle events of nodes, handlers and the placement since the home node started, newest first.
 //!
 //! It is kept in memory and bounded; older events are dropped. Events of calls are in the traces.
 
@@ -61,7 +61,7 @@ pub struct LifecycleEvent {
     pub text: String,
 }
 
-/// Filters and paging of `chronicle`.
+/// Filters and paging of `event-log`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct EventLogQuery {

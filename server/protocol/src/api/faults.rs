@@ -142,6 +142,25 @@ impl fmt::Display for Fault {
     }
 }
 
+/// Parameters of `PUT faults/{name}`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct FaultQuery {
+    /// The only caller whose calls are affected.
+    pub from: Option<HandlerName>,
+}
+
+/// Selects faults of a handler. By default all are selected, also those of its calls from one caller.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct FaultSelection {
+    /// Only the fault of the calls from this handler.
+    pub from: Option<HandlerName>,
+    /// Only the fault that concerns all callers.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub own: bool,
+}
+
 /// The fault of a handler or of its calls from one caller, as in `GET faults`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct HandlerFault {

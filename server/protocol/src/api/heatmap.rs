@@ -1,4 +1,4 @@
-//! `heat`: latency over time as a heatmap of the traces that match filters and a query.
+//! `heatmap`: latency over time as a heatmap of the traces that match filters and a query.
 
 use serde::{Deserialize, Serialize};
 
@@ -18,7 +18,7 @@ pub const ROWS_MAX: u32 = 60;
 /// Default maximum number of rows.
 pub const ROWS_DEFAULT: u32 = 24;
 
-/// Parameters of `heat` in addition to the filters of `traces` (`TraceQuery` without paging).
+/// Parameters of `heatmap` in addition to the filters of `traces` (`TraceQuery` without paging).
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct HeatmapQuery {
@@ -30,7 +30,7 @@ pub struct HeatmapQuery {
     pub rows: Option<u32>,
 }
 
-/// Response of `heat`. Columns are time ranges of equal length; rows are duration ranges with a nearly constant ratio.
+/// Response of `heatmap`. Columns are time ranges of equal length; rows are duration ranges with a nearly constant ratio.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Heatmap {
     /// Start of the first column, a multiple of `column_ms`.

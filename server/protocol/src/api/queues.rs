@@ -219,7 +219,6 @@ pub struct LastError {
 ///
 /// Body of `POST queues/{name}/retry`, which makes the selected dead messages ready again, of
 /// `POST queues/{name}/delete`, and of `POST queues/{name}/count`, which only counts them.
-/// The fields except `ids` are also the parameters of `GET queues/{name}/messages`, with `before` and `limit` for pages.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct MessageSelection {
@@ -240,6 +239,23 @@ pub struct MessageSelection {
     /// End of that period, exclusive.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub until_unix_ms: Option<i64>,
+}
+
+/// Parameters of `GET queues/{name}/messages`: the conditions of a [`MessageSelection`], and the page.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct MessageQuery {
+    pub state: Option<MessageState>,
+    /// Order key.
+    pub key: Option<String>,
+    /// Text that the last error contains.
+    pub error: Option<String>,
+    pub since_unix_ms: Option<i64>,
+    pub until_unix_ms: Option<i64>,
+    /// Maximum number of messages, 1 to 200, by default 50.
+    pub limit: Option<u32>,
+    /// Cursor of the previous page.
+    pub before: Option<i64>,
 }
 
 /// Response of `retry`.

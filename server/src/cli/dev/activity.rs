@@ -2,7 +2,7 @@
 
 use cleave_core::text::escape;
 use protocol::HandlerName;
-use protocol::api::logs::LogPage;
+use protocol::api::endpoints;
 use protocol::api::traces::TraceSummary;
 
 use crate::cli::client::Client;
@@ -39,12 +39,12 @@ impl<'s> Activity<'s> {
     }
 
     async fn print_lines(&self) -> Result<(), Error> {
-        let path = match self.handlers {
-            [handler] => format!("logs?handler={handler}&"),
-            _ => "logs?".to_owned(),
+        let logs = match self.handlers {
+            [handler] => endpoints::LOGS.with("handler", handler),
+            _ => endpoints::LOGS,
         };
-        let newest: LogPage = self.client.get(&format!("{path}limit=1")).await?;
-        logs::follow(self.client, &path, newest.newest, |lines| {
+        let newest = self.client.fetch(&logs.with("limit", 1)).await?.newest;
+        logs::follow(self.client, &logs, newest, |lines| {
             let records = lines.iter().map(|line| &line.record);
             let text: String = records
                 .filter(|record| self.handlers.contains(&record.handler))
@@ -59,12 +59,9 @@ impl<'s> Activity<'s> {
     }
 
     async fn print_traces(&self) -> Result<(), Error> {
-        let events = self.client.events(|name, data| {
-            if name != "traces" {
-                return Ok(());
-            }
-            let traces: Vec<TraceSummary> = serde_json::from_str(data)
-                .map_err(|error| Error::Failed(format!("cannot parse an event with traces: {error}")))?;
+        let mut events = self.client.events().await?;
+        while let Some((name, data)) = events.next_event().await? {
+            let traces = crate::cli::trace::new_traces(&name, &data)?;
             let own: Vec<_> = traces
                 .iter()
                 .filter(|trace| self.handlers.iter().any(|own| trace.handlers.contains(own)))
@@ -73,9 +70,11 @@ impl<'s> Activity<'s> {
                 .iter()
                 .map(|trace| self.line(trace))
                 .collect();
-            print(&text)
-        });
-        events.await
+            if !text.is_empty() {
+                print(&text)?;
+            }
+        }
+        Ok(())
     }
 
     fn line(&self, trace: &TraceSummary) -> String {

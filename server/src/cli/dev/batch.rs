@@ -7,7 +7,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use cleave_core::atomic_file;
-use protocol::api::Page;
+use protocol::api::endpoints;
 use protocol::api::handlers::{Handler, HandlerState};
 
 use super::build;
@@ -35,7 +35,7 @@ pub(super) async fn deploy(client: &Client, folder: &Path, builds: &[&Build]) ->
     };
     let deadline = Instant::now() + TIMEOUT;
     loop {
-        let Page::<Handler> { mut items, .. } = client.get("handlers").await?;
+        let mut items = client.fetch(&endpoints::HANDLERS).await?.items;
         items.retain(|handler| builds.iter().any(|build| build.handler == handler.name));
         let is_decided = |handler: &Handler| match (&handler.refused, &handler.state) {
             (Some(file), _) => file

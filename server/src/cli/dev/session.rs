@@ -4,13 +4,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use cleave_embedded::is_shop_interface;
 use cleave_node::config::Config;
 use protocol::HandlerName;
 use protocol::api::handlers::Handler;
-use protocol::api::{Page, Status};
+use protocol::api::{Status, endpoints};
 
 use super::activity::Activity;
 use super::sources::Sources;
@@ -18,9 +18,12 @@ use super::watcher::{Change, Watcher};
 use super::{DevArgs, batch, build, load};
 use crate::cli::SERVER;
 use crate::cli::client::Client;
-use crate::cli::error::Error;
+use crate::cli::error::{ApiError, Error};
 use crate::cli::output::{eprint_line, list, print};
 use crate::cli::project::{Build, Project, wit_deps};
+
+/// Additional timeout of a deployment, for the compilation of a large component.
+const DEPLOY_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The node that serves a project.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -66,7 +69,7 @@ impl<'p> Session<'p> {
             args,
             project,
             server: server.to_owned(),
-            client: Client::new(server),
+            client: crate::cli::client::for_server(server),
             target,
         }
     }
@@ -74,7 +77,7 @@ impl<'p> Session<'p> {
     /// Runs until the configuration changes, and returns the changed project. Fails if the node cannot be reached.
     pub(super) async fn run(&self) -> Result<Project, Error> {
         let watcher = Watcher::start(self.project)?;
-        let status: Status = self.client.get("status").await?;
+        let status = self.client.fetch(&endpoints::STATUS).await?;
         let handlers: Vec<_> = self.project.chosen().map(|build| build.handler.clone()).collect();
         let activity = Activity::new(&self.client, &self.server, &handlers);
         tokio::select! {
@@ -173,8 +176,12 @@ impl<'p> Session<'p> {
 
     /// Deploys the refused handlers in one step, if there are several and the node's directory is known.
     async fn deploy_batch(&self, deployments: &mut Deployments) -> Result<(), Error> {
-        let is_refused =
-            |build: &&Build| matches!(deployments.refused.get(&build.handler), Some(Error::Refused(_)));
+        let is_refused = |build: &&Build| {
+            matches!(
+                deployments.refused.get(&build.handler),
+                Some(Error::Api(ApiError::Refused(_)))
+            )
+        };
         let builds: Vec<_> = self.project.chosen().filter(is_refused).collect();
         if builds.len() < 2 || self.target == Target::Running {
             return Ok(());
@@ -197,7 +204,14 @@ impl<'p> Session<'p> {
     ) -> Result<bool, Error> {
         let name = &build.handler;
         let deployed = match build::component(build) {
-            Ok(component) => self.client.deploy(name, component.into()).await,
+            Ok(component) => {
+                let (client, deploy) = (
+                    self.client.waiting(DEPLOY_TIMEOUT),
+                    endpoints::DEPLOY_HANDLER.at(name),
+                );
+                let sent = client.upload(&deploy, "application/wasm", component.into());
+                sent.await.map_err(Error::from)
+            }
             Err(error) => Err(error),
         };
         match deployed {
@@ -222,7 +236,7 @@ impl<'p> Session<'p> {
         before: &BTreeSet<HandlerName>,
         served: &BTreeSet<HandlerName>,
     ) -> Result<(), Error> {
-        let handlers: Page<Handler> = self.client.get("handlers").await?;
+        let handlers = self.client.fetch(&endpoints::HANDLERS).await?;
         let mut text = String::new();
         for handler in handlers
             .items

@@ -4,11 +4,9 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use clap::Args;
-use http::Method;
 use protocol::HandlerName;
-use protocol::api::Page;
 use protocol::api::faults::{Fault, HandlerFault};
-use protocol::api::handlers::Handler;
+use protocol::api::{Page, endpoints};
 
 use super::{APPLY_TIMEOUT, lifetime, milliseconds};
 use crate::cli::Remote;
@@ -60,7 +58,7 @@ pub(super) async fn run(args: &PartitionArgs) -> Result<(), Error> {
     let client = args.remote.client();
     let mut groups = args.groups.clone();
     if let [Group(only)] = groups.as_slice() {
-        let handlers: Page<Handler> = client.get("handlers").await?;
+        let handlers = client.fetch(&endpoints::HANDLERS).await?;
         let names = handlers.items.into_iter().map(|handler| handler.name);
         let others = names.filter(|name| !only.contains(name)).collect();
         groups.push(Group(others));
@@ -75,7 +73,10 @@ pub(super) async fn run(args: &PartitionArgs) -> Result<(), Error> {
         items: cuts(&groups, fault)?,
         next: None,
     };
-    let set: Page<HandlerFault> = client.send(Method::POST, "faults", &body, APPLY_TIMEOUT).await?;
+    let set = client
+        .waiting(APPLY_TIMEOUT)
+        .send(&endpoints::SET_FAULTS, &body)
+        .await?;
     if args.remote.json {
         return print_json(&set.items);
     }

@@ -12,7 +12,7 @@ use load::statistics::rounds::ComparisonTiming;
 use load::stop::Stop;
 
 use super::{LoadArgs, RATE, options};
-use crate::cli::client::api_server;
+use crate::cli::client;
 
 /// Default time to measure one placement.
 const DURATION: Duration = Duration::from_secs(30);
@@ -32,7 +32,7 @@ pub(super) async fn measure(args: &LoadArgs, scenario: Scenario, stop: &Stop) ->
         // The target can be another one, such as a new demo shop.
         Some(plan) => Options {
             target: args.target.clone(),
-            server: api_server(&args.server),
+            server: client::for_server(&args.server),
             ..plan.options(scenario, args.threshold.clone())
         },
         None => options(args, scenario),

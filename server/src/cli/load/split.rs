@@ -5,7 +5,7 @@ use load::node::placement::Side;
 use protocol::HandlerName;
 use protocol::api::load_tests::ComparedPlacement;
 
-use crate::cli::client::Client;
+use crate::cli::client;
 use crate::cli::error::Error;
 use crate::cli::split::{self, Deployment};
 
@@ -39,7 +39,7 @@ impl SplitArgs {
 
     /// Returns the placements to compare. Handlers that are split already run at home in the base.
     pub(super) async fn sides(&self, server: &str) -> Result<Vec<Side>, Error> {
-        let deployment = Deployment::read(&Client::new(server)).await?;
+        let deployment = Deployment::read(&client::for_server(server)).await?;
         let base = split::merge(deployment.placement.clone(), &self.split).map_err(Error::Usage)?;
         let other = deployment
             .split(base.clone(), &self.split)

@@ -1,17 +1,14 @@
 //! `cleave machine token`: creates, lists and revokes the tokens with which machines join the cluster.
 
-use std::time::Duration;
-
 use clap::{Args, Subcommand};
 use cleave_core::clock::Clock;
-use http::Method;
-use protocol::api::Page;
-use protocol::api::machines::{CreatedMachineToken, MachineToken, NewMachineToken};
+use protocol::api::endpoints;
+use protocol::api::machines::{MachineToken, NewMachineToken};
 
 use crate::cli::Remote;
 use crate::cli::error::Error;
 use crate::cli::output::{Table, eprint_line, print, print_json};
-use crate::cli::token::{lifetime_ms, revoke, time_left};
+use crate::cli::token::{RevokeArgs, lifetime_ms, revoke, time_left};
 
 /// Arguments of `cleave machine token`.
 #[derive(Debug, Args)]
@@ -35,13 +32,7 @@ enum TokenCommand {
         remote: Remote,
     },
     /// Revoke a token. Machines that have joined with it stay
-    Revoke {
-        /// Id of the token, as `ls` shows it
-        id: String,
-
-        #[command(flatten)]
-        remote: Remote,
-    },
+    Revoke(RevokeArgs),
 }
 
 #[derive(Debug, Args)]
@@ -66,13 +57,13 @@ pub(super) async fn run(args: &TokenArgs) -> Result<(), Error> {
     match &args.command {
         TokenCommand::Create(args) => create(args).await,
         TokenCommand::Ls { remote } => {
-            let page: Page<MachineToken> = remote.client().get("machine-tokens").await?;
-            match remote.json {
-                true => print_json(&page.items),
-                false => print(&table(&page.items, Clock::system().now_ms())),
-            }
+            remote
+                .print_list(&endpoints::MACHINE_TOKENS, |items| {
+                    table(items, Clock::system().now_ms())
+                })
+                .await
         }
-        TokenCommand::Revoke { id, remote } => revoke(remote, "machine-tokens", id).await,
+        TokenCommand::Revoke(args) => revoke(args, &endpoints::REVOKE_MACHINE_TOKEN).await,
     }
 }
 
@@ -83,9 +74,7 @@ async fn create(args: &CreateArgs) -> Result<(), Error> {
         uses: args.uses,
     };
     let client = args.remote.client();
-    let created: CreatedMachineToken = client
-        .send(Method::POST, "machine-tokens", &new, Duration::ZERO)
-        .await?;
+    let created = client.send(&endpoints::CREATE_MACHINE_TOKEN, &new).await?;
     if args.remote.json {
         return print_json(&created);
     }

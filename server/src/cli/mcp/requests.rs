@@ -5,11 +5,12 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use cleave_core::clock::Clock;
-use http::Method;
 use protocol::api::calls::CallRequest;
+use protocol::api::endpoint::Endpoint;
+use protocol::api::endpoints;
 use protocol::api::handlers::HandlerAction;
-use protocol::api::placement::{Mode, Placement, PlacementStatus};
-use protocol::{HandlerName, InterfaceName, TraceId, url};
+use protocol::api::placement::{Mode, Placement};
+use protocol::{HandlerName, InterfaceName, TraceId};
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 
@@ -51,10 +52,10 @@ impl Requests {
         tool.check(&arguments).map_err(Error::Usage)?;
         let arguments = Arguments(arguments);
         match tool.name {
-            "list_handlers" => self.get("handlers").await,
+            "list_handlers" => self.get(&endpoints::HANDLERS).await,
             "show_handler" => {
                 let name: HandlerName = arguments.parsed("handler")?;
-                self.get(&format!("handlers/{name}")).await
+                self.get(&endpoints::HANDLER.at(name)).await
             }
             "search_traces" => {
                 let keys = [
@@ -64,12 +65,13 @@ impl Requests {
                     ("min_ms", "min_ms"),
                     ("sort", "sort"),
                 ];
-                self.get(&arguments.path("traces", &keys)?).await
+                self.get(&endpoints::TRACES.with_all(&arguments.filters(&keys)?))
+                    .await
             }
             "show_trace" => {
                 let id: TraceId = arguments.parsed("trace")?;
-                let mut detail = self.get(&format!("traces/{id}")).await?;
-                let logs = self.get(&format!("logs?trace={id}")).await?;
+                let mut detail = self.get(&endpoints::TRACE.at(id)).await?;
+                let logs = self.get(&endpoints::LOGS.with("trace", id)).await?;
                 detail["log_lines"] = logs["items"].clone();
                 Ok(detail)
             }
@@ -80,12 +82,13 @@ impl Requests {
                     ("level", "level"),
                     ("trace", "trace"),
                 ];
-                self.get(&arguments.path("logs", &keys)?).await
+                self.get(&endpoints::LOGS.with_all(&arguments.filters(&keys)?))
+                    .await
             }
-            "list_edges" => self.get("edges").await,
+            "list_edges" => self.get(&endpoints::EDGES).await,
             "edge_costs" => {
                 let since = arguments.since("since")?;
-                self.get(&format!("edges/bill?{since}")).await
+                self.get(&endpoints::EDGE_COSTS.with_all(since.as_slice())).await
             }
             "compare_placements" => self.compare_placements(&arguments).await,
             "call_function" => self.call(&arguments).await,
@@ -95,12 +98,13 @@ impl Requests {
         }
     }
 
-    async fn get(&self, path: &str) -> Result<Value, Error> {
-        self.client.get(path).await
+    /// Returns a response as it is, so that it keeps the fields of a newer node.
+    async fn get<Q, R>(&self, endpoint: &Endpoint<Q, (), R>) -> Result<Value, Error> {
+        Ok(self.client.fetch(&endpoint.cast()).await?)
     }
 
     async fn compare_placements(&self, arguments: &Arguments) -> Result<Value, Error> {
-        let runs = self.get("load-runs").await?;
+        let runs = self.get(&endpoints::LOAD_RUNS).await?;
         let split: Vec<HandlerName> = arguments.optional("split")?.unwrap_or_default();
         let placement: Option<String> = arguments.optional("placement")?;
         let mut result = json!({ "load_tests": runs["items"] });
@@ -133,14 +137,12 @@ impl Requests {
             args: arguments.0.get("arguments").cloned().unwrap_or_default(),
             ..CallRequest::default()
         };
-        let path = format!("call/{interface}/{}", url::encode(&function));
-        self.client
-            .send(Method::POST, &path, &request, CALL_TIMEOUT)
-            .await
+        let call = endpoints::call(interface.as_ref(), &function).cast();
+        Ok(self.client.waiting(CALL_TIMEOUT).send(&call, &request).await?)
     }
 
     async fn place(&self, arguments: &Arguments) -> Result<Value, Error> {
-        let current: PlacementStatus = self.client.get("placement").await?;
+        let current = self.client.fetch(&endpoints::PLACEMENT).await?;
         let mode: Mode = arguments.required("placement")?;
         let groups: Vec<Vec<HandlerName>> = arguments.optional("groups")?.unwrap_or_default();
         if (mode == Mode::Groups) == groups.is_empty() {
@@ -153,20 +155,17 @@ impl Requests {
             groups,
             ..current.desired
         };
-        let change = (Method::PUT, "placement");
-        let status = apply_and_wait(&self.remote, change, &placement, PLACEMENT_TIMEOUT).await?;
+        let status = apply_and_wait(&self.remote, &endpoints::PLACE, &placement, PLACEMENT_TIMEOUT).await?;
         serde_json::to_value(&status).map_err(|error| Error::Failed(error.to_string()))
     }
 
     async fn control(&self, arguments: &Arguments) -> Result<Value, Error> {
         let name: HandlerName = arguments.parsed("handler")?;
         let action: HandlerAction = arguments.required("action")?;
-        let path = format!("handlers/{name}/{}", action.as_str());
-        let () = self
-            .client
-            .send(Method::POST, &path, &json!({}), Duration::ZERO)
+        self.client
+            .fetch(&endpoints::control_handler(&name, action))
             .await?;
-        self.get(&format!("handlers/{name}")).await
+        self.get(&endpoints::HANDLER.at(name)).await
     }
 }
 
@@ -189,28 +188,26 @@ impl Arguments {
             .map_err(|error| Error::Usage(format!("`{name}` is invalid: {error}")))
     }
 
-    /// Returns the path of a list. `keys` has pairs of a query parameter and its argument.
-    fn path(&self, list: &str, keys: &[(&str, &str)]) -> Result<String, Error> {
+    /// Returns the query of a list. `keys` has pairs of a query parameter and its argument.
+    fn filters(&self, keys: &[(&'static str, &str)]) -> Result<Vec<(&'static str, String)>, Error> {
         let limit: Option<u64> = self.optional("limit")?;
-        let limit = limit.unwrap_or(LIMIT_DEFAULT);
-        let mut path = format!("{list}?limit={limit}&{}", self.since("from")?);
+        let mut filters = vec![("limit", limit.unwrap_or(LIMIT_DEFAULT).to_string())];
+        filters.extend(self.since("from")?);
         for (key, name) in keys {
-            let value = match self.0.get(*name) {
-                None | Some(Value::Null) => continue,
-                Some(Value::String(text)) => url::encode(text),
-                Some(other) => url::encode(&other.to_string()),
-            };
-            path.push_str(&format!("{key}={value}&"));
+            match self.0.get(*name) {
+                None | Some(Value::Null) => {}
+                Some(Value::String(text)) => filters.push((key, text.clone())),
+                Some(other) => filters.push((key, other.to_string())),
+            }
         }
-        Ok(path)
+        Ok(filters)
     }
 
     /// Returns the query parameter for the argument `since_minutes`, or nothing.
-    fn since(&self, key: &str) -> Result<String, Error> {
+    fn since(&self, key: &'static str) -> Result<Option<(&'static str, String)>, Error> {
         let minutes: Option<u64> = self.optional("since_minutes")?;
         let now_ms = Clock::system().now_ms();
-        Ok(minutes.map_or_else(String::new, |minutes| {
-            format!("{key}={}&", now_ms.saturating_sub(minutes.saturating_mul(60_000)))
-        }))
+        let since = minutes.map(|minutes| now_ms.saturating_sub(minutes.saturating_mul(60_000)));
+        Ok(since.map(|since| (key, since.to_string())))
     }
 }

@@ -32,7 +32,7 @@ async fn every_tool_is_implemented() {
     for tool in &tools::ALL {
         let error = server.requests.run(tool, arguments(tool)).await.unwrap_err();
         assert!(
-            matches!(error, Error::NotRunning { .. }),
+            matches!(error, Error::Api(cleave_client::Error::NotRunning { .. })),
             "{}: {error}",
             tool.name
         );

@@ -6,16 +6,15 @@ use std::io::{BufRead, IsTerminal, Read};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use http::Method;
 use messaging::BODY_BYTES_MAX;
+use protocol::api::endpoint::Endpoint;
 use protocol::api::queues::{SEND_MAX, SendRequest, SendResult};
 use protocol::format::{noun, plural};
 use serde_json::Value;
 
 use super::publish::{open, with_content};
-use super::selection::CHANGE_TIMEOUT;
 use crate::cli::client::Client;
-use crate::cli::error::Error;
+use crate::cli::error::{ApiError, Error};
 use crate::cli::output::eprint_line;
 
 /// Size of the lines from which on they are sent.
@@ -25,9 +24,8 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 
 /// What all lines of a file have in common.
 pub(super) struct LineSender<'a> {
-    pub client: &'a Client,
-    /// Resource that accepts the messages.
-    pub path: &'a str,
+    pub client: Client,
+    pub endpoint: Endpoint<(), Vec<SendRequest>, Vec<SendResult>>,
     pub file: &'a Path,
     /// Field of each line that has its order key.
     pub key_field: Option<&'a str>,
@@ -98,12 +96,9 @@ impl LineSender<'_> {
         let Some(&last) = numbers.last() else {
             return Ok(0);
         };
-        let answer = self
-            .client
-            .send::<Vec<SendResult>>(Method::POST, self.path, &messages, CHANGE_TIMEOUT)
-            .await;
+        let answer = self.client.send(&self.endpoint, &messages).await;
         let results = answer.map_err(|error| {
-            let is_rejected = matches!(error, Error::NotRunning { .. } | Error::Refused(_));
+            let is_rejected = matches!(error, ApiError::NotRunning { .. } | ApiError::Refused(_));
             let reason = match is_rejected {
                 true => error.to_string(),
                 false => format!("{error}; it is not known which of them were sent"),

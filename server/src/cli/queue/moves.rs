@@ -3,8 +3,8 @@
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use http::Method;
 use protocol::QueueName;
+use protocol::api::endpoints;
 use protocol::api::queues::{MoveRequest, QueueMove};
 use protocol::format::{count, plural};
 
@@ -43,15 +43,16 @@ pub(super) struct MoveArgs {
 
 pub(super) async fn run(args: &MoveArgs) -> Result<(), Error> {
     let client = args.remote.client();
-    let path = format!("queues/{}/move", args.queue);
+    let last_move = endpoints::QUEUE_MOVE.at(&args.queue);
     let mut state: QueueMove = match &args.to {
         Some(to) => {
-            let request = MoveRequest { to: to.clone() };
-            client
-                .send(Method::POST, &path, &request, CONNECT_TIMEOUT)
-                .await?
+            let (start, request) = (
+                endpoints::MOVE_QUEUE.at(&args.queue),
+                MoveRequest { to: to.clone() },
+            );
+            client.waiting(CONNECT_TIMEOUT).send(&start, &request).await?
         }
-        None => client.get(&path).await?,
+        None => client.fetch(&last_move).await?,
     };
     let mut reported = (Instant::now(), None);
     while !state.is_complete {
@@ -61,7 +62,7 @@ pub(super) async fn run(args: &MoveArgs) -> Result<(), Error> {
             reported = (Instant::now(), state.problem);
         }
         tokio::time::sleep(POLL_INTERVAL).await;
-        state = client.get(&path).await?;
+        state = client.fetch(&last_move).await?;
     }
     match args.remote.json {
         true => print_json(&state),

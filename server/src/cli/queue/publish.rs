@@ -8,11 +8,11 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use clap::Args;
-use http::Method;
 use messaging::BODY_BYTES_MAX;
 use protocol::QueueName;
-use protocol::api::Page;
-use protocol::api::queues::{MessageCount, QueueDetail, SendRequest, Sent, Topic};
+use protocol::api::endpoint::Endpoint;
+use protocol::api::endpoints;
+use protocol::api::queues::{MessageCount, QueueDetail, SendRequest, Sent};
 use protocol::format::plural;
 
 use super::lines::LineSender;
@@ -84,22 +84,22 @@ pub(in crate::cli) struct MessageArgs {
 }
 
 pub(super) async fn publish(args: &PublishArgs) -> Result<(), Error> {
-    send("queues", &args.queue, &args.message, &args.remote).await?;
+    send(&endpoints::SEND_MESSAGE, &args.queue, &args.message, &args.remote).await?;
     if !args.remote.json {
         warn_if_unprocessed(&args.remote.client(), &args.queue).await;
     }
     Ok(())
 }
 
-/// Sends the messages to a resource of `queues` or `topics`, and prints the result.
+/// Sends the messages to a queue or a topic, and prints the result.
 pub(in crate::cli) async fn send(
-    resource: &str,
+    endpoint: &Endpoint<(), SendRequest, Sent, 1>,
     name: &QueueName,
     args: &MessageArgs,
     remote: &Remote,
 ) -> Result<(), Error> {
     let client = remote.client();
-    let path = format!("{resource}/{name}/messages");
+    let endpoint = endpoint.at(name);
     let template = SendRequest {
         headers: args.headers.clone(),
         delay_ms: u64::try_from(args.delay.unwrap_or_default().as_millis()).unwrap_or(u64::MAX),
@@ -110,8 +110,8 @@ pub(in crate::cli) async fn send(
     };
     if let Some(file) = &args.lines {
         let sender = LineSender {
-            client: &client,
-            path: &path,
+            client: client.waiting(super::selection::CHANGE_TIMEOUT),
+            endpoint: endpoint.cast(),
             file,
             key_field: args.key_field.as_deref(),
             template: &template,
@@ -126,7 +126,7 @@ pub(in crate::cli) async fn send(
         };
     }
     let request = with_content(template, read_content(args)?);
-    let sent: Sent = client.send(Method::POST, &path, &request, Duration::ZERO).await?;
+    let sent = client.send(&endpoint, &request).await?;
     match remote.json {
         true => print_json(&sent),
         false => print(&describe(name, &sent, args.dedupe_key.is_some())),
@@ -193,7 +193,7 @@ pub(super) fn with_content(request: SendRequest, content: Vec<u8>) -> SendReques
 /// Tells why the messages of a queue are not processed, so that a wrong name is noticed. Errors are ignored, because the
 /// messages were sent.
 async fn warn_if_unprocessed(client: &Client, queue: &QueueName) {
-    let detail = client.get::<QueueDetail>(&format!("queues/{queue}")).await;
+    let detail = client.fetch(&endpoints::QUEUE.at(queue)).await;
     let Ok(QueueDetail { queue: state, .. }) = detail else {
         return;
     };
@@ -206,7 +206,7 @@ async fn warn_if_unprocessed(client: &Client, queue: &QueueName) {
         return;
     };
     eprint_line(&format!("{queue} is not processed: {problem}"));
-    let topics = client.get::<Page<Topic>>("topics").await;
+    let topics = client.fetch(&endpoints::TOPICS).await;
     if topics.is_ok_and(|topics| topics.items.iter().any(|topic| topic.name == *queue)) {
         eprint_line(&format!(
             "there is also a topic {queue}; `cleave topic publish {queue}` reaches its queues"

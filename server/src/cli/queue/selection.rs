@@ -4,10 +4,10 @@ use std::io::{IsTerminal, Write};
 use std::time::Duration;
 
 use clap::Args;
-use http::Method;
-use protocol::api::queues::{MessageCount, MessageSelection, MessageState, RetryResult};
+use protocol::QueueName;
+use protocol::api::endpoints;
+use protocol::api::queues::{MessageQuery, MessageSelection, MessageState};
 use protocol::format::{noun, plural};
-use protocol::{QueueName, url};
 
 use super::State;
 use crate::cli::Remote;
@@ -51,19 +51,6 @@ impl Conditions {
             until_unix_ms: self.until.map(u64::cast_signed),
         }
     }
-
-    /// Returns the conditions as query parameters, each after an `&`.
-    fn to_query(&self) -> String {
-        [
-            ("key", self.key.clone()),
-            ("error", self.error.clone()),
-            ("since_unix_ms", self.since.map(|ms| ms.to_string())),
-            ("until_unix_ms", self.until.map(|ms| ms.to_string())),
-        ]
-        .into_iter()
-        .filter_map(|(name, value)| Some(format!("&{name}={}", url::encode(&value?))))
-        .collect()
-    }
 }
 
 /// Conditions for messages, including their state.
@@ -82,11 +69,18 @@ impl MessageFilter {
         self.conditions.select(ids, self.state.map(MessageState::from))
     }
 
-    /// Returns the filter as query parameters, each after an `&`.
-    pub(super) fn to_query(&self) -> String {
-        let state = self.state.map(MessageState::from);
-        let state = state.map(|state| format!("&state={}", state.as_str()));
-        state.unwrap_or_default() + &self.conditions.to_query()
+    /// Returns the query for a page of the selected messages.
+    pub(super) fn query(&self, limit: u32, before: Option<i64>) -> MessageQuery {
+        let all = self.select(&[]);
+        MessageQuery {
+            state: all.state,
+            key: all.key,
+            error: all.error,
+            since_unix_ms: all.since_unix_ms,
+            until_unix_ms: all.until_unix_ms,
+            limit: Some(limit),
+            before,
+        }
     }
 }
 
@@ -169,8 +163,8 @@ pub(super) async fn retry(args: &RetryArgs) -> Result<(), Error> {
         let count = count(&client, &args.queue, &request).await?;
         ask(count, &format!("of {} will be retried", args.queue))?;
     }
-    let path = format!("queues/{}/retry", args.queue);
-    let result: RetryResult = client.send(Method::POST, &path, &request, CHANGE_TIMEOUT).await?;
+    let retry = endpoints::RETRY_MESSAGES.at(&args.queue);
+    let result = client.waiting(CHANGE_TIMEOUT).send(&retry, &request).await?;
     if args.remote.json {
         return print_json(&result);
     }
@@ -219,8 +213,8 @@ async fn delete_selected(
         }
         ask(count, &format!("of {queue} will be deleted"))?;
     }
-    let path = format!("queues/{queue}/delete");
-    let deleted: MessageCount = client.send(Method::POST, &path, request, CHANGE_TIMEOUT).await?;
+    let delete = endpoints::DELETE_MESSAGES.at(queue);
+    let deleted = client.waiting(CHANGE_TIMEOUT).send(&delete, request).await?;
     if remote.json {
         return print_json(&deleted);
     }
@@ -243,9 +237,12 @@ fn others(ids: &[i64], changed: u64) -> &'static str {
 }
 
 async fn count(client: &Client, queue: &QueueName, request: &MessageSelection) -> Result<u64, Error> {
-    let path = format!("queues/{queue}/count");
-    let count: MessageCount = client.send(Method::POST, &path, request, CHANGE_TIMEOUT).await?;
-    Ok(count.messages)
+    let count = endpoints::COUNT_MESSAGES.at(queue);
+    Ok(client
+        .waiting(CHANGE_TIMEOUT)
+        .send(&count, request)
+        .await?
+        .messages)
 }
 
 /// Returns true if a person can read a question and answer it.
@@ -282,18 +279,21 @@ mod tests {
 
     #[test]
     fn query_has_only_given_conditions() {
-        let none = Conditions {
-            key: None,
+        let conditions = Conditions {
+            key: Some("a b".into()),
             error: None,
             since: None,
-            until: None,
-        };
-        assert_eq!(none.to_query(), "");
-        let some = Conditions {
-            key: Some("a b".into()),
             until: Some(5),
-            ..none
         };
-        assert_eq!(some.to_query(), "&key=a%20b&until_unix_ms=5");
+        let query = MessageFilter {
+            state: None,
+            conditions,
+        }
+        .query(1, None);
+        let messages = endpoints::MESSAGES.at("mail").query(&query);
+        assert_eq!(
+            messages.url(),
+            "/api/v1/queues/mail/messages?key=a%20b&limit=1&until_unix_ms=5"
+        );
     }
 }

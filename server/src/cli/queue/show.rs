@@ -4,8 +4,8 @@ use clap::Args;
 use cleave_core::clock::Clock;
 use cleave_core::text::escape;
 use protocol::QueueName;
-use protocol::api::Page;
 use protocol::api::queues::{Body, Message, MessageDetail, MessageState};
+use protocol::api::{Page, endpoints};
 use serde_json::Value;
 
 use super::selection::MessageFilter;
@@ -67,12 +67,9 @@ pub(super) async fn show(args: &ShowArgs) -> Result<(), Error> {
     if let Some(id) = args.id {
         return show_message(&args.queue, id, &args.remote).await;
     }
-    let filter = args.filter.to_query();
-    let mut path = format!("queues/{}/messages?limit={}{filter}", args.queue, args.limit);
-    if let Some(before) = args.before {
-        path.push_str(&format!("&before={before}"));
-    }
-    let page: Page<Message> = args.remote.client().get(&path).await?;
+    let query = args.filter.query(args.limit, args.before);
+    let list = endpoints::MESSAGES.at(&args.queue).query(&query);
+    let page = args.remote.client().fetch(&list).await?;
     if args.remote.json {
         return print_json(&page);
     }
@@ -83,8 +80,10 @@ pub(super) async fn peek(args: &PeekArgs) -> Result<(), Error> {
     if let Some(id) = args.id {
         return show_message(&args.queue, id, &args.remote).await;
     }
-    let path = format!("queues/{}/messages?limit=1{}", args.queue, args.filter.to_query());
-    let page: Page<Message> = args.remote.client().get(&path).await?;
+    let list = endpoints::MESSAGES
+        .at(&args.queue)
+        .query(&args.filter.query(1, None));
+    let page = args.remote.client().fetch(&list).await?;
     match page.items.first() {
         Some(newest) => show_message(&args.queue, newest.id, &args.remote).await,
         None => Err(Error::Failed(format!("no message of {} matches", args.queue))),
@@ -92,8 +91,8 @@ pub(super) async fn peek(args: &PeekArgs) -> Result<(), Error> {
 }
 
 async fn show_message(queue: &QueueName, id: i64, remote: &Remote) -> Result<(), Error> {
-    let path = format!("queues/{queue}/messages/{id}");
-    let detail: MessageDetail = remote.client().get(&path).await?;
+    let endpoint = endpoints::MESSAGE.at(queue).at(id);
+    let detail = remote.client().fetch(&endpoint).await?;
     match remote.json {
         true => print_json(&detail),
         false => print(&message(&detail)),

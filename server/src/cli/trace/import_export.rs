@@ -9,10 +9,11 @@ use std::path::Path;
 use bytes::Bytes;
 use cleave_traces::otlp;
 use protocol::TraceId;
+use protocol::api::endpoints;
 use protocol::api::traces::Imported;
 
 use crate::cli::client::Client;
-use crate::cli::error::Error;
+use crate::cli::error::{ApiError, Error};
 
 /// Maximum size in bytes of a batch of documents. A longer document is sent alone.
 const PART_BYTES: usize = 1 << 20;
@@ -26,7 +27,7 @@ pub(super) async fn export(client: &Client, traces: &[TraceId], to: &Path) -> Re
     let mut file = std::io::BufWriter::new(std::fs::File::create(to).map_err(failed)?);
     let mut bytes = 0;
     for id in traces {
-        let line = client.download(&format!("traces/{id}/export")).await?;
+        let line = client.download(&endpoints::EXPORT_TRACE.at(id)).await?;
         bytes += line.len() as u64;
         file.write_all(&line).map_err(failed)?;
     }
@@ -53,13 +54,17 @@ pub(super) async fn import(client: &Client, from: &Path) -> Result<Imported, Err
             let begin = places.first().map_or(0, |place| place.start);
             let end = places.last().map_or(0, |place| place.end);
             client
-                .upload::<Imported>("traces/import", file.slice(begin..end))
+                .upload(
+                    &endpoints::IMPORT_TRACES,
+                    "application/json",
+                    file.slice(begin..end),
+                )
                 .await
         };
         match upload(part).await {
             Ok(part) => add(&mut sum, part),
             // Sends each document alone to find the one that is invalid.
-            Err(Error::Refused(_)) if part.len() > 1 => {
+            Err(ApiError::Refused(_)) if part.len() > 1 => {
                 for place in part {
                     let sent = upload(std::slice::from_ref(place)).await;
                     add(
@@ -92,9 +97,9 @@ fn add(sum: &mut Imported, part: Imported) {
 }
 
 /// Adds the line number of the rejected document to the error.
-fn refused(error: Error, file: &Bytes, place: &Range<usize>, from: &Path) -> Error {
-    let Error::Refused(problem) = error else {
-        return error;
+fn refused(error: ApiError, file: &Bytes, place: &Range<usize>, from: &Path) -> Error {
+    let ApiError::Refused(problem) = error else {
+        return error.into();
     };
     let before = file.get(..place.start).unwrap_or_default();
     let line = before.iter().filter(|byte| **byte == b'\n').count() + 1;

@@ -1,15 +1,9 @@
 //! The log lines of a trace as text, with their time since its start. Pure.
 
-use protocol::TraceId;
-use protocol::api::logs::{LINES_MAX, LogPage};
+use protocol::api::logs::LogPage;
 use protocol::api::traces::TraceSummary;
 
 use crate::cli::output::{Table, duration};
-
-/// Returns the path of the first lines of a trace.
-pub(super) fn path(trace: TraceId) -> String {
-    format!("logs?trace={trace}&after=0&limit={LINES_MAX}")
-}
 
 /// Renders a page of lines below the trace. Returns nothing if there are none.
 pub(super) fn render(trace: &TraceSummary, page: LogPage) -> String {
@@ -45,7 +39,7 @@ pub(super) fn render(trace: &TraceSummary, page: LogPage) -> String {
 mod tests {
     use protocol::api::logs::LogLine;
     use protocol::log_record::LogRecord;
-    use protocol::{HandlerName, NodeName, SpanId};
+    use protocol::{HandlerName, NodeName, SpanId, TraceId};
 
     use super::*;
 

@@ -3,7 +3,8 @@
 use std::time::{Duration, UNIX_EPOCH};
 
 use cleave_core::clock::Clock;
-use protocol::api::traces::TracePage;
+use protocol::api::endpoints;
+use protocol::api::traces::{TracePage, TraceQuery};
 
 use crate::cli::client::Client;
 use crate::cli::error::Error;
@@ -11,20 +12,19 @@ use crate::cli::error::Error;
 /// Maximum number of traces in one response.
 const PAGE_MAX: u32 = 500;
 
-/// Returns the newest traces from as many responses as necessary. `path` must end with `?` or `&`.
-pub(super) async fn list(client: &Client, path: &str, limit: u32) -> Result<TracePage, Error> {
+/// Returns the newest traces from as many responses as necessary.
+pub(super) async fn list(client: &Client, mut query: TraceQuery, limit: u32) -> Result<TracePage, Error> {
     let mut all = TracePage::default();
-    let mut before = String::new();
     loop {
         let remaining = limit - all.items.len() as u32;
-        let page = format!("{path}limit={}{before}", remaining.min(PAGE_MAX));
-        let page: TracePage = client.get(&page).await?;
+        query.limit = Some(remaining.min(PAGE_MAX));
+        let page = client.fetch(&endpoints::TRACES.query(&query)).await?;
         all.items.extend(page.items);
         all.searched_to_unix_ns = page.searched_to_unix_ns;
         all.next = page.next;
         match &all.next {
             Some(next) if limit > PAGE_MAX && (all.items.len() as u32) < limit => {
-                before = format!("&before={next}")
+                query.before = Some(next.clone())
             }
             _ => return Ok(all),
         }

@@ -11,6 +11,7 @@ use hyper_util::client::legacy::Client as Pool;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
 use protocol::api::Page;
+use protocol::api::endpoint::Endpoint;
 use protocol::api::problem::Problem;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -42,6 +43,7 @@ pub(super) fn block_on<F: Future>(future: F) -> Result<F::Output, String> {
 pub(crate) struct Client {
     address: String,
     pool: Pool<HttpConnector, Full<Bytes>>,
+    typed: cleave_client::Client,
 }
 
 /// A request to send.
@@ -61,6 +63,11 @@ impl Req {
             headers: Vec::new(),
             body: Bytes::new(),
         }
+    }
+
+    /// Returns a request to an endpoint, for tests that choose the body or look at the status.
+    pub(crate) fn to<Q, B, R>(endpoint: &Endpoint<Q, B, R>) -> Self {
+        Self::new(endpoint.route.method.parse().expect("a method"), endpoint.url())
     }
 
     pub(crate) fn get(path: &str) -> Self {
@@ -124,9 +131,11 @@ impl Response {
 impl Client {
     pub(crate) fn new(address: &str) -> Self {
         let pool = Pool::builder(TokioExecutor::new()).build_http();
+        let typed = cleave_client::Client::from(format!("http://{address}").as_str());
         Self {
             address: address.to_owned(),
             pool,
+            typed: typed.waiting(WATCHDOG),
         }
     }
 
@@ -173,6 +182,13 @@ impl Client {
                 Some(source) => format!("{error}: {source}"),
                 None => error.to_string(),
             })
+    }
+
+    /// Sends a request with the client of the command line. Panics if it fails.
+    #[track_caller]
+    pub(crate) fn fetch<Q, R: DeserializeOwned>(&self, endpoint: &Endpoint<Q, (), R>) -> R {
+        let response = RUNTIME.block_on(self.typed.fetch(endpoint));
+        response.unwrap_or_else(|error| panic!("{}: {error}", endpoint.url()))
     }
 
     #[track_caller]

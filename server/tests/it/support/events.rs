@@ -2,6 +2,7 @@
 
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
+use protocol::api::endpoints;
 
 use super::client::{Client, Req, block_on};
 
@@ -15,7 +16,7 @@ pub(crate) struct Events {
 impl Events {
     /// Opens the stream `events`.
     pub(crate) fn open(client: &Client) -> Self {
-        let response = block_on(client.open(Req::get("/api/v1/events"))).and_then(|response| response);
+        let response = block_on(client.open(Req::to(&endpoints::EVENTS))).and_then(|response| response);
         let response = response.expect("the event stream opens");
         assert_eq!(response.status().as_u16(), 200);
         let content_type = response.headers()["content-type"].to_str().unwrap_or_default();

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-use http::Method;
+use protocol::api::endpoints;
 use protocol::api::handlers::{Handler, HandlerState};
 use protocol::api::nodes::Node;
 use protocol::api::placement::{Accepted, PlacementStatus};
@@ -155,12 +155,12 @@ impl Home {
 
     #[track_caller]
     pub(crate) fn handlers(&self) -> Vec<Handler> {
-        self.api.list("/api/v1/handlers")
+        self.api.fetch(&endpoints::HANDLERS).items
     }
 
     #[track_caller]
     pub(crate) fn nodes(&self) -> Vec<Node> {
-        self.api.list("/api/v1/nodes")
+        self.api.fetch(&endpoints::NODES).items
     }
 
     /// Returns the node with this name.
@@ -175,7 +175,7 @@ impl Home {
 
     #[track_caller]
     pub(crate) fn placement(&self) -> PlacementStatus {
-        self.api.get("/api/v1/placement")
+        self.api.fetch(&endpoints::PLACEMENT)
     }
 
     /// Waits until a handler is in the wanted state, and returns it.
@@ -203,7 +203,7 @@ impl Home {
     #[track_caller]
     pub(crate) fn wait_queue(&self, name: &str, wanted: impl Fn(&Queue) -> bool) -> Queue {
         wait_for(&format!("the messages of `{name}`"), || {
-            let queues: Vec<Queue> = self.api.list("/api/v1/queues");
+            let queues = self.api.fetch(&endpoints::QUEUES).items;
             match queues.into_iter().find(|queue| queue.name.as_str() == name) {
                 Some(queue) if wanted(&queue) => Ok(queue),
                 other => Err(format!("{other:?}")),
@@ -226,7 +226,7 @@ impl Home {
     /// Requests a placement and waits until it is applied.
     #[track_caller]
     pub(crate) fn place(&self, placement: &Value) -> PlacementStatus {
-        let request = Req::new(Method::PUT, "/api/v1/placement").json(placement);
+        let request = Req::to(&endpoints::PLACE).json(placement);
         let response = self.api.send(request);
         assert_eq!(response.status.as_u16(), 202, "{}", response.text());
         self.wait_placed(response.expect::<Accepted>().generation)
@@ -256,8 +256,8 @@ impl Home {
         if let Some(ms) = ms {
             body["timeout_ms"] = json!(ms);
         }
-        let path = format!("/api/v1/call/{interface}/{function}");
-        self.api.send(Req::new(Method::POST, &path).json(&body))
+        let call = endpoints::call(interface, function);
+        self.api.send(Req::to(&call).json(&body))
     }
 
     /// Kills the process with `kill -9` and waits until it is gone. Returns its children, which are read from `/proc`

@@ -6,7 +6,7 @@
 use std::net::{Ipv4Addr, SocketAddr};
 use std::process::ExitStatus;
 
-use http::Method;
+use protocol::api::endpoints;
 use protocol::api::machines::{CreatedMachineToken, Machine, MachineState};
 use serde_json::json;
 use tempfile::TempDir;
@@ -89,7 +89,7 @@ impl JoinedMachine {
         listen: SocketAddr,
         wire_version: Option<u32>,
     ) -> Self {
-        let create = Req::new(Method::POST, "/api/v1/machine-tokens").json(&json!({ "name": name }));
+        let create = Req::to(&endpoints::CREATE_MACHINE_TOKEN).json(&json!({ "name": name }));
         let created: CreatedMachineToken = home.api.send(create).expect();
         let listen = listen.to_string();
         let arguments = [created.home.as_str(), "--name", name, "--listen", listen.as_str()];
@@ -195,7 +195,7 @@ impl JoinedMachine {
     #[track_caller]
     pub(crate) fn wait(&self, home: &Home, what: &str, wanted: impl Fn(&Machine) -> bool) -> Machine {
         wait_for(&format!("`{}` to be {what}", self.name), || {
-            let machines: Vec<Machine> = home.api.list("/api/v1/machines");
+            let machines = home.api.fetch(&endpoints::MACHINES).items;
             let found = machines.iter().find(|machine| machine.name.as_str() == self.name);
             match found.filter(|machine| wanted(machine)) {
                 Some(machine) => Ok(machine.clone()),

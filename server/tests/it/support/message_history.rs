@@ -3,11 +3,11 @@
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use http::Method;
 use messaging::Settled;
 use messaging::conformance::history::{
     Answer, Delivery, History, HistoryStep, Intent, Label, Operation, Recorder, parse_label,
 };
+use protocol::api::endpoints;
 use protocol::api::queues::Message;
 use serde_json::{Value, json};
 
@@ -142,13 +142,13 @@ impl Sender {
 
 /// Returns the request that sends a message to a queue.
 pub(crate) fn send_request(queue: &str, message: &Value) -> Req {
-    Req::new(Method::POST, &format!("/api/v1/queues/{queue}/messages")).json(message)
+    Req::to(&endpoints::SEND_MESSAGE.at(queue)).json(message)
 }
 
 /// Returns the messages of a queue in a state, oldest first.
 pub(crate) fn messages(home: &Home, queue: &str, state: &str) -> Vec<Message> {
-    let path = format!("/api/v1/queues/{queue}/messages?state={state}&limit=200");
-    let mut messages: Vec<Message> = home.api.list_all(&path);
+    let list = endpoints::MESSAGES.at(queue).with("state", state);
+    let mut messages: Vec<Message> = home.api.list_all(list.with("limit", 200).url());
     messages.reverse();
     messages
 }

@@ -6,10 +6,9 @@ use cleave_core::json;
 use cleave_storage::queue::PAGE_MAX;
 use messaging::{MessageId, StoredMessage};
 use protocol::api::Page;
-use protocol::api::queues::{Attempt, Body, Message, MessageDetail, MessageSelection, MessageState};
+use protocol::api::queues::{Attempt, Body, Message, MessageDetail, MessageQuery, MessageSelection};
 use protocol::span::Link;
 use protocol::{QueueName, TraceContext};
-use serde::Deserialize;
 use serde_json::Value;
 
 use super::content;
@@ -21,19 +20,6 @@ use crate::{CallableFunction, Context};
 
 /// Default number of messages in a page.
 const PAGE_DEFAULT: u32 = 50;
-
-/// Filters for the messages of a queue, and the page to return.
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(in crate::api) struct MessageQuery {
-    state: Option<MessageState>,
-    key: Option<String>,
-    error: Option<String>,
-    since_unix_ms: Option<i64>,
-    until_unix_ms: Option<i64>,
-    limit: Option<u32>,
-    before: Option<MessageId>,
-}
 
 pub(in crate::api) async fn list(
     State(shared): State<AppState>,

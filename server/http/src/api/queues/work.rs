@@ -8,6 +8,7 @@ use http::header::{CONTENT_TYPE, LOCATION};
 use http::{HeaderValue, StatusCode};
 use messaging::{DELAY_MAX, TIMEOUT_MAX, TRIES_MAX};
 use protocol::QueueName;
+use protocol::api::endpoints;
 use protocol::api::queues::WorkRequest;
 
 use crate::api::AppState;
@@ -28,13 +29,13 @@ pub(in crate::api) async fn start(
     check(&request)?;
     let registration = shared.work_streams.register(queue.clone());
     let registration = registration.ok_or_else(|| Failure::too_many_consumers(STREAMS_MAX))?;
-    let location = format!("/api/v1/queues/{queue}/consumers/{}", registration.id());
+    let location = endpoints::STOP_CONSUMER.at(&queue).at(registration.id());
     let events = shared.context.consumers.work(queue, request);
     let events = events.map_err(|error| Failure::from_call_error(&error))?;
     let mut response = registration.into_body(events).into_response();
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static(JSON_LINES));
-    let location = HeaderValue::try_from(location).expect("a queue name has only letters that headers allow");
+    let location = HeaderValue::try_from(location.url()).expect("a URL is a valid header");
     headers.insert(LOCATION, location);
     Ok(response)
 }

@@ -1,18 +1,17 @@
-//! `ServerVerifier`: decides whether the command line trusts the certificate of a server.
+//! `ServerVerifier`: decides whether the client trusts the certificate of a server.
 //!
 //! A token contains the hash of its cluster's CA. So the built-in certificate of home needs no configuration. Other
 //! certificates, such as that of a proxy, must be from an authority that this machine trusts, and for the name in the URL.
 
 use std::sync::{Arc, OnceLock};
 
+use protocol::api::access::HOME_NAME;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{WebPkiServerVerifier, verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
-
-use super::HOME_NAME;
 
 #[derive(Debug)]
 pub(super) struct ServerVerifier {

@@ -1,4 +1,4 @@
-//! `Connector`: the connections of the command line to a node, with TLS if the URL begins with `https`.
+//! `Connector`: the connections to a node, with TLS if the URL begins with `https`.
 
 use std::io;
 use std::pin::Pin;
@@ -18,9 +18,25 @@ use tokio_rustls::TlsConnector;
 use tower::Service;
 
 use super::server_verifier::ServerVerifier;
-use super::{ByteStream, Error};
 
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
+
+/// Reason why the handshake with a server failed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum TlsError {
+    /// The server has a certificate of an unknown authority, or for another name.
+    #[error(
+        "its certificate is not trusted ({0}); set CLEAVE_TOKEN to a token of this node, or SSL_CERT_FILE to the \
+         certificate of its authority"
+    )]
+    Untrusted(String),
+    #[error("TLS failed: {0}")]
+    Handshake(String),
+}
+
+trait ByteStream: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> ByteStream for T {}
 
 /// Opens connections for hyper's client.
 #[derive(Clone)]
@@ -74,22 +90,22 @@ impl Service<Uri> for Connector {
             let shaking = tokio::time::timeout(timeout, shake_hands(&tls, &uri, stream));
             let stream = shaking
                 .await
-                .unwrap_or_else(|_| Err(Error::Handshake("the server does not respond".to_owned())))?;
+                .unwrap_or_else(|_| Err(TlsError::Handshake("the server does not respond".to_owned())))?;
             Ok(TokioIo::new(stream))
         })
     }
 }
 
-async fn shake_hands(tls: &TlsConnector, uri: &Uri, stream: TcpStream) -> Result<Stream, Error> {
+async fn shake_hands(tls: &TlsConnector, uri: &Uri, stream: TcpStream) -> Result<Stream, TlsError> {
     let host = uri.host().unwrap_or_default().trim_matches(['[', ']']).to_owned();
-    let name = ServerName::try_from(host).map_err(|error| Error::Handshake(error.to_string()))?;
+    let name = ServerName::try_from(host).map_err(|error| TlsError::Handshake(error.to_string()))?;
     let stream = tls.connect(name, stream).await.map_err(|error| {
         let cause = error
             .get_ref()
             .and_then(|cause| cause.downcast_ref::<rustls::Error>());
         match cause {
-            Some(rustls::Error::InvalidCertificate(reason)) => Error::Untrusted(reason.to_string()),
-            _ => Error::Handshake(error.to_string()),
+            Some(rustls::Error::InvalidCertificate(reason)) => TlsError::Untrusted(reason.to_string()),
+            _ => TlsError::Handshake(error.to_string()),
         }
     })?;
     Ok(Stream(Box::new(stream)))

@@ -1,0 +1,284 @@
+//! The table of all endpoints below `/api/v1`. The router, the roles, the clients and the OpenAPI document come from it.
+//!
+//! A row has the name, the method, the path, the role, the types of query and body if there are any, and the type of
+//! the response. The status of a success is 200, or 204 without a response, unless `as` names another one.
+
+use std::borrow::Cow;
+
+use serde_json::Value;
+
+use super::endpoint::{Endpoint, EventStream, Html, JsonLines, Route, Wasm, parameter_count};
+use super::*;
+
+macro_rules! or_unit {
+    () => {
+        ()
+    };
+    ($type:ty) => {
+        $type
+    };
+}
+
+macro_rules! route {
+    ($method:ident $path:literal $($old:literal)?, $role:ident) => {
+        Route {
+            method: stringify!($method),
+            path: concat!("/api/v1", $path),
+            old_path: [$(Some(concat!("/api/v1", $old)),)? None][0],
+            role: access::UserRole::$role,
+        }
+    };
+}
+
+macro_rules! endpoints {
+    ($([$resource:literal] $(
+        #[doc = $summary:literal]
+        $name:ident: $method:ident $path:literal $(or $old:literal)?, $role:ident
+        $(, query $query:ty)? $(, body $body:ty)? => $response:ty $(as $status:literal)?;
+    )*)*) => {
+        $($(
+            #[doc = $summary]
+            pub const $name: Endpoint<
+                or_unit!($($query)?), or_unit!($($body)?), $response, { parameter_count($path.as_bytes()) }
+            > = Endpoint::new(route!($method $path $($old)?, $role), Cow::Borrowed(concat!("/api/v1", $path)));
+        )*)*
+
+        /// The routes of all endpoints.
+        pub const ROUTES: &[Route] = &[$($(route!($method $path $($old)?, $role),)*)*];
+
+        /// Resource, name, summary, query, body, response and status of each of the [`ROUTES`].
+        #[cfg(test)]
+        pub(super) const TEXTS: &[[&str; 7]] = &[$($([
+            $resource, stringify!($name), $summary,
+            stringify!($($query)?), stringify!($($body)?), stringify!($response), stringify!($($status)?),
+        ],)*)*];
+    };
+}
+
+endpoints! {
+    ["Node"]
+    /// Returns a summary of the node.
+    STATUS: GET "/status", View => Status;
+    /// Streams snapshots and new traces as server-sent events.
+    EVENTS: GET "/events", View => EventStream<events::Event>;
+    /// Lists lifecycle events of nodes, handlers and the placement.
+    EVENT_LOG: GET "/event-log" or "/chronicle", View, query event_log::EventLogQuery
+        => Page<event_log::LifecycleEvent>;
+    /// Searches the log lines of all handlers.
+    LOGS: GET "/logs", View, query logs::LogQuery => logs::LogPage;
+    /// Returns the OpenAPI document of this API.
+    OPENAPI: GET "/openapi.json", View => Value;
+
+    ["Handlers"]
+    /// Lists the handlers.
+    HANDLERS: GET "/handlers", View => Page<handlers::Handler>;
+    /// Returns a handler with its WIT.
+    HANDLER: GET "/handlers/{name}", View => handlers::HandlerDetail;
+    /// Deploys a component, and responds when it serves or is rejected.
+    DEPLOY_HANDLER: PUT "/handlers/{name}", Admin, body Wasm => handlers::Handler;
+    /// Removes a handler and its file.
+    DELETE_HANDLER: DELETE "/handlers/{name}", Admin => ();
+    /// Searches the log lines of a handler.
+    HANDLER_LOGS: GET "/handlers/{name}/logs", View, query logs::LogQuery => logs::LogPage;
+    /// Replaces the instances of a handler. No call fails.
+    RESTART_HANDLER: POST "/handlers/{name}/restart", Operate => ();
+    /// Takes a handler out of service.
+    STOP_HANDLER: POST "/handlers/{name}/stop", Operate => ();
+    /// Returns a stopped handler to service.
+    START_HANDLER: POST "/handlers/{name}/start", Operate => ();
+
+    ["Calls"]
+    /// Calls a function of `[HANDLER@]INTERFACE` or of `HANDLER`.
+    CALL: POST "/call/{interface}/{function}", Operate, body calls::CallRequest => calls::CallReply;
+    /// Calls a function. The slash in its interface is not encoded.
+    CALL_IN_PACKAGE: POST "/call/{package}/{interface}/{function}", Operate, body calls::CallRequest
+        => calls::CallReply;
+    /// Lists recent calls of a function with their recorded arguments.
+    RECORDED_CALLS: GET "/call/{interface}/{function}/recorded", View => Page<calls::RecordedCall>;
+    /// Lists recorded calls. The slash in the interface is not encoded.
+    RECORDED_CALLS_IN_PACKAGE: GET "/call/{package}/{interface}/{function}/recorded", View
+        => Page<calls::RecordedCall>;
+
+    ["Edges"]
+    /// Lists the edges with the counters of their calls.
+    EDGES: GET "/edges", View => Page<edges::Edge>;
+    /// Makes the calls of an edge direct or queued, until home restarts.
+    SET_DELIVERY: PUT "/edges/delivery", Operate, body edges::DeliveryChange => ();
+    /// Returns what the calls of each edge cost.
+    EDGE_COSTS: GET "/edges/costs" or "/edges/bill", View, query edge_costs::EdgeCostsQuery
+        => edge_costs::EdgeCosts;
+    /// Returns the counters of each edge over the last hour.
+    EDGE_HISTORY: GET "/edges/history", View, query history::HistoryQuery => history::History;
+    /// Returns the layout of the map of handlers.
+    MAP: GET "/map", View, query map::MapQuery => map::MapLayout;
+
+    ["Placement"]
+    /// Returns the desired and the actual placement.
+    PLACEMENT: GET "/placement", View => placement::PlacementStatus;
+    /// Requests a placement. Missing `replicas` and `edges` keep their values.
+    PLACE: PUT "/placement", Operate, body placement::Placement => placement::Accepted as 202;
+    /// Changes the numbers of replicas.
+    SCALE: PATCH "/placement", Operate, body placement::Scale => placement::Accepted as 202;
+    /// Lists the processes.
+    NODES: GET "/nodes", View => Page<nodes::Node>;
+    /// Returns the CPU usage and memory of the processes over the last minutes.
+    NODE_USAGE: GET "/nodes/usage", View => nodes::UsageHistory;
+    /// Replaces a process without losing calls.
+    DRAIN_NODE: POST "/nodes/{name}/drain", Operate => placement::Accepted as 202;
+    /// Kills a process, as a crash would.
+    KILL_NODE: POST "/nodes/{name}/kill", Operate => ();
+
+    ["Faults"]
+    /// Lists the injected faults.
+    FAULTS: GET "/faults", View => Page<faults::HandlerFault>;
+    /// Injects several faults at once.
+    SET_FAULTS: POST "/faults", Operate, body Page<faults::HandlerFault> => Page<faults::HandlerFault>;
+    /// Ends all faults.
+    CLEAR_FAULTS: DELETE "/faults", Operate => ();
+    /// Injects a fault into a handler, or into its calls from one caller.
+    SET_FAULT: PUT "/faults/{name}", Operate, query faults::FaultQuery, body faults::Fault
+        => faults::HandlerFault;
+    /// Ends faults of a handler.
+    CLEAR_FAULT: DELETE "/faults/{name}", Operate, query faults::FaultSelection => ();
+    /// Ends the instances of a handler, as a crash would.
+    KILL_HANDLER: POST "/faults/{name}/kill", Operate => ();
+
+    ["Queues"]
+    /// Lists the queues.
+    QUEUES: GET "/queues", View => Page<queues::Queue>;
+    /// Returns a queue with its history.
+    QUEUE: GET "/queues/{name}", View => queues::QueueDetail;
+    /// Pauses or resumes a queue.
+    PAUSE_QUEUE: PUT "/queues/{name}/paused", Operate, body queues::Paused => queues::Paused;
+    /// Delivers messages of the queue's topic again.
+    REPLAY_QUEUE: POST "/queues/{name}/replay", Operate, body queues::ReplayRequest => queues::MessageCount;
+    /// Returns the last move of a queue to another engine.
+    QUEUE_MOVE: GET "/queues/{name}/move", View => queues::QueueMove;
+    /// Moves a queue to another engine. Home connects to any server that the request names.
+    MOVE_QUEUE: POST "/queues/{name}/move", Admin, body queues::MoveRequest => queues::QueueMove;
+    /// Runs a foreground consumer and streams its events. `Location` has its path.
+    START_CONSUMER: POST "/queues/{name}/consumers", Operate, body queues::WorkRequest
+        => JsonLines<queues::WorkEvent>;
+    /// Stops a foreground consumer after its running attempts.
+    STOP_CONSUMER: DELETE "/queues/{name}/consumers/{id}", Operate => ();
+    /// Lists the topics.
+    TOPICS: GET "/topics", View => Page<queues::Topic>;
+    /// Lists the schedules.
+    SCHEDULES: GET "/schedules", View => Page<schedules::Schedule>;
+
+    ["Messages"]
+    /// Lists messages of a queue, the newest first.
+    MESSAGES: GET "/queues/{name}/messages", View, query queues::MessageQuery => Page<queues::Message>;
+    /// Sends a message, or a list of messages, to a queue.
+    SEND_MESSAGE: POST "/queues/{name}/messages", Operate, body queues::SendRequest => queues::Sent;
+    /// Publishes a message, or a list of messages, to a topic.
+    PUBLISH_MESSAGE: POST "/topics/{name}/messages", Operate, body queues::SendRequest => queues::Sent;
+    /// Returns a message with its content and its attempts.
+    MESSAGE: GET "/queues/{name}/messages/{id}", View => queues::MessageDetail;
+    /// Changes a message that waits or is dead.
+    EDIT_MESSAGE: PATCH "/queues/{name}/messages/{id}", Operate, body queues::MessageEdit
+        => queues::MessageDetail;
+    /// Counts the selected messages.
+    COUNT_MESSAGES: POST "/queues/{name}/count", View, body queues::MessageSelection => queues::MessageCount;
+    /// Makes the selected dead messages ready again.
+    RETRY_MESSAGES: POST "/queues/{name}/retry", Operate, body queues::MessageSelection => queues::RetryResult;
+    /// Deletes the selected messages.
+    DELETE_MESSAGES: POST "/queues/{name}/delete", Operate, body queues::MessageSelection
+        => queues::MessageCount;
+
+    ["Traces"]
+    /// Searches the traces.
+    TRACES: GET "/traces", View, query traces::TraceQuery => traces::TracePage;
+    /// Returns the latency of the matching traces over time.
+    HEATMAP: GET "/heatmap" or "/heat", View, query (heatmap::HeatmapQuery, traces::TraceQuery)
+        => heatmap::Heatmap;
+    /// Counts the matching traces by status, handler and other properties.
+    FACETS: GET "/facets", View, query traces::TraceQuery => facets::Facets;
+    /// Compares two traces, or two sets of traces, call by call.
+    DIFF: GET "/diff", View, query diff::DiffQuery => diff::Diff;
+    /// Returns the median stages of the calls of a function, by transport.
+    STEPS: GET "/steps", View, query traces::StepsQuery => Page<traces::TypicalSteps>;
+    /// Returns a trace with its spans.
+    TRACE: GET "/traces/{id}", View => traces::TraceDetail;
+    /// Returns a window of the rows of a trace of any size.
+    TRACE_ROWS: GET "/traces/{id}/rows", View, query rows::RowsQuery => rows::Rows;
+    /// Returns the activity in a trace by time and depth.
+    TRACE_OVERVIEW: GET "/traces/{id}/overview", View, query rows::OverviewQuery => rows::Overview;
+    /// Returns the critical path through a trace and its messages.
+    TRACE_PATH: GET "/traces/{id}/path", View => path::TracePath;
+    /// Returns the details of a span or call.
+    SPAN: GET "/traces/{id}/spans/{span}", View => rows::CallDetail;
+    /// Finds the spans of a trace that match a query.
+    FIND_SPANS: GET "/traces/{id}/find", View, query traces::FindQuery => traces::FoundSpans;
+    /// Lists the traces that messages link to a trace.
+    TRACE_LINKS: GET "/traces/{id}/links", View, query traces::LinksQuery => Page<traces::LinkedTrace>;
+    /// Returns a complete trace as OTLP JSON.
+    EXPORT_TRACE: GET "/traces/{id}/export", View => Value;
+    /// Imports traces from OTLP JSON.
+    IMPORT_TRACES: POST "/traces/import", Operate, body Value => traces::Imported;
+
+    ["Load tests"]
+    /// Returns the running or the last load test.
+    LOAD_TEST: GET "/load-tests", View => load_tests::LoadTestStatus;
+    /// Starts a load test against this node's ingress.
+    START_LOAD_TEST: POST "/load-tests", Operate, body load_tests::LoadTestRequest
+        => load_tests::LoadTest as 202;
+    /// Stops the running load test.
+    STOP_LOAD_TEST: DELETE "/load-tests", Operate => () as 202;
+    /// Lists the stored runs.
+    LOAD_RUNS: GET "/load-runs", View => Page<load_runs::LoadRun>;
+    /// Returns the complete report of a run as JSON.
+    LOAD_RUN: GET "/load-runs/{id}", View => Value;
+    /// Deletes a stored run.
+    DELETE_LOAD_RUN: DELETE "/load-runs/{id}", Operate => ();
+    /// Returns the report of a run as a page.
+    LOAD_RUN_REPORT: GET "/load-runs/{id}/report", View => Html;
+    /// Returns the main results of a run.
+    LOAD_RUN_SUMMARY: GET "/load-runs/{id}/summary", View => load_tests::LoadSummary;
+    /// Compares a run with another one.
+    LOAD_RUN_DIFF: GET "/load-runs/{id}/diff", View, query load_runs::LoadDiffQuery => load_runs::LoadDiff;
+
+    ["Machines"]
+    /// Lists the machines of the cluster.
+    MACHINES: GET "/machines", View => Page<machines::Machine>;
+    /// Removes a machine from the cluster.
+    REMOVE_MACHINE: DELETE "/machines/{name}", Admin => ();
+    /// Moves the handlers of a machine to others, or allows new ones.
+    DRAIN_MACHINE: PUT "/machines/{name}/draining", Admin, body machines::Draining => machines::Draining;
+    /// Tests the connections between the machines.
+    DOCTOR: POST "/doctor", Operate => Page<doctor::TestedConnection>;
+    /// Lists the tokens with which machines can join.
+    MACHINE_TOKENS: GET "/machine-tokens", Admin => Page<machines::MachineToken>;
+    /// Creates a token with which machines can join.
+    CREATE_MACHINE_TOKEN: POST "/machine-tokens", Admin, body machines::NewMachineToken
+        => machines::CreatedMachineToken as 201;
+    /// Revokes a token for machines.
+    REVOKE_MACHINE_TOKEN: DELETE "/machine-tokens/{id}", Admin => ();
+
+    ["Access"]
+    /// Lists the access tokens.
+    TOKENS: GET "/tokens", Admin => Page<access::AccessToken>;
+    /// Creates an access token.
+    CREATE_TOKEN: POST "/tokens", Admin, body access::NewAccessToken => access::CreatedAccessToken as 201;
+    /// Revokes an access token and ends its sessions.
+    REVOKE_TOKEN: DELETE "/tokens/{id}", Admin => ();
+    /// Lists the newest entries of the audit log.
+    AUDIT: GET "/audit", Admin, query access::AuditQuery => Page<access::AuditEntry>;
+}
+
+/// Returns the endpoint that calls a function. It has no encoded slash, which some proxies reject.
+pub fn call(interface: &str, function: &str) -> Endpoint<(), calls::CallRequest, calls::CallReply> {
+    match interface.split_once('/') {
+        Some((package, interface)) => CALL_IN_PACKAGE.at(package).at(interface).at(function),
+        None => CALL.at(interface).at(function),
+    }
+}
+
+/// Returns the endpoint of an action on a handler.
+pub fn control_handler(name: &crate::HandlerName, action: handlers::HandlerAction) -> Endpoint<(), (), ()> {
+    match action {
+        handlers::HandlerAction::Restart => RESTART_HANDLER.at(name),
+        handlers::HandlerAction::Stop => STOP_HANDLER.at(name),
+        handlers::HandlerAction::Start => START_HANDLER.at(name),
+    }
+}

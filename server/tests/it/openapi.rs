@@ -1,0 +1,220 @@
+//! The responses of a node fit the OpenAPI document that it serves, and deprecated names keep working.
+
+use std::collections::BTreeSet;
+
+use protocol::api::endpoint::{Endpoint, Route};
+use protocol::api::endpoints;
+use serde_json::{Value, json};
+
+use crate::support::{Events, Home, Req, wait_for};
+
+/// Sends requests, and checks them and their responses against the document.
+struct Checker<'h> {
+    home: &'h Home,
+    document: Value,
+    /// Paths that had a successful `GET`.
+    read: BTreeSet<&'static str>,
+}
+
+impl Checker<'_> {
+    /// Returns the names of the properties that a schema describes, or the reason why the value does not fit.
+    fn described(&self, schema: &Value, value: &Value) -> Result<BTreeSet<String>, String> {
+        let list = |key: &str| schema[key].as_array().into_iter().flatten();
+        if let Some(reference) = schema["$ref"].as_str() {
+            let described = self.described(self.document.pointer(&reference[1..]).expect("a schema"), value);
+            return described.map_err(|reason| format!("{reference}: {reason}"));
+        }
+        let has_type = match schema["type"].as_str() {
+            None => true,
+            Some("null") => value.is_null(),
+            Some("boolean") => value.is_boolean(),
+            Some("integer") => value.is_i64() || value.is_u64(),
+            Some("number") => value.is_number(),
+            Some("string") => value.is_string(),
+            Some("array") => value.is_array(),
+            Some(_) => value.is_object(),
+        };
+        let is_other = schema.get("const").is_some_and(|constant| constant != value);
+        let is_incomplete = list("required").any(|name| value.get(name.as_str().expect("a name")).is_none());
+        if !has_type || is_other || is_incomplete {
+            return Err(format!("{value} does not fit {schema}"));
+        }
+        let mut names = BTreeSet::new();
+        for part in list("allOf") {
+            names.extend(self.described(part, value)?);
+        }
+        let choices = list("oneOf").chain(list("anyOf"));
+        let results = choices.map(|choice| self.described(choice, value));
+        if let Some(result) = results.reduce(|first, next| first.or(next)) {
+            names.extend(result?);
+        }
+        for (index, item) in value.as_array().into_iter().flatten().enumerate() {
+            if let Some(schema) = schema["prefixItems"].get(index).or_else(|| schema.get("items")) {
+                self.fits(schema, item)?;
+            }
+        }
+        let allows_all = schema
+            .as_object()
+            .expect("a schema")
+            .keys()
+            .all(|key| key == "description");
+        for (name, field) in value.as_object().into_iter().flatten() {
+            let any = schema.get("additionalProperties").filter(|any| any.is_object());
+            let property = schema["properties"].get(name).or(any);
+            if let Some(property) = property {
+                self.fits(property, field)?;
+            }
+            names.extend((allows_all || property.is_some()).then(|| name.clone()));
+        }
+        Ok(names)
+    }
+
+    /// Checks a value. It is stricter than JSON Schema, because every property must be described.
+    fn fits(&self, schema: &Value, value: &Value) -> Result<(), String> {
+        let described = self.described(schema, value)?;
+        let mut names = value.as_object().into_iter().flatten().map(|(name, _)| name);
+        let unknown = names.find(|name| !described.contains(*name));
+        unknown.map_or(Ok(()), |name| Err(format!("`{name}` is not in {schema}")))
+    }
+
+    fn exchange(&mut self, route: Route, request: Req, body: &Value) -> Value {
+        let operation = &self.document["paths"][route.path][route.method.to_lowercase()];
+        let schema = &operation["requestBody"]["content"]["application/json"]["schema"];
+        let response = if body.is_null() {
+            self.home.api.send(request)
+        } else {
+            assert_eq!(self.fits(schema, body), Ok(()), "{route:?}");
+            self.home.api.send(request.json(body))
+        };
+        let success = operation["responses"].get(response.status.as_str());
+        let success = success.unwrap_or_else(|| panic!("{route:?}: {} {}", response.status, response.text()));
+        if route.method == "GET" {
+            self.read.insert(route.path);
+        }
+        if success.get("content").is_none() {
+            assert_eq!(response.text(), "", "{route:?}");
+            return Value::Null;
+        }
+        let (schema, value) = (
+            &success["content"][response.header("content-type")]["schema"],
+            response.expect(),
+        );
+        assert_eq!(self.fits(schema, &value), Ok(()), "{route:?}");
+        value
+    }
+
+    fn get<Q, R>(&mut self, endpoint: &Endpoint<Q, (), R>) -> Value {
+        self.send(endpoint, &Value::Null)
+    }
+
+    fn send<Q, B, R>(&mut self, endpoint: &Endpoint<Q, B, R>, body: &Value) -> Value {
+        self.exchange(endpoint.route, Req::to(endpoint), body)
+    }
+
+    fn check_changes(&mut self) {
+        let fault = json!({"delay_ms": 1, "expires_in_ms": 600_000});
+        self.send(
+            &endpoints::SET_FAULT.at("currency").with("from", "frontend"),
+            &fault,
+        );
+        let faults = self.get(&endpoints::FAULTS);
+        self.send(&endpoints::SET_FAULTS, &faults);
+        self.get(&endpoints::CLEAR_FAULTS);
+        let interface = "shop:currency/currency";
+        self.send(&endpoints::call(interface, "supported-currencies"), &json!({}));
+        self.get(&endpoints::RECORDED_CALLS.at(interface).at("supported-currencies"));
+        let send = endpoints::SEND_MESSAGE.at("notes");
+        let id = self.send(&send, &json!({"text": "a", "headers": [["b", "c"]]}))["id"].clone();
+        self.send(&send, &json!([{"base64": "/w=="}, {"priority": 1}]));
+        self.send(&endpoints::PAUSE_QUEUE.at("notes"), &json!({"paused": true}));
+        self.send(&endpoints::COUNT_MESSAGES.at("notes"), &json!({"state": "ready"}));
+        self.send(
+            &endpoints::EDIT_MESSAGE.at("notes").at(&id),
+            &json!({"priority": 2}),
+        );
+        self.get(&endpoints::MESSAGE.at("notes").at(&id));
+        self.get(&endpoints::MESSAGES.at("notes"));
+        self.get(&endpoints::QUEUE.at("notes"));
+        self.send(&endpoints::DOCTOR, &json!({}));
+        self.send(&endpoints::PLACE, &json!({"mode": "together"}));
+    }
+
+    fn check_trace(&mut self, id: &str) {
+        let trace = self.get(&endpoints::TRACE.at(id));
+        let mut spans = trace["spans"]
+            .as_array()
+            .expect("a list")
+            .iter()
+            .map(|row| &row["span"]);
+        let call = spans.find(|span| span["kind"] == "client").expect("a call");
+        let text = |key: &str| call[key].as_str().expect("a text");
+        self.get(&endpoints::SPAN.at(id).at(text("span_id")));
+        self.get(
+            &endpoints::STEPS
+                .with("caller", text("handler"))
+                .with("function", text("name")),
+        );
+        self.get(&endpoints::TRACE_ROWS.at(id).with("head", true));
+        self.get(&endpoints::TRACE_OVERVIEW.at(id).with("names", true));
+        self.get(&endpoints::TRACE_PATH.at(id));
+        self.get(&endpoints::TRACE_LINKS.at(id));
+        self.get(&endpoints::FIND_SPANS.at(id).with("q", "{ kind = client }"));
+        self.get(&endpoints::DIFF.with("a", id).with("b", id));
+        let file = self.get(&endpoints::EXPORT_TRACE.at(id));
+        self.send(&endpoints::IMPORT_TRACES, &file);
+    }
+}
+
+#[test]
+fn responses_fit_their_schemas() {
+    let home = Home::shop().start();
+    let mut checker = Checker {
+        home: &home,
+        document: home.api.fetch(&endpoints::OPENAPI),
+        read: BTreeSet::new(),
+    };
+    home.visitor().buy_something();
+    let trace = wait_for("the trace of the order", || {
+        let mut traces = home
+            .api
+            .fetch(&endpoints::TRACES.with("handler", "payment"))
+            .items;
+        let complete = traces.pop().filter(|trace| trace.missing == 0);
+        complete.ok_or_else(|| "it is not complete".to_owned())
+    });
+    checker.check_trace(&trace.trace_id.to_string());
+    checker.check_changes();
+    checker.get(&endpoints::HANDLER.at("checkout"));
+    checker.get(&endpoints::HANDLER_LOGS.at("checkout"));
+    checker.get(&endpoints::MAP.with("width", 1_000));
+    // All other paths without parameters. There is no audit log without users on other machines.
+    let skipped = [endpoints::EVENTS.route, endpoints::AUDIT.route];
+    for route in endpoints::ROUTES.iter().filter(|route| !skipped.contains(route)) {
+        if route.method == "GET" && !route.path.contains('{') && !checker.read.contains(route.path) {
+            for path in route.old_path.into_iter().chain([route.path]) {
+                checker.exchange(Route { path, ..*route }, Req::get(path), &Value::Null);
+            }
+        }
+    }
+
+    let schema = |name: &str| json!({ "$ref": format!("#/components/schemas/{name}") });
+    let (event, data) = Events::open(&home.api).next().unwrap();
+    let event = json!({"event": event, "data": data});
+    assert_eq!(checker.fits(&schema("Event"), &event), Ok(()));
+    let mut problem = json!(
+        home.api
+            .send(Req::to(&endpoints::HANDLER.at("nobody")))
+            .problem(404)
+    );
+    assert_eq!(checker.fits(&schema("Problem"), &problem), Ok(()));
+    problem["status"] = "404".into();
+    assert!(checker.fits(&schema("Problem"), &problem).is_err());
+
+    let counts = &checker.get(&endpoints::STATUS)["spans"];
+    for (old, new) in [
+        ("let_go", "sampled_out_spans"),
+        ("let_go_traces", "sampled_out_traces"),
+    ] {
+        assert!(counts[old].is_u64() && counts[old] == counts[new], "{counts}");
+    }
+}
