@@ -1,6 +1,5 @@
 //! `FaultForm`: the fields that inject a fault into a handler or an edge, and the texts of active faults.
 
-use protocol::HandlerName;
 use protocol::api::faults::{CPU_MS_MAX, DELAY_MS_MAX, EXPIRES_IN_MS_MAX, Fault, HandlerFault};
 
 use crate::activity::Subject;
@@ -132,14 +131,6 @@ fn milliseconds(ms: f64) -> u64 {
     ms.ceil() as u64
 }
 
-/// Returns the API's path of the fault of a handler or an edge.
-pub fn path(handler: &HandlerName, caller: Option<&HandlerName>) -> String {
-    match caller {
-        None => format!("faults/{handler}"),
-        Some(caller) => format!("faults/{handler}?from={caller}"),
-    }
-}
-
 /// Returns the handler or edge that a fault concerns.
 pub fn subject(fault: &HandlerFault) -> Subject {
     match &fault.caller {
@@ -160,6 +151,8 @@ pub fn describe(fault: &Fault) -> String {
 
 #[cfg(test)]
 mod tests {
+    use protocol::HandlerName;
+
     use super::*;
 
     fn name(text: &str) -> HandlerName {

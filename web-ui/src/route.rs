@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 use protocol::api::logs::{LogQuery, Severity};
 use protocol::api::traces::{TraceQuery, TraceSort};
-use protocol::url::{decode, encode};
+use protocol::url::{decode, with_query};
 use protocol::{HandlerName, QueueName, SpanId, TraceId};
 
 pub use self::trace_view::{TraceView, ViewMode};
@@ -246,18 +246,6 @@ pub fn trace_parameters(query: &TraceQuery) -> Vec<(&'static str, String)> {
     }
     if let Some(before) = &query.before {
         out.push(("before", before.clone()));
-    }
-    out
-}
-
-/// Joins a path and its parameters.
-pub fn with_query(path: &str, parameters: &[(&str, String)]) -> String {
-    let mut out = path.to_owned();
-    for (index, (name, value)) in parameters.iter().enumerate() {
-        out.push(if index == 0 { '?' } else { '&' });
-        out.push_str(name);
-        out.push('=');
-        out.push_str(&encode(value));
     }
     out
 }

@@ -5,9 +5,10 @@
 //! Not here: the access to the storage (`app/pages/traces/saved.rs`).
 
 use protocol::api::traces::TraceQuery;
+use protocol::url::with_query;
 use protocol::url::{decode, encode};
 
-use crate::route::{Route, trace_parameters, with_query};
+use crate::route::{Route, trace_parameters};
 
 /// Prefix of the storage keys.
 const PREFIX: &str = "cleave.search.";

@@ -1,11 +1,13 @@
-//! Client for `/api/v1`: typed requests, with errors as `Problem`.
+//! Client for the endpoints in `protocol`, with errors as `Problem`.
 //!
 //! This is the only file that knows the API's protocol. Every request ends within [`TIMEOUT_MS`]. Every error,
 //! including network errors, has a title and a detail that says what to do.
 
 use protocol::HandlerName;
+use protocol::api::calls::{CallReply, CallRequest};
+use protocol::api::endpoint::{Endpoint, Wasm};
+use protocol::api::endpoints;
 use protocol::api::problem::Problem;
-use protocol::url::encode;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use wasm_bindgen::prelude::Closure;
@@ -16,25 +18,21 @@ use web_sys::{AbortSignal, ProgressEvent, RequestInit, Response, XmlHttpRequest}
 use super::navigation;
 use crate::format::escape_bidi;
 
-const BASE: &str = "/api/v1/";
-
 /// Timeout of a request. Placement changes are accepted at once, so no response takes this long.
 const TIMEOUT_MS: u32 = 15_000;
 /// Timeout of an upload. The server compiles and places the component before it responds.
 const UPLOAD_TIMEOUT_MS: u32 = 180_000;
 
-/// Returns the API path that calls a function of one handler: `call/cart%40shop%3Acart%2Fcart/get-cart`.
-pub fn call_path(handler: &HandlerName, interface: &str, function: &str) -> String {
-    format!(
-        "call/{}/{}",
-        encode(&format!("{handler}@{interface}")),
-        encode(function)
-    )
+/// Returns the endpoint that calls a function of one handler.
+pub fn call(handler: &HandlerName, interface: &str, function: &str) -> Endpoint<(), CallRequest, CallReply> {
+    endpoints::CALL.at(format!("{handler}@{interface}")).at(function)
 }
 
-/// Fetches a resource: `get("handlers")`.
-pub async fn get<T: DeserializeOwned>(path: &str) -> Result<T, Problem> {
-    parse(&request("GET", path, None).await?)
+/// Sends a request that has no body.
+pub async fn fetch<Q, R: DeserializeOwned>(endpoint: &Endpoint<Q, (), R>) -> Result<R, Problem> {
+    // The server needs the media type for every `POST`.
+    let body = (endpoint.route.method == "POST").then(|| "{}".to_owned());
+    parse(&request(endpoint.route.method, endpoint.url(), body).await?)
 }
 
 /// A resource for display, and as the server sent it. Only the original may be copied, edited or sent back.
@@ -45,8 +43,10 @@ pub struct WithOriginal<T> {
 }
 
 /// Fetches a resource whose texts can be copied or edited.
-pub async fn get_with_original<T: DeserializeOwned>(path: &str) -> Result<WithOriginal<T>, Problem> {
-    let text = request_exact("GET", path, None).await?;
+pub async fn fetch_with_original<T: DeserializeOwned>(
+    endpoint: &Endpoint<(), (), T>,
+) -> Result<WithOriginal<T>, Problem> {
+    let text = request_exact(endpoint.route.method, endpoint.url(), None).await?;
     Ok(WithOriginal {
         original: parse(&text)?,
         shown: parse(&escape_bidi(text))?,
@@ -54,22 +54,12 @@ pub async fn get_with_original<T: DeserializeOwned>(path: &str) -> Result<WithOr
 }
 
 /// Sends a request with a JSON body.
-pub async fn send<T: DeserializeOwned>(
-    method: &str,
-    path: &str,
-    body: &impl Serialize,
-) -> Result<T, Problem> {
+pub async fn send<Q, B: Serialize, R: DeserializeOwned>(
+    endpoint: &Endpoint<Q, B, R>,
+    body: &B,
+) -> Result<R, Problem> {
     let body = serde_json::to_string(body).map_err(|error| invalid_response(&error.to_string()))?;
-    parse(&request(method, path, Some(body)).await?)
-}
-
-/// Sends a request that has no response body: `send_without_reply("POST", "nodes/cart/kill")`.
-pub async fn send_without_reply(method: &str, path: &str) -> Result<(), Problem> {
-    request(method, path, Some("{}".to_owned())).await.map(|_| ())
-}
-
-pub async fn delete(path: &str) -> Result<(), Problem> {
-    request("DELETE", path, None).await.map(|_| ())
+    parse(&request(endpoint.route.method, endpoint.url(), Some(body)).await?)
 }
 
 /// Uploads a component. `progress` receives the share that was sent, from 0 to 1.
@@ -77,15 +67,15 @@ pub async fn delete(path: &str) -> Result<(), Problem> {
 /// The server responds once the handler is running, or with the reason why it is not. The file is read first, so that a
 /// file that was changed or deleted is not reported as a server error.
 pub async fn upload<T: DeserializeOwned>(
-    path: &str,
+    endpoint: &Endpoint<(), Wasm, T>,
     file: &web_sys::File,
     progress: impl Fn(f64) + 'static,
 ) -> Result<T, Problem> {
     let bytes = JsFuture::from(file.array_buffer()).await;
     let bytes = bytes.map_err(|_| unreadable_file(&file.name()))?;
     let sender = XmlHttpRequest::new().map_err(network_error)?;
-    let url = format!("{BASE}{path}");
-    sender.open("PUT", &url).map_err(network_error)?;
+    let (method, url) = (endpoint.route.method, endpoint.url());
+    sender.open(method, url).map_err(network_error)?;
     sender
         .set_request_header("content-type", "application/wasm")
         .map_err(network_error)?;
@@ -109,16 +99,19 @@ pub async fn upload<T: DeserializeOwned>(
     match status {
         0 => Err(network_error(JsValue::NULL)),
         200..=299 => parse(&text),
-        _ => Err(problem_from_response(&text, status, &format!("PUT {url}"))),
+        _ => Err(problem_from_response(&text, status, &format!("{method} {url}"))),
     }
 }
 
 /// Sends a file with JSON.
-pub async fn upload_json<T: DeserializeOwned>(path: &str, file: &web_sys::File) -> Result<T, Problem> {
+pub async fn upload_json<T: DeserializeOwned>(
+    endpoint: &Endpoint<(), serde_json::Value, T>,
+    file: &web_sys::File,
+) -> Result<T, Problem> {
     let text = JsFuture::from(file.text()).await;
     let text = text.ok().and_then(|text| text.as_string());
     let text = text.ok_or_else(|| unreadable_file(&file.name()))?;
-    parse(&request("POST", path, Some(text)).await?)
+    parse(&request(endpoint.route.method, endpoint.url(), Some(text)).await?)
 }
 
 /// Returns a problem as a sentence.
@@ -147,11 +140,11 @@ fn parse<T: DeserializeOwned>(text: &str) -> Result<T, Problem> {
     serde_json::from_str(text).map_err(|error| invalid_response(&error.to_string()))
 }
 
-async fn request(method: &str, path: &str, body: Option<String>) -> Result<String, Problem> {
-    request_exact(method, path, body).await.map(escape_bidi)
+async fn request(method: &str, url: &str, body: Option<String>) -> Result<String, Problem> {
+    request_exact(method, url, body).await.map(escape_bidi)
 }
 
-async fn request_exact(method: &str, path: &str, body: Option<String>) -> Result<String, Problem> {
+async fn request_exact(method: &str, url: &str, body: Option<String>) -> Result<String, Problem> {
     let init = RequestInit::new();
     init.set_method(method);
     init.set_signal(Some(&AbortSignal::timeout_with_u32(TIMEOUT_MS)));
@@ -163,8 +156,7 @@ async fn request_exact(method: &str, path: &str, body: Option<String>) -> Result
         init.set_headers(&headers);
         init.set_body(&JsValue::from_str(&body));
     }
-    let url = format!("{BASE}{path}");
-    let answer = JsFuture::from(leptos::prelude::window().fetch_with_str_and_init(&url, &init))
+    let answer = JsFuture::from(leptos::prelude::window().fetch_with_str_and_init(url, &init))
         .await
         .map_err(network_error)?;
     let response: Response = answer.unchecked_into();

@@ -11,6 +11,7 @@ use std::time::Duration;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 use protocol::api::edges::Edge;
+use protocol::api::endpoint::Endpoint;
 use protocol::api::faults::HandlerFault;
 use protocol::api::handlers::Handler;
 use protocol::api::nodes::Node;
@@ -18,7 +19,7 @@ use protocol::api::placement::PlacementStatus;
 use protocol::api::problem::Problem;
 use protocol::api::queues::Queue;
 use protocol::api::traces::TraceSummary;
-use protocol::api::{Page, Status};
+use protocol::api::{Page, Status, endpoints};
 use protocol::{HandlerName, NodeName};
 use serde::de::DeserializeOwned;
 use wasm_bindgen::JsCast;
@@ -145,9 +146,9 @@ impl Live {
 
     /// Fetches all lists.
     pub fn fetch_all(self) {
-        fetch_list("handlers", self.handlers);
-        fetch_list("nodes", self.nodes);
-        fetch_list("edges", self.edges);
+        fetch_list(endpoints::HANDLERS, self.handlers);
+        fetch_list(endpoints::NODES, self.nodes);
+        fetch_list(endpoints::EDGES, self.edges);
         self.fetch_queues();
         self.fetch_placement();
         self.fetch_status();
@@ -156,7 +157,7 @@ impl Live {
     fn fetch_status(self) {
         let (status, before) = (self.status, EVENT_COUNT.get());
         spawn_local(async move {
-            if let Ok(now) = api::get("status").await
+            if let Ok(now) = api::fetch(&endpoints::STATUS).await
                 && (EVENT_COUNT.get() == before || status.with_untracked(Option::is_none))
             {
                 status.set(Some(now));
@@ -166,17 +167,17 @@ impl Live {
 
     /// Fetches the queues at once, so that a change is visible before the next event.
     pub fn fetch_queues(self) {
-        fetch_list("queues", self.queues);
+        fetch_list(endpoints::QUEUES, self.queues);
     }
 
     /// Fetches the injected faults at once, so that a change is visible before the next event.
     pub fn fetch_faults(self) {
-        fetch_list("faults", self.faults);
+        fetch_list(endpoints::FAULTS, self.faults);
     }
 
     /// Fetches the placement at once, so that a change is visible before the next event.
     pub fn fetch_placement(self) {
-        fetch_into("placement", self.placement, |placement| placement);
+        fetch_into(endpoints::PLACEMENT, self.placement, |placement| placement);
     }
 
     /// Returns the CSS class of a handler's colour, as a function for views.
@@ -185,7 +186,7 @@ impl Live {
     }
 
     fn connect(self) {
-        let Ok(source) = EventSource::new("/api/v1/events") else {
+        let Ok(source) = EventSource::new(endpoints::EVENTS.url()) else {
             return;
         };
         let opened = Closure::<dyn FnMut()>::new(move || {
@@ -313,20 +314,23 @@ fn set_from_json<T: DeserializeOwned + Send + Sync + 'static>(signal: RwSignal<F
     }
 }
 
-fn fetch_list<T: DeserializeOwned + Send + Sync + 'static>(path: &'static str, list: LiveList<T>) {
-    fetch_into(path, list, |page: Page<T>| page.items);
+fn fetch_list<T: DeserializeOwned + Send + Sync + 'static>(
+    endpoint: Endpoint<(), (), Page<T>>,
+    list: LiveList<T>,
+) {
+    fetch_into(endpoint, list, |page: Page<T>| page.items);
 }
 
 /// Fetches a list that the event stream also delivers. A response is dropped if an event arrived during
 /// the request and data is shown, because the data may be newer.
-fn fetch_into<A, T>(path: &'static str, signal: RwSignal<FetchState<T>>, of: fn(A) -> T)
+fn fetch_into<A, T>(endpoint: Endpoint<(), (), A>, signal: RwSignal<FetchState<T>>, of: fn(A) -> T)
 where
     A: DeserializeOwned + 'static,
     T: Send + Sync + 'static,
 {
     let before = EVENT_COUNT.get();
     spawn_local(async move {
-        let response = api::get::<A>(path).await;
+        let response = api::fetch(&endpoint).await;
         let is_shown = signal.try_with_untracked(|now| now.ready().is_some()) == Some(true);
         if EVENT_COUNT.get() == before || !is_shown {
             store_result(signal, response.map(of));

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use protocol::api::placement::{Accepted, PlacementStatus};
+use protocol::api::endpoints;
+use protocol::api::placement::Accepted;
 use serde::Serialize;
 use wasm_bindgen_futures::JsFuture;
 
@@ -44,11 +45,11 @@ pub async fn poll_until<T, F: Future<Output = Result<Option<T>, String>>>(
 
 /// Requests a placement and waits until it is active.
 pub async fn submit_placement(wanted: &impl Serialize) -> Result<(), String> {
-    let accepted: Accepted = api::send("PUT", "placement", wanted)
+    let accepted: Accepted = api::send(&endpoints::PLACE.cast(), wanted)
         .await
         .map_err(|problem| problem_text(&problem))?;
     let in_force = async || {
-        let status = api::get::<PlacementStatus>("placement").await;
+        let status = api::fetch(&endpoints::PLACEMENT).await;
         let status = status.map_err(|problem| problem_text(&problem))?;
         Ok((status.settled && status.actual_generation >= accepted.generation).then_some(()))
     };

@@ -78,7 +78,7 @@ pub(super) async fn wait_new_costs(page: &mut Page) {
     // The page has handled a response by the second frame after it.
     page.wait_until(
         "new edge costs",
-        "performance.getEntriesByType('resource').some(entry => entry.name.endsWith('/edges/bill'))
+        "performance.getEntriesByType('resource').some(entry => entry.name.endsWith('/edges/costs'))
             && new Promise(go => requestAnimationFrame(() => requestAnimationFrame(() => go(true))))",
     )
     .await;

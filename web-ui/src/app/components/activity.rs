@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use leptos::prelude::*;
 use leptos::task::spawn_local;
+use protocol::api::endpoints;
 use protocol::api::history::{EdgeHistory, History};
-use protocol::api::traces::{TracePage, TraceQuery, TraceSummary};
+use protocol::api::traces::{TraceQuery, TraceSummary};
 
 use super::hold::Hold;
 use crate::activity::{Activity, Subject, response_codes, typical_traces};
@@ -14,7 +15,7 @@ use crate::app::live::{FetchState, fetch_repeatedly, store_result};
 use crate::edge_id::EdgeId;
 use crate::format;
 use crate::map::history::curve;
-use crate::route::{Route, trace_parameters, with_query};
+use crate::route::{Route, trace_parameters};
 
 /// Number of newest traces from which codes and typical traces are taken.
 const TRACES: u32 = 200;
@@ -43,14 +44,14 @@ fn charts_and_lists(
     let traces: RwSignal<Vec<TraceSummary>> = RwSignal::new(Vec::new());
     let all_traces = Route::Traces(query.clone()).path();
     query.limit = Some(TRACES);
-    let path = StoredValue::new(with_query("traces", &trace_parameters(&query)));
+    let path = StoredValue::new(endpoints::TRACES.with_all(&trace_parameters(&query)));
     let hold = Hold::new();
     let read = move || {
         let Some(path) = path.try_get_value() else { return };
         spawn_local(async move {
-            store_result(history, api::get::<History>("edges/history").await);
+            store_result(history, api::fetch(&endpoints::EDGE_HISTORY).await);
             // Without an answer, the previous traces stay. They also stay while the user chooses one.
-            if let Ok(page) = api::get::<TracePage>(&path).await
+            if let Ok(page) = api::fetch(&path).await
                 && hold.is_held.try_get_untracked() == Some(false)
             {
                 traces.set(page.items);

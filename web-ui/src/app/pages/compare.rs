@@ -7,6 +7,7 @@ use std::sync::Arc;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 use protocol::api::diff::{Diff, DiffPath, PathSide, Shift};
+use protocol::api::endpoints;
 
 use super::trace::{capture_palette, class};
 use crate::app::components::{async_state, badges};
@@ -16,7 +17,7 @@ use crate::comparison::{
     Order, describe_side, interval, main_contributor, ordered, sentence, signed, verdict, verdict_label,
 };
 use crate::format;
-use crate::route::{Route, with_query};
+use crate::route::Route;
 
 /// Number of rows that are shown at first.
 const ROWS_MAX: usize = 30;
@@ -41,8 +42,8 @@ pub fn page(a: String, b: String) -> AnyView {
     let read = move || {
         let (a, b) = sides.get_value();
         spawn_local(async move {
-            let path = with_query("diff", &[("a", a), ("b", b)]);
-            store_result(state, api::get::<Diff>(&path).await.map(Arc::new));
+            let path = endpoints::DIFF.with_all(&[("a", a), ("b", b)]);
+            store_result(state, api::fetch(&path).await.map(Arc::new));
         });
     };
     Effect::new(move |_| {

@@ -12,7 +12,7 @@ use leptos::prelude::*;
 use leptos::task::spawn_local;
 use protocol::Transport;
 use protocol::api::edge_costs::{CostSample, EdgeCost, EdgeCosts};
-use protocol::api::problem::Problem;
+use protocol::api::endpoints;
 
 use crate::app::components::{async_state, badges, period_fields};
 use crate::app::live::{FetchState, follow, live, store_result};
@@ -22,7 +22,7 @@ use crate::edge_costs::{self, Sort};
 use crate::edge_id::EdgeId;
 use crate::format;
 use crate::period::Period;
-use crate::route::{EdgesUrl, Route, with_query};
+use crate::route::{EdgesUrl, Route};
 
 /// Interval between requests for the cost report. The server computes it at most every two seconds.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(3);
@@ -87,9 +87,9 @@ fn fetch_costs(costs: RwSignal<FetchState<EdgeCosts>>, period: Memo<Period>) {
     let parameters: Vec<_> = parameters
         .filter_map(|(name, time)| Some((name, time?.to_string())))
         .collect();
-    let path = with_query("edges/bill", &parameters);
+    let path = endpoints::EDGE_COSTS.with_all(&parameters);
     spawn_local(async move {
-        let response: Result<EdgeCosts, Problem> = api::get(&path).await;
+        let response = api::fetch(&path).await;
         // The user may have chosen another period or closed the page.
         if period.try_get_untracked() == Some(requested) {
             store_result(costs, response);

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 use protocol::HandlerName;
-use protocol::api::Page;
+use protocol::api::endpoints;
 use protocol::api::event_log::LifecycleEvent;
 use protocol::api::handlers::{Handler, HandlerDetail, HandlerState, HandlerStats};
 use protocol::api::traces::TraceQuery;
@@ -34,10 +34,10 @@ pub fn page(name: HandlerName) -> AnyView {
     shell::set_title(name.as_str());
     let live = live();
     let detail: Detail = RwSignal::new(FetchState::Loading);
-    let path = StoredValue::new(format!("handlers/{name}"));
+    let path = StoredValue::new(endpoints::HANDLER.at(&name));
     let read = move || {
         let path = path.get_value();
-        spawn_local(async move { store_result(detail, api::get(&path).await) });
+        spawn_local(async move { store_result(detail, api::fetch(&path).await) });
     };
     // Fetches the handler again when a new version is deployed.
     let wanted = name.clone();
@@ -82,7 +82,7 @@ pub fn page(name: HandlerName) -> AnyView {
 /// Returns the button that deletes the handler. Its confirmation names the callers.
 fn delete_button(name: &HandlerName) -> AnyView {
     let (live, go) = (live(), navigation());
-    let (called, path) = (name.clone(), format!("handlers/{name}"));
+    let (called, path) = (name.clone(), endpoints::DELETE_HANDLER.at(name));
     let warning = move || {
         live.handlers.with_untracked(|list| {
             let handlers = list.ready().map(Vec::as_slice).unwrap_or_default();
@@ -94,7 +94,7 @@ fn delete_button(name: &HandlerName) -> AnyView {
     confirm::button("Delete", "delete", warning, move |error| {
         let path = path.clone();
         spawn_local(async move {
-            match api::delete(&path).await {
+            match api::fetch(&path).await {
                 Ok(()) => go.go(&Route::Handlers),
                 Err(problem) => error.set(Some(problem.detail)),
             }
@@ -160,17 +160,10 @@ fn body(detail: Detail, name: &HandlerName) -> AnyView {
 /// Returns the versions that were deployed or removed since startup.
 fn history(detail: Detail, name: &HandlerName) -> AnyView {
     let entries: RwSignal<FetchState<Vec<LifecycleEvent>>> = RwSignal::new(FetchState::Loading);
-    let path = StoredValue::new(format!("chronicle?handler={name}&limit=20"));
+    let path = StoredValue::new(endpoints::EVENT_LOG.with("handler", name).with("limit", 20));
     let read = move || {
         let path = path.get_value();
-        spawn_local(async move {
-            store_result(
-                entries,
-                api::get::<Page<LifecycleEvent>>(&path)
-                    .await
-                    .map(|page| page.items),
-            )
-        });
+        spawn_local(async move { store_result(entries, api::fetch(&path).await.map(|page| page.items)) });
     };
     // A new version adds an entry.
     Effect::new(move |_| {

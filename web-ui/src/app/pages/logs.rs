@@ -8,6 +8,8 @@ use std::time::Duration;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 use protocol::HandlerName;
+use protocol::api::endpoint::Endpoint;
+use protocol::api::endpoints;
 use protocol::api::logs::{LINES_MAX, LogLine, LogPage, LogQuery, Severity};
 
 use crate::app::components::hold::Hold;
@@ -16,7 +18,7 @@ use crate::app::live::{FetchState, live, store_result};
 use crate::app::navigation::navigation;
 use crate::app::{api, shell};
 use crate::format;
-use crate::route::{Route, log_parameters, with_query};
+use crate::route::{Route, log_parameters};
 
 /// Number of lines that are fetched at once.
 const PAGE_LINES: u32 = 200;
@@ -84,18 +86,18 @@ pub fn page() -> AnyView {
 
 impl LogState {
     /// Returns the path of a request with the current filters.
-    fn path(self, cursor: Option<(&'static str, String)>) -> String {
+    fn path(self, cursor: Option<(&'static str, String)>) -> Endpoint<LogQuery, (), LogPage> {
         let mut parameters = self.query.with_untracked(log_parameters);
         parameters.push(("limit", PAGE_LINES.min(LINES_MAX).to_string()));
         parameters.extend(cursor);
-        with_query("logs", &parameters)
+        endpoints::LOGS.with_all(&parameters)
     }
 
     /// Fetches the newest lines and replaces the list.
     fn fetch(self) {
         let (path, asked) = (self.path(None), self.query.get_untracked());
         spawn_local(async move {
-            let response = api::get::<LogPage>(&path).await;
+            let response = api::fetch(&path).await;
             // The filters may have changed, or the page was closed.
             if self.query.try_get_untracked().as_ref() != Some(&asked) {
                 return;
@@ -129,7 +131,7 @@ impl LogState {
         );
         self.is_polling.set_value(true);
         spawn_local(async move {
-            let response = api::get::<LogPage>(&path).await;
+            let response = api::fetch(&path).await;
             // The page may have been closed, the filters may have changed, or the user is on the list now.
             let is_closed = self.is_polling.try_set_value(false).is_some();
             if is_closed || self.query.get_untracked() != asked || self.is_still() {
@@ -169,7 +171,7 @@ impl LogState {
         // The list must not be truncated at its end meanwhile.
         self.is_paused.set(true);
         spawn_local(async move {
-            let response = api::get::<LogPage>(&path).await;
+            let response = api::fetch(&path).await;
             if self.query.try_get_untracked().as_ref() != Some(&asked) {
                 return;
             }

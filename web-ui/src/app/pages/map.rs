@@ -25,6 +25,7 @@ use leptos::task::spawn_local;
 use protocol::HandlerName;
 use protocol::api::edge_costs::EdgeCosts;
 use protocol::api::edges::Edge;
+use protocol::api::endpoints;
 use protocol::api::history::History;
 use protocol::api::map::{MapLayout, MapQuery};
 use protocol::api::placement::PlacementStatus;
@@ -39,7 +40,7 @@ use crate::app::{api, shell};
 use crate::format;
 use crate::headlines::{self, HealthIssue};
 use crate::map::history;
-use crate::route::{MapUrl, Route, with_query};
+use crate::route::{MapUrl, Route};
 
 /// Width until the frame has been measured, in px.
 const WIDTH_DEFAULT: f64 = 1_000.0;
@@ -264,12 +265,12 @@ impl MapState {
         let mut parameters = vec![("width", query.width.to_string())];
         parameters.extend(query.at_unix_ms.map(|at| ("at_unix_ms", at.to_string())));
         parameters.extend(query.hidden.clone().map(|hidden| ("hidden", hidden)));
-        let path = with_query("map", &parameters);
+        let path = endpoints::MAP.with_all(&parameters);
         self.layout_version
             .update_value(|version| *version = version.wrapping_add(1));
         let version = self.layout_version.get_value();
         spawn_local(async move {
-            let layout = api::get::<MapLayout>(&path).await;
+            let layout = api::fetch(&path).await;
             // Another request may have followed, or the page may have been closed.
             if self.layout_version.try_get_value() == Some(version) {
                 store_result(self.fetched_layout, layout);

@@ -9,10 +9,9 @@ mod history;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 use protocol::QueueName;
+use protocol::api::endpoints;
 use protocol::api::problem::Problem;
-use protocol::api::queues::{
-    Message, MessageCount, MessageDetail, MessageEdit, MessageSelection, MessageState, RetryResult,
-};
+use protocol::api::queues::{Message, MessageDetail, MessageEdit, MessageSelection, MessageState};
 
 use super::queue::counters;
 use super::queue::row::moment;
@@ -174,11 +173,11 @@ fn delete_button(page: MessagePage) -> AnyView {
     confirm::button("Delete", "delete", warning, move |error| {
         let name = page.name.get_value();
         let (path, queue) = (
-            format!("queues/{name}/delete"),
+            endpoints::DELETE_MESSAGES.at(&name),
             Route::Queue(name, MessageSearch::default()),
         );
         spawn_local(async move {
-            match api::send::<MessageCount>("POST", &path, &page.selection()).await {
+            match api::send(&path, &page.selection()).await {
                 Ok(_) => {
                     live.fetch_queues();
                     navigation.go(&queue);
@@ -198,11 +197,6 @@ impl MessagePage {
             .with(|detail| detail.ready().map(|detail| part(&detail.shown.message)))
     }
 
-    fn path(self) -> String {
-        self.name
-            .with_value(|name| format!("queues/{name}/messages/{}", self.id))
-    }
-
     fn selection(self) -> MessageSelection {
         MessageSelection {
             ids: vec![self.id],
@@ -211,9 +205,11 @@ impl MessagePage {
     }
 
     fn fetch(self) {
-        let path = self.path();
+        let path = self
+            .name
+            .with_value(|name| endpoints::MESSAGE.at(name).at(self.id));
         spawn_local(async move {
-            let response = api::get_with_original(&path).await;
+            let response = api::fetch_with_original(&path).await;
             let is_missing = matches!(&response, Err(problem) if problem.code == "not-found");
             // The page may have been closed.
             if self.is_gone.try_set(is_missing).is_none() {
@@ -232,9 +228,9 @@ impl MessagePage {
 
     /// Makes the dead message ready again.
     fn retry(self) {
-        let path = self.name.with_value(|name| format!("queues/{name}/retry"));
+        let path = self.name.with_value(|name| endpoints::RETRY_MESSAGES.at(name));
         spawn_local(async move {
-            self.report(api::send::<RetryResult>("POST", &path, &self.selection()).await);
+            self.report(api::send(&path, &self.selection()).await);
         });
     }
 
@@ -249,6 +245,7 @@ impl MessagePage {
 
     /// Sends changes of the message.
     async fn change(self, edit: &MessageEdit) -> Result<MessageDetail, Problem> {
-        api::send("PATCH", &self.path(), edit).await
+        let message = self.name.with_value(|name| endpoints::EDIT_MESSAGE.at(name));
+        api::send(&message.at(self.id), edit).await
     }
 }

@@ -6,8 +6,8 @@ mod machines;
 
 use leptos::prelude::*;
 use leptos::task::spawn_local;
-use protocol::api::nodes::{Node, NodeState, UsageHistory};
-use protocol::api::placement::Accepted;
+use protocol::api::endpoints;
+use protocol::api::nodes::{Node, NodeState};
 use protocol::{HandlerName, NodeName};
 
 use crate::app::components::{async_state, badges, confirm};
@@ -43,7 +43,7 @@ pub fn page() -> AnyView {
 fn fill_charts(live: Live) {
     spawn_local(async move {
         // Without an answer, the charts start with the events of this page.
-        let Ok(history) = api::get::<UsageHistory>("nodes/usage").await else {
+        let Ok(history) = api::fetch(&endpoints::NODE_USAGE).await else {
             return;
         };
         live.usage.update(|usage| {
@@ -202,9 +202,9 @@ fn actions(name: &NodeName) -> AnyView {
         "drain",
         || "Replaces the process without failing any call.".to_owned(),
         move |error| {
-            let path = format!("nodes/{drained}/drain");
+            let path = endpoints::DRAIN_NODE.at(&drained);
             spawn_local(async move {
-                if let Err(problem) = api::send::<Accepted>("POST", &path, &()).await {
+                if let Err(problem) = api::fetch(&path).await {
                     error.set(Some(problem.detail));
                 }
             });
@@ -215,9 +215,9 @@ fn actions(name: &NodeName) -> AnyView {
         "kill",
         || "Simulates a crash: calls fail until it has restarted.".to_owned(),
         move |error| {
-            let path = format!("nodes/{killed}/kill");
+            let path = endpoints::KILL_NODE.at(&killed);
             spawn_local(async move {
-                if let Err(problem) = api::send_without_reply("POST", &path).await {
+                if let Err(problem) = api::fetch(&path).await {
                     error.set(Some(problem.detail));
                 }
             });

@@ -23,8 +23,9 @@ use std::time::Duration;
 use leptos::ev;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
+use protocol::api::endpoints;
 use protocol::api::problem::Problem;
-use protocol::api::rows::{Overview, Rows, TraceHead};
+use protocol::api::rows::{Rows, TraceHead};
 use protocol::api::traces::LinkedTrace;
 use protocol::{SpanKind, TraceId};
 
@@ -34,7 +35,7 @@ use crate::app::components::{async_state, badges};
 use crate::app::keyboard;
 use crate::app::live::{live, store_result};
 use crate::app::{api, shell};
-use crate::route::{Route, ViewMode, with_query};
+use crate::route::{Route, ViewMode};
 use crate::{format, headlines};
 
 /// Delays between requests for a trace that is still incomplete. Spans arrive later than the trace's ID.
@@ -78,15 +79,17 @@ fn fetch(state: TraceState, attempt: usize) {
         parameters.push(("from", from.to_string()));
         parameters.push(("to", to.to_string()));
     }
-    let path = with_query(&format!("traces/{id}/rows"), &parameters);
+    let path = endpoints::TRACE_ROWS.at(id).with_all(&parameters);
     spawn_local(async move {
-        let path = format!("traces/{}/overview?columns={OVERVIEW_COLUMNS}", state.id);
-        if let Ok(overview) = api::get::<Overview>(&path).await {
+        let path = endpoints::TRACE_OVERVIEW
+            .at(state.id)
+            .with("columns", OVERVIEW_COLUMNS);
+        if let Ok(overview) = api::fetch(&path).await {
             state.with_chart(|chart| chart.set_overview(overview));
         }
     });
     spawn_local(async move {
-        let mut result = api::get::<Rows>(&path).await;
+        let mut result = api::fetch(&path).await;
         // The page may have been closed during the request.
         let known = state
             .head

@@ -21,6 +21,7 @@ use std::sync::Arc;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 use protocol::TraceId;
+use protocol::api::endpoints;
 use protocol::api::facets::Facets;
 use protocol::api::heatmap::Heatmap;
 use protocol::api::traces::{TracePage, TraceQuery, TraceSummary};
@@ -33,7 +34,7 @@ use crate::app::{api, shell};
 use crate::backlog::{Backlog, Request};
 use crate::filters::{Match, TimeContext, matches};
 use crate::format;
-use crate::route::{Route, trace_parameters, with_query};
+use crate::route::{Route, trace_parameters};
 
 use self::live_tail::Pause;
 pub use self::row::summary_row;
@@ -436,5 +437,5 @@ async fn fetch_page(
         before,
         ..query.clone()
     };
-    api::get(&with_query("traces", &trace_parameters(&latest))).await
+    api::fetch(&endpoints::TRACES.with_all(&trace_parameters(&latest))).await
 }

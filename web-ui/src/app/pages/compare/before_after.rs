@@ -2,8 +2,7 @@
 
 use leptos::prelude::*;
 use leptos::task::spawn_local;
-use protocol::api::Page;
-use protocol::api::event_log::LifecycleEvent;
+use protocol::api::endpoints;
 
 use crate::app::{api, shell};
 use crate::before_after::{BeforeAfter, recent_changes};
@@ -17,7 +16,7 @@ pub fn card() -> AnyView {
     let found: RwSignal<Vec<BeforeAfter>> = RwSignal::new(Vec::new());
     spawn_local(async move {
         // If the request fails, the main part of the page shows the error.
-        if let Ok(page) = api::get::<Page<LifecycleEvent>>("chronicle?limit=200").await {
+        if let Ok(page) = api::fetch(&endpoints::EVENT_LOG.with("limit", 200)).await {
             let now_ms = js_sys::Date::now() as u64;
             let _ = found.try_set(recent_changes(&page.items, now_ms));
         }

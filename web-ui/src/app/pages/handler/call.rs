@@ -8,12 +8,11 @@ use std::sync::Arc;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 use protocol::HandlerName;
-use protocol::api::Page;
 use protocol::api::calls::{CallReply, CallRequest, RecordedCall};
+use protocol::api::endpoints;
 use protocol::api::problem::Problem;
 use protocol::api::queues::{Message, MessageState};
 use protocol::api::wit::{Interface, Side};
-use protocol::url::encode;
 use serde_json::Value;
 
 use crate::app::components::form::{self, Form};
@@ -198,13 +197,13 @@ impl CallForm {
         };
         self.state.set(CallState::Pending);
         let args = self.form.draft.get_untracked();
-        let path = self.path(&callable);
+        let path = api::call(&self.handler.get_value(), &callable.interface, &callable.function);
         spawn_local(async move {
             let request = CallRequest {
                 args,
                 ..CallRequest::default()
             };
-            let response = match api::send::<CallReply>("POST", &path, &request).await {
+            let response = match api::send(&path, &request).await {
                 Ok(reply) => CallState::Replied(reply),
                 Err(problem) => {
                     self.show_field_error(&problem);
@@ -266,10 +265,6 @@ impl CallForm {
         }
     }
 
-    fn path(self, callable: &Callable) -> String {
-        api::call_path(&self.handler.get_value(), &callable.interface, &callable.function)
-    }
-
     /// Fetches the latest calls of the selected function with their arguments. The list is empty if `[traces]
     /// arguments` is off.
     fn fetch_recorded_calls(self) {
@@ -278,9 +273,10 @@ impl CallForm {
             return;
         };
         let chosen = self.selected.get_untracked();
-        let path = format!("{}/recorded", self.path(&callable));
+        let interface = format!("{}@{}", self.handler.get_value(), callable.interface);
+        let path = endpoints::RECORDED_CALLS.at(interface).at(&callable.function);
         spawn_local(async move {
-            let page = api::get::<Page<RecordedCall>>(&path).await;
+            let page = api::fetch(&path).await;
             // Another function may have been selected, or the page closed.
             if self.selected.try_get_untracked() == Some(chosen) {
                 let _ = self
@@ -302,11 +298,9 @@ impl CallForm {
             let mut recorded = Vec::new();
             for queue in queues {
                 for state in ["dead", "done"] {
-                    let path = format!(
-                        "queues/{}/messages?state={state}&limit={RECORDED_MAX}",
-                        encode(&queue)
-                    );
-                    if let Ok(page) = api::get::<Page<Message>>(&path).await {
+                    let path = endpoints::MESSAGES.at(&queue).with("state", state);
+                    let path = path.with("limit", RECORDED_MAX);
+                    if let Ok(page) = api::fetch(&path).await {
                         recorded.extend(
                             page.items
                                 .into_iter()

@@ -3,6 +3,7 @@
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 use protocol::HandlerName;
+use protocol::api::endpoints;
 use protocol::api::handlers::HandlerAction;
 
 use crate::app::api;
@@ -64,10 +65,10 @@ fn stop(name: &HandlerName) -> AnyView {
 }
 
 fn send(name: &HandlerName, action: HandlerAction, error: RwSignal<Option<String>>) {
-    let path = format!("handlers/{name}/{}", action.as_str());
+    let path = endpoints::control_handler(name, action);
     error.set(None);
     spawn_local(async move {
-        if let Err(problem) = api::send_without_reply("POST", &path).await {
+        if let Err(problem) = api::fetch(&path).await {
             // The button may be gone.
             let _ = error.try_set(Some(problem.detail));
         }

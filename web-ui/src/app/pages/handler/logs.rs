@@ -3,7 +3,8 @@
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 use protocol::HandlerName;
-use protocol::api::logs::{LogLine, LogPage, LogQuery};
+use protocol::api::endpoints;
+use protocol::api::logs::{LogLine, LogQuery};
 
 use crate::app::api;
 use crate::app::components::{async_state, log_lines};
@@ -15,7 +16,7 @@ const LINES: u32 = 50;
 /// Returns the card. It is refreshed only by its button, because the lines of a busy handler would scroll away.
 pub fn card(name: &HandlerName) -> AnyView {
     let lines: RwSignal<FetchState<Vec<LogLine>>> = RwSignal::new(FetchState::Loading);
-    let path = StoredValue::new(format!("handlers/{name}/logs?limit={LINES}"));
+    let path = StoredValue::new(endpoints::HANDLER_LOGS.at(name).with("limit", LINES));
     let all = Route::Logs(LogQuery {
         handler: Some(name.clone()),
         ..LogQuery::default()
@@ -23,7 +24,7 @@ pub fn card(name: &HandlerName) -> AnyView {
     let read = move || {
         let path = path.get_value();
         spawn_local(async move {
-            let response = api::get::<LogPage>(&path).await;
+            let response = api::fetch(&path).await;
             store_result(lines, response.map(|page| log_lines::newest_first(page.items)));
         });
     };

@@ -7,6 +7,7 @@ use leptos::html;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 use protocol::HandlerName;
+use protocol::api::endpoints;
 use protocol::api::handlers::Handler;
 use web_sys::{DragEvent, File};
 
@@ -171,7 +172,7 @@ impl DropZone {
         self.state
             .set(UploadState::Uploading(format!("Sending {size} as {name} …"), 0.0));
         spawn_local(async move {
-            let path = format!("handlers/{name}");
+            let path = endpoints::DEPLOY_HANDLER.at(&name);
             let target = name.clone();
             let progress = move |share: f64| {
                 let text = match share < 1.0 {
@@ -181,7 +182,7 @@ impl DropZone {
                 // The page may have been closed.
                 let _ = self.state.try_set(UploadState::Uploading(text, share));
             };
-            let outcome = match api::upload::<Handler>(&path, &file, progress).await {
+            let outcome = match api::upload(&path, &file, progress).await {
                 Ok(handler) => UploadState::Done(
                     result_text(&handler),
                     self.name.get_value().is_none().then_some(name),

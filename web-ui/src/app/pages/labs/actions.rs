@@ -3,10 +3,10 @@
 mod measured_order;
 
 use leptos::prelude::*;
-use protocol::api::Page;
 use protocol::api::calls::{CallReply, CallRequest};
 use protocol::api::faults::{Fault, HandlerFault};
 use protocol::api::problem::Problem;
+use protocol::api::{Page, endpoints};
 use protocol::{HandlerName, TraceId};
 use serde_json::{Value, json};
 
@@ -69,7 +69,7 @@ pub async fn perform(
         }
         LabEffect::Distribute { processes } => distribute(participants, *processes).await,
         LabEffect::Resume => {
-            api::delete("faults").await.map_err(to_text)?;
+            api::fetch(&endpoints::CLEAR_FAULTS).await.map_err(to_text)?;
             let result = match placement::restore().await? {
                 true => "All faults have ended, and the previous placement is restored.",
                 false => "All faults have ended.",
@@ -148,7 +148,7 @@ async fn inject(faults: Vec<HandlerFault>) -> Result<(), String> {
         items: faults,
         next: None,
     };
-    let injected = api::send::<Page<HandlerFault>>("POST", "faults", &faults).await;
+    let injected = api::send(&endpoints::SET_FAULTS, &faults).await;
     injected.map(drop).map_err(to_text)
 }
 
@@ -259,8 +259,8 @@ async fn call(callee: &Participant, function: &str, arguments: &Value) -> Result
         timeout_ms: Some(CALL_TIMEOUT_MS),
         ..CallRequest::default()
     };
-    let path = api::call_path(&name, &callee.interface, function);
-    api::send("POST", &path, &request).await.map_err(to_text)
+    let path = api::call(&name, &callee.interface, function);
+    api::send(&path, &request).await.map_err(to_text)
 }
 
 fn to_text(problem: Problem) -> String {

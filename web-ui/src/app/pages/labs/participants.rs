@@ -3,7 +3,7 @@
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 use protocol::HandlerName;
-use protocol::api::calls::{CallReply, CallRequest};
+use protocol::api::calls::CallRequest;
 use protocol::api::handlers::Handler;
 
 use super::crowd;
@@ -69,7 +69,7 @@ async fn poll_one(
     handlers: LiveList<Handler>,
     participants: RwSignal<Vec<Participant>>,
 ) {
-    let path = api::call_path(&handler, interface, "status");
+    let path = api::call(&handler, interface, "status");
     let request = CallRequest {
         timeout_ms: Some(STATUS_TIMEOUT_MS),
         // Otherwise the list of traces would contain little else.
@@ -77,7 +77,7 @@ async fn poll_one(
         ..CallRequest::default()
     };
     loop {
-        let reply = api::send::<CallReply>("POST", &path, &request).await.ok();
+        let reply = api::send(&path, &request).await.ok();
         let is_deleted = handlers.with_untracked(|list| {
             list.ready()
                 .is_some_and(|all| all.iter().all(|other| other.name != handler))

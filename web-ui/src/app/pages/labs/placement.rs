@@ -2,7 +2,8 @@
 
 use std::cell::Cell;
 
-use protocol::api::placement::{Placement, PlacementStatus};
+use protocol::api::endpoints;
+use protocol::api::placement::Placement;
 use serde_json::Value;
 
 use crate::app::api::{self, problem_text};
@@ -16,7 +17,7 @@ thread_local! {
 /// Requests a placement and waits until it is active. `wanted` must not change replicas and edges, because
 /// [`restore`] keeps them if they were empty.
 pub async fn change(wanted: &Value) -> Result<(), String> {
-    let status = api::get::<PlacementStatus>("placement").await;
+    let status = api::fetch(&endpoints::PLACEMENT).await;
     let status = status.map_err(|problem| problem_text(&problem))?;
     PREVIOUS.set(PREVIOUS.take().or(Some(status.desired)));
     submit_placement(wanted).await

@@ -2,7 +2,8 @@
 //!
 //! All actions use the public API. `settings` changes the placement and restores it.
 
-use protocol::api::Page;
+use protocol::api::endpoint::Endpoint;
+use protocol::api::endpoints;
 use protocol::api::nodes::{Node, NodeState};
 use protocol::api::queues::Message;
 use protocol::{CallerStages, NodeName, TraceId, Transport};
@@ -49,8 +50,12 @@ pub async fn run_step(number: u8, report: OnProgress<'_>) -> Result<StepResult, 
     }
 }
 
-pub(super) async fn get<T: serde::de::DeserializeOwned>(path: &str) -> Result<T, String> {
-    api::get(path).await.map_err(|problem| problem_text(&problem))
+pub(super) async fn get<Q, T: serde::de::DeserializeOwned>(
+    endpoint: &Endpoint<Q, (), T>,
+) -> Result<T, String> {
+    api::fetch(endpoint)
+        .await
+        .map_err(|problem| problem_text(&problem))
 }
 
 async fn nine_steps(report: OnProgress<'_>) -> Result<StepResult, String> {
@@ -130,7 +135,7 @@ async fn split_catalog(report: OnProgress<'_>) -> Result<(), String> {
 async fn split(report: OnProgress<'_>) -> Result<StepResult, String> {
     split_catalog(report).await?;
     let (trace, typical) = measure_calls(report, "Split").await?;
-    let nodes: Page<Node> = get("nodes").await?;
+    let nodes = get(&endpoints::NODES).await?;
     let child = nodes.items.iter().find(|node| node.name != NodeName::home());
     let finding = format!(
         "The catalog now has its own process; calls reach it over {}.",
@@ -151,7 +156,7 @@ async fn split(report: OnProgress<'_>) -> Result<StepResult, String> {
 async fn kill_node(report: OnProgress<'_>) -> Result<StepResult, String> {
     split_catalog(report).await?;
     let catalog = async || {
-        let nodes: Page<Node> = get("nodes").await?;
+        let nodes = get(&endpoints::NODES).await?;
         Ok(nodes
             .items
             .into_iter()
@@ -159,7 +164,7 @@ async fn kill_node(report: OnProgress<'_>) -> Result<StepResult, String> {
     };
     let before = poll_until("the catalog's node", catalog).await?;
     report(format!("Killing process {} …", before.pid));
-    let killed = api::send_without_reply("POST", &format!("nodes/{}/kill", before.name)).await;
+    let killed = api::fetch(&endpoints::KILL_NODE.at(&before.name)).await;
     killed.map_err(|problem| problem_text(&problem))?;
     let began = js_sys::Date::now();
     let (mut failed, mut attempts) = (0_u64, 0_u64);
@@ -203,13 +208,13 @@ async fn retry_dead_message(report: OnProgress<'_>) -> Result<StepResult, String
     let product = shop::first_product().await?;
     // The checkout accepts this address, but no email can be sent to it.
     let reply = shop::buy(&product, &shop::new_customer_id(0), "wren@nowhere").await?;
-    let path = format!("queues/{EMAIL_QUEUE}/messages?limit=20");
+    let path = endpoints::MESSAGES.at(EMAIL_QUEUE).with("limit", 20);
     let ours = |message: &Message| message.trace.is_some_and(|link| link.trace_id == reply.trace_id);
     let dead_message = poll_until(
         "the email to be given up on (pauses between attempts grow)",
         async || {
             for state in ["ready", "leased", "dead"] {
-                let page: Page<Message> = get(&format!("{path}&state={state}")).await?;
+                let page = get(&path.with("state", state)).await?;
                 let Some(message) = page.items.into_iter().find(ours) else {
                     continue;
                 };

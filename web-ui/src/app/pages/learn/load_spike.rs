@@ -4,8 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use leptos::task::spawn_local;
-use protocol::api::Page;
-use protocol::api::queues::Queue;
+use protocol::api::endpoints;
 use serde_json::json;
 
 use super::actions::{EMAIL_EDGE, EMAIL_QUEUE, OnProgress, get};
@@ -117,7 +116,7 @@ fn emails(count: u64) -> String {
 
 /// Returns the number of emails that are not sent yet.
 pub async fn queue_depth() -> Result<u64, String> {
-    let queues: Page<Queue> = get("queues").await?;
+    let queues = get(&endpoints::QUEUES).await?;
     let queue = queues
         .items
         .iter()

@@ -6,10 +6,8 @@
 use std::cell::Cell;
 
 use protocol::EdgeName;
-use protocol::api::Page;
 use protocol::api::edges::{Delivery, DeliveryChange};
-use protocol::api::handlers::Handler;
-use protocol::api::placement::PlacementStatus;
+use protocol::api::endpoints;
 use serde_json::{Value, json};
 
 use super::actions::{EMAIL_EDGE, OnProgress, get};
@@ -48,7 +46,7 @@ pub fn is_changed() -> bool {
 
 /// Requests a placement and waits until it is active. Stores the previous placement.
 pub async fn change_placement(mode: &str, groups: Value, edges: Value) -> Result<(), String> {
-    let status: PlacementStatus = get("placement").await?;
+    let status = get(&endpoints::PLACEMENT).await?;
     check_open()?;
     if stored(PLACEMENT_KEY).is_empty() {
         let mut before = serde_json::to_value(&status.desired).unwrap_or_default();
@@ -69,7 +67,7 @@ pub async fn change_placement(mode: &str, groups: Value, edges: Value) -> Result
 
 /// Queues the calls of the checkout to the email handler, unless they are queued already.
 pub async fn queue_emails(report: OnProgress<'_>) -> Result<(), String> {
-    let handlers: Page<Handler> = get("handlers").await?;
+    let handlers = get(&endpoints::HANDLERS).await?;
     check_open()?;
     let email = handlers
         .items
@@ -86,7 +84,7 @@ pub async fn queue_emails(report: OnProgress<'_>) -> Result<(), String> {
 
 async fn set_delivery(via: Delivery) -> Result<(), String> {
     let edge: EdgeName = EMAIL_EDGE.parse()?;
-    let sent = api::send::<()>("PUT", "edges/delivery", &DeliveryChange { edge, via }).await;
+    let sent = api::send(&endpoints::SET_DELIVERY, &DeliveryChange { edge, via }).await;
     sent.map_err(|problem| problem_text(&problem))
 }
 

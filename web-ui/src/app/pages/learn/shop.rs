@@ -2,6 +2,7 @@
 
 use protocol::TraceId;
 use protocol::api::calls::{CallReply, CallRequest};
+use protocol::api::endpoints;
 use protocol::api::traces::TraceDetail;
 use protocol::span::Stages;
 use protocol::{CallerStages, Span, SpanKind};
@@ -20,8 +21,8 @@ pub async fn call(interface: &str, function: &str, args: Value) -> Result<CallRe
         args,
         ..CallRequest::default()
     };
-    let path = format!("call/{}/{function}", protocol::url::encode(interface));
-    let reply = api::send::<CallReply>("POST", &path, &request).await;
+    let path = endpoints::call(interface, function);
+    let reply = api::send(&path, &request).await;
     reply.map_err(|problem| problem_text(&problem))
 }
 
@@ -76,7 +77,7 @@ pub async fn wait_for_trace<T>(
     find: impl Fn(&TraceDetail) -> Option<T>,
 ) -> Result<(TraceDetail, T), String> {
     for _ in 0..POLLS_MAX {
-        if let Ok(detail) = api::get::<TraceDetail>(&format!("traces/{id}")).await
+        if let Ok(detail) = api::fetch(&endpoints::TRACE.at(id)).await
             && let Some(found) = find(&detail)
         {
             return Ok((detail, found));

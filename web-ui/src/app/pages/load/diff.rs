@@ -2,6 +2,7 @@
 
 use leptos::prelude::*;
 use leptos::task::spawn_local;
+use protocol::api::endpoints;
 use protocol::api::load_runs::{LoadDiff, LoadDiffCell, LoadDiffColumn, LoadDiffSection};
 
 use crate::app::components::{async_state, badges};
@@ -15,8 +16,8 @@ pub fn page(run: u32, baseline: u32) -> AnyView {
     let diff: RwSignal<FetchState<LoadDiff>> = RwSignal::new(FetchState::Loading);
     let read = move || {
         spawn_local(async move {
-            let path = format!("load-runs/{run}/diff?baseline={baseline}");
-            store_result(diff, api::get::<LoadDiff>(&path).await);
+            let path = endpoints::LOAD_RUN_DIFF.at(run).with("baseline", baseline);
+            store_result(diff, api::fetch(&path).await);
         });
     };
     Effect::new(move |_| {

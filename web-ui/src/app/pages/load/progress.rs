@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use leptos::prelude::*;
 use leptos::task::spawn_local;
-use protocol::api::load_tests::{LoadTest, LoadTestRequest, LoadTestSecond, LoadTestState, LoadTestStatus};
+use protocol::api::endpoints;
+use protocol::api::load_tests::{LoadTest, LoadTestRequest, LoadTestSecond, LoadTestState};
 
 use super::summary;
 use crate::app::api;
@@ -24,7 +25,7 @@ pub fn poll() -> CurrentTest {
     let read = move || {
         spawn_local(async move {
             // Without an answer, the previous state stays.
-            if let Ok(status) = api::get::<LoadTestStatus>("load-tests").await {
+            if let Ok(status) = api::fetch(&endpoints::LOAD_TEST).await {
                 let _ = test.try_set(status.test);
             }
         });
@@ -51,7 +52,7 @@ pub fn is_running(test: &Option<LoadTest>) -> bool {
 
 /// Starts a test. Returns its [`LoadTest::started_unix_ms`], or the message of a refused request.
 pub async fn start(test: CurrentTest, request: &LoadTestRequest) -> Result<u64, String> {
-    match api::send::<LoadTest>("POST", "load-tests", request).await {
+    match api::send(&endpoints::START_LOAD_TEST, request).await {
         Ok(started) => {
             let started_unix_ms = started.started_unix_ms;
             let _ = test.try_set(Some(started));
@@ -59,7 +60,7 @@ pub async fn start(test: CurrentTest, request: &LoadTestRequest) -> Result<u64, 
         }
         Err(problem) => {
             // Another page may have started a test, which can be stopped here.
-            if let Ok(status) = api::get::<LoadTestStatus>("load-tests").await {
+            if let Ok(status) = api::fetch(&endpoints::LOAD_TEST).await {
                 let _ = test.try_set(status.test);
             }
             Err(format!("{}: {}", problem.title, problem.detail))
@@ -72,7 +73,7 @@ pub fn stop_button() -> AnyView {
     let stop = move |_| {
         spawn_local(async move {
             // Fails only if the test has just ended.
-            let _ = api::delete("load-tests").await;
+            let _ = api::fetch(&endpoints::STOP_LOAD_TEST).await;
         });
     };
     view! { <button class="btn small" data-action="stop-load" on:click=stop>"Stop"</button> }.into_any()

@@ -3,6 +3,7 @@
 use leptos::html;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
+use protocol::api::endpoints;
 use protocol::api::load_tests::LoadSummary;
 
 use crate::app::components::{async_state, badges, confirm};
@@ -14,13 +15,13 @@ use crate::route::Route;
 pub fn page(run: u32) -> AnyView {
     shell::set_title(&format!("Load test {run}"));
     let go = navigation();
-    let source = format!("/api/v1/load-runs/{run}/report");
+    let source = endpoints::LOAD_RUN_REPORT.at(run).url().to_owned();
     // The frame would show an error as JSON. The summary fails for the same reasons as the report, so it is read first.
     let summary: RwSignal<FetchState<LoadSummary>> = RwSignal::new(FetchState::Loading);
     let read = move || {
         spawn_local(async move {
-            let path = format!("load-runs/{run}/summary");
-            store_result(summary, api::get::<LoadSummary>(&path).await);
+            let path = endpoints::LOAD_RUN_SUMMARY.at(run);
+            store_result(summary, api::fetch(&path).await);
         });
     };
     Effect::new(move |_| {
@@ -33,7 +34,7 @@ pub fn page(run: u32) -> AnyView {
         || "The report is deleted.".to_owned(),
         move |error| {
             spawn_local(async move {
-                match api::delete(&format!("load-runs/{run}")).await {
+                match api::fetch(&endpoints::DELETE_LOAD_RUN.at(run)).await {
                     Ok(()) => go.go(&Route::Load(None)),
                     Err(problem) => error.set(Some(problem.detail)),
                 }

@@ -3,7 +3,7 @@
 
 use leptos::prelude::*;
 use leptos::task::spawn_local;
-use protocol::api::Page;
+use protocol::api::endpoints;
 use protocol::api::load_runs::{LoadRun, LoadRunPlacement};
 use protocol::api::load_tests::LoadWarning;
 
@@ -22,7 +22,7 @@ pub fn card(test: CurrentTest) -> AnyView {
     let runs: RwSignal<FetchState<Vec<LoadRun>>> = RwSignal::new(FetchState::Loading);
     let read = move || {
         spawn_local(async move {
-            let page = api::get::<Page<LoadRun>>("load-runs").await;
+            let page = api::fetch(&endpoints::LOAD_RUNS).await;
             store_result(runs, page.map(|page| page.items));
         });
     };

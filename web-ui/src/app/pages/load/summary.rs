@@ -3,6 +3,7 @@
 
 use leptos::prelude::*;
 use leptos::task::spawn_local;
+use protocol::api::endpoints;
 use protocol::api::load_tests::{LoadSummary, LoadWarning, OperationAnswer};
 
 use crate::app::api;
@@ -12,7 +13,7 @@ use crate::app::live::{FetchState, store_result};
 pub fn of_run(run: u32) -> AnyView {
     let summary: RwSignal<FetchState<LoadSummary>> = RwSignal::new(FetchState::Loading);
     spawn_local(async move {
-        store_result(summary, api::get(&format!("load-runs/{run}/summary")).await);
+        store_result(summary, api::fetch(&endpoints::LOAD_RUN_SUMMARY.at(run)).await);
     });
     let shown = move || {
         summary.with(|summary| match summary {

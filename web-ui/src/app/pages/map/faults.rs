@@ -4,7 +4,9 @@
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 use protocol::HandlerName;
-use protocol::api::faults::HandlerFault;
+use protocol::api::endpoint::Endpoint;
+use protocol::api::endpoints;
+use protocol::api::faults::{FaultQuery, HandlerFault};
 
 use super::{MapState, side_panel};
 use crate::activity::Subject;
@@ -38,7 +40,7 @@ pub fn card(view: MapState) -> AnyView {
     let shown = move || {
         has_any.get().then(|| {
             let error = RwSignal::new(None);
-            let end = move |_| end_faults(view.live, "faults".to_owned(), error);
+            let end = move |_| end_faults(view.live, endpoints::CLEAR_FAULTS, error);
             view! {
                 <section class="card fault-card" aria-label="Injected faults">
                     <div class="card-head">
@@ -54,10 +56,10 @@ pub fn card(view: MapState) -> AnyView {
     shown.into_any()
 }
 
-/// Ends the faults that an API path names. `error` gets the reason if that fails.
-fn end_faults(live: Live, path: String, error: RwSignal<Option<String>>) {
+/// Ends the faults that a request selects. `error` gets the reason if that fails.
+fn end_faults<Q: 'static>(live: Live, path: Endpoint<Q, (), ()>, error: RwSignal<Option<String>>) {
     spawn_local(async move {
-        let ended = api::delete(&path).await;
+        let ended = api::fetch(&path).await;
         live.fetch_faults();
         // The button may be gone already.
         let _ = error.try_set(ended.err().map(|problem| problem.detail));
@@ -121,8 +123,8 @@ fn row(view: MapState, (handler, caller): FaultKey) -> AnyView {
     let error = RwSignal::new(None);
     let path = match &caller {
         // Faults of single callers have rows of their own.
-        None => format!("{}?own=true", fault_form::path(&handler, None)),
-        Some(caller) => fault_form::path(&handler, Some(caller)),
+        None => endpoints::CLEAR_FAULT.at(&handler).with("own", true),
+        Some(caller) => endpoints::CLEAR_FAULT.at(&handler).with("from", caller),
     };
     let end = move |_| end_faults(view.live, path.clone(), error);
     view! {
@@ -207,16 +209,17 @@ impl FormState {
             Ok(fault) => fault,
             Err(error) => return self.error.set(Some(error)),
         };
-        let path = self.subject.with_value(|subject| match subject {
-            Subject::Handler(name) => fault_form::path(name, None),
-            Subject::Edge(caller, callee) => fault_form::path(callee, Some(caller)),
-        });
+        let (handler, from) = match self.subject.get_value() {
+            Subject::Handler(name) => (name, None),
+            Subject::Edge(caller, callee) => (callee, Some(caller)),
+        };
+        let path = endpoints::SET_FAULT.at(&handler).query(&FaultQuery { from });
         self.error.set(None);
         self.is_sending.set(true);
         spawn_local(async move {
             let sent = match fault {
-                Some(fault) => api::send::<HandlerFault>("PUT", &path, &fault).await.map(drop),
-                None => api::send_without_reply("POST", &format!("{path}/kill")).await,
+                Some(fault) => api::send(&path, &fault).await.map(drop),
+                None => api::fetch(&endpoints::KILL_HANDLER.at(handler)).await,
             };
             self.live.fetch_faults();
             // The panel may have been closed.

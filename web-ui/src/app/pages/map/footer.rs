@@ -2,8 +2,8 @@
 
 use leptos::prelude::*;
 use protocol::HandlerName;
-use protocol::api::Page;
-use protocol::api::traces::{TraceQuery, TraceSummary};
+use protocol::api::endpoints;
+use protocol::api::traces::{TracePage, TraceQuery, TraceSummary};
 
 use super::MapState;
 use crate::app::components::async_state;
@@ -136,7 +136,7 @@ pub fn recent_traces(live: Live) -> AnyView {
     let read = move || {
         let request = backlog.write_value().begin();
         leptos::task::spawn_local(async move {
-            let page = api::get::<Page<TraceSummary>>(&format!("traces?limit={FETCHED}")).await;
+            let page = api::fetch(&endpoints::TRACES.with("limit", FETCHED)).await;
             // Another request may have started, or the page may have been closed.
             let Some(fresh) = backlog.try_update_value(|backlog| backlog.end(request)).flatten() else {
                 return;
@@ -145,8 +145,7 @@ pub fn recent_traces(live: Live) -> AnyView {
             if has_rows && hold.is_held.get_untracked() {
                 return;
             }
-            let shown =
-                |page: Page<TraceSummary>| page.items.into_iter().filter(is_shown).take(TRACES_MAX).collect();
+            let shown = |page: TracePage| page.items.into_iter().filter(is_shown).take(TRACES_MAX).collect();
             store_result(list, page.map(shown));
             prepend(list, fresh);
         });

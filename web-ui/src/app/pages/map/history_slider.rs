@@ -2,6 +2,7 @@
 
 use leptos::prelude::*;
 use leptos::task::spawn_local;
+use protocol::api::endpoints;
 use protocol::api::history::{History, NodeChange};
 
 use super::MapState;
@@ -56,7 +57,8 @@ pub fn poll_recent() -> RwSignal<FetchState<History>> {
     let recent = RwSignal::new(FetchState::Loading);
     let read = move || {
         spawn_local(async move {
-            store_result(recent, api::get::<History>("edges/history?minutes=1").await);
+            let last_minute = endpoints::EDGE_HISTORY.with("minutes", 1);
+            store_result(recent, api::fetch(&last_minute).await);
         });
     };
     fetch_repeatedly(read, RECENT_INTERVAL);
@@ -65,7 +67,7 @@ pub fn poll_recent() -> RwSignal<FetchState<History>> {
 
 fn fetch_history(history: RwSignal<FetchState<History>>) {
     spawn_local(async move {
-        store_result(history, api::get::<History>("edges/history").await);
+        store_result(history, api::fetch(&endpoints::EDGE_HISTORY).await);
     });
 }
 

@@ -3,7 +3,8 @@
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 use protocol::HandlerName;
-use protocol::api::placement::{Accepted, Mode, Placement, PlacementStatus};
+use protocol::api::endpoints;
+use protocol::api::placement::{Mode, Placement, PlacementStatus};
 
 use super::MapState;
 use crate::app::api;
@@ -109,7 +110,7 @@ pub fn apply_move(view: MapState, change: Move) {
     });
     view.change.error.set(None);
     spawn_local(async move {
-        match api::send::<Accepted>("PUT", "placement", &wanted).await {
+        match api::send(&endpoints::PLACE, &wanted).await {
             Ok(accepted) => {
                 view.change.pending.set(Some(PendingChange {
                     change,
@@ -267,7 +268,7 @@ fn undo(state: ChangeState, before: Placement) {
     state.pending.set(None);
     state.error.set(None);
     spawn_local(async move {
-        if let Err(problem) = api::send::<Accepted>("PUT", "placement", &before).await {
+        if let Err(problem) = api::send(&endpoints::PLACE, &before).await {
             let text = format!("{}: {}", problem.title, problem.detail);
             state.error.set(Some(text));
         }

@@ -2,7 +2,8 @@
 
 use leptos::prelude::*;
 use leptos::task::spawn_local;
-use protocol::api::placement::{Accepted, Mode, Placement, PlacementStatus};
+use protocol::api::endpoints;
+use protocol::api::placement::{Mode, Placement, PlacementStatus};
 
 use crate::app::api;
 use crate::app::live::Live;
@@ -100,7 +101,7 @@ impl PlacementToggle {
                 ..Placement::default()
             };
             let wanted = wanted.with_transport_options(transport.unwrap_or_default());
-            match api::send::<Accepted>("PUT", "placement", &wanted).await {
+            match api::send(&endpoints::PLACE, &wanted).await {
                 Ok(_) => self.live.fetch_placement(),
                 Err(problem) => {
                     self.requested.set(None);

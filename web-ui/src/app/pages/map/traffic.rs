@@ -6,7 +6,8 @@ use std::cmp::Ordering;
 
 use leptos::prelude::*;
 use leptos::task::spawn_local;
-use protocol::api::load_tests::{ComparedPlacement, LoadTestRequest, LoadTestState, LoadTestStatus};
+use protocol::api::endpoints;
+use protocol::api::load_tests::{ComparedPlacement, LoadTestRequest, LoadTestState};
 use protocol::api::placement::Placement;
 
 use crate::app::api;
@@ -64,7 +65,7 @@ impl LastChange {
             return;
         }
         spawn_local(async move {
-            let status = api::get::<LoadTestStatus>("load-tests").await;
+            let status = api::fetch(&endpoints::LOAD_TEST).await;
             if status.is_ok_and(|status| is_running(&status.test)) {
                 return;
             }

@@ -2,7 +2,7 @@
 
 use leptos::prelude::*;
 use leptos::task::spawn_local;
-use protocol::api::Page;
+use protocol::api::endpoints;
 use protocol::api::event_log::LifecycleEvent;
 
 use crate::app::api;
@@ -16,7 +16,7 @@ pub fn card() -> AnyView {
         spawn_local(async move {
             store_result(
                 entries,
-                api::get::<Page<LifecycleEvent>>("chronicle?limit=60")
+                api::fetch(&endpoints::EVENT_LOG.with("limit", 60))
                     .await
                     .map(|page| page.items),
             );

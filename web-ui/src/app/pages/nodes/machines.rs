@@ -6,8 +6,8 @@ use std::time::Duration;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 use protocol::MachineName;
-use protocol::api::Page;
 use protocol::api::doctor::TestedConnection;
+use protocol::api::endpoints;
 use protocol::api::machines::{Machine, MachineState};
 
 use crate::app::api;
@@ -41,7 +41,7 @@ fn cluster_card() -> AnyView {
     let machines: Machines = RwSignal::new(FetchState::Loading);
     let read = move || {
         spawn_local(async move {
-            let page = api::get::<Page<Machine>>("machines").await;
+            let page = api::fetch(&endpoints::MACHINES).await;
             store_result(machines, page.map(|page| page.items));
         });
     };
@@ -50,8 +50,7 @@ fn cluster_card() -> AnyView {
     let start = move |_| {
         test.set(ConnectionTest::Running);
         spawn_local(async move {
-            let body = serde_json::json!({});
-            let tested = api::send::<Page<TestedConnection>>("POST", "doctor", &body).await;
+            let tested = api::fetch(&endpoints::DOCTOR).await;
             // The page may have been closed in the meantime.
             let _ = test.try_set(match tested {
                 Ok(page) => ConnectionTest::Done(page.items),

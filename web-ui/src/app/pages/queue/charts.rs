@@ -5,6 +5,7 @@ use std::time::Duration;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 use protocol::QueueName;
+use protocol::api::endpoints;
 use protocol::api::queues::{QueueDetail, QueueMinute};
 
 use crate::app::api;
@@ -35,10 +36,10 @@ const DURATIONS: [Chart; 4] = [
 
 pub fn card(name: &QueueName) -> AnyView {
     let detail: RwSignal<FetchState<QueueDetail>> = RwSignal::new(FetchState::Loading);
-    let path = StoredValue::new(format!("queues/{name}"));
+    let path = StoredValue::new(endpoints::QUEUE.at(name));
     let read = move || {
         let Some(path) = path.try_get_value() else { return };
-        spawn_local(async move { store_result(detail, api::get(&path).await) });
+        spawn_local(async move { store_result(detail, api::fetch(&path).await) });
     };
     fetch_repeatedly(read, REFRESH_INTERVAL);
     // Without data, the charts are flat and already have their size.

@@ -5,6 +5,7 @@ use std::time::Duration;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 use protocol::QueueName;
+use protocol::api::endpoints;
 use protocol::api::queues::{MessageCount, MessageSelection, Paused, Queue};
 
 use super::replay;
@@ -88,7 +89,7 @@ pub fn panel(name: QueueName, queue: Memo<Option<Queue>>, panel: RwSignal<Option
 
 fn pause(name: &QueueName, is_paused: Memo<bool>) -> AnyView {
     let live = live();
-    let path = StoredValue::new(format!("queues/{name}/paused"));
+    let path = StoredValue::new(endpoints::PAUSE_QUEUE.at(name));
     let error = RwSignal::new(None::<String>);
     let press = move |_| {
         let (path, request) = (
@@ -98,7 +99,7 @@ fn pause(name: &QueueName, is_paused: Memo<bool>) -> AnyView {
             },
         );
         spawn_local(async move {
-            let response = api::send::<Paused>("PUT", &path, &request).await;
+            let response = api::send(&path, &request).await;
             // The page may have been closed.
             let _ = error.try_set(response.err().map(|problem| problem.detail));
             live.fetch_queues();
@@ -124,11 +125,14 @@ fn pause(name: &QueueName, is_paused: Memo<bool>) -> AnyView {
 /// Returns the button that deletes all messages, also those that are being processed.
 fn purge(name: &QueueName) -> AnyView {
     let live = live();
-    let (count, delete) = (format!("queues/{name}/count"), format!("queues/{name}/delete"));
+    let (count, delete) = (
+        endpoints::COUNT_MESSAGES.at(name),
+        endpoints::DELETE_MESSAGES.at(name),
+    );
     let prepare = move |question: confirm::Question| {
         let path = count.clone();
         spawn_local(async move {
-            match api::send::<MessageCount>("POST", &path, &MessageSelection::default()).await {
+            match api::send(&path, &MessageSelection::default()).await {
                 Ok(MessageCount { messages: 0 }) => question.fail("The queue is empty.".to_owned()),
                 Ok(count) => question.ask(format!(
                     "Deletes {} in every state. This cannot be undone.",
@@ -141,7 +145,7 @@ fn purge(name: &QueueName) -> AnyView {
     confirm::button_after("Purge", "purge", prepare, move |error| {
         let path = delete.clone();
         spawn_local(async move {
-            let response = api::send::<MessageCount>("POST", &path, &MessageSelection::default()).await;
+            let response = api::send(&path, &MessageSelection::default()).await;
             let _ = error.try_set(response.err().map(|problem| problem.detail));
             live.fetch_queues();
         });

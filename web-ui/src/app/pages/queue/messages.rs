@@ -8,8 +8,9 @@ use std::collections::BTreeSet;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 use protocol::QueueName;
-use protocol::api::Page;
-use protocol::api::queues::{Message, MessageSelection, MessageState, Queue};
+use protocol::api::endpoint::Endpoint;
+use protocol::api::queues::{Message, MessageQuery, MessageSelection, MessageState, Queue};
+use protocol::api::{Page, endpoints};
 
 use super::{counters, row, search, selection};
 use crate::app::api;
@@ -19,7 +20,7 @@ use crate::app::live::{FetchState, Live, follow, store_result};
 use crate::app::navigation::{Navigation, navigation};
 use crate::format;
 use crate::message_search::{MessageSearch, STATES, count_in_state, request_parameters};
-use crate::route::{Route, with_query};
+use crate::route::Route;
 
 /// State of the list.
 #[derive(Clone, Copy)]
@@ -303,7 +304,7 @@ impl MessagesState {
         let (path, version) = (self.path(None), self.begin_request());
         self.is_outdated.set(false);
         spawn_local(async move {
-            let page = api::get::<Page<Message>>(&path).await;
+            let page = api::fetch(&path).await;
             if !self.end_request(version) {
                 return;
             }
@@ -325,7 +326,7 @@ impl MessagesState {
         self.has_older_pages.set(true);
         let (path, version) = (self.path(self.next.get_untracked()), self.begin_request());
         spawn_local(async move {
-            let page = api::get::<Page<Message>>(&path).await;
+            let page = api::fetch(&path).await;
             if !self.end_request(version) {
                 return;
             }
@@ -343,11 +344,11 @@ impl MessagesState {
         });
     }
 
-    fn path(self, before: Option<String>) -> String {
+    fn path(self, before: Option<String>) -> Endpoint<MessageQuery, (), Page<Message>> {
         let mut parameters = request_parameters(&self.matching());
         parameters.extend(before.map(|before| ("before", before)));
-        let path = self.name.with_value(|name| format!("queues/{name}/messages"));
-        with_query(&path, &parameters)
+        let path = self.name.with_value(|name| endpoints::MESSAGES.at(name));
+        path.with_all(&parameters)
     }
 
     fn begin_request(self) -> u32 {

@@ -3,7 +3,8 @@
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 use protocol::QueueName;
-use protocol::api::queues::{MessageCount, Queue, ReplayRequest};
+use protocol::api::endpoints;
+use protocol::api::queues::{Queue, ReplayRequest};
 
 use crate::app::api;
 use crate::app::components::{confirm, period_fields};
@@ -22,7 +23,7 @@ pub fn form(name: &QueueName, queue: Memo<Option<Queue>>) -> AnyView {
     let live = live();
     let (start, value) = (RwSignal::new("earliest".to_owned()), RwSignal::new(String::new()));
     let replayed = RwSignal::new(None::<u64>);
-    let path = StoredValue::new(format!("queues/{name}/replay"));
+    let path = StoredValue::new(endpoints::REPLAY_QUEUE.at(name));
     let request = move || start.with_untracked(|start| value.with_untracked(|value| parse(start, value)));
     let lag = move || queue.with_untracked(|queue| queue.as_ref().map_or(0, |queue| queue.lag));
     let prepare = move |question: confirm::Question| match request() {
@@ -41,7 +42,7 @@ pub fn form(name: &QueueName, queue: Memo<Option<Queue>>) -> AnyView {
         replayed.set(None);
         let path = path.get_value();
         spawn_local(async move {
-            match api::send::<MessageCount>("POST", &path, &request).await {
+            match api::send(&path, &request).await {
                 Ok(count) => {
                     let _ = replayed.try_set(Some(count.messages));
                     live.fetch_queues();

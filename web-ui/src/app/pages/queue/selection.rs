@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 
 use leptos::prelude::*;
 use leptos::task::spawn_local;
+use protocol::api::endpoints;
 use protocol::api::problem::Problem;
-use protocol::api::queues::{MessageCount, MessageSelection, MessageState, RetryResult};
+use protocol::api::queues::{MessageCount, MessageSelection, MessageState};
 
 use super::messages::MessagesState;
 use crate::app::api;
@@ -113,10 +114,12 @@ fn delete_button(messages: MessagesState, scope: Scope) -> AnyView {
         action,
         move |question| messages.count(question, counted, warning),
         move |_| {
-            let path = messages.name.with_value(|name| format!("queues/{name}/delete"));
+            let path = messages
+                .name
+                .with_value(|name| endpoints::DELETE_MESSAGES.at(name));
             let selection = counted.get_value();
             spawn_local(async move {
-                let result = api::send::<MessageCount>("POST", &path, &selection).await;
+                let result = api::send(&path, &selection).await;
                 messages.report(result.map(|result| {
                     let count = format::plural(result.messages, "message was", "messages were");
                     format!("{count} deleted.")
@@ -130,9 +133,9 @@ impl MessagesState {
     /// Asks about the selected messages with their exact number. `counted` keeps the selection for the action.
     fn count(self, question: Question, counted: StoredValue<MessageSelection>, warning: fn(u64) -> String) {
         let selection = self.selection();
-        let path = self.name.with_value(|name| format!("queues/{name}/count"));
+        let path = self.name.with_value(|name| endpoints::COUNT_MESSAGES.at(name));
         spawn_local(async move {
-            match api::send::<MessageCount>("POST", &path, &selection).await {
+            match api::send(&path, &selection).await {
                 Ok(MessageCount { messages: 0 }) => question.fail("No such message is left.".to_owned()),
                 Ok(count) => {
                     counted.set_value(selection);
@@ -145,9 +148,9 @@ impl MessagesState {
 
     /// Makes the selected dead messages ready again.
     pub fn retry(self, selection: MessageSelection) {
-        let path = self.name.with_value(|name| format!("queues/{name}/retry"));
+        let path = self.name.with_value(|name| endpoints::RETRY_MESSAGES.at(name));
         spawn_local(async move {
-            let result = api::send::<RetryResult>("POST", &path, &selection).await;
+            let result = api::send(&path, &selection).await;
             self.report(result.map(|result| {
                 let count = format::plural(result.retried, "message is", "messages are");
                 format!("{count} queued again.")

@@ -3,6 +3,7 @@
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 use protocol::QueueName;
+use protocol::api::endpoints;
 use protocol::api::queues::Sent;
 
 use crate::app::api;
@@ -77,15 +78,15 @@ impl FormState {
             Err(error) => return self.error.set(Some(error)),
         };
         let path = self.target.with_value(|target| match target {
-            Target::Queue(name) => format!("queues/{name}/messages"),
-            Target::Topic(name) => format!("topics/{name}/messages"),
+            Target::Queue(name) => endpoints::SEND_MESSAGE.at(name),
+            Target::Topic(name) => endpoints::PUBLISH_MESSAGE.at(name),
         });
         self.error.set(None);
         self.sent.set(None);
         self.is_sending.set(true);
         let live = live();
         spawn_local(async move {
-            let response = api::send::<Sent>("POST", &path, &request).await;
+            let response = api::send(&path, &request).await;
             // The form may have been closed.
             if self.is_sending.try_set(false).is_some() {
                 return;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 use protocol::QueueName;
-use protocol::api::Page;
+use protocol::api::endpoints;
 use protocol::api::queues::{Subscriber, Topic};
 
 use crate::app::components::async_state;
@@ -22,7 +22,7 @@ pub fn card() -> AnyView {
     let topics: Topics = RwSignal::new(FetchState::Loading);
     let read = move || {
         spawn_local(async move {
-            let page = api::get::<Page<Topic>>("topics").await;
+            let page = api::fetch(&endpoints::TOPICS).await;
             store_result(topics, page.map(|page| page.items));
         });
     };

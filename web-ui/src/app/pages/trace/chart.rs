@@ -18,6 +18,7 @@ use std::rc::Rc;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 use protocol::SpanId;
+use protocol::api::endpoints;
 use protocol::api::rows::{Overview, Rows};
 use wasm_bindgen::JsCast;
 use web_sys::{HtmlCanvasElement, HtmlElement};
@@ -29,7 +30,6 @@ use self::minimap::Minimap;
 use self::row_pool::RowPool;
 use super::state::TraceState;
 use crate::app::{api, focus};
-use crate::route::with_query;
 use crate::waterfall::row_cache::RowCache;
 use crate::waterfall::{Scroll, Zoom};
 
@@ -263,10 +263,10 @@ impl Chart {
             parameters.push(("from", from.to_string()));
             parameters.push(("to", to.to_string()));
         }
-        let path = with_query(&format!("traces/{}/rows", state.id), &parameters);
+        let path = endpoints::TRACE_ROWS.at(state.id).with_all(&parameters);
         let generation = self.rows.generation;
         spawn_local(async move {
-            let response = api::get::<Rows>(&path).await;
+            let response = api::fetch(&path).await;
             state.with_chart(|chart| {
                 match response {
                     Ok(response) if generation == chart.rows.generation => {

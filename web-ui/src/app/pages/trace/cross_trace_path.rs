@@ -2,6 +2,7 @@
 
 use leptos::prelude::*;
 use leptos::task::spawn_local;
+use protocol::api::endpoints;
 use protocol::api::path::{PathSegment, TracePath};
 
 use super::chart::class;
@@ -26,7 +27,7 @@ pub fn view(state: TraceState) -> AnyView {
             return;
         }
         spawn_local(async move {
-            if let Ok(found) = api::get::<TracePath>(&format!("traces/{}/path", state.id)).await {
+            if let Ok(found) = api::fetch(&endpoints::TRACE_PATH.at(state.id)).await {
                 path.try_set(Some(found));
             }
         });

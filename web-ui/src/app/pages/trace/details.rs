@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use leptos::prelude::*;
 use leptos::task::spawn_local;
+use protocol::api::endpoints;
 use protocol::api::rows::CallDetail;
 use protocol::api::traces::{SpanRow, StepsQuery};
 use protocol::span::{Stages, Value};
@@ -35,7 +36,7 @@ pub fn view(state: TraceState) -> AnyView {
             .head
             .with(|head| head.ready().map(|head| head.summary.spans));
         spawn_local(async move {
-            let response = api::get::<CallDetail>(&format!("traces/{}/spans/{span}", state.id)).await;
+            let response = api::fetch(&endpoints::SPAN.at(state.id).at(span)).await;
             // Another span may have been selected, or the page closed.
             if state.selected.try_get_untracked().flatten() == Some(span) {
                 shown.try_set(match response {

@@ -7,37 +7,25 @@ use std::time::Duration;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 use protocol::SpanId;
-use serde::Deserialize;
+use protocol::api::endpoints;
+use protocol::api::traces::FoundSpans;
 
 use super::state::TraceState;
 use crate::app::api;
 use crate::app::live::FetchState;
 use crate::format;
 use crate::headlines::find_query;
-use crate::route::with_query;
 
 /// Delay between the last key press and the search.
 const DEBOUNCE: Duration = Duration::from_millis(220);
 /// Maximum number of spans that are marked.
 const LIMIT: u32 = 5_000;
 
-/// Part of the response that is used.
-#[derive(Debug, Clone, PartialEq, Deserialize)]
-struct SearchResult {
-    total: u64,
-    spans: Vec<MatchedSpan>,
-}
-
-#[derive(Debug, Clone, PartialEq, Deserialize)]
-struct MatchedSpan {
-    span_id: SpanId,
-}
-
 /// Matches of the current search, and the position in them.
 #[derive(Clone, Copy)]
 pub struct SpanSearch {
     state: TraceState,
-    result: RwSignal<Option<FetchState<SearchResult>>>,
+    result: RwSignal<Option<FetchState<FoundSpans>>>,
     current: RwSignal<usize>,
 }
 
@@ -72,9 +60,9 @@ impl SpanSearch {
 
     fn run(self, text: String) {
         let parameters = [("q", find_query(&text)), ("limit", LIMIT.to_string())];
-        let path = with_query(&format!("traces/{}/find", self.state.id), &parameters);
+        let path = endpoints::FIND_SPANS.at(self.state.id).with_all(&parameters);
         spawn_local(async move {
-            let response = api::get::<SearchResult>(&path).await;
+            let response = api::fetch(&path).await;
             // The query may have changed, or the page may have been closed.
             if self
                 .state
@@ -137,7 +125,7 @@ impl SpanSearch {
                 format!(
                     "{} of {}",
                     format::count(self.current.get() as u64 + 1),
-                    format::count(found.total)
+                    format::count(found.total.into())
                 )
             }
         })

@@ -8,6 +8,7 @@ use leptos::html;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 use protocol::SpanId;
+use protocol::api::endpoints;
 use protocol::api::rows::{Overview, Run};
 use wasm_bindgen::JsCast;
 use web_sys::{HtmlElement, MouseEvent, WheelEvent};
@@ -18,7 +19,6 @@ use crate::app::api;
 use crate::app::live::{follow, live};
 use crate::format;
 use crate::palette::text_colour_on;
-use crate::route::with_query;
 use crate::waterfall::Zoom;
 use crate::waterfall::ticks::{tick_label, ticks};
 
@@ -115,7 +115,7 @@ fn fetch_on_change(state: TraceState, take: impl Fn(Overview) + Copy + 'static) 
             }
             parameters.extend(view.focus.map(|focus| ("focus", focus.to_string())));
         });
-        with_query(&format!("traces/{}/overview", state.id), &parameters)
+        endpoints::TRACE_OVERVIEW.at(state.id).with_all(&parameters)
     });
     Effect::new(move |_| {
         let path = ask.get();
@@ -127,7 +127,7 @@ fn fetch_on_change(state: TraceState, take: impl Fn(Overview) + Copy + 'static) 
                 return;
             }
             spawn_local(async move {
-                let response = api::get::<Overview>(&path).await;
+                let response = api::fetch(&path).await;
                 if let Some(response) = response.ok().filter(|_| is_last()) {
                     take(response);
                 }

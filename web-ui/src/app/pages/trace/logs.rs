@@ -2,7 +2,8 @@
 
 use leptos::prelude::*;
 use leptos::task::spawn_local;
-use protocol::api::logs::{LogLine, LogPage, LogQuery};
+use protocol::api::endpoints;
+use protocol::api::logs::{LogLine, LogQuery};
 
 use super::state::TraceState;
 use crate::app::api;
@@ -23,9 +24,9 @@ pub fn view(state: TraceState) -> AnyView {
             .head
             .with(|head| head.ready().map(|head| head.summary.spans));
         spawn_local(async move {
-            let path = format!("logs?trace={}&limit={LINES_MAX}", state.id);
+            let path = endpoints::LOGS.with("trace", state.id).with("limit", LINES_MAX);
             // Without an answer, the page still has the log lines of each span.
-            if let Ok(page) = api::get::<LogPage>(&path).await {
+            if let Ok(page) = api::fetch(&path).await {
                 let mut sorted = log_lines::newest_first(page.items);
                 sorted.reverse();
                 lines.try_set(sorted);

@@ -2,7 +2,7 @@
 
 use leptos::prelude::*;
 use leptos::task::spawn_local;
-use protocol::api::calls::{CallReply, CallRequest};
+use protocol::api::calls::CallRequest;
 use protocol::api::rows::CallDetail;
 
 use crate::app::api;
@@ -18,7 +18,7 @@ pub fn card(detail: &CallDetail) -> AnyView {
     let (Some(callee), Some((interface, function))) = (span.peer.clone(), span.name.rsplit_once('.')) else {
         return ().into_any();
     };
-    let path = api::call_path(&callee, interface, function);
+    let path = api::call(&callee, interface, function);
     let pretty = serde_json::to_string_pretty(&arguments).unwrap_or_default();
     let navigation = navigation();
     let error: RwSignal<Option<String>> = RwSignal::new(None);
@@ -31,7 +31,7 @@ pub fn card(detail: &CallDetail) -> AnyView {
                 args,
                 ..CallRequest::default()
             };
-            match api::send::<CallReply>("POST", &path, &request).await {
+            match api::send(&path, &request).await {
                 Ok(reply) => navigation.go(&Route::Trace(reply.trace_id, None)),
                 Err(problem) => {
                     if let Some(id) = problem.trace_id {

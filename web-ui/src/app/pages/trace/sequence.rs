@@ -2,6 +2,7 @@
 
 use leptos::prelude::*;
 use leptos::task::spawn_local;
+use protocol::api::endpoints;
 use protocol::api::rows::Rows;
 
 use super::chart::class;
@@ -9,7 +10,6 @@ use super::state::TraceState;
 use crate::app::api;
 use crate::app::live::FetchState;
 use crate::format;
-use crate::route::with_query;
 use crate::waterfall::row_cache::RowCache;
 use crate::waterfall::sequence::{Message, Sequence, sequence};
 
@@ -34,12 +34,12 @@ pub fn view(state: TraceState) -> AnyView {
     let path = Memo::new(move |_| {
         let mut parameters = state.view.with(|view| view.folds());
         parameters.push(("count", (CALLS_MAX + 12).to_string()));
-        with_query(&format!("traces/{}/rows", state.id), &parameters)
+        endpoints::TRACE_ROWS.at(state.id).with_all(&parameters)
     });
     Effect::new(move |_| {
         let path = path.get();
         spawn_local(async move {
-            let response = api::get::<Rows>(&path).await;
+            let response = api::fetch(&path).await;
             let response = response.map(|rows| draw(state, rows));
             drawing.try_update(|drawing| {
                 *drawing = match response {

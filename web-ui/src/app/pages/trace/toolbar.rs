@@ -2,7 +2,7 @@
 
 use leptos::prelude::*;
 use leptos::task::spawn_local;
-use protocol::api::Page;
+use protocol::api::endpoints;
 use protocol::api::traces::TraceSummary;
 
 use super::chart::Chart;
@@ -12,7 +12,7 @@ use crate::app::components::badges;
 use crate::app::live::FetchState;
 use crate::app::{api, shell};
 use crate::format;
-use crate::route::{Route, ViewMode, with_query};
+use crate::route::{Route, ViewMode};
 
 /// Options of the level selection.
 const LEVELS: [(&str, Option<u32>); 4] = [
@@ -27,7 +27,7 @@ const SUGGESTIONS_MAX: usize = 12;
 /// Returns the actions beside the title: the trace ID and the comparison.
 pub fn header_actions(state: TraceState) -> AnyView {
     let id = state.id.to_string();
-    let export = format!("/api/v1/traces/{id}/export");
+    let export = endpoints::EXPORT_TRACE.at(&id).url().to_owned();
     view! {
         <div class="trace-right">
             <p class="trace-id">
@@ -152,8 +152,8 @@ fn compare(state: TraceState) -> AnyView {
             return;
         };
         spawn_local(async move {
-            let path = with_query("traces", &[("handler", handler), ("limit", "200".to_owned())]);
-            let page = api::get::<Page<TraceSummary>>(&path).await.map(|page| page.items);
+            let path = endpoints::TRACES.with_all(&[("handler", handler), ("limit", "200".to_owned())]);
+            let page = api::fetch(&path).await.map(|page| page.items);
             let response = match page {
                 Ok(mut items) => {
                     items.retain(|trace| trace.name == name && trace.trace_id != state.id);

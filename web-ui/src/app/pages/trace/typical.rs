@@ -5,12 +5,11 @@
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 use protocol::Transport;
-use protocol::api::Page;
+use protocol::api::endpoints;
 use protocol::api::traces::{StepsQuery, TypicalSteps};
 
 use crate::app::api;
 use crate::app::live::FetchState;
-use crate::route::with_query;
 
 /// Typical durations of the selected function.
 #[derive(Clone, Copy)]
@@ -34,7 +33,7 @@ impl TypicalByTransport {
                         .iter()
                         .map(|callee| ("callee", callee.to_string())),
                 );
-                let page = api::get::<Page<TypicalSteps>>(&with_query("steps", &parameters)).await;
+                let page = api::fetch(&endpoints::STEPS.with_all(&parameters)).await;
                 // Another function may have been selected, or the page closed.
                 if query.try_get_untracked().flatten().as_ref() == Some(&requested) {
                     response.set(match page {

@@ -7,8 +7,7 @@ use std::time::Duration;
 
 use leptos::prelude::*;
 use leptos::task::spawn_local;
-use protocol::api::facets::Facets;
-use protocol::api::heatmap::Heatmap;
+use protocol::api::endpoints;
 use protocol::api::traces::TraceSummary;
 
 use super::TracesState;
@@ -16,7 +15,7 @@ use super::live_tail::Pause;
 use crate::app::api;
 use crate::app::live::{follow, live};
 use crate::filters::{Match, keep_order, matches};
-use crate::route::{trace_parameters, with_query};
+use crate::route::trace_parameters;
 
 /// Interval between checks whether a refresh is due.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -88,14 +87,14 @@ impl Charts {
         self.is_stale.set_value(false);
         self.due_ms.set_value(f64::INFINITY);
         let began = js_sys::Date::now();
-        let facets = with_query("facets", &parameters);
+        let facets = endpoints::FACETS.with_all(&parameters);
         let mut sized = parameters;
         sized.push(("columns", columns().to_string()));
         sized.push(("rows", ROWS.to_string()));
-        let heatmap = with_query("heat", &sized);
+        let heatmap = endpoints::HEATMAP.with_all(&sized);
         spawn_local(async move {
-            let heatmap = api::get::<Heatmap>(&heatmap).await;
-            let facets = api::get::<Facets>(&facets).await;
+            let heatmap = api::fetch(&heatmap).await;
+            let facets = api::fetch(&facets).await;
             if self.version.try_get_value() != Some(version) {
                 return;
             }

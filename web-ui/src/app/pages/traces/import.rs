@@ -3,6 +3,7 @@
 use leptos::html;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
+use protocol::api::endpoints;
 use protocol::api::traces::Imported;
 
 use crate::app::api;
@@ -25,7 +26,7 @@ pub fn button() -> AnyView {
         let Some(file) = file else { return };
         result.set(Some(Ok("Importing …".to_owned())));
         spawn_local(async move {
-            let imported = api::upload_json::<Imported>("traces/import", &file).await;
+            let imported = api::upload_json(&endpoints::IMPORT_TRACES, &file).await;
             if let Ok(Imported {
                 traces, refused: 0, ..
             }) = &imported
