@@ -135,7 +135,8 @@ pub fn run(project: &Project, options: &Options) -> Result<()> {
     let is_complete = summary.skipped.is_empty() && needs.skipped_checks.is_empty();
     summary.skipped_checks = needs.skipped_checks;
     let linted = lints.map_or(Ok(()), |lints| lints.finish(&mut summary.skipped_checks));
-    linted.and(summary.report(&format_duration(steps.elapsed())))?;
+    let tested = summary.report(&format_duration(steps.elapsed()));
+    linted.and(tested)?;
     ensure!(is_complete || may_skip, "with CI=true, nothing may be skipped");
     Ok(())
 }
