@@ -79,8 +79,9 @@ impl Harness {
         });
         let router = Arc::new(Router::new(Arc::clone(&recorder), Arc::new(Edges::new(clock))));
         let dispatcher = Arc::clone(&router) as Dispatcher;
-        let runtime =
-            Arc::new(Runtime::new(&code.path().join("code"), dispatcher, recorder).expect("an engine"));
+        let runtime = Arc::new(
+            cleave_wasi::runtime(&code.path().join("code"), dispatcher, recorder).expect("an engine"),
+        );
         let routes = Routes {
             generation: 1,
             placement: "together".into(),

@@ -16,7 +16,6 @@ use cleave_core::telemetry::Recorder;
 use cleave_placement::child as life;
 use cleave_router::Router;
 use cleave_router::edges::Edges;
-use cleave_runtime::Runtime;
 use cleave_transport as transport;
 use cleave_transport::{CodecLoopback, Identity, PeerTransport};
 use parking_lot::Mutex;
@@ -82,7 +81,7 @@ async fn run(bootstrap: NodeBootstrap) -> anyhow::Result<()> {
     let router = Router::new(Arc::clone(&recorder), Arc::clone(&edges));
     let router = Arc::new(router.with_recorded_args(bootstrap.record_arguments));
     let dispatcher: Dispatcher = Arc::clone(&router) as Dispatcher;
-    let runtime = Runtime::new(&bootstrap.cache_dir, dispatcher, Arc::clone(&recorder))?
+    let runtime = cleave_wasi::runtime(&bootstrap.cache_dir, dispatcher, Arc::clone(&recorder))?
         .with_faults(Arc::clone(router.faults()))
         .with_home_process(std::os::unix::process::parent_id());
     let runtime = Arc::new(runtime);

@@ -23,7 +23,6 @@ use cleave_placement::children::{NodeCommand, ProcessStarter, RestartPolicy};
 use cleave_placement::cluster::{ClusterData, ClusterStore, Document, DocumentStorage, FileStorage};
 use cleave_placement::{ChildEvent, Children, Inventory, PlacementController, Reconciler};
 use cleave_router::Router;
-use cleave_runtime::Runtime;
 use cleave_transport as transport;
 use cleave_transport::{CertificateAuthority, CodecLoopback, PeerTransport};
 use parking_lot::Mutex;
@@ -165,7 +164,7 @@ impl ClusterConfig<'_> {
         sockets: &Path,
     ) -> anyhow::Result<(Arc<LocalNode>, ControlMessages)> {
         let dispatcher: Dispatcher = Arc::clone(&self.router) as Dispatcher;
-        let runtime = Runtime::new(&self.code_cache(), dispatcher, Arc::clone(self.recorder))?;
+        let runtime = cleave_wasi::runtime(&self.code_cache(), dispatcher, Arc::clone(self.recorder))?;
         let runtime = runtime.with_faults(Arc::clone(self.router.faults()));
         let runtime = Arc::new(match self.config.cluster.listen {
             Some(_) => runtime.with_component_store(),

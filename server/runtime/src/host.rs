@@ -14,7 +14,7 @@ mod outgoing_http;
 mod queue;
 pub mod settings;
 mod stdio;
-mod wasi;
+pub mod wasi;
 
 use cleave_core::rejection::Rejection;
 use protocol::{FunctionPath, Grants, HandlerName, InterfaceName};
@@ -86,8 +86,13 @@ pub fn service_functions() -> impl Iterator<Item = FunctionPath> {
 }
 
 /// Creates a linker with all capabilities.
-pub(super) fn linker(engine: &Engine, kind: EngineKind) -> wasmtime::Result<Linker<StoreState>> {
+pub(super) fn linker(
+    engine: &Engine,
+    kind: EngineKind,
+    link_wasi: wasi::LinkAll,
+) -> wasmtime::Result<Linker<StoreState>> {
     let mut linker = Linker::new(engine);
+    link_wasi(&mut linker, kind)?;
     for capability in CAPABILITIES {
         capability.link(&mut linker, kind)?;
     }

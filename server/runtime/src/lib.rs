@@ -6,7 +6,7 @@
 //! - A store serves one handler. It serves one call at a time, unless it is shared. It is dropped after a trap.
 //! - A deployment replaces a version atomically. Active calls finish on the old version.
 //! - Guests reach queues, state, objects and settings only through calls, so they work the same on every node.
-//! - No other crate depends on wasmtime.
+//! - No other crate uses wasmtime.
 //!
 //! Not here: routing between nodes (`cleave-router`), and the choice of files to deploy (`cleave-node`).
 
@@ -138,16 +138,23 @@ pub struct Runtime {
     recorder: Arc<Recorder>,
     clock: Clock,
     deployed: ArcSwap<DeployedHandlers>,
+    link_wasi: host::wasi::LinkAll,
     single_use: Arc<SingleUse>,
     faults: Arc<Faults>,
 }
 
 impl Runtime {
-    /// Creates a runtime without handlers. Guests send their calls through `router`.
-    pub fn new(cache: &std::path::Path, router: Dispatcher, recorder: Arc<Recorder>) -> Result<Self, Error> {
+    /// Creates a runtime without handlers. Guests send their calls through `router`. Other crates call
+    /// `cleave_wasi::runtime`.
+    pub fn new(
+        cache: &std::path::Path,
+        router: Dispatcher,
+        recorder: Arc<Recorder>,
+        link_wasi: host::wasi::LinkAll,
+    ) -> Result<Self, Error> {
         let executor = Arc::new(Executor::new(EngineKind::Sync).map_err(Error::Engine)?);
         let cache = CodeCache::open(cache, executor.engine())?;
-        let base = host::linker(executor.engine(), EngineKind::Sync).map_err(Error::Engine)?;
+        let base = host::linker(executor.engine(), EngineKind::Sync, link_wasi).map_err(Error::Engine)?;
         let clock = recorder.clock().clone();
         let single_use = Arc::new(SingleUse::new(cache.directory()));
         Ok(Self {
@@ -156,6 +163,7 @@ impl Runtime {
             component_store: None,
             artifacts: Mutex::default(),
             base,
+            link_wasi,
             concurrent: OnceLock::new(),
             concurrent_init_lock: Mutex::default(),
             tasks: OnceLock::new(),
@@ -270,7 +278,8 @@ impl Runtime {
             return Ok(concurrent);
         }
         let executor = Arc::new(Executor::new(EngineKind::Concurrent).map_err(Error::Engine)?);
-        let base = host::linker(executor.engine(), EngineKind::Concurrent).map_err(Error::Engine)?;
+        let base =
+            host::linker(executor.engine(), EngineKind::Concurrent, self.link_wasi).map_err(Error::Engine)?;
         Ok(self
             .concurrent
             .get_or_init(|| ConcurrentEngine { executor, base }))

@@ -35,7 +35,7 @@ use super::shared::active_calls::{self, ActiveCalls};
 const HANDLES_MAX: usize = 10_000;
 
 /// The data of a store.
-pub(super) struct StoreState {
+pub struct StoreState {
     pub(super) handler: HandlerName,
     pub(super) router: Dispatcher,
     pub(super) limiter: MemoryLimiter,

@@ -75,7 +75,7 @@ pub(super) async fn run(args: &CheckArgs) -> Result<(), Error> {
     let (files, rules) = (args.files.clone(), Arc::clone(&config));
     let scratch = TempDir::new()?;
     let (recorder, _spans) = Recorder::channel(NodeName::home(), Clock::system());
-    let runtime = Runtime::new(&scratch.0, Arc::new(RejectAll), recorder);
+    let runtime = cleave_wasi::runtime(&scratch.0, Arc::new(RejectAll), recorder);
     let runtime = Arc::new(runtime.map_err(|error| Error::Failed(error.to_string()))?);
     // Compiling uses all cores for seconds, so it must not block the async runtime.
     let compiling = Arc::clone(&runtime);

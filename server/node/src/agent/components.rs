@@ -50,7 +50,7 @@ impl ComponentReceiver {
         // No span is recorded, so the name of the node does not matter.
         let (recorder, _) = Recorder::channel(NodeName::home(), Clock::system());
         Ok(Self {
-            runtime: Arc::new(Runtime::new(code, Arc::new(NoCalls), recorder)?),
+            runtime: Arc::new(cleave_wasi::runtime(code, Arc::new(NoCalls), recorder)?),
             incoming: tokio::sync::Mutex::default(),
             in_memory: Mutex::default(),
         })

@@ -99,7 +99,7 @@ pub(super) mod tests {
         for kind in [EngineKind::Sync, EngineKind::Concurrent] {
             let executor = Executor::new(kind).unwrap();
             let engine = executor.engine();
-            let linker = host::linker(engine, kind);
+            let linker = host::linker(engine, kind, host::wasi::link_all);
             let component = Component::new(engine, &component).unwrap();
             linker.unwrap().instantiate_pre(&component).unwrap();
         }

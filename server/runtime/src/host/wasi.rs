@@ -5,6 +5,7 @@
 //! all calls of its instance. Output on stdout and stderr belongs to the only active call, or to none of several.
 
 use wasmtime::component::Linker;
+use wasmtime_wasi::WasiView;
 
 use super::Capability;
 use crate::engine::EngineKind;
@@ -27,10 +28,25 @@ impl Capability for Wasi {
     }
 
     fn link(&self, linker: &mut Linker<StoreState>, engine: EngineKind) -> wasmtime::Result<()> {
-        wasmtime_wasi::p2::add_to_linker_async(linker)?;
-        match engine {
-            EngineKind::Sync => Ok(()),
-            EngineKind::Concurrent => wasmtime_wasi::p3::add_to_linker(linker),
+        // `link_all` has defined these too, but without optimization.
+        linker.allow_shadowing(true);
+        wasmtime_wasi::p2::add_to_linker_proxy_interfaces_async(linker)?;
+        if engine == EngineKind::Concurrent {
+            wasmtime_wasi::p3::clocks::add_to_linker(linker)?;
         }
+        linker.allow_shadowing(false);
+        Ok(())
+    }
+}
+
+/// The type of [`link_all`] for the stores of the runtime.
+pub type LinkAll = fn(&mut Linker<StoreState>, EngineKind) -> wasmtime::Result<()>;
+
+/// Defines all interfaces. It is generic, so that the crate that names it compiles their bindings: `cleave-wasi`.
+pub fn link_all<T: WasiView + 'static>(linker: &mut Linker<T>, engine: EngineKind) -> wasmtime::Result<()> {
+    wasmtime_wasi::p2::add_to_linker_async(linker)?;
+    match engine {
+        EngineKind::Sync => Ok(()),
+        EngineKind::Concurrent => wasmtime_wasi::p3::add_to_linker(linker),
     }
 }

@@ -34,7 +34,7 @@ fn checks_files_and_resolves_imports_among_them() {
         write("mute.wasm", &wat::parse_str("(component)").unwrap()),
     ];
     let (recorder, _spans) = Recorder::channel(NodeName::home(), Clock::system());
-    let runtime = Runtime::new(&folder.path().join("code"), Arc::new(RejectAll), recorder).unwrap();
+    let runtime = cleave_wasi::runtime(&folder.path().join("code"), Arc::new(RejectAll), recorder).unwrap();
     let checked = check(&runtime, files, &Config::default());
     let judged: Vec<bool> = checked.iter().map(|checked| checked.outcome.is_ok()).collect();
     assert_eq!(judged, [true, true, false, false, false, false]);
@@ -93,7 +93,7 @@ async fn handler_with_settings_needs_none_of_them() {
     let config = "[handler.numbers]\nsecrets = { key = \"env:CLEAVE_TEST_VARIABLE_THAT_IS_NOT_SET\" }\n";
     let config = Config::parse(config).unwrap();
     let (recorder, _spans) = Recorder::channel(NodeName::home(), Clock::system());
-    let runtime = Runtime::new(&folder.path().join("code"), Arc::new(RejectAll), recorder).unwrap();
+    let runtime = cleave_wasi::runtime(&folder.path().join("code"), Arc::new(RejectAll), recorder).unwrap();
     let mut checked = check(&runtime, vec![file], &config);
     start_once(&runtime, &mut checked).await;
     let rejection = checked[0].outcome.as_ref().err();

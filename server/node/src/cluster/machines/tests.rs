@@ -83,7 +83,7 @@ impl Dispatch for NoRouter {
 
 fn runtime(directory: &Path) -> Runtime {
     let (recorder, _) = Recorder::channel(NodeName::home(), Clock::test(1_000));
-    Runtime::new(&directory.join("code"), Arc::new(NoRouter), recorder).unwrap()
+    cleave_wasi::runtime(&directory.join("code"), Arc::new(NoRouter), recorder).unwrap()
 }
 
 /// Starts processes by way of an agent.
