@@ -110,9 +110,10 @@ fn compare(rate: u64, rounds: usize) -> anyhow::Result<()> {
             others.push(us);
         }
     }
-    match has_oha {
-        true => _ = print_ratio("plain GET, compared with oha", &plain, &others),
-        false => println!("`{oha}` is not installed: `cargo install oha`, or set OHA to its path"),
+    if has_oha {
+        _ = print_ratio("plain GET, compared with oha", &plain, &others)
+    } else {
+        println!("`{oha}` is not installed: `cargo install oha`, or set OHA to its path")
     }
     let ratio = print_ratio("JSON with captures, compared with a plain GET", &json, &plain);
     ensure!(

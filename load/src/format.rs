@@ -37,9 +37,10 @@ pub fn range(low: &str, high: &str) -> String {
 
 /// Formats a ratio. A small one keeps two digits, so that it never reads as 0.
 pub fn ratio(value: f64) -> String {
-    match value > 0.0 && value < 0.1 {
-        true => format!("{value:.*}", 1 + (-value.log10()).ceil() as usize),
-        false => significant(value),
+    if value > 0.0 && value < 0.1 {
+        format!("{value:.*}", 1 + (-value.log10()).ceil() as usize)
+    } else {
+        significant(value)
     }
 }
 

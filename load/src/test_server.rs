@@ -249,9 +249,10 @@ impl State {
     fn api(&self, method: &Method, path: &str, body: &[u8]) -> Response<Full<Bytes>> {
         let response = match (method, path) {
             (&Method::GET, "/api/v1/status") => {
-                let ingress = match self.behaviour.is_behind_proxy {
-                    true => "127.0.0.1:1".to_owned(),
-                    false => self.address.to_string(),
+                let ingress = if self.behaviour.is_behind_proxy {
+                    "127.0.0.1:1".to_owned()
+                } else {
+                    self.address.to_string()
                 };
                 json!({
                     "version": "0", "data": "", "ui": self.address, "ingress": ingress, "sampling": "100/s",

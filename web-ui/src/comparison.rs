@@ -21,9 +21,10 @@ pub enum Order {
 impl Order {
     /// Returns the initial order. The tree of mixed requests says little, so their largest differences come first.
     pub fn initial(diff: &Diff) -> Self {
-        match diff.a.name.is_empty() || diff.b.name.is_empty() {
-            true => Self::Difference,
-            false => Self::Tree,
+        if diff.a.name.is_empty() || diff.b.name.is_empty() {
+            Self::Difference
+        } else {
+            Self::Tree
         }
     }
 }

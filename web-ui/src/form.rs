@@ -113,9 +113,10 @@ pub fn field_text(value: &Value) -> String {
 
 /// Returns the smallest and the largest value of an integer type.
 pub fn integer_range(signed: bool, bits: u32) -> (i128, i128) {
-    match signed {
-        true => (-(1_i128 << (bits - 1)), (1_i128 << (bits - 1)) - 1),
-        false => (0, (1_i128 << bits) - 1),
+    if signed {
+        (-(1_i128 << (bits - 1)), (1_i128 << (bits - 1)) - 1)
+    } else {
+        (0, (1_i128 << bits) - 1)
     }
 }
 

@@ -14,9 +14,10 @@ const BIDI_CONTROLS: [char; 9] = [
 /// Replaces bidirectional control characters, so that a foreign name cannot change how the text next to it is
 /// displayed. All other characters stay.
 pub fn escape_bidi(text: String) -> String {
-    match text.contains(BIDI_CONTROLS) {
-        true => text.replace(BIDI_CONTROLS, "\u{fffd}"),
-        false => text,
+    if text.contains(BIDI_CONTROLS) {
+        text.replace(BIDI_CONTROLS, "\u{fffd}")
+    } else {
+        text
     }
 }
 

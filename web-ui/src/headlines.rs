@@ -184,9 +184,10 @@ fn missing_imports(handler: &Handler) -> Option<String> {
     if missing.is_empty() {
         return None;
     }
-    let calls = match handler.missing.iter().all(|missing| missing.queued) {
-        true => "Calls to it wait in a queue",
-        false => "Calls to it fail",
+    let calls = if handler.missing.iter().all(|missing| missing.queued) {
+        "Calls to it wait in a queue"
+    } else {
+        "Calls to it fail"
     };
     Some(format!(
         "No handler provides {}. {calls} until a component that exports it is in the handlers folder.",

@@ -69,9 +69,10 @@ impl EditForm {
         if self.content != before.content
             && let Some(content) = &self.content
         {
-            match is_call(detail) {
-                true => edit.arguments = Some(parse_json(content)?),
-                false => edit.text = Some(content.clone()),
+            if is_call(detail) {
+                edit.arguments = Some(parse_json(content)?)
+            } else {
+                edit.text = Some(content.clone())
             }
         }
         if self.priority.trim() != before.priority {

@@ -81,17 +81,19 @@ pub fn text_colour_on(fill: &str, opacity: f64, surface: &str) -> &'static str {
     let under = parse_rgb(surface).unwrap_or(fill);
     let linear = |channel: f64| {
         let share = channel / 255.0;
-        match share <= 0.04045 {
-            true => share / 12.92,
-            false => ((share + 0.055) / 1.055).powf(2.4),
+        if share <= 0.04045 {
+            share / 12.92
+        } else {
+            ((share + 0.055) / 1.055).powf(2.4)
         }
     };
     let seen = |at: usize| linear(fill[at] * opacity + under[at] * (1.0 - opacity));
     let luminance = 0.2126 * seen(0) + 0.7152 * seen(1) + 0.0722 * seen(2);
     let ratio = |a: f64, b: f64| (a.max(b) + 0.05) / (a.min(b) + 0.05);
-    match ratio(1.0, luminance) >= ratio(DARK_LUMINANCE, luminance) {
-        true => LIGHT,
-        false => DARK,
+    if ratio(1.0, luminance) >= ratio(DARK_LUMINANCE, luminance) {
+        LIGHT
+    } else {
+        DARK
     }
 }
 

@@ -96,9 +96,10 @@ impl Layout {
     /// Adds a manual page or a long text. `path` is relative to the prefix.
     fn add_text(&self, tree: &Tree, path: &str, text: &[u8]) -> Result<()> {
         let path = format!("{}{path}", self.prefix);
-        match self.is_compressed {
-            true => tree.add(&format!("{path}.gz"), gz(text)?),
-            false => tree.add(&path, text),
+        if self.is_compressed {
+            tree.add(&format!("{path}.gz"), gz(text)?)
+        } else {
+            tree.add(&path, text)
         }
     }
 }

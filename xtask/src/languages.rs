@@ -59,9 +59,10 @@ pub fn run(project: &Project, options: &Options) -> Result<()> {
     steps.run("Build the server", || {
         server::build(project, &server::UNOPTIMIZED)
     })?;
-    let wasm_std = match needs_rust {
-        true => Some(build::wasm_std(project, &mut steps)?),
-        false => None,
+    let wasm_std = if needs_rust {
+        Some(build::wasm_std(project, &mut steps)?)
+    } else {
+        None
     };
     let folder = project.target.join("languages");
     let mut built = Vec::new();

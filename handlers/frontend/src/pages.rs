@@ -23,9 +23,10 @@ pub(crate) fn switch_currency(form: &Form) -> Response {
     let (currency, back) = (form.get("currency"), form.get("back"));
     let elsewhere = !back.starts_with('/') || back.starts_with("//") || back.contains(['\\', '\r', '\n']);
     let response = Response::see_other(if elsewhere { "/" } else { back });
-    match is_currency(currency) {
-        true => response.with_header("set-cookie", cookie("currency", currency)),
-        false => response,
+    if is_currency(currency) {
+        response.with_header("set-cookie", cookie("currency", currency))
+    } else {
+        response
     }
 }
 

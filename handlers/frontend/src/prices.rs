@@ -61,12 +61,13 @@ pub(crate) fn format_money(money: &Money) -> String {
         other => &format!("{other} "),
     };
     let units = group_digits(money.units.unsigned_abs());
-    match WITHOUT_CENTS.contains(&money.currency.as_str()) {
-        true => format!("{sign}{symbol}{units}"),
-        false => format!(
+    if WITHOUT_CENTS.contains(&money.currency.as_str()) {
+        format!("{sign}{symbol}{units}")
+    } else {
+        format!(
             "{sign}{symbol}{units}.{:02}",
             money.nanos.unsigned_abs() / 10_000_000
-        ),
+        )
     }
 }
 

@@ -82,9 +82,12 @@ impl Focus {
         let others = operations().filter(|(_, trial)| !is_affected(trial));
         let others: f64 = others.map(|(operation, _)| f64::from(operation.weight)).sum();
         let others_share = (others / all).min(OTHERS_MAX);
-        let shares = operations().map(|(operation, trial)| match is_affected(trial) {
-            true => (1.0 - others_share) / affected.len() as f64,
-            false => others_share * f64::from(operation.weight) / others,
+        let shares = operations().map(|(operation, trial)| {
+            if is_affected(trial) {
+                (1.0 - others_share) / affected.len() as f64
+            } else {
+                others_share * f64::from(operation.weight) / others
+            }
         });
         Self {
             weights: shares

@@ -78,9 +78,10 @@ struct Run<'r> {
 impl Run<'_> {
     /// Measures one side, and waits until the queues are empty.
     async fn measure(&mut self, scenario: Scenario) -> anyhow::Result<()> {
-        let name = match self.plan.operations.is_empty() {
-            true => self.server.placement.clone(),
-            false => scenario.operations[0].name.clone(),
+        let name = if self.plan.operations.is_empty() {
+            self.server.placement.clone()
+        } else {
+            scenario.operations[0].name.clone()
         };
         let operations: Vec<String> = scenario
             .operations

@@ -115,9 +115,10 @@ impl Recorder {
     /// Describes why requests failed, for an error message.
     pub fn failure_text(&self) -> String {
         let failures: Vec<String> = self.failures.keys().map(ToString::to_string).collect();
-        match failures.is_empty() {
-            true => "none was answered in time".to_owned(),
-            false => failures.join(", "),
+        if failures.is_empty() {
+            "none was answered in time".to_owned()
+        } else {
+            failures.join(", ")
         }
     }
 

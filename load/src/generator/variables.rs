@@ -40,14 +40,15 @@ impl VariableValues {
                 values: Arc::new(all.clone()),
             };
             let values = discover(&work, discovery).await;
-            all.0[discovery.variable] = match scenario.source == SHOP {
-                true => values?,
-                false => values.with_context(|| {
+            all.0[discovery.variable] = if scenario.source == SHOP {
+                values?
+            } else {
+                values.with_context(|| {
                     format!(
                         "find the values of `{{{}}}`",
                         scenario.variables[discovery.variable].name
                     )
-                })?,
+                })?
             };
         }
         Ok(all)

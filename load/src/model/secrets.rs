@@ -318,14 +318,17 @@ impl Secrets {
                 text = text.replace(spelling, REDACTED);
             }
         }
-        let hide = |named: &Captures<'_>| match is_secret_name(&named[1]) {
-            true => format!(
-                "{}{}[redacted{:08x}]",
-                &named[1],
-                &named[2],
-                SALT.hash_one(&named[3]) as u32
-            ),
-            false => named[0].to_owned(),
+        let hide = |named: &Captures<'_>| {
+            if is_secret_name(&named[1]) {
+                format!(
+                    "{}{}[redacted{:08x}]",
+                    &named[1],
+                    &named[2],
+                    SALT.hash_one(&named[3]) as u32
+                )
+            } else {
+                named[0].to_owned()
+            }
         };
         NAMED.replace_all(&text, hide).into_owned()
     }

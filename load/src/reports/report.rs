@@ -318,9 +318,10 @@ impl PlacementResult {
 
     /// Returns a remark if the target could not keep up with the load.
     pub fn overload_note(&self, generator: &Generator) -> Option<String> {
-        let cause = match generator.limited {
-            true => "the target or the load generator",
-            false => "the target",
+        let cause = if generator.limited {
+            "the target or the load generator"
+        } else {
+            "the target"
         };
         self.overloaded.then(|| {
             format!(

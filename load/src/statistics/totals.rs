@@ -128,9 +128,10 @@ impl PlacementTotals {
 
     /// Returns a count per recorded second.
     pub fn per_second(&self, count: u64) -> f64 {
-        match self.seconds > 0.0 {
-            true => count as f64 / self.seconds,
-            false => 0.0,
+        if self.seconds > 0.0 {
+            count as f64 / self.seconds
+        } else {
+            0.0
         }
     }
 

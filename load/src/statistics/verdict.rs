@@ -124,9 +124,12 @@ impl Difference {
 /// the sides inverts them.
 pub fn ratio(base: f64, other: f64, (low, high): (f64, f64)) -> Option<(f64, f64, f64)> {
     let smaller = base.min(other);
-    let of = |difference: f64| match difference >= 0.0 {
-        true => (smaller + difference) / smaller,
-        false => smaller / (smaller - difference),
+    let of = |difference: f64| {
+        if difference >= 0.0 {
+            (smaller + difference) / smaller
+        } else {
+            smaller / (smaller - difference)
+        }
     };
     (smaller > 0.0).then(|| (other / base, of(low), of(high)))
 }

@@ -143,9 +143,12 @@ impl AccessGuard {
         if needed.is_some() {
             request_guard::check_content_type(method, headers)?;
         }
-        let is_proxy = |address: IpAddr| match address == peer.ip {
-            true => peer.is_proxy,
-            false => any_contains(&self.proxies, address),
+        let is_proxy = |address: IpAddr| {
+            if address == peer.ip {
+                peer.is_proxy
+            } else {
+                any_contains(&self.proxies, address)
+            }
         };
         let ip = forwarded::client_address(headers, peer.ip, is_proxy);
         let user = match credential(headers) {

@@ -54,14 +54,16 @@ struct Scene {
 /// Computes the layout.
 pub fn layout(input: &LayoutInput) -> MapLayout {
     let narrow = input.width < NARROW_WIDTH;
-    let scene = match narrow {
-        true => narrow::scene(input),
-        false => wide::scene(input),
+    let scene = if narrow {
+        narrow::scene(input)
+    } else {
+        wide::scene(input)
     };
     let curves = curves::draw(&scene, &input.edges);
-    let labels = match narrow {
-        true => vec![None; curves.len()],
-        false => labels::place(&scene, input, &curves),
+    let labels = if narrow {
+        vec![None; curves.len()]
+    } else {
+        labels::place(&scene, input, &curves)
     };
     let lines = input.edges.iter().zip(curves.iter().zip(labels));
     let machines = scene.machines.into_iter();

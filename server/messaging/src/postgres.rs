@@ -147,12 +147,13 @@ async fn limited<T>(
 fn check(message: &NewMessage) -> Result<()> {
     message.check()?;
     let mut keys = [&message.dedupe_key, &message.order_key].into_iter().flatten();
-    match keys.any(|key| key.contains('\0')) {
-        true => Err(Error::Invalid {
+    if keys.any(|key| key.contains('\0')) {
+        Err(Error::Invalid {
             queue: message.queue.clone(),
             reason: "Postgres cannot store a key with a NUL character".to_owned(),
-        }),
-        false => Ok(()),
+        })
+    } else {
+        Ok(())
     }
 }
 

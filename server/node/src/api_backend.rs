@@ -114,13 +114,13 @@ impl ApiBackend {
             return Ok(false);
         };
         for node in &place.nodes {
-            let outcome = match *node == NodeName::home() {
-                true => self.redeploy(name),
-                false => self
-                    .placement
+            let outcome = if *node == NodeName::home() {
+                self.redeploy(name)
+            } else {
+                self.placement
                     .drain(node)
                     .map(|_| ())
-                    .map_err(|error| error.to_string()),
+                    .map_err(|error| error.to_string())
             };
             outcome
                 .map_err(|reason| Rejection::new(reason, "try again after the current placement change"))?;

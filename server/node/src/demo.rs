@@ -59,9 +59,10 @@ pub async fn run(
     let content = Content::new(args.labs);
     let config = Config::parse(&content.config).expect("each demo is tested with its configuration");
     let requested = initial_placement(&config, args.node.placement.as_deref())?;
-    let placement = match args.labs {
-        true => labs::placement(requested),
-        false => requested,
+    let placement = if args.labs {
+        labs::placement(requested)
+    } else {
+        requested
     };
     let directory = data.insert(DataDirectory::open(args.data.as_deref())?);
     let path = directory.path().to_owned();

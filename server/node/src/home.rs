@@ -140,9 +140,10 @@ pub(super) fn initial_placement(config: &Config, argument: Option<&str>) -> anyh
         return Ok(config.placement.clone());
     };
     let requested = config::placement_argument(text)?;
-    let edges = match requested.edges.is_empty() {
-        true => config.placement.edges.clone(),
-        false => requested.edges.clone(),
+    let edges = if requested.edges.is_empty() {
+        config.placement.edges.clone()
+    } else {
+        requested.edges.clone()
     };
     Ok(Placement {
         replicas: config.placement.replicas.clone(),

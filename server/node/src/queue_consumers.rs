@@ -12,9 +12,10 @@ use super::handlers::{Handlers, Version};
 /// this includes handlers that call a missing one: it may be among them, and the attempts would fail until then.
 pub(super) fn handler_problems(settings: &QueueSettings, handlers: &Handlers) -> BTreeMap<QueueName, String> {
     let loading = handlers.loading();
-    let missing = match loading.is_empty() {
-        true => BTreeMap::default(),
-        false => handlers.resolution().missing,
+    let missing = if loading.is_empty() {
+        BTreeMap::default()
+    } else {
+        handlers.resolution().missing
     };
     let problems = settings.consumers.iter().filter_map(|(queue, consumer)| {
         let handler = consumer.handler.as_ref()?;

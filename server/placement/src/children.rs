@@ -47,9 +47,10 @@ impl NodeCommand {
     /// Returns the command `cleave node` with the executable of this process, even if its file was replaced.
     pub fn current_binary() -> std::io::Result<Self> {
         let running = PathBuf::from(CURRENT_EXE);
-        let path = match running.exists() {
-            true => running,
-            false => std::env::current_exe()?,
+        let path = if running.exists() {
+            running
+        } else {
+            std::env::current_exe()?
         };
         Ok(Self {
             path,
@@ -412,9 +413,10 @@ impl Supervisor {
             tokio::select! {
                 biased;
                 grace = stop_requested(&mut self.stop, &self.children.tasks) => break RunEnd::Stop(grace),
-                reason = process.wait() => break RunEnd::Exited(match is_killed {
-                    true => format!("killed manually ({reason})"),
-                    false => reason,
+                reason = process.wait() => break RunEnd::Exited(if is_killed {
+                    format!("killed manually ({reason})")
+                } else {
+                    reason
                 }),
                 () = self.kill.notified() => {
                     process.kill();

@@ -234,12 +234,13 @@ impl<F: NodeManager> Reconciler<F> {
         let is_unbalanced = |applied: &AppliedState| applied.balance_count != desired.balance_count;
         let may_move = !was_aborted && self.applied.as_ref().is_none_or(is_unbalanced);
         let planned = self.plan_nodes(&desired, &placement, may_move);
-        self.desired_nodes = match placement == desired.placement {
-            true => DesiredNodes::new(&desired, &planned.plan),
-            false => DesiredNodes::new(
+        self.desired_nodes = if placement == desired.placement {
+            DesiredNodes::new(&desired, &planned.plan)
+        } else {
+            DesiredNodes::new(
                 &desired,
                 &self.plan_nodes(&desired, &desired.placement, false).plan,
-            ),
+            )
         };
         let to_restart = self.nodes_to_restart(&desired, &planned.plan);
         let plan = planned
@@ -388,9 +389,10 @@ impl<F: NodeManager> Reconciler<F> {
         let Some(transition) = self.transition.take() else {
             return;
         };
-        let failed_machines = match transition.omissions.is_empty() {
-            true => self.machines_of_failed_nodes(),
-            false => BTreeSet::new(),
+        let failed_machines = if transition.omissions.is_empty() {
+            self.machines_of_failed_nodes()
+        } else {
+            BTreeSet::new()
         };
         for (_, pending) in std::mem::take(&mut self.pending) {
             self.cancel_pending(pending);

@@ -140,12 +140,13 @@ impl Router {
             let send = attempt.elapsed_if_traced(entered);
             let prepared = attempt.prepare_call(call.clone(), entered);
             // The previous attempts may have used up the time.
-            let outcome = match prepared.remaining().is_zero() {
-                true => Err(prepared.deadline_error()),
-                false => match attempt.send(prepared) {
+            let outcome = if prepared.remaining().is_zero() {
+                Err(prepared.deadline_error())
+            } else {
+                match attempt.send(prepared) {
                     Ok(reply) => reply.await,
                     Err(error) => Err(error),
-                },
+                }
             };
             let result = AttemptResult::new(outcome, &call, send, entered);
             if !result.not_served() || attempts == ATTEMPTS_MAX || !self.can_retry(&attempt, &call, &result) {

@@ -202,9 +202,10 @@ impl ExportedInterface {
             return;
         };
         let is_program = is_run(&self.name);
-        let ty = match is_program {
-            true => program::run_type(),
-            false => crate::reflect::function_type(ty),
+        let ty = if is_program {
+            program::run_type()
+        } else {
+            crate::reflect::function_type(ty)
         };
         let own_obstacle = is_program.then_some("the input of a program");
         self.functions.push(ExportedFunction {

@@ -49,9 +49,10 @@ impl CompileQueue {
         progress: &CompileProgress,
         compile: impl FnOnce() -> T + Send + 'static,
     ) -> Option<T> {
-        let large = match progress.is_large() {
-            true => Some(acquire(&self.large).await),
-            false => None,
+        let large = if progress.is_large() {
+            Some(acquire(&self.large).await)
+        } else {
+            None
         };
         let permits = (acquire(&self.all).await, large);
         let threads = compiler_threads()

@@ -178,13 +178,12 @@ impl Deployed {
             stats: &stats,
             kill_switch: &kill_switch,
         };
-        let shared = match is_shared {
-            true => {
-                let http = HttpExport::find(&artifact, &pre)?;
-                let spec = link_context.instance_spec(handler_context, &settings, &pre, http);
-                Some(SharedPool::new(spec, Arc::clone(&stats)))
-            }
-            false => None,
+        let shared = if is_shared {
+            let http = HttpExport::find(&artifact, &pre)?;
+            let spec = link_context.instance_spec(handler_context, &settings, &pre, http);
+            Some(SharedPool::new(spec, Arc::clone(&stats)))
+        } else {
+            None
         };
         Ok(Self {
             name,

@@ -87,13 +87,15 @@ pub fn missing(
 /// Describes a missing import for the user: the reason, and the effect on its calls.
 pub fn describe_missing(missing: &MissingImport) -> String {
     let functions: Vec<_> = missing.functions.iter().map(|name| format!("`{name}`")).collect();
-    let calls = match functions.is_empty() {
-        true => "its calls".to_owned(),
-        false => format!("its calls of {}", functions.join(", ")),
+    let calls = if functions.is_empty() {
+        "its calls".to_owned()
+    } else {
+        format!("its calls of {}", functions.join(", "))
     };
-    let outcome = match missing.queued {
-        true => "wait in their queue",
-        false => "fail with `not-found`",
+    let outcome = if missing.queued {
+        "wait in their queue"
+    } else {
+        "fail with `not-found`"
     };
     format!("{}; {calls} {outcome} until one does", missing.reason)
 }

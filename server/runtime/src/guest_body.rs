@@ -80,9 +80,10 @@ impl BodyGuard {
         let mut state = self.state.lock();
         state.read_written(STEPS_AHEAD_MAX);
         if state.end.is_none() {
-            state.set_end(Err(match Instant::now() >= self.progress.deadline() {
-                true => BodyError::Stalled,
-                false => BodyError::Incomplete("its handler ended before it".into()),
+            state.set_end(Err(if Instant::now() >= self.progress.deadline() {
+                BodyError::Stalled
+            } else {
+                BodyError::Incomplete("its handler ended before it".into())
             }));
         }
         state.is_abandoned || state.end == Some(Ok(()))

@@ -120,9 +120,10 @@ async fn finish(
                 },
                 () = guard.abandoned() => return Err(Abandoned.into()),
             }
-            return match guard.close() {
-                true => Ok(answered),
-                false => Err(unfinished()),
+            return if guard.close() {
+                Ok(answered)
+            } else {
+                Err(unfinished())
             };
         }
     };

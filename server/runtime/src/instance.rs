@@ -396,9 +396,10 @@ async fn run_until_deadline<F: Future>(
             timer = executor.deadline_timer(moment);
         }
         // Checked last, because the switch wakes only the tasks whose timers are registered.
-        match kill_switch.is_killed() {
-            true => Poll::Ready(None),
-            false => Poll::Pending,
+        if kill_switch.is_killed() {
+            Poll::Ready(None)
+        } else {
+            Poll::Pending
         }
     })
     .await

@@ -138,9 +138,12 @@ async fn run_warm(mut checkout: Checkout, index: FunctionIndex, args: Bytes) -> 
         Err(error) => {
             let own = instance.take_call().termination_reason;
             deployed.load_score.record_failure();
-            checkout.end(own.unwrap_or_else(|| match is_spoiled {
-                true => TerminationReason::InvalidResult,
-                false => TerminationReason::from_error(&error),
+            checkout.end(own.unwrap_or_else(|| {
+                if is_spoiled {
+                    TerminationReason::InvalidResult
+                } else {
+                    TerminationReason::from_error(&error)
+                }
             }));
             Err(error)
         }

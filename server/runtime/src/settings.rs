@@ -91,9 +91,10 @@ pub(super) struct SettingsSource {
 impl SettingsSource {
     /// Creates a source that asks home through `router`, if there is anything to load.
     pub(super) fn new(handler: &HandlerName, grants: &Grants, router: &Dispatcher) -> Arc<Self> {
-        let loaded = match grants.settings {
-            true => OnceCell::new(),
-            false => OnceCell::new_with(Some(Arc::default())),
+        let loaded = if grants.settings {
+            OnceCell::new()
+        } else {
+            OnceCell::new_with(Some(Arc::default()))
         };
         Arc::new(Self {
             handler: handler.clone(),
@@ -175,9 +176,10 @@ mod tests {
                 ..HandlerSettings::default()
             };
             Box::pin(async move {
-                match is_first {
-                    true => Err(CallError::new(ErrorCode::NotFound, "no routes yet")),
-                    false => Ok(Reply::new(settings.encode())),
+                if is_first {
+                    Err(CallError::new(ErrorCode::NotFound, "no routes yet"))
+                } else {
+                    Ok(Reply::new(settings.encode()))
                 }
             })
         }

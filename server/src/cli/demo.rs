@@ -67,9 +67,10 @@ fn print_line(text: &str) {
 
 fn started_text(args: &DemoArgs, started: &StartupSummary) -> String {
     let cleave = format!("http://{}", started.ui_url);
-    let server = match cleave == SERVER {
-        true => String::new(),
-        false => format!(" --server {cleave}"),
+    let server = if cleave == SERVER {
+        String::new()
+    } else {
+        format!(" --server {cleave}")
     };
     let mut text = String::new();
     for (wanted, got) in &started.replaced_ports {
@@ -79,9 +80,10 @@ fn started_text(args: &DemoArgs, started: &StartupSummary) -> String {
         let names = list(&started.modified_handlers);
         text.push_str(&format!("Not updated, because you changed them: {names}.\n"));
     }
-    text.push_str(&match args.labs {
-        true => labs_text(&cleave, &server),
-        false => shop_text(started, &cleave, &server),
+    text.push_str(&if args.labs {
+        labs_text(&cleave, &server)
+    } else {
+        shop_text(started, &cleave, &server)
     });
     let subject = if args.labs { "labs" } else { "shop" };
     text.push_str(&match &started.data {

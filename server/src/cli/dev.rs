@@ -118,9 +118,10 @@ async fn load(args: &DevArgs) -> Result<Project, Error> {
             problems.push(build.locate(error).to_string());
         }
     }
-    match problems.is_empty() {
-        true => Ok(project),
-        false => Err(Error::Failed(problems.join("\n"))),
+    if problems.is_empty() {
+        Ok(project)
+    } else {
+        Err(Error::Failed(problems.join("\n")))
     }
 }
 

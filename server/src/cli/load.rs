@@ -290,9 +290,10 @@ async fn send(args: &LoadArgs, scenario: Scenario, baseline: Option<Baseline>) -
     let has_traces = report.has_traces() && !args.shop.demo;
     if !args.is_json_shown() && !args.progress.is_json() && has_traces {
         let [from, to] = [began, Clock::system().unix_ms()].map(output::time);
-        let server = match args.server == SERVER {
-            true => String::new(),
-            false => format!(" --server {}", args.server),
+        let server = if args.server == SERVER {
+            String::new()
+        } else {
+            format!(" --server {}", args.server)
         };
         eprint_line(&format!(
             "sampled traces of this run: cleave trace --since {from} --until {to} --limit 100000 --export \

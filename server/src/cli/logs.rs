@@ -169,9 +169,10 @@ impl LogsArgs {
 fn text(line: &LogLine) -> String {
     let record = &line.record;
     let time = time((record.unix_ns / 1_000_000).cast_signed());
-    let node = match record.node == NodeName::home() {
-        true => String::new(),
-        false => format!("@{}", record.node),
+    let node = if record.node == NodeName::home() {
+        String::new()
+    } else {
+        format!("@{}", record.node)
     };
     format!(
         "{time}  {:<8}  {}{node}  {}\n",

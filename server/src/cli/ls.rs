@@ -109,9 +109,10 @@ fn non_default_policy(handler: &Handler) -> String {
         .chain(grants)
         .map(|(key, value)| format!("{key} {value}"))
         .collect();
-    match set.is_empty() {
-        true => String::new(),
-        false => note(handler, &set.join(", ")),
+    if set.is_empty() {
+        String::new()
+    } else {
+        note(handler, &set.join(", "))
     }
 }
 
@@ -213,9 +214,10 @@ fn via(transport: Transport, configured: Option<TransportOptions>) -> String {
             transport: None,
             ..configured
         };
-        return match emulation.is_empty() {
-            true => name.to_owned(),
-            false => format!("{name}+{emulation}"),
+        return if emulation.is_empty() {
+            name.to_owned()
+        } else {
+            format!("{name}+{emulation}")
         };
     }
     let is_selected = configured

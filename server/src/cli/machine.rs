@@ -112,11 +112,10 @@ async fn drain(args: &DrainArgs) -> Result<(), Error> {
     if args.remote.json {
         return print_json(&find(&client, name).await?);
     }
-    print(&match args.cancel {
-        true => format!("{name} can run handlers again\n"),
-        false => {
-            format!("{name} runs no handlers; allow them again with `cleave machine drain {name} --cancel`\n")
-        }
+    print(&if args.cancel {
+        format!("{name} can run handlers again\n")
+    } else {
+        format!("{name} runs no handlers; allow them again with `cleave machine drain {name} --cancel`\n")
     })
 }
 

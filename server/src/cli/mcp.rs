@@ -89,12 +89,11 @@ impl Server {
         let tool = tools::ALL.iter().find(|tool| tool.name == name);
         let tool =
             tool.ok_or_else(|| ErrorData::invalid_params(format!("there is no tool `{name}`"), None))?;
-        match tool.writes && !self.allow_writes {
-            true => {
-                let reason = format!("`{name}` changes the node; it needs `cleave mcp --allow-writes`");
-                Err(ErrorData::invalid_params(reason, None))
-            }
-            false => Ok(tool),
+        if tool.writes && !self.allow_writes {
+            let reason = format!("`{name}` changes the node; it needs `cleave mcp --allow-writes`");
+            Err(ErrorData::invalid_params(reason, None))
+        } else {
+            Ok(tool)
         }
     }
 }

@@ -76,9 +76,10 @@ pub(super) async fn run(args: &NewArgs) -> Result<(), Error> {
     let (Some(name), Some(language)) = (&args.name, args.lang) else {
         return list(args.remote.json);
     };
-    let project = match args.add {
-        true => addition::open_project(name)?,
-        false => None,
+    let project = if args.add {
+        addition::open_project(name)?
+    } else {
+        None
     };
     let packages = find_imports(args, project.as_ref()).await?;
     let sections = project.as_ref().map(Project::node_sections).unwrap_or_default();

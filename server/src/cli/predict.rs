@@ -115,9 +115,10 @@ async fn predict(args: &PredictArgs) -> Result<(), Error> {
         never = stop_on_ctrl_c(handle) => match never {},
     };
     let report = report.map_err(|error| Error::Failed(format!("{error:#}")))?;
-    match args.remote.json {
-        true => print_json_text(&report.to_json()),
-        false => print(&document::describe(&report).to_text()),
+    if args.remote.json {
+        print_json_text(&report.to_json())
+    } else {
+        print(&document::describe(&report).to_text())
     }
 }
 
@@ -170,13 +171,14 @@ async fn prediction(args: &PredictArgs) -> Result<Predict, Error> {
         },
         current,
         target,
-        traffic: match args.run {
-            false => Traffic::Stored(args.since),
-            true => Traffic::Sent(Load {
+        traffic: if args.run {
+            Traffic::Sent(Load {
                 rate_per_s: args.rate,
                 warmup: args.warmup,
                 duration: args.duration,
-            }),
+            })
+        } else {
+            Traffic::Stored(args.since)
         },
         now_ms: || Clock::system().now_ms(),
     })

@@ -135,9 +135,10 @@ impl Project {
 }
 
 fn no_project(file: &Path) -> Error {
-    let remedy = match Path::new("..").join(file).is_file() {
-        true => "the directory above has one, so run this there",
-        false => "run this in the directory of a project, or create one with `cleave new`",
+    let remedy = if Path::new("..").join(file).is_file() {
+        "the directory above has one, so run this there"
+    } else {
+        "run this in the directory of a project, or create one with `cleave new`"
     };
     Error::Failed(format!("there is no `{}`; {remedy}", file.display()))
 }
@@ -187,9 +188,10 @@ impl Build {
 
     /// Adds the directory to an error, unless it is that of the project. Paths and remedies refer to it.
     pub(super) fn locate(&self, error: Error) -> Error {
-        match self.dev.directory.as_os_str().is_empty() {
-            true => error,
-            false => Error::Failed(format!("in `{}`: {error}", self.dev.directory.display())),
+        if self.dev.directory.as_os_str().is_empty() {
+            error
+        } else {
+            Error::Failed(format!("in `{}`: {error}", self.dev.directory.display()))
         }
     }
 }

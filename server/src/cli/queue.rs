@@ -147,9 +147,10 @@ async fn set_paused(args: &ControlArgs, paused: bool) -> Result<(), Error> {
     if args.remote.json {
         return print_json(&set);
     }
-    print(&match set.paused {
-        true => format!("{}: paused\n", args.queue),
-        false => format!("{}: resumed\n", args.queue),
+    print(&if set.paused {
+        format!("{}: paused\n", args.queue)
+    } else {
+        format!("{}: resumed\n", args.queue)
     })
 }
 

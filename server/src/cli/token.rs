@@ -104,9 +104,10 @@ pub(super) async fn run(args: &TokenArgs) -> Result<(), Error> {
 pub(super) async fn revoke(args: &RevokeArgs, endpoint: &Endpoint<(), (), (), 1>) -> Result<(), Error> {
     let RevokeArgs { id, remote } = args;
     remote.client().fetch(&endpoint.at(id)).await?;
-    match remote.json {
-        true => print_json(&json!({})),
-        false => print(&format!("{id} revoked\n")),
+    if remote.json {
+        print_json(&json!({}))
+    } else {
+        print(&format!("{id} revoked\n"))
     }
 }
 

@@ -94,9 +94,10 @@ pub(super) async fn run(args: &WorkArgs) -> Result<(), Error> {
 
 fn attempt_timeout(text: &str) -> Result<Duration, String> {
     let timeout = humantime::parse_duration(text).map_err(|error| error.to_string())?;
-    match (Duration::from_millis(1)..=TIMEOUT_MAX).contains(&timeout) {
-        true => Ok(timeout),
-        false => Err("write 1ms to 1h".to_owned()),
+    if (Duration::from_millis(1)..=TIMEOUT_MAX).contains(&timeout) {
+        Ok(timeout)
+    } else {
+        Err("write 1ms to 1h".to_owned())
     }
 }
 

@@ -196,9 +196,10 @@ impl Transaction {
         }
         let locks = &self.resources.locks;
         let key = (handler.clone(), entry.clone());
-        let lock = match self.has_waited.swap(true, Ordering::Relaxed) {
-            false => Some(locks.lock(key).await),
-            true => locks.try_lock(key),
+        let lock = if self.has_waited.swap(true, Ordering::Relaxed) {
+            locks.try_lock(key)
+        } else {
+            Some(locks.lock(key).await)
         };
         match lock {
             Some(lock) => self.with_effects(|effects| effects.add_lock(entry, lock)),

@@ -12,9 +12,10 @@ use crate::traces::{CHECKOUTS, check_stages, checkout_trace, wait_trace};
 fn wait_ready(home: &Home, name: &str, incarnation: u64) -> Node {
     wait_for(&format!("`{name}` to serve as number {incarnation}"), || {
         let node = home.node(name);
-        match node.state == NodeState::Ready && node.incarnation >= incarnation {
-            true => Ok(node),
-            false => Err(format!("{node:?}")),
+        if node.state == NodeState::Ready && node.incarnation >= incarnation {
+            Ok(node)
+        } else {
+            Err(format!("{node:?}"))
         }
     })
 }

@@ -154,9 +154,10 @@ fn everyday_jobs_need_no_detour() {
     queues::fail_email(&home);
     cleave(&["handler", "stop", "catalog", "--server", &home.url()]).ok();
     wait_for("a failed request", || {
-        match home.ingress.send(Req::get("/")).status.is_server_error() {
-            true => Ok(()),
-            false => Err("it was answered".to_owned()),
+        if home.ingress.send(Req::get("/")).status.is_server_error() {
+            Ok(())
+        } else {
+            Err("it was answered".to_owned())
         }
     });
     cleave(&["handler", "start", "catalog", "--server", &home.url()]).ok();

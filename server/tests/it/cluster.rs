@@ -190,9 +190,10 @@ fn isolated_home_gets_its_machines_back() {
     }
     wait_for("home to serve alone", || {
         let machines = used_machines(&home);
-        match machines.is_empty() && home.placement().settled {
-            true => Ok(()),
-            false => Err(format!("{machines:?}")),
+        if machines.is_empty() && home.placement().settled {
+            Ok(())
+        } else {
+            Err(format!("{machines:?}"))
         }
     });
     joined.iter().for_each(JoinedMachine::wait_without_nodes);

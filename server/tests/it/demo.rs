@@ -146,9 +146,10 @@ fn find_trace(cleave: &Client, id: &str, nodes: usize) -> TraceDetail {
             return Err(response.text());
         }
         let detail: TraceDetail = response.expect();
-        match detail.summary.nodes as usize >= nodes {
-            true => Ok(detail),
-            false => Err(format!("{:?}", detail.summary)),
+        if detail.summary.nodes as usize >= nodes {
+            Ok(detail)
+        } else {
+            Err(format!("{:?}", detail.summary))
         }
     })
 }

@@ -86,9 +86,10 @@ fn reports_edge_costs_before_and_after_a_split() {
             .iter()
             .map(|placed| placed.placement.as_str())
             .collect();
-        match ready && places.contains(&"together") && places.contains(&"groups") {
-            true => Ok(()),
-            false => Err(format!("{:?} {places:?}", hour.events)),
+        if ready && places.contains(&"together") && places.contains(&"groups") {
+            Ok(())
+        } else {
+            Err(format!("{:?} {places:?}", hour.events))
         }
     });
 }

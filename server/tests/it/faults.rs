@@ -33,9 +33,10 @@ fn wait_marks(home: &Home, trace_id: &str, expected: &[&str]) {
         }
         let mut marks = marks_of(&response.expect());
         marks.sort();
-        match marks == expected {
-            true => Ok(()),
-            false => Err(format!("{marks:?}")),
+        if marks == expected {
+            Ok(())
+        } else {
+            Err(format!("{marks:?}"))
         }
     });
 }
@@ -218,9 +219,10 @@ fn fault_expires_by_itself() {
     fault(&home, &["set", "catalog", "--errors", "100%", "--for", "50ms"]).ok();
     wait_for("the fault to end", || {
         let faults: Vec<HandlerFault> = home.api.list("/api/v1/faults");
-        match faults.is_empty() && list_products(&home).status.as_u16() == 200 {
-            true => Ok(()),
-            false => Err(format!("{faults:?}")),
+        if faults.is_empty() && list_products(&home).status.as_u16() == 200 {
+            Ok(())
+        } else {
+            Err(format!("{faults:?}"))
         }
     });
     let texts = wait_for("its events", || {

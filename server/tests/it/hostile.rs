@@ -103,9 +103,10 @@ fn isolates_twenty_hostile_guests() {
                 }
                 // The neighbour continued in the meantime, or continues now.
                 crate::support::wait_for("the neighbour's next answer", || {
-                    match calls.load(Ordering::Acquire) > before {
-                        true => Ok(()),
-                        false => Err(format!("{before} calls")),
+                    if calls.load(Ordering::Acquire) > before {
+                        Ok(())
+                    } else {
+                        Err(format!("{before} calls"))
                     }
                 });
             }

@@ -260,9 +260,10 @@ fn new_versions_may_call_their_new_imports() {
             "no call fails meanwhile: {}",
             response.text()
         );
-        match callee_is_called() {
-            true => Ok(()),
-            false => Err("the one before it answers".to_owned()),
+        if callee_is_called() {
+            Ok(())
+        } else {
+            Err("the one before it answers".to_owned())
         }
     });
     // With more replicas of both and with fewer again, the permission applies on each of them.

@@ -66,9 +66,10 @@ fn recovers_from_failed_writes() {
             let response = home.api.send(Req::get("/readyz"));
             let faults = status(&home).store_faults;
             let has = |store: &str| faults.iter().any(|fault| fault.store == store);
-            match has("queue") && has("traces") && response.status.as_u16() == 503 {
-                true => Ok(response.problem(503)),
-                false => Err(format!("{} {faults:?}", response.text())),
+            if has("queue") && has("traces") && response.status.as_u16() == 503 {
+                Ok(response.problem(503))
+            } else {
+                Err(format!("{} {faults:?}", response.text()))
             }
         });
         assert!(problem.detail.contains("queue.db"), "{}", problem.detail);
@@ -95,9 +96,10 @@ fn recovers_from_failed_writes() {
         wait_for("the traces to be stored", || {
             let now = status(&home).spans;
             assert_eq!(now.dropped, before.dropped, "round {round}");
-            match now.recorded > before.recorded {
-                true => Ok(()),
-                false => Err(format!("{now:?}")),
+            if now.recorded > before.recorded {
+                Ok(())
+            } else {
+                Err(format!("{now:?}"))
             }
         });
         wait_for("the e-mails", || match emails(&home) - orders {

@@ -129,9 +129,10 @@ fn wait_transport(home: &Home, wanted: Transport) {
             let calls = spans.filter(|span| span.handler.as_str() == "recommendation");
             seen.extend(calls.filter_map(|span| span.transport));
         }
-        match seen.contains(&wanted) {
-            true => Ok(()),
-            false => Err(format!("{wanted:?}: {seen:?}")),
+        if seen.contains(&wanted) {
+            Ok(())
+        } else {
+            Err(format!("{wanted:?}: {seen:?}"))
         }
     });
 }

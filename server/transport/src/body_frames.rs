@@ -280,9 +280,10 @@ impl BodyFrames {
 
     /// Reads the end of the stream. The body is complete, even if the connection is lost before that.
     async fn read_end(&mut self) -> Result<(), BodyError> {
-        let behind = match self.rest.is_empty() {
-            true => self.recv.read().await.unwrap_or_default(),
-            false => Some(self.rest.clone()),
+        let behind = if self.rest.is_empty() {
+            self.recv.read().await.unwrap_or_default()
+        } else {
+            Some(self.rest.clone())
         };
         match behind {
             Some(_) => Err(self.origin.body_error(FrameError::Trailing.into())),

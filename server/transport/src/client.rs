@@ -200,12 +200,12 @@ impl PeerClient {
                 .encode_head(&peer_connection, call)
                 .await
                 .map_err(CallError::unsent)?;
-            let side_connection = match can_share {
-                true => self.quic.shared_stream_for(call, &peer_connection),
-                false => self
-                    .side_connection(&peer_connection, call)
+            let side_connection = if can_share {
+                self.quic.shared_stream_for(call, &peer_connection)
+            } else {
+                self.side_connection(&peer_connection, call)
                     .await
-                    .map_err(CallError::unsent)?,
+                    .map_err(CallError::unsent)?
             };
             let call_connection = side_connection
                 .as_ref()
@@ -361,8 +361,9 @@ async fn connection_lost_error(
     lost: &ConnectionLost,
 ) -> Result<Result<Reply, CallError>, CallError> {
     let error = peer_connection.call_error(lost, side_connection).await;
-    match error.unsent && side_connection.is_some() {
-        true => Err(error),
-        false => Ok(Err(error)),
+    if error.unsent && side_connection.is_some() {
+        Err(error)
+    } else {
+        Ok(Err(error))
     }
 }

@@ -86,9 +86,10 @@ pub(super) fn inflate(deflated: &[u8]) -> Result<Vec<u8>, FrameError> {
             bytes_max: CONTROL_BYTES_MAX,
         });
     }
-    match decoder.get_ref().is_empty() {
-        true => Ok(body),
-        false => Err(FrameError::Trailing),
+    if decoder.get_ref().is_empty() {
+        Ok(body)
+    } else {
+        Err(FrameError::Trailing)
     }
 }
 

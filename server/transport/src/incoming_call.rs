@@ -242,9 +242,10 @@ impl IncomingCall {
             Ok(taken) => *permit = taken,
             Err(error) => return Ok(Err(error)),
         }
-        let args = match head.has_body {
-            false => read_body(recv, std::mem::take(rest), head.len).await?,
-            true => read_exact(recv, rest, head.len).await?,
+        let args = if head.has_body {
+            read_exact(recv, rest, head.len).await?
+        } else {
+            read_body(recv, std::mem::take(rest), head.len).await?
         };
         Ok(Ok(Call {
             caller,

@@ -511,9 +511,10 @@ impl PeerTransport {
     /// Runs the second half of [`PeerTransport::drain`]: writes queued messages and closes every connection.
     pub async fn close(&self) {
         self.draining.store(true, Ordering::SeqCst);
-        let code = match self.drained.load(Ordering::SeqCst) {
-            true => CloseReason::Drained,
-            false => CloseReason::Done,
+        let code = if self.drained.load(Ordering::SeqCst) {
+            CloseReason::Drained
+        } else {
+            CloseReason::Done
         };
         join_all(self.connections().iter().map(|peer_connection| async {
             peer_connection.close_requested.cancel();

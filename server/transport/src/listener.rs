@@ -75,12 +75,11 @@ impl PeerTransport {
         // Read before the handshake uses the certificate. At worst the connection counts as outdated and is replaced.
         let cert_generation = self.cert_generation();
         let accepted = timeout(HANDSHAKE_TIMEOUT, async {
-            let connecting = match self.quic_config.is_local(address.ip()) {
-                true => incoming.accept(),
-                false => {
-                    let config = self.quic_config.server_for(&self.tls.load(), address.ip());
-                    incoming.accept_with(Arc::new(config))
-                }
+            let connecting = if self.quic_config.is_local(address.ip()) {
+                incoming.accept()
+            } else {
+                let config = self.quic_config.server_for(&self.tls.load(), address.ip());
+                incoming.accept_with(Arc::new(config))
             };
             let connecting = connecting.map_err(|error| error.to_string())?;
             let connection = connecting.await.map_err(|error| error.to_string())?;

@@ -62,9 +62,10 @@ impl OpenCall {
             Err(error) => return Err(error),
         }
         // The clock is read only if the call is sampled.
-        let sent_ns = match call.trace.sampled {
-            true => began.elapsed().saturating_sub(connecting).as_nanos() as u64,
-            false => 0,
+        let sent_ns = if call.trace.sampled {
+            began.elapsed().saturating_sub(connecting).as_nanos() as u64
+        } else {
+            0
         };
         let start = self.read_reply(&mut recv, &quic.tasks, call).await;
         if call.body.is_none() {

@@ -41,9 +41,10 @@ impl PeerTransport {
             let reason = connection.closed().await;
             let is_answer = matches!(&reason, ConnectionError::ApplicationClosed(close)
                 if close.error_code.into_inner() == CloseReason::Done as u64);
-            match is_answer {
-                true => Ok(connection.rtt()),
-                false => Err(reason),
+            if is_answer {
+                Ok(connection.rtt())
+            } else {
+                Err(reason)
             }
         });
         match answered.await {

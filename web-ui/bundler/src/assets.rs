@@ -40,9 +40,10 @@ pub fn compress(files: &Files) -> Result<Files> {
         .map(|(path, bytes)| {
             let compressed = brotli(bytes).with_context(|| format!("compress {path}"))?;
             let helps = compressed.len() * 100 <= bytes.len() * COMPRESSED_PERCENT_MAX;
-            Ok(match helps {
-                true => (format!("{path}{COMPRESSED}"), compressed),
-                false => (path.clone(), bytes.clone()),
+            Ok(if helps {
+                (format!("{path}{COMPRESSED}"), compressed)
+            } else {
+                (path.clone(), bytes.clone())
             })
         })
         .collect()
@@ -108,9 +109,10 @@ fn list_below(folder: &Path, prefix: &str, paths: &mut Vec<String>) -> Result<()
     for entry in entries {
         let entry = entry.with_context(|| format!("list {}", folder.display()))?;
         let path = format!("{prefix}{}", entry.file_name().to_string_lossy());
-        match entry.file_type()?.is_dir() {
-            true => list_below(&entry.path(), &format!("{path}/"), paths)?,
-            false => paths.push(path),
+        if entry.file_type()?.is_dir() {
+            list_below(&entry.path(), &format!("{path}/"), paths)?
+        } else {
+            paths.push(path)
         }
     }
     Ok(())

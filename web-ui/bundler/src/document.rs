@@ -23,9 +23,10 @@ pub fn link_assets(template: &str, source: &Path, files: &mut Files) -> Result<S
                 .to_string_lossy()
                 .into_owned();
             page.push('/');
-            let bytes = match name.ends_with(".css") {
-                true => link_fonts(&file, source, files)?,
-                false => read(&file)?,
+            let bytes = if name.ends_with(".css") {
+                link_fonts(&file, source, files)?
+            } else {
+                read(&file)?
             };
             page.push_str(&add_asset(files, &name, bytes));
         } else {

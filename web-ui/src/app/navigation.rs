@@ -32,9 +32,10 @@ impl Navigation {
             };
             event.prevent_default();
             // Such a link changes the state of its page, so the scroll position and the focus stay.
-            match link.has_attribute("data-in-place") {
-                true => navigation.push(&route),
-                false => navigation.go(&route),
+            if link.has_attribute("data-in-place") {
+                navigation.push(&route)
+            } else {
+                navigation.go(&route)
             }
         });
         navigation

@@ -28,9 +28,12 @@ pub fn dialog(is_open: RwSignal<bool>) -> AnyView {
         is_open,
         text,
         selected: RwSignal::new(0),
-        results: Memo::new(move |_| match is_open.get() {
-            true => text.with(|text| search(text, &names(live))),
-            false => Vec::new(),
+        results: Memo::new(move |_| {
+            if is_open.get() {
+                text.with(|text| search(text, &names(live)))
+            } else {
+                Vec::new()
+            }
         }),
     };
     let element = NodeRef::<html::Dialog>::new();

@@ -75,9 +75,10 @@ impl Forecast {
             .unwrap_or_default()
             .or(options)
             .resolve();
-        let transport = match crosses(edge, &self.after) {
-            true => config.between_nodes,
-            false => config.in_process,
+        let transport = if crosses(edge, &self.after) {
+            config.between_nodes
+        } else {
+            config.in_process
         };
         let mut costs = edge.transport_costs.iter();
         Some(Effect {
@@ -91,9 +92,10 @@ impl Forecast {
     /// Describes the effect on the busiest edge.
     pub fn sentence(&self) -> String {
         let Some(busiest) = self.effects.first() else {
-            return match self.is_used {
-                true => "No call that was made so far would change its transport.",
-                false => "The cost is unknown: this handler has had no calls yet.",
+            return if self.is_used {
+                "No call that was made so far would change its transport."
+            } else {
+                "The cost is unknown: this handler has had no calls yet."
             }
             .to_owned();
         };

@@ -99,9 +99,10 @@ impl Shop {
     /// Calls a sample. Fails unless it greets.
     pub(super) fn call(&self, sample: &Sample) -> Result<()> {
         let name = sample.name;
-        let answer = match sample.is_http {
-            true => get(&self.ingress, &format!("/~{name}/"))?,
-            false => self.cleave(&["call", &format!("local:{name}/greeter"), "greet", "[\"Ada\"]"])?,
+        let answer = if sample.is_http {
+            get(&self.ingress, &format!("/~{name}/"))?
+        } else {
+            self.cleave(&["call", &format!("local:{name}/greeter"), "greet", "[\"Ada\"]"])?
         };
         ensure!(answer.contains("Hello"), "unexpected answer: {answer}");
         Ok(())

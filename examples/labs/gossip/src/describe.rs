@@ -7,9 +7,10 @@ use crate::machine::{GossipMachine, Heard, Message, ROUND_MS, Rumour};
 
 impl Describe for GossipMachine {
     fn state(&self) -> &'static str {
-        match self.rumours.values().any(|heard| heard.rounds_left > 0) {
-            true => "telling",
-            false => "quiet",
+        if self.rumours.values().any(|heard| heard.rounds_left > 0) {
+            "telling"
+        } else {
+            "quiet"
         }
     }
 

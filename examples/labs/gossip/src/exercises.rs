@@ -23,9 +23,10 @@ pub const RUMOUR: Spread = Spread {
 pub fn search(rule: Rule) -> Search<GossipMachine> {
     let is_about_rumours = rule == Rule::KeepTelling;
     Search {
-        start: match is_about_rumours {
-            true => rumours(Some(rule)),
-            false => heartbeats(Some(rule)),
+        start: if is_about_rumours {
+            rumours(Some(rule))
+        } else {
+            heartbeats(Some(rule))
         },
         commands: Vec::new(),
         runs: RUNS,

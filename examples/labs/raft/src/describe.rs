@@ -77,8 +77,9 @@ fn list(entries: &[LogEntry]) -> String {
         .iter()
         .map(|entry| format!("{} ({})", entry.value, entry.term))
         .collect();
-    match entries.is_empty() {
-        true => "–".to_owned(),
-        false => entries.join(", "),
+    if entries.is_empty() {
+        "–".to_owned()
+    } else {
+        entries.join(", ")
     }
 }

@@ -65,11 +65,12 @@ impl<H: Host, P: Raft + Names> Raft for RaftHandler<'_, H, P> {
         // A new leader can have replaced the entry meanwhile.
         let (index, log) = (accepted.log.len(), &stored.machine.log);
         let is_kept = log.get(index - 1) == accepted.log.last();
-        match is_kept && index <= stored.machine.committed as usize {
-            true => Ok(index as u32),
-            false => Err(Fault::Invalid(
+        if is_kept && index <= stored.machine.committed as usize {
+            Ok(index as u32)
+        } else {
+            Err(Fault::Invalid(
                 "no majority has stored the value yet, so it is not final".to_owned(),
-            )),
+            ))
         }
     }
 

@@ -160,9 +160,10 @@ impl RaftMachine {
     }
 
     fn majority(&self) -> usize {
-        match self.is_without(Rule::Majority) {
-            true => self.size.div_ceil(2),
-            false => self.size / 2 + 1,
+        if self.is_without(Rule::Majority) {
+            self.size.div_ceil(2)
+        } else {
+            self.size / 2 + 1
         }
     }
 

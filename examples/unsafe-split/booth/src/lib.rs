@@ -141,9 +141,10 @@ impl<W: Office + Random + Stopwatch> Booth<W> {
 
     /// The mistake is in the contract: `is-open` has no error type.
     fn hours(&self) -> String {
-        match self.0.is_open() {
-            true => "The office is open.".to_owned(),
-            false => "The office is closed.".to_owned(),
+        if self.0.is_open() {
+            "The office is open.".to_owned()
+        } else {
+            "The office is closed.".to_owned()
         }
     }
 }

@@ -150,9 +150,10 @@ mod tests {
             Attempt {
                 operation,
                 began,
-                outcome: Some(match fails(ms, operation) {
-                    true => Err(Failure::Timeout),
-                    false => Ok(()),
+                outcome: Some(if fails(ms, operation) {
+                    Err(Failure::Timeout)
+                } else {
+                    Ok(())
                 }),
             }
         });

@@ -120,9 +120,10 @@ fn measured_sentence(measured: &Measured) -> String {
 
 /// Creates a table that compares the prediction with the measurement, or else with the current placement.
 fn requests_table(is_measured: bool) -> Table {
-    let [p50, p99, other, difference] = match is_measured {
-        true => ["#p50 predicted", "#p99 predicted", "#measured", "#error"],
-        false => ["#p50 now", "#p99 now", "#predicted", "#change"],
+    let [p50, p99, other, difference] = if is_measured {
+        ["#p50 predicted", "#p99 predicted", "#measured", "#error"]
+    } else {
+        ["#p50 now", "#p99 now", "#predicted", "#change"]
     };
     Table::new(&[
         "request", "#count", p50, other, difference, p99, other, difference,
@@ -131,23 +132,24 @@ fn requests_table(is_measured: bool) -> Table {
 
 /// Creates a table with the names of edges, which need much space.
 fn edges_table(edges: &[&EdgeRow], is_measured: bool) -> Table {
-    let mut table = Table::new(&match is_measured {
-        true => [
+    let mut table = Table::new(&if is_measured {
+        [
             "call",
             "#per request",
             "#p50 predicted",
             "#error",
             "#p99 predicted",
             "#error",
-        ],
-        false => [
+        ]
+    } else {
+        [
             "call",
             "#per request",
             "#p50 now",
             "#predicted",
             "#p99 now",
             "#predicted",
-        ],
+        ]
     });
     for edge in edges {
         let Row {
@@ -178,9 +180,10 @@ fn edges_table(edges: &[&EdgeRow], is_measured: bool) -> Table {
 /// Returns the name of an edge, with its callee unless the interface has its name.
 fn edge_name(edge: &EdgeRow) -> String {
     let (name, callee) = (&edge.row.name, &edge.callee);
-    match name.ends_with(&format!("/{callee}")) {
-        true => name.clone(),
-        false => format!("{name} ({callee})"),
+    if name.ends_with(&format!("/{callee}")) {
+        name.clone()
+    } else {
+        format!("{name} ({callee})")
     }
 }
 

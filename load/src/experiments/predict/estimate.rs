@@ -183,9 +183,12 @@ impl<'i> Input<'i> {
             .into_iter()
             .filter_map(|transport| Some((transport, self.costs.over(transport)?.round_trip_p50_ns() as f64)))
             .collect();
-        let cpu = |route: &Route| match route.is_remote() {
-            true => medians.get(&route.transport).copied().unwrap_or_default() * CPU_SHARE,
-            false => 0.0,
+        let cpu = |route: &Route| {
+            if route.is_remote() {
+                medians.get(&route.transport).copied().unwrap_or_default() * CPU_SHARE
+            } else {
+                0.0
+            }
         };
         for call in self.requests.iter().flat_map(Request::calls_with_messages) {
             sum += cpu(&self.target.route(call)) - cpu(&self.current.route(call));

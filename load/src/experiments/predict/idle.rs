@@ -50,9 +50,10 @@ pub fn classify(requests: &[Request], nodes: impl Fn(&Call) -> [NodeName; 2]) ->
             involved.insert(caller);
             let last = used.get(&callee).copied().unwrap_or(first);
             let pause_ns = (request.start_unix_ns + call.start_ns).saturating_sub(last);
-            classes[index].push(match involved.insert(callee) {
-                true => IdleClass::after(pause_ns),
-                false => IdleClass::IN_USE,
+            classes[index].push(if involved.insert(callee) {
+                IdleClass::after(pause_ns)
+            } else {
+                IdleClass::IN_USE
             });
         }
         let end = request.start_unix_ns + request.duration_ns();

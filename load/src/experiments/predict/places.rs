@@ -50,15 +50,16 @@ impl Places {
             .placement
             .transport_for(&call.edge.caller, &call.edge.interface);
         let config = options.resolve();
-        match caller == callee {
-            true => Route {
+        if caller == callee {
+            Route {
                 transport: config.in_process.transport(),
                 emulation: NetworkEmulation::default(),
-            },
-            false => Route {
+            }
+        } else {
+            Route {
                 transport: config.between_nodes.transport(),
                 emulation: config.emulation,
-            },
+            }
         }
     }
 }

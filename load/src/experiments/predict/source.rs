@@ -206,9 +206,10 @@ struct UsageMeter {
 
 impl UsageMeter {
     fn start(api: &Api) -> Self {
-        let busy_seconds = match api.is_remote() {
-            true => None,
-            false => process::machine_time().map(|time| time.busy_seconds),
+        let busy_seconds = if api.is_remote() {
+            None
+        } else {
+            process::machine_time().map(|time| time.busy_seconds)
         };
         Self {
             start: Instant::now(),

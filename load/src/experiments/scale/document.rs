@@ -223,9 +223,10 @@ fn comparisons(report: &ScaleReport) -> Section {
 fn cpu_shares(report: &ScaleReport) -> Section {
     let mut table = Table::new(&["process", "#share of CPU time"]);
     for share in report.cpu_shares.iter().take(SHARES_MAX) {
-        let tone = match share.process == report.handler {
-            true => Tone::Strong,
-            false => Tone::Plain,
+        let tone = if share.process == report.handler {
+            Tone::Strong
+        } else {
+            Tone::Plain
         };
         table.row([
             Cell::new(share.process.as_str(), tone),

@@ -144,9 +144,10 @@ pub(super) fn compare(expected: &[&AnswerResult], found: &[&AnswerResult]) -> Co
     };
     if expected_status != found_status {
         let change = AnswerChange {
-            kind: match is_failure(expected[0]) || is_failure(found[0]) {
-                true => FindingKind::Error,
-                false => FindingKind::Answer,
+            kind: if is_failure(expected[0]) || is_failure(found[0]) {
+                FindingKind::Error
+            } else {
+                FindingKind::Answer
             },
             expected: describe(expected[0]),
             found: describe(found[0]),
@@ -289,9 +290,10 @@ impl Noise {
 
     /// Returns true if a difference lies within these parts.
     fn explains(&self, hunk: &Hunk) -> bool {
-        match hunk.old.is_empty() {
-            true => self.gaps[hunk.old.start],
-            false => self.tokens[hunk.old.clone()].iter().all(|is_noise| *is_noise),
+        if hunk.old.is_empty() {
+            self.gaps[hunk.old.start]
+        } else {
+            self.tokens[hunk.old.clone()].iter().all(|is_noise| *is_noise)
         }
     }
 }
@@ -301,9 +303,10 @@ impl Noise {
 fn is_same_change((a, a_text): (&Hunk, &[&str]), (b, b_text): (&Hunk, &[&str])) -> bool {
     let is_same_place = a.old.start <= b.old.end && b.old.start <= a.old.end;
     let (a_words, b_words) = (words(&a_text[a.new.clone()]), words(&b_text[b.new.clone()]));
-    let is_alike = match a_words.is_empty() {
-        true => b_words.is_empty(),
-        false => a_words.iter().any(|word| b_words.contains(word)),
+    let is_alike = if a_words.is_empty() {
+        b_words.is_empty()
+    } else {
+        a_words.iter().any(|word| b_words.contains(word))
     };
     is_same_place && is_alike
 }
@@ -328,9 +331,10 @@ fn classify(old: &[&str], new: &[&str], hunks: &[Hunk]) -> FindingKind {
     }
     removed.sort_unstable();
     added.sort_unstable();
-    match !removed.is_empty() && removed == added {
-        true => FindingKind::Order,
-        false => FindingKind::Answer,
+    if !removed.is_empty() && removed == added {
+        FindingKind::Order
+    } else {
+        FindingKind::Answer
     }
 }
 

@@ -41,10 +41,7 @@ impl VerifyReport {
 
     /// Returns the exit code: 0 without findings, else 6.
     pub fn exit_code(&self) -> u8 {
-        match self.findings.is_empty() {
-            true => 0,
-            false => FINDINGS,
-        }
+        if self.findings.is_empty() { 0 } else { FINDINGS }
     }
 
     /// Returns indented JSON that ends with a newline.
@@ -65,9 +62,10 @@ impl VerifyReport {
         };
         let visits = plural(self.visits as u64, "visit", "visits");
         let requests = plural(self.requests as u64, "request", "requests");
-        let summary = match self.findings.is_empty() {
-            true => "All answers were the same, apart from values that change with every request.",
-            false => "Values that change with every request, such as ids and times, are not compared.",
+        let summary = if self.findings.is_empty() {
+            "All answers were the same, apart from values that change with every request."
+        } else {
+            "Values that change with every request, such as ids and times, are not compared."
         };
         let findings = self.findings.iter().enumerate();
         let mut sections: Vec<Section> = findings

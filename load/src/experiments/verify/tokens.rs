@@ -99,9 +99,10 @@ fn common_tokens(old: &[&str], new: &[&str]) -> Vec<(usize, usize)> {
         history.push(reached[shift - edits..=shift + edits].to_vec());
         for diagonal in (shift - edits..=shift + edits).step_by(2) {
             let is_insertion = is_insertion(diagonal, (shift - edits, shift + edits), |k| reached[k]);
-            let mut a = match is_insertion {
-                true => reached[diagonal + 1],
-                false => reached[diagonal - 1] + 1,
+            let mut a = if is_insertion {
+                reached[diagonal + 1]
+            } else {
+                reached[diagonal - 1] + 1
             };
             // Positions before the start of `new` cannot occur, because the first step begins at 0.
             let mut b = a + shift - diagonal;
@@ -133,9 +134,10 @@ fn trace_back(history: &[Vec<usize>], shift: usize, end: (usize, usize)) -> Vec<
     for (edits, reached) in history.iter().enumerate().skip(1).rev() {
         let diagonal = a + shift - b;
         let at = |k: usize| reached[k + edits - shift];
-        let (from, is_insertion) = match is_insertion(diagonal, (shift - edits, shift + edits), at) {
-            true => (diagonal + 1, true),
-            false => (diagonal - 1, false),
+        let (from, is_insertion) = if is_insertion(diagonal, (shift - edits, shift + edits), at) {
+            (diagonal + 1, true)
+        } else {
+            (diagonal - 1, false)
         };
         let before = at(from);
         let after = if is_insertion { before } else { before + 1 };

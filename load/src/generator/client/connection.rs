@@ -119,10 +119,11 @@ impl Connection {
         let writing = poll_fn(|cx| {
             loop {
                 let stream = Pin::new(&mut self.stream);
-                let written = match rest.has_remaining() {
-                    true => stream.poll_write(cx, rest.chunk()).map_ok(Some),
+                let written = if rest.has_remaining() {
+                    stream.poll_write(cx, rest.chunk()).map_ok(Some)
+                } else {
                     // TLS keeps what the socket has not taken.
-                    false => stream.poll_flush(cx).map_ok(|()| None),
+                    stream.poll_flush(cx).map_ok(|()| None)
                 };
                 match written {
                     Poll::Ready(Ok(None)) => return Poll::Ready(Sent::All),
@@ -171,9 +172,10 @@ impl Connection {
                 return Ok(head);
             }
             if self.receive(expected).await? == 0 {
-                return match head.body.is_until_close() {
-                    true => Ok(head),
-                    false => Err(Failure::Broken),
+                return if head.body.is_until_close() {
+                    Ok(head)
+                } else {
+                    Err(Failure::Broken)
                 };
             }
         }

@@ -115,13 +115,14 @@ async fn sends_all_operations_and_excludes_warmup() {
         )
         .take_while(|arrival| Duration::from_nanos(arrival.at_ns) < length)
         .enumerate()
-        .map(
-            |(index, arrival)| match is_recorded || index >= scenario.operations.len() {
-                true => arrival.operation,
+        .map(|(index, arrival)| {
+            if is_recorded || index >= scenario.operations.len() {
+                arrival.operation
+            } else {
                 // A warm-up begins with each operation once.
-                false => index,
-            },
-        )
+                index
+            }
+        })
         .map(|operation| scenario.operations[operation].steps.len() as u64)
         .sum()
     };

@@ -84,9 +84,10 @@ fn field<'b>(body: &'b [u8], pointer: &str) -> Option<&'b str> {
         return serde_json::from_str(json).ok().map(RawValue::get);
     }
     for name in pointer.split('/').skip(1) {
-        let name = match name.contains('~') {
-            true => Cow::Owned(name.replace("~1", "/").replace("~0", "~")),
-            false => Cow::Borrowed(name),
+        let name = if name.contains('~') {
+            Cow::Owned(name.replace("~1", "/").replace("~0", "~"))
+        } else {
+            Cow::Borrowed(name)
         };
         let mut parser = serde_json::Deserializer::from_str(json);
         json = parser.deserialize_any(Child(&name)).ok()??.get();
@@ -111,9 +112,10 @@ impl<'b> Visitor<'b> for Child<'_> {
     fn visit_map<A: MapAccess<'b>>(self, mut fields: A) -> Result<Self::Value, A::Error> {
         let mut found = None;
         while let Some(Name(name)) = fields.next_key()? {
-            match name == self.0 {
-                true => found = Some(fields.next_value()?),
-                false => drop(fields.next_value::<IgnoredAny>()?),
+            if name == self.0 {
+                found = Some(fields.next_value()?)
+            } else {
+                drop(fields.next_value::<IgnoredAny>()?)
             }
         }
         Ok(found)

@@ -34,9 +34,10 @@ pub struct Converted {
 /// with the most requests.
 pub fn convert(text: &str, name: &str, host: Option<&str>) -> Result<Converted, Problem> {
     let mut notes = Vec::new();
-    let recorded = match text.trim_start().starts_with(['{', '[']) {
-        true => har::parse(text)?,
-        false => curl::parse(text, &mut notes)?,
+    let recorded = if text.trim_start().starts_with(['{', '[']) {
+        har::parse(text)?
+    } else {
+        curl::parse(text, &mut notes)?
     };
     let requests = select::of_application(recorded, host, &mut notes)?;
     Ok(write::scenario(requests, name, notes))

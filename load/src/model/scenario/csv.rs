@@ -75,9 +75,10 @@ pub(super) fn parse(text: &str) -> Result<Table, Problem> {
             return Err(Problem::new(first_line, reason));
         }
     }
-    match table.lines.is_empty() {
-        true => Err(Problem::new(first_line, empty())),
-        false => Ok(table),
+    if table.lines.is_empty() {
+        Err(Problem::new(first_line, empty()))
+    } else {
+        Ok(table)
     }
 }
 
@@ -154,9 +155,10 @@ impl<'t> Rows<'t> {
             rest = after;
         }
         self.line += field.matches('\n').count();
-        match self.unquoted().trim().is_empty() {
-            true => Ok(field),
-            false => Err(unclosed()),
+        if self.unquoted().trim().is_empty() {
+            Ok(field)
+        } else {
+            Err(unclosed())
         }
     }
 

@@ -73,9 +73,10 @@ impl CallsDiff {
     }
 
     fn cells(&self) -> [Cell; 5] {
-        let (answer, tone) = match self.is_regression() {
-            true => ("regression", Tone::Bad),
-            false => ("improvement", Tone::Good),
+        let (answer, tone) = if self.is_regression() {
+            ("regression", Tone::Bad)
+        } else {
+            ("improvement", Tone::Good)
         };
         [
             self.operation.as_str().into(),
@@ -112,9 +113,10 @@ impl RunDiff {
             [first] => format!("Worse than {}: {first}.", self.baseline),
             [first, rest @ ..] => format!("Worse than {}: {first}, and {} more.", self.baseline, rest.len()),
         };
-        match self.unreliable.is_empty() {
-            true => result,
-            false => format!("{result} Not reliable: {}.", self.unreliable.join(" and ")),
+        if self.unreliable.is_empty() {
+            result
+        } else {
+            format!("{result} Not reliable: {}.", self.unreliable.join(" and "))
         }
     }
 

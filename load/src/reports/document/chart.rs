@@ -120,9 +120,12 @@ impl Axis {
 
     /// Returns the position of a value, from 0 to 1.
     fn position(&self, value: f64) -> f64 {
-        let scaled = |value: f64| match self.is_logarithmic {
-            true => value.max(f64::MIN_POSITIVE).ln(),
-            false => value,
+        let scaled = |value: f64| {
+            if self.is_logarithmic {
+                value.max(f64::MIN_POSITIVE).ln()
+            } else {
+                value
+            }
         };
         let length = scaled(self.high) - scaled(self.low);
         if length <= 0.0 {
@@ -287,9 +290,10 @@ impl Plot<'_> {
             let y = y.min(above - NAME_HEIGHT);
             above = y;
             let half = series.name.chars().count() as f64 * 3.6;
-            let (x, anchor) = match x + half > self.right {
-                true => (self.right, "end"),
-                false => (x.max(self.left + half), "middle"),
+            let (x, anchor) = if x + half > self.right {
+                (self.right, "end")
+            } else {
+                (x.max(self.left + half), "middle")
             };
             let _ = writeln!(
                 out,

@@ -27,13 +27,14 @@ fn section_text(section: &Section, out: &mut String) {
     if section.paragraphs.is_empty() && section.table.is_none() {
         return;
     }
-    out.push_str(&match section.is_detail {
+    out.push_str(&if section.is_detail {
         // Markdown is not interpreted before the next empty line.
-        true => format!(
+        format!(
             "\n<details><summary>{}</summary>\n",
             html_escape::encode_text(&section.heading)
-        ),
-        false => format!("\n### {}\n", escape(&section.heading)),
+        )
+    } else {
+        format!("\n### {}\n", escape(&section.heading))
     });
     for text in &section.paragraphs {
         paragraph(text, out);
@@ -55,9 +56,12 @@ fn paragraph(text: &str, out: &mut String) {
 fn table_text(table: &Table, out: &mut String) {
     out.push('\n');
     row(table.columns.iter().map(|column| escape(&column.name)), out);
-    let rules = table.columns.iter().map(|column| match column.is_number {
-        true => "---:".to_owned(),
-        false => "---".to_owned(),
+    let rules = table.columns.iter().map(|column| {
+        if column.is_number {
+            "---:".to_owned()
+        } else {
+            "---".to_owned()
+        }
     });
     row(rules, out);
     for cells in &table.rows {

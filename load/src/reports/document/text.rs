@@ -47,10 +47,11 @@ fn section_text(section: &Section, out: &mut String) {
 
 /// Writes one line. Control characters of foreign text could change the terminal.
 fn line(text: &str, out: &mut String) {
-    out.extend(text.trim_end().chars().map(|char| match char.is_control() {
-        true => '\u{fffd}',
-        false => char,
-    }));
+    out.extend(
+        text.trim_end()
+            .chars()
+            .map(|char| if char.is_control() { '\u{fffd}' } else { char }),
+    );
     out.push('\n');
 }
 

@@ -59,9 +59,10 @@ fn describe(comparison: &Comparison, metric: &ComparedMetric) -> (OperationChang
 /// Formats the interval of a difference in time, and returns the word for its direction. Clearly saved time has no sign.
 pub(super) fn range(metric: &ComparedMetric) -> (String, &'static str) {
     let (low, high) = metric.interval.unwrap_or_default();
-    let (low, high, more) = match metric.has_winner() && metric.other < metric.base {
-        true => (-high, -low, "less"),
-        false => (low, high, "longer"),
+    let (low, high, more) = if metric.has_winner() && metric.other < metric.base {
+        (-high, -low, "less")
+    } else {
+        (low, high, "longer")
     };
     let [low, high] = [low, high].map(format::duration_f64);
     (format::range(&low, &high), more)

@@ -60,9 +60,10 @@ pub(super) fn section(report: &Report) -> Option<Section> {
             cores(placement.cores.server).into(),
             cores(placement.cores.load_generator).into(),
             report.machine.cores.to_string().into(),
-            match is_saturated(report, placement.cores) {
-                true => Cell::new(format::percent(share), Tone::Bad),
-                false => Cell::from(format::percent(share)),
+            if is_saturated(report, placement.cores) {
+                Cell::new(format::percent(share), Tone::Bad)
+            } else {
+                Cell::from(format::percent(share))
             },
             (placement.cores.other_processes_share)
                 .map_or_else(|| "—".to_owned(), format::percent)
@@ -96,13 +97,14 @@ fn warning(report: &Report) -> Option<String> {
         let near = placements.find(|placement| is_saturated(report, placement.cores))?;
         Some(vec![near.name.clone()])
     };
-    let near: Vec<String> = match report.levels.is_empty() {
-        true => single()?,
-        false => report
+    let near: Vec<String> = if report.levels.is_empty() {
+        single()?
+    } else {
+        report
             .placements
             .iter()
             .filter_map(|placement| at(&placement.name))
-            .collect(),
+            .collect()
     };
     (!near.is_empty()).then(|| {
         format!(

@@ -139,13 +139,14 @@ impl Report {
                 None => format!("{rate} requests/s, open loop, {} arrivals", self.arrivals),
             },
         ];
-        parts.push(match self.comparisons.is_empty() {
-            true => format!("{:.1} s", self.block_seconds),
-            false => format!(
+        parts.push(if self.comparisons.is_empty() {
+            format!("{:.1} s", self.block_seconds)
+        } else {
+            format!(
                 "{} of {:.1} s blocks, ABBA; ranges are 95 % intervals of medians",
                 format::plural(self.rounds as u64, "round", "rounds"),
                 self.block_seconds
-            ),
+            )
         });
         parts.push(format!("seed {}", self.seed));
         if self.interrupted {

@@ -34,13 +34,14 @@ pub(super) fn sentences(peak: &PeakReport) -> Vec<String> {
 /// Compares the failed requests, if there are any.
 fn failures(direct: &PeakSide, queued: &PeakSide) -> String {
     let [without, with] = [direct, queued].map(|side| failed_share(&side.during));
-    match without + with > 0.0 {
-        true => format!(
+    if without + with > 0.0 {
+        format!(
             "; {} and {} of the requests failed",
             format::percent(with),
             format::percent(without)
-        ),
-        false => String::new(),
+        )
+    } else {
+        String::new()
     }
 }
 

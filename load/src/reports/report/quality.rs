@@ -21,17 +21,19 @@ pub(super) fn section(report: &Report) -> Section {
             "{} in {}: {}",
             threshold.threshold, threshold.placement, threshold.found
         );
-        match threshold.held {
-            true => row("threshold held", text, Tone::Good),
-            false => row("threshold MISSED", text, Tone::Bad),
+        if threshold.held {
+            row("threshold held", text, Tone::Good)
+        } else {
+            row("threshold MISSED", text, Tone::Bad)
         }
     }
     for note in &report.notes {
         row("note", note.clone(), Tone::Plain);
     }
-    let tone = match report.generator.limited {
-        true => Tone::Bad,
-        false => Tone::Plain,
+    let tone = if report.generator.limited {
+        Tone::Bad
+    } else {
+        Tone::Plain
     };
     row("load generator", generator(report), tone);
     row("machine", machine(report), Tone::Plain);

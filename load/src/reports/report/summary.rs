@@ -141,9 +141,10 @@ fn cpu_text(cpu: &ComparedMetric, rate_per_s: f64) -> Option<String> {
         return is_equal.then(|| format!("{rate} requests/s need the same CPU"));
     }
     let (low, high) = cpu.interval?;
-    let (low, high, more) = match cpu.other > cpu.base {
-        true => (low, high, "more"),
-        false => (-high, -low, "fewer"),
+    let (low, high, more) = if cpu.other > cpu.base {
+        (low, high, "more")
+    } else {
+        (-high, -low, "fewer")
     };
     let [low, high] = [low, high].map(|seconds| format::significant(seconds * rate_per_s));
     Some(format!(
@@ -172,9 +173,10 @@ fn cause(
     let is_fixed = [&edge.caller, &edge.callee]
         .iter()
         .any(|name| RESERVED.contains(&name.as_str()));
-    let advice = match is_fixed || report.is_spoiled() {
-        true => "",
-        false => ": keep these two together",
+    let advice = if is_fixed || report.is_spoiled() {
+        ""
+    } else {
+        ": keep these two together"
     };
     Some(format!(
         "The largest part of the added time, {:.0} %, is on the calls from {} to {}{advice}.",

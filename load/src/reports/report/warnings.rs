@@ -85,9 +85,10 @@ pub(crate) fn busy_machine(machine: &Machine, others_share: Option<f64>) -> Opti
 
 /// Returns the headline of a report, which says so if a warning spoils the run.
 pub(crate) fn headline(result: String, warnings: &[LoadWarning]) -> String {
-    match warnings.iter().any(|warning| warning.spoils) {
-        true => format!("{}. This run is not reliable.", result.trim_end_matches('.')),
-        false => result,
+    if warnings.iter().any(|warning| warning.spoils) {
+        format!("{}. This run is not reliable.", result.trim_end_matches('.'))
+    } else {
+        result
     }
 }
 

@@ -38,9 +38,10 @@ impl Server {
             while now < recorded.end {
                 now += exponential(rng, rate_per_s);
                 free = free.max(now)
-                    + match self.is_constant {
-                        true => 1.0 / Self::CAPACITY_PER_S,
-                        false => exponential(rng, Self::CAPACITY_PER_S),
+                    + if self.is_constant {
+                        1.0 / Self::CAPACITY_PER_S
+                    } else {
+                        exponential(rng, Self::CAPACITY_PER_S)
                     };
                 if recorded.contains(&now) {
                     latencies.push(((free - now) * 1e9) as u64);

@@ -239,9 +239,10 @@ impl<'a> Row<'a> {
         unsafe {
             let start = sqlite3_column_blob(statement, column);
             let length = sqlite3_column_bytes(statement, column);
-            match start.is_null() {
-                true => &[],
-                false => slice::from_raw_parts(start.cast(), length as usize),
+            if start.is_null() {
+                &[]
+            } else {
+                slice::from_raw_parts(start.cast(), length as usize)
             }
         }
     }

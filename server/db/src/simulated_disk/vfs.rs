@@ -96,9 +96,10 @@ impl OpenFile {
     unsafe extern "C" fn sync(file: *mut sqlite3_file, _flags: c_int) -> c_int {
         let open = Self::find(file);
         let syncs_folder = open.syncs_folder.swap(false, Ordering::Relaxed);
-        match open.disk.sync(open.id, syncs_folder) {
-            true => SQLITE_OK,
-            false => SQLITE_IOERR_FSYNC,
+        if open.disk.sync(open.id, syncs_folder) {
+            SQLITE_OK
+        } else {
+            SQLITE_IOERR_FSYNC
         }
     }
 }

@@ -98,10 +98,11 @@ pub(super) async fn kill(
     PathParam(handler): PathParam<HandlerName>,
     JsonBody(EmptyBody {}): JsonBody<EmptyBody>,
 ) -> Result<StatusCode, Failure> {
-    match shared.context.home.kill_handler(handler.clone()).await {
-        true => Ok(StatusCode::NO_CONTENT),
-        false => Err(Failure::not_found(format!(
+    if shared.context.home.kill_handler(handler.clone()).await {
+        Ok(StatusCode::NO_CONTENT)
+    } else {
+        Err(Failure::not_found(format!(
             "`{handler}` is not running; see `cleave ls handlers`"
-        ))),
+        )))
     }
 }

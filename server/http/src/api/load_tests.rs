@@ -36,9 +36,10 @@ pub(super) async fn start(
 }
 
 pub(super) async fn stop(State(shared): State<AppState>) -> Result<StatusCode, Failure> {
-    match shared.context.load_tests.stop() {
-        true => Ok(StatusCode::ACCEPTED),
-        false => Err(Failure::not_found("no load test is running")),
+    if shared.context.load_tests.stop() {
+        Ok(StatusCode::ACCEPTED)
+    } else {
+        Err(Failure::not_found("no load test is running"))
     }
 }
 

@@ -28,9 +28,10 @@ pub(super) async fn set_draining(
 ) -> Result<Json<Draining>, Failure> {
     let machines = cluster(&shared)?;
     require_remote(&name, "cannot be drained; stop it with Ctrl-C in its terminal")?;
-    match machines.set_draining(name.clone(), request.draining).await? {
-        true => Ok(Json(request)),
-        false => Err(machine_not_found(&name)),
+    if machines.set_draining(name.clone(), request.draining).await? {
+        Ok(Json(request))
+    } else {
+        Err(machine_not_found(&name))
     }
 }
 
@@ -40,9 +41,10 @@ pub(super) async fn remove(
 ) -> Result<StatusCode, Failure> {
     let machines = cluster(&shared)?;
     require_remote(&name, "cannot be removed from its own cluster")?;
-    match machines.remove(name.clone()).await? {
-        true => Ok(StatusCode::NO_CONTENT),
-        false => Err(machine_not_found(&name)),
+    if machines.remove(name.clone()).await? {
+        Ok(StatusCode::NO_CONTENT)
+    } else {
+        Err(machine_not_found(&name))
     }
 }
 
@@ -67,11 +69,12 @@ pub(super) async fn revoke_token(
     State(shared): State<AppState>,
     PathParam(id): PathParam<String>,
 ) -> Result<StatusCode, Failure> {
-    match cluster(&shared)?.revoke_token(id.clone()).await? {
-        true => Ok(StatusCode::NO_CONTENT),
-        false => Err(Failure::not_found(format!(
+    if cluster(&shared)?.revoke_token(id.clone()).await? {
+        Ok(StatusCode::NO_CONTENT)
+    } else {
+        Err(Failure::not_found(format!(
             "there is no token `{id}`; see `cleave machine token ls`"
-        ))),
+        )))
     }
 }
 

@@ -38,9 +38,10 @@ pub(super) async fn pause(
     PathParam(queue): PathParam<QueueName>,
     JsonBody(request): JsonBody<Paused>,
 ) -> Result<Json<Paused>, Failure> {
-    match shared.context.queues.pause(&queue, request.paused).await? {
-        true => Ok(Json(request)),
-        false => Err(queue_not_found(&queue)),
+    if shared.context.queues.pause(&queue, request.paused).await? {
+        Ok(Json(request))
+    } else {
+        Err(queue_not_found(&queue))
     }
 }
 

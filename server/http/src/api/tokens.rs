@@ -47,11 +47,12 @@ pub(super) async fn revoke(
     State(shared): State<AppState>,
     PathParam(id): PathParam<String>,
 ) -> Result<StatusCode, Failure> {
-    match access(&shared)?.revoke_token(&id).await? {
-        true => Ok(StatusCode::NO_CONTENT),
-        false => Err(Failure::not_found(format!(
+    if access(&shared)?.revoke_token(&id).await? {
+        Ok(StatusCode::NO_CONTENT)
+    } else {
+        Err(Failure::not_found(format!(
             "there is no valid token `{id}`; see `cleave token ls`"
-        ))),
+        )))
     }
 }
 

@@ -224,9 +224,10 @@ pub(super) fn forwarded_headers(headers: &HeaderMap) -> Headers {
         .iter()
         .filter(|(name, _)| is_end_to_end(name.as_str(), &named) && !is_own(name));
     let values = forwarded.filter_map(|(name, value)| {
-        let value = match *name == COOKIE {
-            true => login::without_session(value.as_bytes())?,
-            false => Bytes::copy_from_slice(value.as_bytes()),
+        let value = if *name == COOKIE {
+            login::without_session(value.as_bytes())?
+        } else {
+            Bytes::copy_from_slice(value.as_bytes())
         };
         Some((name.as_str().to_owned(), value))
     });

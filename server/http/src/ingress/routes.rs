@@ -118,9 +118,10 @@ impl IngressRoutes {
         }
         // `OPTIONS *` concerns the server as a whole, so the root handler gets it.
         let path = if path.starts_with('/') { path } else { "/" };
-        let (name, prefix, rest) = match self.routes.is_empty() {
-            true => (&self.root, "", path),
-            false => self.find(authority, path),
+        let (name, prefix, rest) = if self.routes.is_empty() {
+            (&self.root, "", path)
+        } else {
+            self.find(authority, path)
         };
         Ok(self.target(name, prefix, rest, outer_prefix))
     }

@@ -115,9 +115,12 @@ impl Curve {
     pub(super) fn svg_path(&self) -> String {
         let point = |(x, y): Point| format!("{x:.1} {y:.1}");
         let start = self.0.first().map(|[start, ..]| format!("M{}", point(*start)));
-        let pieces = self.0.iter().map(|&[a, b, c, d]| match a == b {
-            true => format!(" L{}", point(d)),
-            false => format!(" C{} {} {}", point(b), point(c), point(d)),
+        let pieces = self.0.iter().map(|&[a, b, c, d]| {
+            if a == b {
+                format!(" L{}", point(d))
+            } else {
+                format!(" C{} {} {}", point(b), point(c), point(d))
+            }
         });
         start.into_iter().chain(pieces).collect()
     }

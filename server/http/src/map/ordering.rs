@@ -70,9 +70,12 @@ pub(super) fn arrange(mut map: Part, graph: &Graph) -> Part {
                 best = (cost, map.clone());
             }
             // If all leaves moved at once, neighbours would only trade places.
-            let wanted = (0..count).map(|leaf| match graph.fixed[leaf].is_none() && random() < 0.6 {
-                true => pull(&centers, leaf),
-                false => centers[leaf],
+            let wanted = (0..count).map(|leaf| {
+                if graph.fixed[leaf].is_none() && random() < 0.6 {
+                    pull(&centers, leaf)
+                } else {
+                    centers[leaf]
+                }
             });
             map.arrange(&wanted.collect::<Vec<_>>(), true);
         }

@@ -128,9 +128,10 @@ impl<'a> Plan<'a> {
         let mut beside: BTreeMap<usize, Vec<Part>> = BTreeMap::new();
         for (&(from, to), track) in self.input.edges.iter().zip(&self.tracks) {
             let Some((leaf, passed)) = track else { continue };
-            let height = match is_roomy && !self.input.is_within_block((from, to)) {
-                true => TRACK_HEIGHT.0,
-                false => TRACK_HEIGHT.1,
+            let height = if is_roomy && !self.input.is_within_block((from, to)) {
+                TRACK_HEIGHT.0
+            } else {
+                TRACK_HEIGHT.1
             };
             let track = Part::leaf(*leaf, passed.clone(), sections[from], height);
             let spans_it = |node: &usize| spans[node].0 <= *passed.start() && *passed.end() <= spans[node].1;
@@ -167,9 +168,10 @@ impl<'a> Plan<'a> {
         let mut gaps = vec![Vec::new(); self.last_column()];
         for (&(from, to), track) in self.input.edges.iter().zip(&self.tracks) {
             let nodes = [from, to].map(|handler| Kind::Node(self.nodes[handler]));
-            let (left, right) = match self.columns[from] < self.columns[to] {
-                true => (from, to),
-                false => (to, from),
+            let (left, right) = if self.columns[from] < self.columns[to] {
+                (from, to)
+            } else {
+                (to, from)
             };
             let (first, end) = (self.columns[left], self.columns[right]);
             let leaf_in = |column: usize| match track {

@@ -257,12 +257,13 @@ impl Index {
 
     /// Picks messages to lease. Returns none while the queue is paused or its rate is used up.
     pub(super) fn pick<'a>(&'a self, name: &'a QueueName, count: u32, now_ms: i64) -> Picked<'a> {
-        let ids = match self.progress().is_loaded {
-            true => self.queue(name, |queue| match queue.next_ready_ms(now_ms) {
+        let ids = if self.progress().is_loaded {
+            self.queue(name, |queue| match queue.next_ready_ms(now_ms) {
                 Some(next_ms) if next_ms <= now_ms => queue.messages.pick(count as usize),
                 _ => Vec::new(),
-            }),
-            false => Vec::new(),
+            })
+        } else {
+            Vec::new()
         };
         Picked {
             index: self,
@@ -293,9 +294,10 @@ impl Index {
         let used = existing.clone().filter(|(name, queue)| {
             queue.messages.unfinished_count() > 0 || self.options.queues.contains_key(*name)
         });
-        match used.count() < QUEUES_MAX && existing.count() < QUEUE_NAMES_MAX {
-            true => Ok(()),
-            false => Err(RejectReason::TooManyQueues(QUEUES_MAX)),
+        if used.count() < QUEUES_MAX && existing.count() < QUEUE_NAMES_MAX {
+            Ok(())
+        } else {
+            Err(RejectReason::TooManyQueues(QUEUES_MAX))
         }
     }
 

@@ -209,9 +209,10 @@ impl QueueIndex {
     /// Returns the time from which a message can be leased: now or earlier if there is one.
     pub(super) fn next_ready_ms(&self) -> Option<i64> {
         let is_free = |(_, id): &(Reverse<i32>, MessageId)| !self.picked.contains(id);
-        match self.ready.iter().any(is_free) {
-            true => Some(self.now_ms),
-            false => self.waiting.first().map(|(at_ms, _)| *at_ms),
+        if self.ready.iter().any(is_free) {
+            Some(self.now_ms)
+        } else {
+            self.waiting.first().map(|(at_ms, _)| *at_ms)
         }
     }
 
@@ -334,9 +335,10 @@ impl QueueIndex {
             let entry = self.entries.get(id);
             entry.is_some_and(|entry| entry.phase == Phase::Leased)
         };
-        let next = match state.leased < self.limits.concurrency {
-            true => state.unfinished.iter().find(|id| !is_leased(id)).copied(),
-            false => None,
+        let next = if state.leased < self.limits.concurrency {
+            state.unfinished.iter().find(|id| !is_leased(id)).copied()
+        } else {
+            None
         };
         let previous = std::mem::replace(&mut state.next, next);
         if state.unfinished.is_empty() && state.free_ms <= self.now_ms {
@@ -361,9 +363,10 @@ impl QueueIndex {
             Phase::Ready if key.is_some_and(|key| key.next != Some(id)) => Place::Blocked,
             Phase::Ready => {
                 entry.at_ms = entry.at_ms.max(key.map_or(i64::MIN, |key| key.free_ms));
-                match entry.at_ms > self.now_ms {
-                    true => Place::Waiting,
-                    false => Place::Ready,
+                if entry.at_ms > self.now_ms {
+                    Place::Waiting
+                } else {
+                    Place::Ready
                 }
             }
         };

@@ -158,9 +158,10 @@ impl Queues {
 
     /// Waits until the state of the queues is known.
     pub(super) async fn wait_until_loaded(&self) -> Result<()> {
-        match self.index.wait_until_loaded(OPERATION_TIMEOUT).await {
-            true => Ok(()),
-            false => Err(failed(self.describe_reading())),
+        if self.index.wait_until_loaded(OPERATION_TIMEOUT).await {
+            Ok(())
+        } else {
+            Err(failed(self.describe_reading()))
         }
     }
 

@@ -90,9 +90,10 @@ impl Queues {
                 self.create_settings(name, calls).await?
             }
         };
-        match settings.calls == calls {
-            true => Ok(()),
-            false => Err(refused(name, RejectReason::KindMismatch)),
+        if settings.calls == calls {
+            Ok(())
+        } else {
+            Err(refused(name, RejectReason::KindMismatch))
         }
     }
 

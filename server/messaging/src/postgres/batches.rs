@@ -129,9 +129,10 @@ impl Batch for Enqueues {
             .filter_map(|(message, reason)| reason.is_none().then_some(message))
             .collect();
         let (sent, places) = unique(&admitted);
-        let stored = match sent.is_empty() {
-            true => Vec::new(),
-            false => store::enqueue(connection, &sent).await?,
+        let stored = if sent.is_empty() {
+            Vec::new()
+        } else {
+            store::enqueue(connection, &sent).await?
         };
         shared.announce_messages(&sent);
         let mut places = places.into_iter();

@@ -185,9 +185,10 @@ impl ClusterFiles {
             return Ok(None);
         };
         let hash = to_hash(&content);
-        let content = match name == AUTHORITY {
-            true => self.key.seal(&content),
-            false => content,
+        let content = if name == AUTHORITY {
+            self.key.seal(&content)
+        } else {
+            content
         };
         Ok(Some((StoredFile { name, hash }, content)))
     }

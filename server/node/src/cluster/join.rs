@@ -182,9 +182,12 @@ fn check_versions(request: &JoinRequest) -> Result<(), String> {
     if own.0 <= theirs.1 && theirs.0 <= own.1 {
         return Ok(());
     }
-    let range = |(lowest, highest): (u32, u32)| match lowest == highest {
-        true => format!("version {lowest}"),
-        false => format!("versions {lowest} to {highest}"),
+    let range = |(lowest, highest): (u32, u32)| {
+        if lowest == highest {
+            format!("version {lowest}")
+        } else {
+            format!("versions {lowest} to {highest}")
+        }
     };
     let release = env!("CARGO_PKG_VERSION");
     Err(format!(
@@ -207,9 +210,10 @@ fn use_join_token(
 ) -> Result<(), Error> {
     let refused = |reason: String| Err(Error::Refused(format!("{reason}; {CREATE_TOKEN}")));
     let Some(token) = token else {
-        return refused(match is_certified {
-            true => format!("machine `{name}` was removed from the cluster and needs a new token"),
-            false => format!("machine `{name}` needs a token to join"),
+        return refused(if is_certified {
+            format!("machine `{name}` was removed from the cluster and needs a new token")
+        } else {
+            format!("machine `{name}` needs a token to join")
         });
     };
     match data.use_token(token, now_ms)?.role {

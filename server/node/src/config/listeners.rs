@@ -77,11 +77,10 @@ fn url(text: &str) -> Result<String, String> {
     let is_valid = uri.is_some_and(|uri| {
         uri.scheme_str() == Some("https") && uri.path_and_query().is_none_or(|path| path.as_str() == "/")
     });
-    match is_valid {
-        true => Ok(text.trim_end_matches('/').to_owned()),
-        false => {
-            Err("expected `https://` and a host, without a path, e.g. \"https://cleave.example\"".to_owned())
-        }
+    if is_valid {
+        Ok(text.trim_end_matches('/').to_owned())
+    } else {
+        Err("expected `https://` and a host, without a path, e.g. \"https://cleave.example\"".to_owned())
     }
 }
 

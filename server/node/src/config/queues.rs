@@ -70,13 +70,16 @@ fn defaults(section: &mut Section<'_, '_>, config: &mut Config) {
 fn no_queue<'i, T>(
     read: impl Fn(&DeValue<'i>) -> Result<T, InvalidValue>,
 ) -> impl Fn(&DeValue<'i>) -> Result<T, InvalidValue> {
-    move |value| match value.is_table() {
-        true => Err(InvalidValue::from(
-            "this is a setting of all queues, so a queue with this name cannot have settings; choose \
+    move |value| {
+        if value.is_table() {
+            Err(InvalidValue::from(
+                "this is a setting of all queues, so a queue with this name cannot have settings; choose \
              another name"
-                .to_owned(),
-        )),
-        false => read(value),
+                    .to_owned(),
+            ))
+        } else {
+            read(value)
+        }
     }
 }
 

@@ -94,9 +94,10 @@ impl Default for Tls {
 pub(super) fn read_handler(section: &mut Section<'_, '_>) -> Vec<SettingSource> {
     let mut sources = Vec::<SettingSource>::new();
     for is_secret in [false, true] {
-        let entries = match is_secret {
-            false => section.entries("settings", text(source)),
-            true => section.entries("secrets", secret(text(secret_source))),
+        let entries = if is_secret {
+            section.entries("secrets", secret(text(secret_source)))
+        } else {
+            section.entries("settings", text(source))
         };
         for (name, source) in entries {
             if sources.iter().any(|other| other.name == name.value) {
@@ -148,9 +149,10 @@ fn is_name(name: &str) -> bool {
 fn source(value: &str) -> Result<Source, String> {
     if let Some(name) = value.strip_prefix("env:") {
         let is_allowed = |c: char| c.is_ascii_alphanumeric() || c == '_';
-        return match !name.is_empty() && name.chars().all(is_allowed) {
-            true => Ok(Source::Variable(name.to_owned())),
-            false => Err("write `env:` and the name of a variable, such as `env:API_KEY`".to_owned()),
+        return if !name.is_empty() && name.chars().all(is_allowed) {
+            Ok(Source::Variable(name.to_owned()))
+        } else {
+            Err("write `env:` and the name of a variable, such as `env:API_KEY`".to_owned())
         };
     }
     match value.strip_prefix("file:") {
@@ -280,8 +282,9 @@ fn read_certificates(path: &Path) -> Result<Vec<Bytes>, String> {
         added.map_err(|error| format!("`{shown}` has a certificate that cannot be used: {error}"))?;
         certificates.push(Bytes::copy_from_slice(&certificate));
     }
-    match certificates.is_empty() {
-        true => Err(format!("`{shown}` has no certificate in PEM format")),
-        false => Ok(certificates),
+    if certificates.is_empty() {
+        Err(format!("`{shown}` has no certificate in PEM format"))
+    } else {
+        Ok(certificates)
     }
 }

@@ -32,9 +32,10 @@ pub struct Secret(String);
 impl Secret {
     fn parse(text: &str) -> Result<Self, String> {
         let secret = Self(text.to_owned());
-        match text.starts_with("env:") {
-            true => Ok(secret),
-            false => secret.resolve().map(|_| secret),
+        if text.starts_with("env:") {
+            Ok(secret)
+        } else {
+            secret.resolve().map(|_| secret)
         }
     }
 
@@ -45,11 +46,12 @@ impl Secret {
                 .map_err(|_| format!("the environment variable `{name}` is not set; set it to the secret"))?,
             None => self.0.clone(),
         };
-        match text.chars().count() >= SECRET_CHARS_MIN {
-            true => Ok(text),
-            false => Err(format!(
+        if text.chars().count() >= SECRET_CHARS_MIN {
+            Ok(text)
+        } else {
+            Err(format!(
                 "the secret needs at least {SECRET_CHARS_MIN} characters; create one with `openssl rand -base64 32`"
-            )),
+            ))
         }
     }
 }

@@ -18,10 +18,7 @@ pub struct Content {
 impl Content {
     /// Returns the labs or the shop.
     pub fn new(labs: bool) -> Self {
-        match labs {
-            true => Self::labs(),
-            false => Self::shop(),
-        }
+        if labs { Self::labs() } else { Self::shop() }
     }
 
     /// Returns the shop.

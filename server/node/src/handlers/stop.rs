@@ -23,9 +23,10 @@ impl Handlers {
         if was_stopped == is_stopped {
             return true;
         }
-        let (kind, text) = match is_stopped {
-            true => (EventKind::HandlerGone, "stopped by a user"),
-            false => (EventKind::HandlerServes, "started by a user"),
+        let (kind, text) = if is_stopped {
+            (EventKind::HandlerGone, "stopped by a user")
+        } else {
+            (EventKind::HandlerServes, "started by a user")
         };
         self.event_log.record_handler(name, kind, text);
         self.resolve();

@@ -75,9 +75,10 @@ impl Placement {
     /// Returns the mode with the transport settings, as the command line accepts them: `apart+uds+2ms`.
     pub fn mode_and_transport(&self) -> String {
         let options = self.transport_options();
-        match options.is_empty() {
-            true => self.mode.as_str().to_owned(),
-            false => format!("{}+{options}", self.mode.as_str()),
+        if options.is_empty() {
+            self.mode.as_str().to_owned()
+        } else {
+            format!("{}+{options}", self.mode.as_str())
         }
     }
 

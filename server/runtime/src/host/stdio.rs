@@ -95,9 +95,10 @@ impl Stdio {
 
     /// Removes and returns the lines for the span of the current call.
     pub(crate) fn take_logs(&self) -> SpanLogs {
-        match self.has_output() {
-            true => std::mem::take(&mut self.0.state.lock().printed.logs),
-            false => SpanLogs::default(),
+        if self.has_output() {
+            std::mem::take(&mut self.0.state.lock().printed.logs)
+        } else {
+            SpanLogs::default()
         }
     }
 

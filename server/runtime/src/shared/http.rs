@@ -215,9 +215,10 @@ fn start_incoming_handler<'a>(
         let _guard = guard;
         handle.finish_call_concurrent(accessor, call).await?;
         let answer = answered.try_recv();
-        match answer.is_ok_and(|body| body.is_none_or(BodyGuard::close)) {
-            true => Ok(()),
-            false => Err(unfinished()),
+        if answer.is_ok_and(|body| body.is_none_or(BodyGuard::close)) {
+            Ok(())
+        } else {
+            Err(unfinished())
         }
     };
     Ok((task, Box::pin(output(active, handled))))

@@ -21,9 +21,10 @@ fn deliver(body: &[u8]) -> Call {
 /// Replies as home does for a handler that may send everything except `secret`.
 fn reply_of_queue(call: &Call) -> Reply {
     let request = Request::decode(&call.args).unwrap();
-    let sent = match request.body == "secret" {
-        true => Err(QueueFault::NoSuchQueue(request.destination)),
-        false => Ok("7".to_owned()),
+    let sent = if request.body == "secret" {
+        Err(QueueFault::NoSuchQueue(request.destination))
+    } else {
+        Ok("7".to_owned())
     };
     Reply {
         is_err: sent.is_err(),

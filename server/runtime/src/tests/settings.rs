@@ -56,9 +56,10 @@ async fn secret_in_the_error_of_another_handler_is_hidden() {
     let harness = Harness::new(|call| {
         let is_load = call.function.to_string() == "cleave:state/settings.load";
         Box::pin(async move {
-            match is_load {
-                true => Ok(Reply::new(secret_settings().encode())),
-                false => Err(CallError::new(ErrorCode::Trapped, "the key hunter2 is wrong")),
+            if is_load {
+                Ok(Reply::new(secret_settings().encode()))
+            } else {
+                Err(CallError::new(ErrorCode::Trapped, "the key hunter2 is wrong"))
             }
         })
     });

@@ -207,9 +207,10 @@ impl<'a> Report<'a> {
 
 impl ValidComponent {
     fn policy(&self) -> InstancePolicy {
-        match self.is_single_use {
-            true => InstancePolicy::Fresh,
-            false => self.accepted.artifact.engine.default_policy(),
+        if self.is_single_use {
+            InstancePolicy::Fresh
+        } else {
+            self.accepted.artifact.engine.default_policy()
         }
     }
 

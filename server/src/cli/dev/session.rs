@@ -279,9 +279,10 @@ impl<'p> Session<'p> {
         }
         if handler.http {
             let is_root = self.target == Target::Own && self.project.config.ingress.root == *name;
-            let path = match is_root {
-                true => "/".to_owned(),
-                false => format!("/~{name}/"),
+            let path = if is_root {
+                "/".to_owned()
+            } else {
+                format!("/~{name}/")
             };
             text.push_str(&format!("  page     http://{}{path}\n", status.ingress));
         }

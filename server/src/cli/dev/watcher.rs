@@ -64,9 +64,10 @@ impl Watcher {
         // watch of the same folder replaces the first one.
         watched.sort_by_key(|(_, path)| path.is_dir());
         for (_, path) in &watched {
-            let (path, mode) = match path.is_dir() {
-                true => (path.as_path(), RecursiveMode::Recursive),
-                false => (path.parent().unwrap_or(path), RecursiveMode::NonRecursive),
+            let (path, mode) = if path.is_dir() {
+                (path.as_path(), RecursiveMode::Recursive)
+            } else {
+                (path.parent().unwrap_or(path), RecursiveMode::NonRecursive)
             };
             watcher
                 .watch(path, mode)

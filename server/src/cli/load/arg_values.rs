@@ -36,17 +36,21 @@ pub(in crate::cli) fn rate(text: &str) -> Result<f64, String> {
 /// Parses a time for which requests are sent.
 pub(in crate::cli) fn time(text: &str) -> Result<Duration, String> {
     let time = humantime::parse_duration(text).map_err(|error| error.to_string())?;
-    match time <= TIME_MAX {
-        true => Ok(time),
-        false => Err(format!("must be at most {} days", TIME_MAX.as_secs() / 86_400)),
+    if time <= TIME_MAX {
+        Ok(time)
+    } else {
+        Err(format!("must be at most {} days", TIME_MAX.as_secs() / 86_400))
     }
 }
 
 /// Parses a time to measure, which is above 0.
 pub(in crate::cli) fn measured_time(text: &str) -> Result<Duration, String> {
-    time(text).and_then(|time| match time.is_zero() {
-        true => Err("must be above 0".to_owned()),
-        false => Ok(time),
+    time(text).and_then(|time| {
+        if time.is_zero() {
+            Err("must be above 0".to_owned())
+        } else {
+            Ok(time)
+        }
     })
 }
 

@@ -49,9 +49,10 @@ pub(super) fn find_baseline(selector: &str, folder: &FolderArgs) -> Result<Basel
     let newest = folder.find(selector)?;
     let id = newest.run.as_ref().map_or(0, |run| run.id);
     let mut baseline = Baseline {
-        name: match is_file(selector) {
-            true => format!("`{selector}`"),
-            false => format!("run {id}"),
+        name: if is_file(selector) {
+            format!("`{selector}`")
+        } else {
+            format!("run {id}")
         },
         runs: vec![newest],
     };

@@ -27,9 +27,10 @@ pub(super) struct ShopArgs {
 impl ShopArgs {
     /// Starts a shop if it is requested.
     pub(super) async fn start(&self) -> anyhow::Result<Option<DemoShop>> {
-        match self.demo {
-            true => DemoShop::start().await.map(Some),
-            false => Ok(None),
+        if self.demo {
+            DemoShop::start().await.map(Some)
+        } else {
+            Ok(None)
         }
     }
 }

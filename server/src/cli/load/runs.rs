@@ -227,9 +227,10 @@ fn diff(args: &DiffArgs) -> Result<(), Error> {
         None => format!("`{}`", args.run),
     };
     let document = diff.to_document(&name);
-    print(&match args.markdown {
-        true => document.to_markdown(),
-        false => document.to_text(),
+    print(&if args.markdown {
+        document.to_markdown()
+    } else {
+        document.to_text()
     })
 }
 

@@ -42,11 +42,12 @@ pub(super) struct ScenarioArgs {
 impl ScenarioArgs {
     pub(super) fn run(&self) -> Result<(), Error> {
         let (file, is_piped) = (self.from.display(), self.from == Path::new("-"));
-        let text = match is_piped {
-            true => text::read(std::io::stdin().lock(), RECORDING_BYTES_MAX),
-            false => File::open(&self.from)
+        let text = if is_piped {
+            text::read(std::io::stdin().lock(), RECORDING_BYTES_MAX)
+        } else {
+            File::open(&self.from)
                 .map_err(text::Error::Read)
-                .and_then(|file| text::read(file, RECORDING_BYTES_MAX)),
+                .and_then(|file| text::read(file, RECORDING_BYTES_MAX))
         };
         let text =
             text.map_err(|error| Error::Usage(format!("cannot read the recording `{file}`: {error}")))?;

@@ -52,12 +52,13 @@ impl Inputs for Folder<'_> {
         File::open(self.0.join(file))
             .and_then(|file| file.take(INPUT_BYTES_MAX + 1).read_to_end(&mut bytes))
             .map_err(|error| format!("{error}; the name is relative to the folder of the scenario"))?;
-        match bytes.len() as u64 <= INPUT_BYTES_MAX {
-            true => Ok(bytes),
-            false => Err(format!(
+        if bytes.len() as u64 <= INPUT_BYTES_MAX {
+            Ok(bytes)
+        } else {
+            Err(format!(
                 "it has more than {} MiB; use a smaller file",
                 INPUT_BYTES_MAX >> 20
-            )),
+            ))
         }
     }
 

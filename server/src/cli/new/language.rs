@@ -163,9 +163,10 @@ impl Language {
 
 /// Returns the name for an imported interface in JavaScript. `greeter` is taken by the export of the template.
 fn js_module(interface: &Interface) -> String {
-    match interface.is_ambiguous || interface.name == "greeter" {
-        true => camel_case(&format!("{}-{}", interface.package, interface.name)),
-        false => camel_case(&interface.name),
+    if interface.is_ambiguous || interface.name == "greeter" {
+        camel_case(&format!("{}-{}", interface.package, interface.name))
+    } else {
+        camel_case(&interface.name)
     }
 }
 
@@ -173,12 +174,13 @@ fn js_module(interface: &Interface) -> String {
 /// unless another one has the same name.
 fn python_module(interface: &Interface) -> String {
     let name = snake_case(&interface.name);
-    match interface.is_ambiguous {
-        true => format!(
+    if interface.is_ambiguous {
+        format!(
             "{}_{}_{name}",
             snake_case(&interface.namespace),
             snake_case(&interface.package)
-        ),
-        false => name,
+        )
+    } else {
+        name
     }
 }

@@ -59,9 +59,10 @@ impl Scaffold {
             }
         }
         let imported = roots.len();
-        roots.push(match kind.is_http {
-            true => packages.http_handler(),
-            false => packages.call_types(),
+        roots.push(if kind.is_http {
+            packages.http_handler()
+        } else {
+            packages.call_types()
         });
         let interfaces: Vec<_> = roots[..imported]
             .iter()
@@ -115,9 +116,10 @@ impl Scaffold {
     /// Describes the handler for people.
     pub(super) fn description(&self) -> String {
         let title = self.kind.language.title();
-        match self.kind.is_http {
-            true => format!("a web service in {title}"),
-            false => format!("a handler in {title}"),
+        if self.kind.is_http {
+            format!("a web service in {title}")
+        } else {
+            format!("a handler in {title}")
         }
     }
 
@@ -196,13 +198,15 @@ fn values(
     if is_root {
         settings.push_str(&format!("\n[ingress]\nroot = \"{name}\"\n"));
     }
-    let (dev_section, to_project, config) = match place.is_added {
-        true => (format!("[dev.{name}]"), "cd .. && ", "../cleave.toml"),
-        false => (format!("[dev]\nhandler = \"{name}\""), "", "cleave.toml"),
+    let (dev_section, to_project, config) = if place.is_added {
+        (format!("[dev.{name}]"), "cd .. && ", "../cleave.toml")
+    } else {
+        (format!("[dev]\nhandler = \"{name}\""), "", "cleave.toml")
     };
-    let usage = match interfaces.is_empty() {
-        true => String::new(),
-        false => usage_section(name, language, interfaces, needs_shop),
+    let usage = if interfaces.is_empty() {
+        String::new()
+    } else {
+        usage_section(name, language, interfaces, needs_shop)
     };
     let go_package = if is_http { "service" } else { "greeting" };
     vec![
@@ -232,9 +236,10 @@ fn usage_section(
              Cleave."
         )
     });
-    let shop = match needs_shop {
-        true => " `cleave dev --shop` also runs the demo shop, which provides the interfaces `shop:…`.",
-        false => "",
+    let shop = if needs_shop {
+        " `cleave dev --shop` also runs the demo shop, which provides the interfaces `shop:…`."
+    } else {
+        ""
     };
     format!(
         "\n## Calls to other handlers\n\n`wit/world.wit` imports these functions. `wit/deps` declares them.{place}{shop}\n\n{}",

@@ -99,9 +99,10 @@ impl LineSender<'_> {
         let answer = self.client.send(&self.endpoint, &messages).await;
         let results = answer.map_err(|error| {
             let is_rejected = matches!(error, ApiError::NotRunning { .. } | ApiError::Refused(_));
-            let reason = match is_rejected {
-                true => error.to_string(),
-                false => format!("{error}; it is not known which of them were sent"),
+            let reason = if is_rejected {
+                error.to_string()
+            } else {
+                format!("{error}; it is not known which of them were sent")
             };
             self.failed(&name_lines(&numbers), &reason, sent, last)
         })?;
@@ -139,9 +140,12 @@ fn name_lines(numbers: &[u64]) -> String {
             _ => ranges.push((number, number)),
         }
     }
-    let ranges = ranges.iter().map(|(start, end)| match start == end {
-        true => start.to_string(),
-        false => format!("{start}-{end}"),
+    let ranges = ranges.iter().map(|(start, end)| {
+        if start == end {
+            start.to_string()
+        } else {
+            format!("{start}-{end}")
+        }
     });
     let ranges: Vec<String> = ranges.collect();
     let noun = noun(numbers.len() as u64, "line", "lines");
@@ -162,9 +166,10 @@ fn read_line(reader: &mut impl BufRead) -> Result<Option<Vec<u8>>, String> {
             line.pop();
         }
     }
-    match line.len() <= BODY_BYTES_MAX {
-        true => Ok((read > 0).then_some(line)),
-        false => Err(format!("it has more than {BODY_BYTES_MAX} bytes, the maximum")),
+    if line.len() <= BODY_BYTES_MAX {
+        Ok((read > 0).then_some(line))
+    } else {
+        Err(format!("it has more than {BODY_BYTES_MAX} bytes, the maximum"))
     }
 }
 

@@ -64,9 +64,10 @@ pub(super) async fn run(args: &MoveArgs) -> Result<(), Error> {
         tokio::time::sleep(POLL_INTERVAL).await;
         state = client.fetch(&last_move).await?;
     }
-    match args.remote.json {
-        true => print_json(&state),
-        false => print(&result(&args.queue, &state)),
+    if args.remote.json {
+        print_json(&state)
+    } else {
+        print(&result(&args.queue, &state))
     }
 }
 

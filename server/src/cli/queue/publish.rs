@@ -117,19 +117,21 @@ pub(in crate::cli) async fn send(
             template: &template,
         };
         let messages = sender.run().await?;
-        return match remote.json {
-            true => print_json(&MessageCount { messages }),
-            false => print(&format!(
+        return if remote.json {
+            print_json(&MessageCount { messages })
+        } else {
+            print(&format!(
                 "{} sent to {name}\n",
                 plural(messages, "message", "messages")
-            )),
+            ))
         };
     }
     let request = with_content(template, read_content(args)?);
     let sent = client.send(&endpoint, &request).await?;
-    match remote.json {
-        true => print_json(&sent),
-        false => print(&describe(name, &sent, args.dedupe_key.is_some())),
+    if remote.json {
+        print_json(&sent)
+    } else {
+        print(&describe(name, &sent, args.dedupe_key.is_some()))
     }
 }
 
@@ -156,12 +158,13 @@ fn read_content(args: &MessageArgs) -> Result<Vec<u8>, Error> {
         .take(BODY_BYTES_MAX as u64 + 1)
         .read_to_end(&mut content);
     read.map_err(|error| Error::Usage(format!("cannot read `{}`: {error}", file.display())))?;
-    match content.len() <= BODY_BYTES_MAX {
-        true => Ok(content),
-        false => Err(Error::Usage(format!(
+    if content.len() <= BODY_BYTES_MAX {
+        Ok(content)
+    } else {
+        Err(Error::Usage(format!(
             "`{}` has more than {BODY_BYTES_MAX} bytes, the maximum of a message",
             file.display()
-        ))),
+        )))
     }
 }
 

@@ -230,9 +230,10 @@ async fn delete_selected(
 
 /// Returns a remark if fewer messages were changed than named.
 fn others(ids: &[i64], changed: u64) -> &'static str {
-    match changed < ids.len() as u64 {
-        true => "; the others do not match",
-        false => "",
+    if changed < ids.len() as u64 {
+        "; the others do not match"
+    } else {
+        ""
     }
 }
 

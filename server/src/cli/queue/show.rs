@@ -93,9 +93,10 @@ pub(super) async fn peek(args: &PeekArgs) -> Result<(), Error> {
 async fn show_message(queue: &QueueName, id: i64, remote: &Remote) -> Result<(), Error> {
     let endpoint = endpoints::MESSAGE.at(queue).at(id);
     let detail = remote.client().fetch(&endpoint).await?;
-    match remote.json {
-        true => print_json(&detail),
-        false => print(&message(&detail)),
+    if remote.json {
+        print_json(&detail)
+    } else {
+        print(&message(&detail))
     }
 }
 

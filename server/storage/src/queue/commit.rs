@@ -37,9 +37,10 @@ impl Queues {
                     reason: error.to_string(),
                 });
         }
-        let id = match is_topic {
-            true => self.publish(message).await?,
-            false => self.enqueue(message).await?,
+        let id = if is_topic {
+            self.publish(message).await?
+        } else {
+            self.enqueue(message).await?
         };
         Ok(id.to_string())
     }

@@ -47,9 +47,12 @@ impl QueueDispatch {
     /// Returns true if the caller may use this queue or topic. The command line always may.
     fn is_granted(&self, caller: &HandlerName, is_topic: bool, destination: &str) -> bool {
         let grants = self.granted.get(caller);
-        let allows = |grants: &Grants| match is_topic {
-            true => grants.allows_topic(destination),
-            false => grants.allows_queue(destination),
+        let allows = |grants: &Grants| {
+            if is_topic {
+                grants.allows_topic(destination)
+            } else {
+                grants.allows_queue(destination)
+            }
         };
         *caller == HandlerName::cli() || grants.is_some_and(allows)
     }
@@ -72,9 +75,10 @@ impl QueueDispatch {
                 Err(fault) => Err(fault),
             }
         } else {
-            let (kind, key) = match is_topic {
-                true => ("topic", "topics"),
-                false => ("queue", "queues"),
+            let (kind, key) = if is_topic {
+                ("topic", "topics")
+            } else {
+                ("queue", "queues")
             };
             tracing::debug!(
                 handler = %call.caller,

@@ -36,9 +36,10 @@ impl EngineAddress {
     pub fn parse(text: &str) -> Result<Self, String> {
         if let Some(name) = text.strip_prefix("env:") {
             let is_name = |c: char| c.is_ascii_alphanumeric() || c == '_';
-            return match !name.is_empty() && name.chars().all(is_name) {
-                true => Ok(Self::Variable(name.to_owned())),
-                false => Err("write `env:` and the name of a variable, such as `env:QUEUE_URL`".to_owned()),
+            return if !name.is_empty() && name.chars().all(is_name) {
+                Ok(Self::Variable(name.to_owned()))
+            } else {
+                Err("write `env:` and the name of a variable, such as `env:QUEUE_URL`".to_owned())
             };
         }
         if text == "sqlite" {
@@ -141,17 +142,15 @@ impl EngineUrl {
         let (authority, settings) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
         let hosts = authority.rsplit_once('@').map_or(authority, |(_, hosts)| hosts);
         // With an unescaped `/` or `?` in the password, the authority would end inside of it.
-        match settings.contains('@') {
-            true => "",
-            false => hosts,
-        }
+        if settings.contains('@') { "" } else { hosts }
     }
 
     /// Replaces the URL, if it can have secrets, and the secrets in a text of a driver.
     pub fn hide_secrets(&self, text: &str) -> String {
-        let mut text = match self.text.contains(['@', '?']) {
-            true => text.replace(&self.text, "the URL"),
-            false => text.to_owned(),
+        let mut text = if self.text.contains(['@', '?']) {
+            text.replace(&self.text, "the URL")
+        } else {
+            text.to_owned()
         };
         for secret in self.secrets() {
             text = text.replace(&secret, "…");

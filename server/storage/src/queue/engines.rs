@@ -143,9 +143,10 @@ impl ConnectedEngine {
             Error::Failed { engine, source } if engine != EngineKind::Sqlite => {
                 let reason = self.hide_secrets(&source.to_string());
                 let address = &self.engine.guarantee().address;
-                let source = match reason.contains(address.as_str()) {
-                    true => reason,
-                    false => format!("{address}: {reason}"),
+                let source = if reason.contains(address.as_str()) {
+                    reason
+                } else {
+                    format!("{address}: {reason}")
                 };
                 Error::Failed {
                     engine,
@@ -429,9 +430,10 @@ async fn connect(
 async fn warn_of_unused_messages(home: &HomeEngine) -> Result<(), Error> {
     let engine = home.engine();
     // If another node can become home, queues cannot move.
-    let alternative = match home.is_shared() {
-        true => "",
-        false => ", or until `cleave queue move` has moved them",
+    let alternative = if home.is_shared() {
+        ""
+    } else {
+        ", or until `cleave queue move` has moved them"
     };
     for (queue, status) in engine.status().await? {
         let waiting = status.ready + status.waiting + status.leased;

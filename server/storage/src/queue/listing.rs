@@ -129,9 +129,10 @@ impl Queues {
                     .trim_end()
                     .to_owned(),
                 address: guarantee.address.clone(),
-                durability: match connected.is_known() {
-                    true => guarantee.durability.as_str().to_owned(),
-                    false => "unknown".to_owned(),
+                durability: if connected.is_known() {
+                    guarantee.durability.as_str().to_owned()
+                } else {
+                    "unknown".to_owned()
                 },
                 settings: guarantee.settings.clone(),
                 advice: guarantee.advice.clone(),

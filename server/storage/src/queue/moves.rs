@@ -242,9 +242,10 @@ impl Queues {
         (!is_named).then(|| {
             let section = section("queue", queue.as_str());
             let engine = record.to.shown();
-            let hint = match engine.contains('…') {
-                true => " with the password instead of `…`",
-                false => "",
+            let hint = if engine.contains('…') {
+                " with the password instead of `…`"
+            } else {
+                ""
             };
             format!("`engine = \"{engine}\"`{hint} under [{section}]")
         })

@@ -114,9 +114,10 @@ impl QueueSettings {
 
 /// Returns the name of a section of `cleave.toml` as a user writes it. `kind` is `queue`, `topic` or `schedule`.
 pub(super) fn section(kind: &str, name: &str) -> String {
-    match name.contains('.') {
-        true => format!("{kind}.\"{name}\""),
-        false => format!("{kind}.{name}"),
+    if name.contains('.') {
+        format!("{kind}.\"{name}\"")
+    } else {
+        format!("{kind}.{name}")
     }
 }
 

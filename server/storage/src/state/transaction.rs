@@ -14,9 +14,10 @@ impl StateStore {
         handler: &HandlerName,
         entry: EntryKey,
     ) -> Result<Option<Entry>, Error> {
-        let stored = match transaction.has_written(&entry)? {
-            true => None,
-            false => Some(self.database.get(handler, &entry).await?),
+        let stored = if transaction.has_written(&entry)? {
+            None
+        } else {
+            Some(self.database.get(handler, &entry).await?)
         };
         let read = transaction.access(entry, stored, |current, _| (current.cloned(), Change::Keep))?;
         Ok(read)

@@ -72,9 +72,10 @@ impl StateWriter {
             kind,
             ..
         } = write;
-        let current = match kind.reads_entry() {
-            true => store::get_in_transaction(connection, handler, bucket, key)?,
-            false => None,
+        let current = if kind.reads_entry() {
+            store::get_in_transaction(connection, handler, bucket, key)?
+        } else {
+            None
         };
         let version = self.next_version(connection)?;
         let (outcome, change) = kind.apply(current.as_ref(), version);

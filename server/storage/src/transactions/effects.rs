@@ -210,9 +210,10 @@ impl Effects {
     }
 
     fn check_changes(&self) -> Result<(), Error> {
-        match self.changes < CHANGES_MAX {
-            true => Ok(()),
-            false => Err(Error::TooManyChanges),
+        if self.changes < CHANGES_MAX {
+            Ok(())
+        } else {
+            Err(Error::TooManyChanges)
         }
     }
 }

@@ -59,12 +59,13 @@ fn user_on_another_host_needs_a_token_with_the_right_role() {
         let entries = cleave(&["audit", "--json", "--server", &local]).ok().json();
         let from = Value::from(Host::B.address(0).ip().to_string());
         let is_failed_login = |entry: &Value| entry["status"] == 401 && entry["from"] == from;
-        match entries
+        if entries
             .as_array()
             .is_some_and(|entries| entries.iter().any(is_failed_login))
         {
-            true => Ok(()),
-            false => Err(entries.to_string()),
+            Ok(())
+        } else {
+            Err(entries.to_string())
         }
     });
 }

@@ -175,9 +175,10 @@ fn fail(
     joined: &mut [JoinedMachine; 2],
 ) -> (Duration, Duration) {
     let failing = machine_of_cart(home);
-    let (host, machine) = match failing.as_str() == Host::B.name() {
-        true => (Host::B, &mut joined[0]),
-        false => (Host::C, &mut joined[1]),
+    let (host, machine) = if failing.as_str() == Host::B.name() {
+        (Host::B, &mut joined[0])
+    } else {
+        (Host::C, &mut joined[1])
     };
     let began = Instant::now();
     failure.begin(hosts, host, machine);

@@ -216,9 +216,10 @@ impl Home {
     pub(crate) fn wait_placed(&self, generation: u64) -> PlacementStatus {
         wait_for(&format!("placement {generation}"), || {
             let status = self.placement();
-            match status.settled && status.actual_generation >= generation {
-                true => Ok(status),
-                false => Err(format!("{status:?}")),
+            if status.settled && status.actual_generation >= generation {
+                Ok(status)
+            } else {
+                Err(format!("{status:?}"))
             }
         })
     }

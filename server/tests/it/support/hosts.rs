@@ -186,9 +186,12 @@ impl Hosts {
                 .args(["-t", &interface, "-s"])
                 .arg(&socket);
             self.start_wire(&mut switch)?;
-            wait_for("a virtual switch", || match socket.join("ctl").exists() {
-                true => Ok(()),
-                false => Err(format!("{} does not exist", socket.display())),
+            wait_for("a virtual switch", || {
+                if socket.join("ctl").exists() {
+                    Ok(())
+                } else {
+                    Err(format!("{} does not exist", socket.display()))
+                }
             });
             sockets.push(socket.display().to_string());
         }
@@ -260,12 +263,13 @@ fn run(command: &mut Command) -> Result<(), String> {
         .stdin(Stdio::null())
         .output()
         .map_err(|error| format!("{command:?}: {error}"))?;
-    match output.status.success() {
-        true => Ok(()),
-        false => Err(format!(
+    if output.status.success() {
+        Ok(())
+    } else {
+        Err(format!(
             "{command:?}: {}",
             String::from_utf8_lossy(&output.stderr).trim()
-        )),
+        ))
     }
 }
 

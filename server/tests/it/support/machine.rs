@@ -170,9 +170,10 @@ impl JoinedMachine {
     pub(crate) fn wait_without_nodes(&self) {
         wait_for(&format!("`{}` to end its nodes", self.name), || {
             let nodes = children_of(self.pid());
-            match nodes.is_empty() {
-                true => Ok(()),
-                false => Err(format!("{nodes:?}")),
+            if nodes.is_empty() {
+                Ok(())
+            } else {
+                Err(format!("{nodes:?}"))
             }
         });
     }
@@ -225,9 +226,10 @@ impl Drop for JoinedMachine {
             return;
         }
         wait_for("the nodes to end with their agent", || {
-            match children.iter().any(|pid| is_alive(*pid)) {
-                false => Ok(()),
-                true => Err(format!("{children:?}")),
+            if children.iter().any(|pid| is_alive(*pid)) {
+                Err(format!("{children:?}"))
+            } else {
+                Ok(())
             }
         });
     }

@@ -175,9 +175,10 @@ impl RowTable {
                     self.push(*span, GROUP, parent, ungrouped.depth[row] + deeper);
                 }
                 // The row of the group is directly before the first call.
-                let group = match first == row {
-                    true => last_index(&self.span),
-                    false => new_rows[first].0 - 1,
+                let group = if first == row {
+                    last_index(&self.span)
+                } else {
+                    new_rows[first].0 - 1
                 };
                 parent = group;
             }

@@ -359,9 +359,10 @@ impl Streams {
 
     /// Returns the local key of a wire id.
     fn key(&self, id: u64) -> Option<u64> {
-        match self.is_dialer {
-            true => self.keys_by_id.get(&id).copied(),
-            false => Some(id),
+        if self.is_dialer {
+            self.keys_by_id.get(&id).copied()
+        } else {
+            Some(id)
         }
     }
 
@@ -439,10 +440,7 @@ impl Streams {
             .min(stream.send_credit)
             .min(self.send_credit);
         let is_last = len == waiting && stream.is_complete;
-        let kind = match is_last {
-            true => MuxKind::Fin,
-            false => MuxKind::Data,
-        };
+        let kind = if is_last { MuxKind::Fin } else { MuxKind::Data };
         let head = MuxHead {
             stream: stream.id,
             kind,

@@ -70,9 +70,12 @@ impl Listeners {
     ) -> Result<Self, Error> {
         let bind = |source| Error::BindTcp { address, source };
         let tcp = StdTcpListener::bind(address)
-            .or_else(|error| match is_fixed {
-                true => Err(error),
-                false => StdTcpListener::bind(SocketAddr::new(address.ip(), 0)),
+            .or_else(|error| {
+                if is_fixed {
+                    Err(error)
+                } else {
+                    StdTcpListener::bind(SocketAddr::new(address.ip(), 0))
+                }
             })
             .and_then(|listener| listener.set_nonblocking(true).map(|()| listener))
             .and_then(TcpListener::from_std)
@@ -125,14 +128,13 @@ fn open_uds(directory: &FilePath) -> Result<(Option<(UnixListener, SocketFile)>,
     );
     let preferred_path = directory.join(&name);
     let (directory, path) =
-        match preferred_path.as_os_str().len() <= SOCKET_PATH_BYTES_MAX && preferred_path.is_absolute() {
-            true => (directory.to_owned(), preferred_path),
-            false => {
-                let path_hash = blake3::hash(preferred_path.as_os_str().as_encoded_bytes()).to_hex();
-                let directory = std::env::temp_dir().join(format!("cleave-{}", &path_hash[..16]));
-                let path = directory.join(&name);
-                (directory, path)
-            }
+        if preferred_path.as_os_str().len() <= SOCKET_PATH_BYTES_MAX && preferred_path.is_absolute() {
+            (directory.to_owned(), preferred_path)
+        } else {
+            let path_hash = blake3::hash(preferred_path.as_os_str().as_encoded_bytes()).to_hex();
+            let directory = std::env::temp_dir().join(format!("cleave-{}", &path_hash[..16]));
+            let path = directory.join(&name);
+            (directory, path)
         };
     let failed = |source| Error::Socket {
         path: path.clone(),
@@ -228,9 +230,10 @@ impl PeerTransport {
             .client_hello()
             .alpn()
             .is_some_and(|mut protocols| protocols.any(|protocol| protocol == JOIN_ALPN));
-        let config = match is_join {
-            true => self.tls.load().join_server(),
-            false => self.tls.load().tcp_server(),
+        let config = if is_join {
+            self.tls.load().join_server()
+        } else {
+            self.tls.load().tcp_server()
         };
         let mut stream = start
             .into_stream(config)

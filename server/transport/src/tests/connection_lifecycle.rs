@@ -107,9 +107,10 @@ async fn abandoned_dial_leaves_no_connection_without_service() {
             let mut polls = 0;
             with_watchdog(poll_fn(|context| {
                 polls += 1;
-                match polls <= steps {
-                    true => dial.as_mut().poll(context).map(drop),
-                    false => Poll::Ready(()),
+                if polls <= steps {
+                    dial.as_mut().poll(context).map(drop)
+                } else {
+                    Poll::Ready(())
                 }
             }))
             .await;

@@ -190,9 +190,10 @@ fn text(form: Form, ty: WitType, at: &str, name: &str) -> AnyView {
     let is_number = matches!(ty, WitType::Integer { .. } | WitType::Float);
     let (id, described) = (field_id(at), format!("wrong{at}"));
     let write = move |typed: String| {
-        let value = match is_number {
-            true => form::parse_number(&ty, &typed),
-            false => Value::String(typed),
+        let value = if is_number {
+            form::parse_number(&ty, &typed)
+        } else {
+            Value::String(typed)
         };
         form.set_value(&pointer, value);
     };
@@ -223,9 +224,10 @@ fn bytes(form: Form, at: &str, name: &str) -> AnyView {
     let typed = RwSignal::new(shown);
     let write = move || {
         let typed = typed.get_untracked();
-        let base64 = match is_text.get_untracked() {
-            true => form::encode(typed.as_bytes()),
-            false => typed.trim().to_owned(),
+        let base64 = if is_text.get_untracked() {
+            form::encode(typed.as_bytes())
+        } else {
+            typed.trim().to_owned()
         };
         form.set_value(&pointer, json!({ "base64": base64 }));
     };

@@ -91,9 +91,10 @@ impl Hold {
                 if self.version.try_get_value() != Some(version) {
                     return;
                 }
-                match self.is_in_use() {
-                    true => self.extend(),
-                    false => self.is_held.set(false),
+                if self.is_in_use() {
+                    self.extend()
+                } else {
+                    self.is_held.set(false)
                 }
             },
             RELEASE_DELAY,

@@ -19,14 +19,11 @@ pub fn newest_first(mut lines: Vec<LogLine>) -> Vec<LogLine> {
 pub fn line(line: &LogLine, with_handler: bool) -> AnyView {
     let record = &line.record;
     let time = shell::time_of_day(record.unix_ns / 1_000_000);
-    let time = match record.sampled {
-        true => {
-            let href = Route::span(record.trace_id, record.span_id).path();
-            view! { <a class="num-left faint" href=href title="Show the call">{time}</a> }.into_any()
-        }
-        false => {
-            view! { <span class="num-left faint" title="This call was not traced">{time}</span> }.into_any()
-        }
+    let time = if record.sampled {
+        let href = Route::span(record.trace_id, record.span_id).path();
+        view! { <a class="num-left faint" href=href title="Show the call">{time}</a> }.into_any()
+    } else {
+        view! { <span class="num-left faint" title="This call was not traced">{time}</span> }.into_any()
     };
     let function = record.function.rsplit('/').next().unwrap_or_default();
     let call = match function {

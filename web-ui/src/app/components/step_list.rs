@@ -13,9 +13,12 @@ pub fn list(
 ) -> AnyView {
     let item = |(number, title): (u8, &'static str)| {
         let is_done = move || is_done(number);
-        let mark = move || match is_done() {
-            true => "✓".to_owned(),
-            false => number.to_string(),
+        let mark = move || {
+            if is_done() {
+                "✓".to_owned()
+            } else {
+                number.to_string()
+            }
         };
         let current = (number == current).then_some("step");
         view! {

@@ -27,9 +27,10 @@ pub fn value(ty: &WitType, value: &Value) -> AnyView {
         }
         (WitType::Variant(cases), _) => variant(cases, value),
         (WitType::Result(ok, err), Value::Object(object)) => {
-            let (name, class, of) = match object.contains_key("err") {
-                true => ("err", "state bad", err),
-                false => ("ok", "state ok", ok),
+            let (name, class, of) = if object.contains_key("err") {
+                ("err", "state bad", err)
+            } else {
+                ("ok", "state ok", ok)
             };
             let inner = object.get(name).zip(of.as_deref());
             let inner = inner.map(|(inner, ty)| self::value(ty, inner));

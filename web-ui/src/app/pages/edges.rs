@@ -132,13 +132,14 @@ pub fn page() -> AnyView {
     });
     // Depends only on the set of edges. Values are updated in place.
     let data = move || {
-        (move || match is_empty.get() {
-            true => async_state::empty(
+        (move || if is_empty.get() {
+            async_state::empty(
                 "No calls yet",
                 "Edges appear as soon as one handler calls another. Send your application a request, or run a load test.",
                 "cleave load --duration 10s",
-            ),
-            false => table(edges),
+            )
+        } else {
+            table(edges)
         })
         .into_any()
     };

@@ -362,9 +362,12 @@ fn is_ingress(edge: &Edge) -> bool {
 fn stats(view: MapState) -> AnyView {
     let live = view.live;
     let sum = move |part: fn(&Edge) -> f64| view.edges.with(|list| list.iter().map(part).sum::<f64>());
-    let calls = move || match live.edges.with(|list| list.ready().is_some()) {
-        true => format::rate(sum(|edge| edge.rate_per_s)),
-        false => "–".to_owned(),
+    let calls = move || {
+        if live.edges.with(|list| list.ready().is_some()) {
+            format::rate(sum(|edge| edge.rate_per_s))
+        } else {
+            "–".to_owned()
+        }
     };
     let errors = move || sum(|edge| edge.error_rate_per_s);
     let ingress_p99 = move || {

@@ -57,9 +57,12 @@ pub fn page(name: QueueName, id: i64) -> AnyView {
         page.fetch();
     });
     let queue = Route::Queue(name.clone(), MessageSearch::default()).path();
-    let state = move || match page.is_gone.get() {
-        true => page.message(|_| " · deleted; this is its last state".to_owned()),
-        false => page.message(state_text),
+    let state = move || {
+        if page.is_gone.get() {
+            page.message(|_| " · deleted; this is its last state".to_owned())
+        } else {
+            page.message(state_text)
+        }
     };
     let about = view! { "In the queue " <a href=queue>{name.to_string()}</a> {state} };
     view! {
@@ -71,9 +74,12 @@ pub fn page(name: QueueName, id: i64) -> AnyView {
 }
 
 fn body(page: MessagePage) -> AnyView {
-    let main = move || match page.is_editing.get() {
-        true => edit::form(page),
-        false => content::card(page),
+    let main = move || {
+        if page.is_editing.get() {
+            edit::form(page)
+        } else {
+            content::card(page)
+        }
     };
     view! {
         {facts(page)}
@@ -165,9 +171,10 @@ fn delete_button(page: MessagePage) -> AnyView {
             let message = detail.ready().map(|detail| &detail.shown.message);
             message.is_some_and(|message| message.state == MessageState::Leased)
         });
-        match is_leased {
-            true => "Its running attempt cannot be stopped. This cannot be undone.".to_owned(),
-            false => "This cannot be undone.".to_owned(),
+        if is_leased {
+            "Its running attempt cannot be stopped. This cannot be undone.".to_owned()
+        } else {
+            "This cannot be undone.".to_owned()
         }
     };
     confirm::button("Delete", "delete", warning, move |error| {

@@ -36,9 +36,12 @@ pub fn page(name: QueueName) -> AnyView {
             .then(|| control::buttons(name.get_value(), queue, panel))
     };
     let data = move || {
-        (move || match is_known.get() {
-            true => body(live, name.get_value(), queue, panel),
-            false => missing(),
+        (move || {
+            if is_known.get() {
+                body(live, name.get_value(), queue, panel)
+            } else {
+                missing()
+            }
         })
         .into_any()
     };
@@ -153,9 +156,10 @@ fn engine_facts(engine: &Engine) -> AnyView {
         .iter()
         .map(|(name, value)| format!("{name} {value}"))
         .collect();
-    let guarantee = match settings.is_empty() {
-        true => engine.durability.clone(),
-        false => format!("{} ({})", engine.durability, settings.join(", ")),
+    let guarantee = if settings.is_empty() {
+        engine.durability.clone()
+    } else {
+        format!("{} ({})", engine.durability, settings.join(", "))
     };
     let risk = queues::durability_risk(engine);
     view! {

@@ -162,14 +162,17 @@ fn list_card(traces: TracesState) -> AnyView {
             )
         }
     };
-    (move || match is_unread.get() {
-        true => async_state::empty("Invalid query", "The query has an error; it is marked above.", ""),
-        false => async_state::list(
-            traces.list,
-            move || traces.fetch(),
-            empty,
-            move || list::view(traces),
-        ),
+    (move || {
+        if is_unread.get() {
+            async_state::empty("Invalid query", "The query has an error; it is marked above.", "")
+        } else {
+            async_state::list(
+                traces.list,
+                move || traces.fetch(),
+                empty,
+                move || list::view(traces),
+            )
+        }
     })
     .into_any()
 }
@@ -419,9 +422,10 @@ impl TracesState {
                     })
                 };
                 // There are more new traces than one page holds, so the list would have a gap.
-                match page.next.is_some() && !page.items.iter().any(known) {
-                    true => self.fetch(),
-                    false => self.prepend(page.items.into_iter().rev().collect()),
+                if page.next.is_some() && !page.items.iter().any(known) {
+                    self.fetch()
+                } else {
+                    self.prepend(page.items.into_iter().rev().collect())
                 }
             }
         });

@@ -69,22 +69,24 @@ impl<H: Host, P: Acceptor + Names> Peers<Message> for ProposerHandler<'_, H, P> 
             Message::Prepare { number } => {
                 let promise = acceptor.prepare(own, *number).required(to)?;
                 let accepted = promise.accepted;
-                match promise.granted {
-                    true => Message::Promise {
+                if promise.granted {
+                    Message::Promise {
                         number: *number,
                         accepted: accepted
                             .map(|Proposal { number, value }| lab_paxos::Proposal { number, value }),
-                    },
-                    false => Message::Refused {
+                    }
+                } else {
+                    Message::Refused {
                         highest: promise.highest,
-                    },
+                    }
                 }
             }
             Message::Accept(lab_paxos::Proposal { number, value }) => {
                 let highest = acceptor.accept(own, *number, value.clone()).required(to)?;
-                match highest > *number {
-                    true => Message::Refused { highest },
-                    false => Message::Accepted { number: *number },
+                if highest > *number {
+                    Message::Refused { highest }
+                } else {
+                    Message::Accepted { number: *number }
                 }
             }
             // A proposer sends nothing else.

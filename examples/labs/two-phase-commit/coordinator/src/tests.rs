@@ -47,9 +47,10 @@ impl Network {
             for message in mail {
                 let receiver = message.queue.strip_suffix("-inbox").unwrap().to_owned();
                 let network = self.to(&receiver);
-                let handled = match receiver == CHECKOUT {
-                    true => network.coordinator().on_message(message),
-                    false => network.manager().on_message(message),
+                let handled = if receiver == CHECKOUT {
+                    network.coordinator().on_message(message)
+                } else {
+                    network.manager().on_message(message)
                 };
                 assert_eq!(handled, Ok(()), "{receiver}");
             }

@@ -234,9 +234,10 @@ impl Machine for Coordinator {
 
 impl Describe for Coordinator {
     fn state(&self) -> &'static str {
-        match self.orders.iter().all(OrderState::has_ended) {
-            true => "ready",
-            false => "busy",
+        if self.orders.iter().all(OrderState::has_ended) {
+            "ready"
+        } else {
+            "busy"
         }
     }
 

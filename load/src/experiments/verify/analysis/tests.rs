@@ -169,12 +169,13 @@ async fn lost_memory_is_state() {
 #[tokio::test]
 async fn requests_that_sometimes_fail_are_errors() {
     let failing = |is_failure: fn(usize, usize, usize) -> bool| {
-        find_in_outcomes(
-            move |placement, replay, request| match is_failure(placement, replay, request) {
-                true => (Err(Failure::Timeout), None),
-                false => (page("fine"), None),
-            },
-        )
+        find_in_outcomes(move |placement, replay, request| {
+            if is_failure(placement, replay, request) {
+                (Err(Failure::Timeout), None)
+            } else {
+                (page("fine"), None)
+            }
+        })
     };
     let findings =
         failing(|placement, replay, request| placement == 1 && replay == 0 && request.is_multiple_of(5))

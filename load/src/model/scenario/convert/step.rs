@@ -111,9 +111,12 @@ impl Builder<'_, '_> {
 
     /// Returns the template of a literal text, which can have variables of the shell.
     fn template(&self, text: &str) -> String {
-        let part = |(index, part): (usize, &str)| match self.is_from_shell && index % 2 == 1 {
-            true => format!("{{env:{part}}}"),
-            false => part.replace('{', "{{").replace('}', "}}"),
+        let part = |(index, part): (usize, &str)| {
+            if self.is_from_shell && index % 2 == 1 {
+                format!("{{env:{part}}}")
+            } else {
+                part.replace('{', "{{").replace('}', "}}")
+            }
         };
         text.split(VARIABLE_MARK).enumerate().map(part).collect()
     }

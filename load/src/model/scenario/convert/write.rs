@@ -235,9 +235,10 @@ impl Writer<'_> {
         let name =
             names.find(|name| name != "session" && !self.names.contains(name) && !others.contains(name));
         let name = name.expect("there are endless numbers");
-        match is_shared {
-            true => self.names.insert(name.clone()),
-            false => self.local_names.insert(name.clone()) | self.all_local_names.insert(name.clone()),
+        if is_shared {
+            self.names.insert(name.clone())
+        } else {
+            self.local_names.insert(name.clone()) | self.all_local_names.insert(name.clone())
         };
         name
     }

@@ -265,11 +265,12 @@ impl Reader<'_> {
     /// Returns the variable of a name, or `None` if its problem is already reported.
     fn find(&mut self, name: &str, at: &Item<'_, '_>) -> Result<Option<usize>, String> {
         if let Some(variable) = self.definitions.indexes.get(name).copied() {
-            return match self.is_available(variable) || self.uncaptured.is_some() {
-                true => Ok(Some(variable)),
-                false => Err(format!(
+            return if self.is_available(variable) || self.uncaptured.is_some() {
+                Ok(Some(variable))
+            } else {
+                Err(format!(
                     "`{{{name}}}` has no value yet; capture it in `setup` or in an earlier step of the same operation"
-                )),
+                ))
             };
         }
         let table = name.split_once('.').map_or(name, |(table, _)| table);

@@ -88,9 +88,10 @@ async fn send_sequence(
     let mut results = Vec::with_capacity(sequence.len());
     let mut has_failed = false;
     for (index, request) in sequence {
-        let sent = match has_failed {
-            true => Err(Failure::earlier_message_failed()),
-            false => send(context, destination, request).await,
+        let sent = if has_failed {
+            Err(Failure::earlier_message_failed())
+        } else {
+            send(context, destination, request).await
         };
         let result = match sent {
             Ok(sent) => SendResult::Sent(sent),

@@ -45,11 +45,12 @@ pub(in crate::api) async fn stop(
     State(shared): State<AppState>,
     QueueItemParam { queue, id }: QueueItemParam,
 ) -> Result<StatusCode, Failure> {
-    match shared.work_streams.stop(queue.clone(), id) {
-        true => Ok(StatusCode::NO_CONTENT),
-        false => Err(Failure::not_found(format!(
+    if shared.work_streams.stop(queue.clone(), id) {
+        Ok(StatusCode::NO_CONTENT)
+    } else {
+        Err(Failure::not_found(format!(
             "`{queue}` has no foreground consumer {id}; it has ended"
-        ))),
+        )))
     }
 }
 

@@ -308,12 +308,13 @@ impl<'a> Accepted<'a> {
                 false => store::enqueue(connection, &sent).await?,
             };
             for ((index, message), place) in indexed.iter().zip(places) {
-                let messages_max = match is_topic {
-                    true => options
+                let messages_max = if is_topic {
+                    options
                         .topics
                         .get(&message.queue)
-                        .map_or(0, |topic| topic.messages_max),
-                    false => options.queue(&message.queue).messages_max,
+                        .map_or(0, |topic| topic.messages_max)
+                } else {
+                    options.queue(&message.queue).messages_max
                 };
                 if let Err(reason) = outcome(stored[place], messages_max) {
                     return Ok(Err(Excluded {

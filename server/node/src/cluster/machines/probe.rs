@@ -27,9 +27,10 @@ impl MachineRegistry {
     pub(super) async fn probe_all(&self) -> Vec<TestedConnection> {
         let machines = self.list();
         let agents = machines.iter().filter_map(|machine| {
-            let node = match machine.is_home {
-                true => NodeName::home(),
-                false => NodeName::agent(&machine.name),
+            let node = if machine.is_home {
+                NodeName::home()
+            } else {
+                NodeName::agent(&machine.name)
             };
             let address: SocketAddr = machine.address.as_ref()?.parse().ok()?;
             Some((machine.name.clone(), (node, address)))
@@ -67,9 +68,10 @@ impl MachineRegistry {
 
     /// Connects from a machine to nodes of others.
     async fn probe_from(&self, from: MachineName, targets: Vec<Target>) -> Vec<TestedConnection> {
-        let outcomes = match from == MachineName::home() {
-            true => self.probe_from_home(&targets).await,
-            false => self.probe_from_agent(&from, &targets).await,
+        let outcomes = if from == MachineName::home() {
+            self.probe_from_home(&targets).await
+        } else {
+            self.probe_from_agent(&from, &targets).await
         };
         let tested = targets.into_iter().zip(outcomes);
         let tested = tested.map(|((to, address), outcome)| TestedConnection {

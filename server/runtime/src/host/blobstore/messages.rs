@@ -294,9 +294,10 @@ pub fn encode_reply(reply: &Result<Response, String>) -> Bytes {
 /// Decodes a reply of this function.
 pub fn decode_reply(function: Function, value: &[u8]) -> Result<Result<Response, String>, ValueError> {
     let mut reader = Reader::new(value);
-    let reply = match reader.bool()? {
-        false => Ok(decode_response(&mut reader, function)?),
-        true => Err(reader.string()?),
+    let reply = if reader.bool()? {
+        Err(reader.string()?)
+    } else {
+        Ok(decode_response(&mut reader, function)?)
     };
     reader.finish()?;
     Ok(reply)

@@ -175,9 +175,10 @@ impl BackgroundTasks {
                 }
                 running.extend(started);
             }
-            match connection.is_terminated() && running.is_empty() {
-                true => Poll::Ready(std::mem::replace(&mut result, Ok(()))),
-                false => Poll::Pending,
+            if connection.is_terminated() && running.is_empty() {
+                Poll::Ready(std::mem::replace(&mut result, Ok(())))
+            } else {
+                Poll::Pending
             }
         });
         driver.boxed()

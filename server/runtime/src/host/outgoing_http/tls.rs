@@ -63,9 +63,10 @@ async fn load_config(roots: RootCertificates) -> Result<Arc<ClientConfig>, Reque
 
 fn client_config(roots: &RootCertificates) -> Result<Arc<ClientConfig>, rustls::Error> {
     static SYSTEM_ROOTS: LazyLock<Arc<RootCertStore>> = LazyLock::new(|| Arc::new(load_system_roots()));
-    let mut trusted = match roots.system {
-        true => Arc::clone(&SYSTEM_ROOTS),
-        false => Arc::new(RootCertStore::empty()),
+    let mut trusted = if roots.system {
+        Arc::clone(&SYSTEM_ROOTS)
+    } else {
+        Arc::new(RootCertStore::empty())
     };
     for certificate in &roots.others {
         Arc::make_mut(&mut trusted).add(CertificateDer::from(&certificate[..]))?;

@@ -109,8 +109,9 @@ fn describe_callee_error(
 
 fn truncated(text: &str) -> String {
     let start = &text[..text.floor_char_boundary(ERROR_BYTES_MAX)];
-    match start.len() < text.len() {
-        true => format!("{start}…"),
-        false => start.to_owned(),
+    if start.len() < text.len() {
+        format!("{start}…")
+    } else {
+        start.to_owned()
     }
 }

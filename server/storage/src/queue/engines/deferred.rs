@@ -161,10 +161,10 @@ fn missing_feature(
     own: &Guarantee,
     others: &Guarantee,
 ) -> Option<String> {
-    let checked = features::check(settings, |destination| match plan.has(index, destination) {
-        true => own,
-        false => others,
-    });
+    let checked = features::check(
+        settings,
+        |destination| if plan.has(index, destination) { own } else { others },
+    );
     checked.err().map(|error| error.to_string())
 }
 

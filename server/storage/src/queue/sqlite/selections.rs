@@ -69,12 +69,11 @@ impl SqliteEngine {
             state: selection.state,
             ..Selection::all(selection.queue.clone())
         } == *selection;
-        let count = match is_simple {
-            true => store::count_state(self.db.readers(), &selection.queue, selection.state).await,
-            false => {
-                let ids = self.id_range(selection).await?;
-                store::count(self.searches.readers(), &Scope::new(selection, ids)).await
-            }
+        let count = if is_simple {
+            store::count_state(self.db.readers(), &selection.queue, selection.state).await
+        } else {
+            let ids = self.id_range(selection).await?;
+            store::count(self.searches.readers(), &Scope::new(selection, ids)).await
         };
         count.map_err(|error| self.read_error(error))
     }

@@ -267,13 +267,14 @@ impl BlockTest {
         }
         // The code of a failure is stored as a number.
         let is_text = matches!(test.value, Literal::Text(_)) && !matches!(test.field, DetailField::Code);
-        let hits: Vec<bool> = match is_text {
-            true => details
+        let hits: Vec<bool> = if is_text {
+            details
                 .texts
                 .iter()
                 .map(|text| test.matcher.matches(text))
-                .collect(),
-            false => Vec::new(),
+                .collect()
+        } else {
+            Vec::new()
         };
         let holds_nowhere = is_text && !test.op.is_negative() && !hits.contains(&true);
         Self {

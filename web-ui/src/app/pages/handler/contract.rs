@@ -157,12 +157,13 @@ fn member(all: &Arc<Vec<Interface>>, at: &Interface, member: &Member) -> AnyView
 fn linked_type(all: &Arc<Vec<Interface>>, at: &Interface, text: &str) -> AnyView {
     let pieces = wit_type::tokens(text).into_iter();
     let pieces: Vec<AnyView> = pieces
-        .map(
-            |(piece, is_word)| match is_word && at.types.iter().any(|ty| ty.name == piece) {
-                true => link(all, at, piece, piece),
-                false => view! { <span class="faint">{piece.to_owned()}</span> }.into_any(),
-            },
-        )
+        .map(|(piece, is_word)| {
+            if is_word && at.types.iter().any(|ty| ty.name == piece) {
+                link(all, at, piece, piece)
+            } else {
+                view! { <span class="faint">{piece.to_owned()}</span> }.into_any()
+            }
+        })
         .collect();
     pieces.into_any()
 }

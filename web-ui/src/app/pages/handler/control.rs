@@ -23,9 +23,12 @@ pub fn buttons(name: &HandlerName) -> AnyView {
     });
     let name = name.clone();
     (move || {
-        is_stopped.get().map(|is_stopped| match is_stopped {
-            true => start(&name),
-            false => view! { {restart(&name)} {stop(&name)} }.into_any(),
+        is_stopped.get().map(|is_stopped| {
+            if is_stopped {
+                start(&name)
+            } else {
+                view! { {restart(&name)} {stop(&name)} }.into_any()
+            }
         })
     })
     .into_any()

@@ -50,9 +50,10 @@ fn table(
     let rows = move || {
         view! { <For each=move || edges.get() key=|edge| EdgeId::from(edge) children=move |edge| row(edges, &edge, other(&edge)) /> }
     };
-    (move || match is_empty.get() {
-        true => view! { <p class="small soft">{none}</p> }.into_any(),
-        false => view! {
+    (move || if is_empty.get() {
+        view! { <p class="small soft">{none}</p> }.into_any()
+    } else {
+        view! {
             <table class="rows">
                 <thead><tr>
                     <th scope="col">"handler"</th><th scope="col">"transport"</th><th scope="col" class="num">"rate"</th>
@@ -62,7 +63,7 @@ fn table(
             </table>
             <p class="small soft">"Latencies and failures cover all placements since startup. "<a href="/edges">"Edges"</a>" has those of this one."</p>
         }
-        .into_any(),
+        .into_any()
     })
     .into_any()
 }

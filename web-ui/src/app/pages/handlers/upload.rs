@@ -157,9 +157,10 @@ impl DropZone {
                             .any(|handler| handler.name == name && !handler.version.is_empty())
                     })
                 });
-                match serves {
-                    true => self.state.set(UploadState::ConfirmReplace(name)),
-                    false => self.upload_as(name),
+                if serves {
+                    self.state.set(UploadState::ConfirmReplace(name))
+                } else {
+                    self.upload_as(name)
                 }
             }
             Err(text) => self.state.set(UploadState::Failed(text)),
@@ -175,9 +176,10 @@ impl DropZone {
             let path = endpoints::DEPLOY_HANDLER.at(&name);
             let target = name.clone();
             let progress = move |share: f64| {
-                let text = match share < 1.0 {
-                    true => format!("Sending {size} as {target} …"),
-                    false => format!("Compiling and deploying {target} …"),
+                let text = if share < 1.0 {
+                    format!("Sending {size} as {target} …")
+                } else {
+                    format!("Compiling and deploying {target} …")
                 };
                 // The page may have been closed.
                 let _ = self.state.try_set(UploadState::Uploading(text, share));

@@ -70,9 +70,10 @@ pub async fn perform(
         LabEffect::Distribute { processes } => distribute(participants, *processes).await,
         LabEffect::Resume => {
             api::fetch(&endpoints::CLEAR_FAULTS).await.map_err(to_text)?;
-            let result = match placement::restore().await? {
-                true => "All faults have ended, and the previous placement is restored.",
-                false => "All faults have ended.",
+            let result = if placement::restore().await? {
+                "All faults have ended, and the previous placement is restored."
+            } else {
+                "All faults have ended."
             };
             Ok(text(result.to_owned()))
         }
@@ -98,12 +99,11 @@ async fn call_each(
         let reply = call(callee, function, arguments).await?;
         let duration = format::duration(reply.duration_ns);
         result.lines = answer_lines(&reply.result);
-        result.text = match result.lines.is_empty() {
-            true => {
-                let answer = answer_text(&reply.result);
-                format!("{}: {answer}, after {duration}", callee.name)
-            }
-            false => format!("{} answers after {duration}:", callee.name),
+        result.text = if result.lines.is_empty() {
+            let answer = answer_text(&reply.result);
+            format!("{}: {answer}, after {duration}", callee.name)
+        } else {
+            format!("{} answers after {duration}:", callee.name)
         };
         result.trace = Some(reply.trace_id);
         // The answer of the next participant would hide the error.
@@ -244,11 +244,10 @@ async fn violate(lab: &Lab, rule: &str, participants: &[Participant]) -> Result<
 }
 
 fn require(selected: Vec<&Participant>) -> Result<Vec<&Participant>, String> {
-    match selected.is_empty() {
-        true => Err(
-            "No participant has the necessary state now. Do the previous steps, or wait a moment.".to_owned(),
-        ),
-        false => Ok(selected),
+    if selected.is_empty() {
+        Err("No participant has the necessary state now. Do the previous steps, or wait a moment.".to_owned())
+    } else {
+        Ok(selected)
     }
 }
 

@@ -33,9 +33,10 @@ pub fn set_left(is_left: bool) {
 }
 
 fn check_open() -> Result<(), String> {
-    match IS_LEFT.get() {
-        true => Err("The tour was left.".to_owned()),
-        false => Ok(()),
+    if IS_LEFT.get() {
+        Err("The tour was left.".to_owned())
+    } else {
+        Ok(())
     }
 }
 

@@ -76,9 +76,10 @@ impl FormState {
         let Some(text) = self.form.with_untracked(|form| form.content.clone()) else {
             return view! { <p class="small soft load-wide">"This content is not text, so only the other values can be changed."</p> }.into_any();
         };
-        let label = match self.before.with_value(is_call) {
-            true => "Arguments as JSON",
-            false => "Content",
+        let label = if self.before.with_value(is_call) {
+            "Arguments as JSON"
+        } else {
+            "Content"
         };
         let content = RwSignal::new(text);
         let set = move |text: String| {
@@ -114,9 +115,10 @@ impl FormState {
         self.error.set(None);
         self.is_saving.set(true);
         spawn_local(async move {
-            let result = match changes == MessageEdit::default() {
-                true => Ok(()),
-                false => self.page.change(&changes).await.map(|_| ()),
+            let result = if changes == MessageEdit::default() {
+                Ok(())
+            } else {
+                self.page.change(&changes).await.map(|_| ())
             };
             // The form may have been closed.
             if self.is_saving.try_set(false).is_some() {
@@ -125,9 +127,10 @@ impl FormState {
             match result {
                 Ok(()) => {
                     self.page.is_editing.set(false);
-                    match retries {
-                        true => self.page.retry(),
-                        false => self.page.fetch(),
+                    if retries {
+                        self.page.retry()
+                    } else {
+                        self.page.fetch()
                     }
                 }
                 Err(problem) => self.error.set(Some(("", problem.detail))),

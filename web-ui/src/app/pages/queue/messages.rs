@@ -133,9 +133,10 @@ fn table(messages: MessagesState) -> AnyView {
         messages.selected.with(|selected| *selected == ids)
     };
     let select_all = move |event| {
-        messages.selected.set(match event_target_checked(&event) {
-            true => messages.list.with_untracked(ids),
-            false => BTreeSet::new(),
+        messages.selected.set(if event_target_checked(&event) {
+            messages.list.with_untracked(ids)
+        } else {
+            BTreeSet::new()
         });
     };
     let due = move || match messages.state() {
@@ -179,9 +180,10 @@ impl MessagesState {
         let navigation = navigation();
         // Dead messages need attention. Later changes do not switch the tab.
         let has_dead = queue.with_untracked(|queue| queue.as_ref().is_some_and(|queue| queue.dead > 0));
-        let initial = match has_dead {
-            true => MessageState::Dead,
-            false => MessageState::Ready,
+        let initial = if has_dead {
+            MessageState::Dead
+        } else {
+            MessageState::Ready
         };
         let search = Memo::new(move |previous: Option<&MessageSearch>| {
             let search = navigation.route.with(|route| match route {
@@ -284,14 +286,15 @@ impl MessagesState {
         let ids = self
             .selected
             .with_untracked(|selected| selected.iter().copied().collect::<Vec<_>>());
-        match ids.is_empty() {
-            true => matching,
+        if ids.is_empty() {
+            matching
+        } else {
             // Messages whose state has changed since are left out.
-            false => MessageSelection {
+            MessageSelection {
                 ids,
                 state: matching.state,
                 ..MessageSelection::default()
-            },
+            }
         }
     }
 

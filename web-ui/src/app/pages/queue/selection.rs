@@ -60,12 +60,13 @@ pub fn bar(messages: MessagesState) -> AnyView {
 
 /// Returns the button that pauses and resumes the list. Resuming also clears the selection.
 fn live_button(messages: MessagesState) -> AnyView {
-    let press = move |_| match messages.is_stopped.get_untracked() {
-        true => {
+    let press = move |_| {
+        if messages.is_stopped.get_untracked() {
             messages.resume();
             messages.fetch();
+        } else {
+            messages.pause()
         }
-        false => messages.pause(),
     };
     view! {
         <button class="btn small live-button" data-action="pause" title="Pause and resume the list (p)"

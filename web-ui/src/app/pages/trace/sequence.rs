@@ -179,9 +179,10 @@ fn arrow(
     let middle = if own { from + 32.0 } else { (from + to) / 2.0 };
     let anchor = if own { "start" } else { "middle" };
     let at = format::duration(message.at);
-    let title = match message.reply {
-        true => format!("reply to {}, after {}", message.number, message.label),
-        false => format!("{}. {}, at {at}", message.number, message.label),
+    let title = if message.reply {
+        format!("reply to {}, after {}", message.number, message.label)
+    } else {
+        format!("{}. {}, at {at}", message.number, message.label)
     };
     let is_chosen = move || span.is_some() && state.selected.get() == span;
     let act = move |_| {

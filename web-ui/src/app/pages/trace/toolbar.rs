@@ -118,9 +118,10 @@ fn focus(state: TraceState) -> AnyView {
 
 /// Returns the button that goes to the next or previous match, or span if there is no search.
 fn step_button(state: TraceState, search: SpanSearch, forward: bool) -> AnyView {
-    let (action, text, glyph) = match forward {
-        true => ("next-span", "Next span (])", "↓"),
-        false => ("previous-span", "Previous span ([)", "↑"),
+    let (action, text, glyph) = if forward {
+        ("next-span", "Next span (])", "↓")
+    } else {
+        ("previous-span", "Previous span ([)", "↑")
     };
     let act = move |_| {
         if search.go_to_match(forward) {

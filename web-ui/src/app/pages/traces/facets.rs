@@ -140,9 +140,12 @@ fn more_button(known: Memo<Option<KnownValues>>, is_long: RwSignal<bool>) -> Any
         })
     });
     let has_more = Memo::new(move |_| hidden.with(Option::is_some));
-    let text = move || match is_long.get() {
-        true => "fewer".to_owned(),
-        false => format!("{} more", format::count(hidden.get().unwrap_or_default())),
+    let text = move || {
+        if is_long.get() {
+            "fewer".to_owned()
+        } else {
+            format!("{} more", format::count(hidden.get().unwrap_or_default()))
+        }
     };
     let toggle = move |_| is_long.update(|is_long| *is_long = !*is_long);
     let button = move || {

@@ -14,9 +14,10 @@ pub(super) fn escape(name: &str) -> Result<String, Error> {
     for (position, letter) in name.char_indices() {
         // Names with a dot at their start are for other files.
         let is_hidden = position == 0 && letter == '.';
-        match is_hidden || matches!(letter, '/' | '%') || letter.is_ascii_control() {
-            true => _ = write!(escaped, "%{:02X}", u32::from(letter)),
-            false => escaped.push(letter),
+        if is_hidden || matches!(letter, '/' | '%') || letter.is_ascii_control() {
+            _ = write!(escaped, "%{:02X}", u32::from(letter))
+        } else {
+            escaped.push(letter)
         }
     }
     if (1..=FILE_NAME_BYTES_MAX).contains(&escaped.len()) {

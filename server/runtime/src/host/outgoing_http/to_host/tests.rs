@@ -76,12 +76,11 @@ async fn serve(acceptor: TlsAcceptor, protocol: &'static [u8], tasks: &Tasks) ->
                 continue;
             };
             let (stream, service) = (TokioIo::new(stream), service_fn(describe));
-            let _ = match protocol == HTTP_2 {
-                true => {
-                    let server = http2::Builder::new(TokioExecutor::new());
-                    server.serve_connection(stream, service).await
-                }
-                false => http1::Builder::new().serve_connection(stream, service).await,
+            let _ = if protocol == HTTP_2 {
+                let server = http2::Builder::new(TokioExecutor::new());
+                server.serve_connection(stream, service).await
+            } else {
+                http1::Builder::new().serve_connection(stream, service).await
             };
         }
     });

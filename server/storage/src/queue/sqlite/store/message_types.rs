@@ -51,9 +51,10 @@ impl MessageType {
     pub(crate) fn backoff(&self) -> Backoff {
         Backoff {
             first: Duration::from_millis(self.backoff_ms.unsigned_abs()),
-            growth: match self.is_backoff_fixed {
-                true => Growth::Fixed,
-                false => Growth::Exponential,
+            growth: if self.is_backoff_fixed {
+                Growth::Fixed
+            } else {
+                Growth::Exponential
             },
         }
     }

@@ -229,9 +229,10 @@ impl EventLog {
             key,
             tries: message.tries,
         }));
-        let sent = match is_published {
-            true => engine.publish(message).await,
-            false => engine.enqueue(message).await,
+        let sent = if is_published {
+            engine.publish(message).await
+        } else {
+            engine.enqueue(message).await
         };
         self.end(begin, sent.as_ref().map(|_| Answer::Enqueued));
     }

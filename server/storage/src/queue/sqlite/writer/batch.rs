@@ -106,9 +106,10 @@ impl Batch<'_> {
         self.promote()?;
         let has_more = self.apply_retention().await?;
         let next_lease_ms = self.state.leased.next_end_ms().unwrap_or(i64::MAX);
-        let next_due_ms = match has_more {
-            true => self.now_ms,
-            false => next_lease_ms.min(self.state.next_waiting_ms),
+        let next_due_ms = if has_more {
+            self.now_ms
+        } else {
+            next_lease_ms.min(self.state.next_waiting_ms)
         };
         Ok(SweepResult {
             expired,

@@ -192,9 +192,10 @@ impl Batch<'_> {
 }
 
 fn initial_state(message: &NewMessage) -> State {
-    match message.delay.is_zero() {
-        true => State::Ready,
-        false => State::Delayed,
+    if message.delay.is_zero() {
+        State::Ready
+    } else {
+        State::Delayed
     }
 }
 

@@ -168,9 +168,10 @@ impl Batch<'_> {
         }
         self.wait_until(due_ms);
         let retry_ms = BACKOFF_MAX.max(first_backoff).as_millis() as i64;
-        match due_ms - self.now_ms > retry_ms {
-            true => State::Delayed,
-            false => State::Retrying,
+        if due_ms - self.now_ms > retry_ms {
+            State::Delayed
+        } else {
+            State::Retrying
         }
     }
 

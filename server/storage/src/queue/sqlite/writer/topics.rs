@@ -193,9 +193,10 @@ impl Batch<'_> {
             .max(0)
             .unsigned_abs();
         // Without queues, new messages can replace each other too.
-        match received == i64::MAX || messages <= messages_max.saturating_sub(kept) + replaceable {
-            true => Ok(()),
-            false => Err(RejectReason::Full(messages_max)),
+        if received == i64::MAX || messages <= messages_max.saturating_sub(kept) + replaceable {
+            Ok(())
+        } else {
+            Err(RejectReason::Full(messages_max))
         }
     }
 
@@ -319,9 +320,10 @@ impl Batch<'_> {
             let order_key = publication.order_key.as_deref();
             self.prepare_priority(queue, order_key, publication.priority)
                 .await?;
-            let state = match publication.due_ms > self.now_ms {
-                true => State::Delayed,
-                false => State::Ready,
+            let state = if publication.due_ms > self.now_ms {
+                State::Delayed
+            } else {
+                State::Ready
             };
             self.state.count(queue, None, Some(state), 1);
             self.state.last_id += 1;

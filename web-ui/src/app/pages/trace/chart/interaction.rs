@@ -140,9 +140,12 @@ fn continue_drag(state: TraceState, drag: StoredValue<Option<Drag>>, event: &Poi
         }
     }
     event.prevent_default();
-    state.with_chart(|chart| match now.is_brush {
-        true => chart.zoom_to_brush(now.x, x),
-        false => chart.pan(now.zoom, x - now.x),
+    state.with_chart(|chart| {
+        if now.is_brush {
+            chart.zoom_to_brush(now.x, x)
+        } else {
+            chart.pan(now.zoom, x - now.x)
+        }
     });
 }
 
@@ -390,13 +393,14 @@ impl Chart {
             .and_then(|span| self.rows.find(span))
             .unwrap_or(self.cursor);
         let spans = self.rows.all().filter(|(_, row_ref)| !row_ref.row.key.repeats);
-        let found = match forward {
-            true => spans
+        let found = if forward {
+            spans
                 .filter(|(place, _)| *place > at)
-                .min_by_key(|(place, _)| *place),
-            false => spans
+                .min_by_key(|(place, _)| *place)
+        } else {
+            spans
                 .filter(|(place, _)| *place < at)
-                .max_by_key(|(place, _)| *place),
+                .max_by_key(|(place, _)| *place)
         };
         found.map(|(_, row_ref)| row_ref.row.key.span)
     }
