@@ -69,7 +69,6 @@ pub struct MapUrl {
     pub at_unix_ms: Option<u64>,
     /// Handler or edge in the side panel.
     pub shown: Option<Subject>,
-    /// Hidden handlers.
     pub hidden: BTreeSet<HandlerName>,
     /// Text in the search field.
     pub find: String,

@@ -56,7 +56,6 @@ pub struct FaultPlan {
     pub rate_per_s: f64,
     /// Handlers that get faults. If empty, all that are called.
     pub handlers: Vec<HandlerName>,
-    /// Kinds of faults.
     pub kinds: Vec<FaultKind>,
     /// Time for which a handler is slow or overloaded, at most [`FAULT_TIME_MAX`].
     pub fault_time: Duration,

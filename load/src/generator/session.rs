@@ -20,7 +20,6 @@ pub struct Session {
     pub id: u64,
     /// Open connection, if any.
     pub connection: Option<Connection>,
-    /// Timeout of its requests.
     pub timeout: RequestTimeout,
     /// Body of the last response, kept to reuse its memory.
     pub body: Vec<u8>,

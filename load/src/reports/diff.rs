@@ -29,7 +29,6 @@ pub struct RunDiff {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct PlacementDiff {
-    /// Name of the placement.
     pub name: String,
     /// Compared metrics.
     pub metrics: Vec<MetricDiff>,
@@ -39,7 +38,6 @@ pub struct PlacementDiff {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct MetricDiff {
-    /// The metric.
     pub metric: Metric,
     /// Mean of the baseline, in ns, seconds or as a share.
     pub baseline: f64,

@@ -43,13 +43,11 @@ pub struct Figure {
 /// One part of a report.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Section {
-    /// Its heading.
     pub heading: String,
     /// Sentences before the table.
     pub paragraphs: Vec<String>,
     /// Its chart, which only HTML shows.
     pub chart: Option<Chart>,
-    /// Its table.
     pub table: Option<Table>,
     /// True for a part that few readers need. Text leaves it out and Markdown folds it.
     pub is_detail: bool,
@@ -58,9 +56,7 @@ pub struct Section {
 /// A table. All rows have one cell per column. Without names of columns, it has no head.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Table {
-    /// The columns.
     pub columns: Vec<Column>,
-    /// The rows.
     pub rows: Vec<Vec<Cell>>,
 }
 
@@ -76,7 +72,6 @@ pub struct Column {
 /// A cell of a table.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Cell {
-    /// Its text.
     pub text: String,
     /// Its meaning, which HTML shows as a colour. The text must express it too.
     pub tone: Tone,
@@ -118,7 +113,6 @@ impl Document {
 }
 
 impl Section {
-    /// Creates a section with a table.
     pub fn with_table(heading: &str, table: Table) -> Self {
         Self {
             heading: heading.to_owned(),

@@ -15,7 +15,6 @@ pub struct PeakReport {
     pub factor: f64,
     /// Start of the peak in the recorded time, in seconds.
     pub start_seconds: f64,
-    /// End of the peak.
     pub end_seconds: f64,
     /// Results in the order of the report's placements.
     pub sides: Vec<PeakSide>,

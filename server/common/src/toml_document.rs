@@ -93,7 +93,6 @@ impl<'i> TomlDocument<'i> {
         }
     }
 
-    /// Returns the text of the document.
     pub fn text(&self) -> &'i str {
         self.text
     }

@@ -9,12 +9,10 @@ pub const FILE_BYTES_MAX: u64 = 64 << 20;
 pub struct Rejection {
     /// The reason, which names the affected object.
     pub reason: String,
-    /// The remedy.
     pub remedy: String,
 }
 
 impl Rejection {
-    /// Creates a rejection.
     pub fn new(reason: impl Into<String>, remedy: impl Into<String>) -> Self {
         Self {
             reason: reason.into(),

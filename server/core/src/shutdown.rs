@@ -136,7 +136,6 @@ impl TaskCounters {
         }
     }
 
-    /// Returns the names of the running tasks.
     fn running_names(&self) -> Vec<&'static str> {
         let first = self.first.get();
         std::iter::successors(first, |name| name.next.get())

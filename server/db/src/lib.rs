@@ -84,7 +84,6 @@ pub enum Error {
     )]
     Newer {
         path: PathBuf,
-        /// Schema version of the file.
         found: i32,
         /// Newest schema version that this program knows.
         known: i32,
@@ -115,27 +114,15 @@ pub enum Error {
         "open `{path}`: it belongs to another program or another store (tables: {tables}) and was left as it is; \
          move it away or choose another data directory"
     )]
-    Foreign {
-        path: PathBuf,
-        /// Names of some of its tables.
-        tables: String,
-    },
+    Foreign { path: PathBuf, tables: String },
     /// The file has damaged pages.
     #[error(
         "use `{path}`: it is damaged: {reason}; restore it from a copy, or move it away to begin with an empty one"
     )]
-    Damaged {
-        path: PathBuf,
-        /// Result of the integrity check.
-        reason: String,
-    },
+    Damaged { path: PathBuf, reason: String },
     /// The linked SQLite version can corrupt files.
     #[error("open `{path}`: SQLite {found} is linked, 3.51.3 or later is needed; build with the bundled one")]
-    OldSqlite {
-        path: PathBuf,
-        /// Version of the linked SQLite.
-        found: String,
-    },
+    OldSqlite { path: PathBuf, found: String },
     /// Any other SQLite error.
     #[error("use `{path}`: {source}")]
     Sqlite { path: PathBuf, source: sqlx::Error },

@@ -41,16 +41,10 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> ByteStream for T {}
 pub enum Error {
     /// A file cannot be read.
     #[error("cannot read `{}`: {reason}; name a file that this user can read", path.display())]
-    Read {
-        /// Path of the file.
-        path: PathBuf,
-        /// Error of the operating system.
-        reason: io::Error,
-    },
+    Read { path: PathBuf, reason: io::Error },
     /// The content of a file is invalid.
     #[error("`{}` cannot be used: {reason}", path.display())]
     Invalid {
-        /// Path of the file.
         path: PathBuf,
         /// What is wrong, and what the file must have.
         reason: String,

@@ -111,9 +111,7 @@ pub struct Context {
     pub logs: Logs,
     /// Metrics of all edges.
     pub edges: Arc<Edges>,
-    /// The placement.
     pub placement: PlacementController,
-    /// The queues.
     pub queues: Queues,
     /// The consumers of the queues.
     pub consumers: Consumers,
@@ -140,7 +138,6 @@ pub struct CallableFunction {
     pub handler: HandlerName,
     /// Versioned interface and function name.
     pub path: Arc<FunctionPath>,
-    /// Type of the function.
     pub ty: FunctionType,
 }
 

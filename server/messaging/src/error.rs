@@ -17,11 +17,7 @@ pub enum Error {
     Invalid { queue: QueueName, reason: String },
     /// The body is longer than [`BODY_BYTES_MAX`].
     #[error("message for `{queue}`: the body has {bytes} bytes, at most {BODY_BYTES_MAX} are accepted")]
-    TooLarge {
-        queue: QueueName,
-        /// Size of the body.
-        bytes: usize,
-    },
+    TooLarge { queue: QueueName, bytes: usize },
     /// The queue or topic does not accept the message.
     #[error("message for `{queue}`: {reason}")]
     Refused { queue: QueueName, reason: RejectReason },
@@ -36,7 +32,6 @@ pub enum Error {
         address: String,
         promised: Durability,
         required: Durability,
-        /// The setting to change.
         advice: String,
     },
     /// The engine cannot be reached or failed. It is unknown whether the operation took effect.

@@ -189,9 +189,7 @@ impl Lease {
 /// Identifies one lease of one message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Fence {
-    /// Id of the message.
     pub id: MessageId,
-    /// Number of the lease.
     pub lease_number: u32,
     /// Context of the attempt's span, which is stored with the message.
     pub trace: Option<TraceContext>,

@@ -69,29 +69,19 @@ pub struct Config {
     pub edges: BTreeMap<EdgeName, EdgeRule>,
     /// `[interface."NAME"]`: the handler that serves an interface if several export it.
     pub interfaces: BTreeMap<InterfaceName, HandlerName>,
-    /// `[ingress]`.
     pub ingress: Ingress,
-    /// `[ui]`.
     pub ui: Ui,
-    /// `[otlp]`.
     pub otlp: Otlp,
-    /// `[traces]`.
     pub traces: Traces,
-    /// `[logs]`.
     pub logs: Logs,
     /// `[queue]`, `[queue.NAME]`, `[topic.NAME]` and `[schedule.NAME]`.
     pub queue: QueueSettings,
-    /// `[state]`.
     pub state: State,
-    /// `[blobs]`.
     pub blobs: Blobs,
     /// `[store]`. Without it, only this node can be home.
     pub store: Option<Store>,
-    /// `[code]`.
     pub code: Code,
-    /// `[cluster]`.
     pub cluster: Cluster,
-    /// `[tls]`.
     pub tls: Tls,
     /// `[dev]` and `[dev.NAME]`: the builds of a project, for `cleave dev`.
     pub dev: Vec<Dev>,
@@ -166,7 +156,6 @@ impl Otlp {
 /// Settings for recording traces.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Traces {
-    /// Sampling of new traces.
     pub sampling: Sampling,
     /// Records the arguments of sampled calls.
     pub arguments: bool,
@@ -266,7 +255,6 @@ pub enum Error {
     /// The file cannot be read.
     #[error("cannot read `{}`; name a readable file or leave `--config` out", path.display())]
     Read {
-        /// Path of the file.
         path: PathBuf,
         /// Error of the operating system.
         #[source]
@@ -274,30 +262,18 @@ pub enum Error {
     },
     /// The file is too long.
     #[error("`{}` is longer than {CONFIG_BYTES_MAX} bytes, which is too long for a configuration file", path.display())]
-    TooLong {
-        /// Path of the file.
-        path: PathBuf,
-    },
+    TooLong { path: PathBuf },
     /// The argument is neither a placement mode nor a file.
     #[error(
         "`{argument}` is not a placement; write `together`, `apart` or the path of a file with `[placement]`"
     )]
-    NoPlacement {
-        /// The argument.
-        argument: String,
-    },
+    NoPlacement { argument: String },
     /// The transport options behind the placement are invalid.
     #[error("`{argument}`: {reason}")]
-    InvalidTransport {
-        /// The argument.
-        argument: String,
-        /// Description of the invalid option.
-        reason: String,
-    },
+    InvalidTransport { argument: String, reason: String },
     /// The file has problems. The message lists all of them, one per line.
     #[error("`{}`{} has {}", path.display(), encoding_note(encoding), listed(problems))]
     Problems {
-        /// Path of the file.
         path: PathBuf,
         /// Text encoding with which the file was read.
         encoding: &'static str,

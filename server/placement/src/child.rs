@@ -29,10 +29,7 @@ pub enum Error {
     #[error(
         "the start parameters on stdin have {bytes} bytes, more than {BOOTSTRAP_BYTES_MAX}; `cleave node` is started by `cleave up`"
     )]
-    TooLong {
-        /// The announced length.
-        bytes: usize,
-    },
+    TooLong { bytes: usize },
     /// The start parameters cannot be parsed.
     #[error(
         "cannot parse the start parameters on stdin; home and child nodes must run the same version of `cleave`"

@@ -93,24 +93,13 @@ impl Default for RestartPolicy {
 pub enum Error {
     /// The process could not be started.
     #[error("cannot run `{}`: {reason}", program.display())]
-    Spawn {
-        /// The executable.
-        program: PathBuf,
-        /// The reason.
-        reason: String,
-    },
+    Spawn { program: PathBuf, reason: String },
     /// The start parameters could not be sent to the process.
     #[error("cannot send the start parameters: {reason}")]
-    Bootstrap {
-        /// The reason.
-        reason: String,
-    },
+    Bootstrap { reason: String },
     /// The process ended before it announced its address.
     #[error("ended before it announced its address: {reason}")]
-    EndedEarly {
-        /// Exit status and last output.
-        reason: String,
-    },
+    EndedEarly { reason: String },
     /// The process printed something other than its address.
     #[error("printed `{line}` instead of its address; check that it is the same version of `cleave`")]
     NoAddress {
@@ -119,10 +108,7 @@ pub enum Error {
     },
     /// The process did not announce its address in time.
     #[error("did not announce its address within {}", humantime::format_duration(*limit))]
-    AnnounceTimeout {
-        /// The timeout.
-        limit: Duration,
-    },
+    AnnounceTimeout { limit: Duration },
     /// The child was stopped before it had started.
     #[error("was stopped before it announced its address")]
     Stopped,
@@ -139,7 +125,6 @@ pub enum Error {
 pub enum ChildEvent {
     /// The process has started and listens. Sent for the first start and for every restart.
     Started {
-        /// The node.
         node: NodeName,
         /// Number of this start of the process.
         incarnation: u64,
@@ -150,7 +135,6 @@ pub enum ChildEvent {
     },
     /// The process ended, or a restart failed.
     Exited {
-        /// The node.
         node: NodeName,
         /// The incarnation that ended.
         incarnation: u64,

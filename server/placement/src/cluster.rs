@@ -31,21 +31,13 @@ const ATTEMPTS_MAX: u32 = 10;
 pub enum Error {
     /// The storage failed.
     #[error("cannot use {place} for the state of the cluster: {reason}")]
-    Storage {
-        /// The file or the server.
-        place: String,
-        /// The reason.
-        reason: String,
-    },
+    Storage { place: String, reason: String },
     /// The document is damaged.
     #[error(
         "the stored state of the cluster is damaged ({reason}); restore it from a backup, or delete it and let all \
          machines join again"
     )]
-    Damaged {
-        /// The reason.
-        reason: String,
-    },
+    Damaged { reason: String },
     /// Other home nodes changed the document all the time.
     #[error("the state of the cluster changed too often; try again")]
     Busy,

@@ -45,21 +45,13 @@ pub use routes::{DeployedHandler, Inventory};
 pub enum Error {
     /// The placement is invalid.
     #[error("{}", refusals.iter().map(PlanError::to_string).collect::<Vec<_>>().join("; "))]
-    Rejected {
-        /// Every reason.
-        refusals: Vec<PlanError>,
-    },
+    Rejected { refusals: Vec<PlanError> },
     /// The home node cannot be drained.
     #[error("the home node cannot be drained; stop it with Ctrl-C and start it again")]
     CannotDrainHome,
     /// No node has this name.
     #[error("no node is called `{name}`{}", nearest.as_ref().map(|near| format!("; did you mean `{near}`?")).unwrap_or_default())]
-    UnknownNode {
-        /// The requested name.
-        name: NodeName,
-        /// The most similar existing name.
-        nearest: Option<String>,
-    },
+    UnknownNode { name: NodeName, nearest: Option<String> },
 }
 
 /// The desired state: the latest accepted placement, the deployed handlers and the machines for them.

@@ -21,7 +21,6 @@ const FREE_MEMORY_SHARE_MIN: u64 = 10;
 /// A machine that can run nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReadyMachine {
-    /// Name of the machine.
     pub name: MachineName,
     /// Number of processor cores.
     pub cpus: u32,

@@ -37,11 +37,9 @@ pub enum NodeEvent {
     Up(NodeRoute),
     /// The process ended.
     Down {
-        /// The node.
         node: NodeName,
         /// The incarnation that ended.
         incarnation: u64,
-        /// The reason.
         reason: String,
     },
 }

@@ -27,7 +27,6 @@ pub const CHILDREN_MAX: usize = 64;
 /// A handler, as input for planning.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Member {
-    /// Name of the handler.
     pub name: HandlerName,
     /// Calls to other handlers that cannot leave the process.
     pub bound_to: Vec<LocalEdge>,
@@ -47,7 +46,6 @@ pub struct LocalEdge {
 /// A node and its handlers.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct NodeSpec {
-    /// Name of the node.
     pub name: NodeName,
     /// Handlers that the node serves, sorted.
     pub handlers: Vec<HandlerName>,

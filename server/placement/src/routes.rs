@@ -14,7 +14,6 @@ use super::plan::{LocalEdge, Member, NodeSpec};
 /// The deployed handlers and their relations, independent of the placement.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Inventory {
-    /// The deployed handlers.
     pub handlers: Vec<DeployedHandler>,
     /// Handlers that the user stopped. A placement can name them.
     pub stopped: Vec<HandlerName>,
@@ -47,7 +46,6 @@ pub fn nodes_by_handler<'a>(nodes: impl IntoIterator<Item = &'a NodeSpec>) -> No
 /// A deployed handler.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeployedHandler {
-    /// Name of the handler.
     pub name: HandlerName,
     /// BLAKE3 hash of its component.
     pub artifact: String,

@@ -326,7 +326,6 @@ pub struct Affinity {
     pub function: FunctionPath,
     /// Encodings of the parameters before it.
     pub preceding: Vec<EncodingLayout>,
-    /// Encoding of the parameter.
     pub parameter: EncodingLayout,
 }
 
@@ -345,7 +344,6 @@ pub struct NodeMetrics {
     pub rejections: RejectionCounters,
     /// Calls made by its handlers.
     pub edges: Vec<EdgeMetrics>,
-    /// Instances of its handlers.
     pub instances: Vec<(HandlerName, InstanceMetrics)>,
 }
 

@@ -112,20 +112,10 @@ pub enum FrameError {
     Number,
     /// A length exceeds its limit.
     #[error("frame of {bytes} bytes is longer than {bytes_max}")]
-    TooLong {
-        /// Announced length.
-        bytes: u64,
-        /// Maximum length.
-        bytes_max: usize,
-    },
+    TooLong { bytes: u64, bytes_max: usize },
     /// A tag, kind or flag is unknown in this version.
     #[error("unknown {what} {value}")]
-    Unknown {
-        /// Name of the field.
-        what: &'static str,
-        /// Received value.
-        value: u8,
-    },
+    Unknown { what: &'static str, value: u8 },
     /// A text is not UTF-8, or not a valid name of its kind.
     #[error("malformed {0}")]
     Malformed(&'static str),
@@ -134,7 +124,6 @@ pub enum FrameError {
     Gap {
         /// Id of the first entry in the frame.
         first: u32,
-        /// Number of entries in the table.
         len: usize,
     },
 }

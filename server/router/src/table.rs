@@ -46,7 +46,6 @@ pub(super) struct Route {
     /// Injected faults that the calls meet, usually none.
     pub(super) faults: Vec<Arc<ActiveFault>>,
     pub(super) timeout: Option<Duration>,
-    /// Counters of the edge.
     pub(super) counters: Arc<EdgeCounters>,
     pub(super) placement: Arc<str>,
     /// Version that the table had when the route was resolved.

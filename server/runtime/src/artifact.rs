@@ -37,7 +37,6 @@ pub struct Artifact {
     pub(super) in_memory: Option<InMemory>,
     /// Interfaces that other handlers can call.
     pub exports: Vec<ExportedInterface>,
-    /// The imported interfaces.
     pub imports: Vec<ImportedInterface>,
     /// True if the component serves HTTP.
     pub http: bool,
@@ -50,7 +49,6 @@ pub struct Artifact {
 pub struct ExportedInterface {
     /// The name with version.
     pub name: InterfaceName,
-    /// The exported functions.
     pub functions: Vec<ExportedFunction>,
 }
 

@@ -48,7 +48,6 @@ pub enum CacheError {
     /// The directory cannot be created or read.
     #[error("the directory `{path}` for compiled code cannot be used; make it writable for this user")]
     Io {
-        /// The path of the directory.
         path: PathBuf,
         /// The cause.
         #[source]
@@ -56,10 +55,7 @@ pub enum CacheError {
     },
     /// Other users could write code into the directory.
     #[error("the directory `{path}` for compiled code is accessible to other users; run `chmod 700 {path}`")]
-    InsecurePermissions {
-        /// The path of the directory.
-        path: PathBuf,
-    },
+    InsecurePermissions { path: PathBuf },
 }
 
 impl CodeCache {

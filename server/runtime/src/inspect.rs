@@ -33,7 +33,6 @@ const PLAIN_VALUES_REMEDY: &str = "pass plain values, or compose the two compone
 
 /// The bytes of a component, with its WIT for users.
 pub struct Inspected<'a> {
-    /// The component.
     pub component: Cow<'a, [u8]>,
     /// The world and its interfaces as WIT text, without those of `wasi`.
     pub wit: String,

@@ -101,16 +101,11 @@ pub enum Error {
     Compile(wasmtime::Error),
     /// The handler's instance policy does not match its component.
     #[error("`policy = \"shared\"` is set in [handler.{handler}], but the component has no async functions")]
-    Policy {
-        /// The handler.
-        handler: HandlerName,
-    },
+    Policy { handler: HandlerName },
     /// The component does not link: an import is unknown or has another type.
     #[error("cannot link `{handler}`: {source:#}")]
     Link {
-        /// The handler.
         handler: HandlerName,
-        /// The error from wasmtime.
         source: wasmtime::Error,
     },
 }

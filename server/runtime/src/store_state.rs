@@ -139,7 +139,6 @@ pub(super) struct CallContext {
     pub(super) callee: Option<Box<Result<HandlerName, CallError>>>,
     /// The reason for dropping the instance, if it is neither a trap nor the deadline.
     pub(super) termination_reason: Option<TerminationReason>,
-    /// The input of a program.
     pub(super) program: Option<Arc<ProgramInput>>,
 }
 
@@ -181,7 +180,6 @@ impl CallContext {
         }
     }
 
-    /// Returns the current deadline.
     pub(super) fn current_deadline(&self) -> Instant {
         match &self.progress {
             Some(progress) => progress.deadline(),

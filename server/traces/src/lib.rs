@@ -103,10 +103,8 @@ pub enum Error {
     /// A query parameter is invalid.
     #[error("query parameter `{field}`: `{value}` is not a {expected}")]
     Query {
-        /// Name of the parameter.
         field: &'static str,
         value: String,
-        /// Description of valid values.
         expected: &'static str,
     },
     /// The query text has a syntax error.
@@ -119,11 +117,7 @@ pub enum Error {
     #[error(
         "trace {trace_id} has {spans} spans, but at most {FULL_TRACE_SPANS_MAX} can be returned at once; open it in the web UI"
     )]
-    TooLarge {
-        trace_id: TraceId,
-        /// Number of spans in the trace.
-        spans: u32,
-    },
+    TooLarge { trace_id: TraceId, spans: u32 },
 }
 
 /// Traces of all nodes. Cloning is cheap.

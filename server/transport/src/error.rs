@@ -14,7 +14,6 @@ pub enum Error {
     /// The CA's files cannot be read or written.
     #[error("cannot use `{path}` for the certificate authority")]
     Storage {
-        /// The file or directory.
         path: PathBuf,
         /// The I/O error.
         #[source]
@@ -25,34 +24,16 @@ pub enum Error {
     #[error(
         "`{path}` is readable by others (mode {found:o}); run `chmod {mode:o} {path}` if no one has read it, otherwise delete it"
     )]
-    InsecurePermissions {
-        /// The file or directory.
-        path: PathBuf,
-        /// The current file mode.
-        found: u32,
-        /// The required file mode.
-        mode: u32,
-    },
+    InsecurePermissions { path: PathBuf, found: u32, mode: u32 },
     /// The CA's file is damaged.
     #[error("`{path}` is not a valid certificate authority: {reason}; delete it to create a new one")]
-    Authority {
-        /// The file.
-        path: PathBuf,
-        /// The reason.
-        reason: String,
-    },
+    Authority { path: PathBuf, reason: String },
     /// A certificate or key is invalid.
     #[error("the certificate of node `{node}` cannot be used: {reason}")]
-    Identity {
-        /// The node.
-        node: NodeName,
-        /// The reason.
-        reason: String,
-    },
+    Identity { node: NodeName, reason: String },
     /// The UDP port is not available.
     #[error("cannot listen on {address} (UDP)")]
     Bind {
-        /// The address.
         address: SocketAddr,
         /// The I/O error.
         #[source]
@@ -61,7 +42,6 @@ pub enum Error {
     /// No TCP port is available.
     #[error("cannot listen on {address} (TCP)")]
     BindTcp {
-        /// The address.
         address: SocketAddr,
         /// The I/O error.
         #[source]
@@ -70,7 +50,6 @@ pub enum Error {
     /// The Unix socket cannot be created.
     #[error("cannot listen on the Unix socket `{path}`")]
     Socket {
-        /// The path of the socket.
         path: PathBuf,
         /// The I/O error.
         #[source]
@@ -78,14 +57,10 @@ pub enum Error {
     },
     /// Too many different functions were exported since the process started.
     #[error("all function ids are in use; restart node `{node}`")]
-    TableFull {
-        /// This node.
-        node: NodeName,
-    },
+    TableFull { node: NodeName },
     /// A control message cannot be encoded.
     #[error("cannot send a control message to node `{node}`")]
     Message {
-        /// The receiver.
         node: NodeName,
         /// The encoding error.
         #[source]
@@ -93,16 +68,10 @@ pub enum Error {
     },
     /// A peer cannot be reached.
     #[error("cannot reach node `{node}`: {reason}")]
-    Unreachable {
-        /// The peer.
-        node: NodeName,
-        /// The reason.
-        reason: String,
-    },
+    Unreachable { node: NodeName, reason: String },
     /// A machine cannot reach the home node whose cluster it joins.
     #[error("cannot reach home at {address}: {reason}")]
     Home {
-        /// The address of the home node.
         address: SocketAddr,
         /// The reason, with the remedy if there is one.
         reason: String,
@@ -112,16 +81,8 @@ pub enum Error {
         "{address} belongs to another cluster than the token or certificate of this machine; use the address and the \
          token that the same home node has printed"
     )]
-    ForeignCluster {
-        /// The address of the home node.
-        address: SocketAddr,
-    },
+    ForeignCluster { address: SocketAddr },
     /// Calls were still in flight when the drain timed out.
     #[error("{} still in flight after {within:?}", plural(*calls as u64, "call was", "calls were"))]
-    DrainTimeout {
-        /// Number of calls still in flight.
-        calls: usize,
-        /// The timeout.
-        within: Duration,
-    },
+    DrainTimeout { calls: usize, within: Duration },
 }

@@ -112,7 +112,6 @@ impl SideConnections {
         connections.insert(key.clone(), Arc::clone(&cell));
         Some(cell)
     }
-    /// Returns the open side connections.
     #[cfg(test)]
     pub(super) fn open_connections(&self) -> Vec<CallConnection> {
         let connections = self.0.lock();

@@ -31,7 +31,6 @@ pub struct Impact {
 /// Effect on one operation of the scenario.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct OperationImpact {
-    /// Its name.
     pub name: String,
     /// How often it was performed, from the start of the fault until the end of the observation.
     pub performed: u64,

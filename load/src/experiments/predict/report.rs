@@ -19,7 +19,6 @@ pub const SCHEMA: u32 = 1;
 /// A prediction, and its errors if the placement was measured.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct Report {
-    /// [`SCHEMA`].
     pub schema: u32,
     /// The current placement.
     pub from: String,
@@ -86,7 +85,6 @@ pub struct EdgeRow {
 /// Source of the cost of calls over one transport.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct TransportRow {
-    /// Its name.
     pub name: &'static str,
     /// Source of the cost.
     pub basis: Basis,
@@ -148,7 +146,6 @@ impl Report {
         }
     }
 
-    /// Returns the report as JSON.
     pub fn to_json(&self) -> String {
         indented_json(self)
     }

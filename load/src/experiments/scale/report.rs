@@ -67,7 +67,6 @@ pub struct ScaleReport {
 pub struct VariantResult {
     /// Name in reports.
     pub name: String,
-    /// The placement.
     pub placement: String,
     /// Number of processes: the home node and its children.
     pub processes: usize,
@@ -103,7 +102,6 @@ pub struct ScaleComparison {
 /// Throughput per core with replicas of one handler, divided by that of another variant.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct ThroughputRatio {
-    /// The ratio.
     pub ratio: f64,
     /// Ends of its 95 % interval. `None` if there are too few rounds.
     pub interval: Option<(f64, f64)>,

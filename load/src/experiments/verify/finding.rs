@@ -24,7 +24,6 @@ pub enum FindingKind {
 /// One finding.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Finding {
-    /// Its kind.
     pub kind: FindingKind,
     /// Placement that differs from the first one.
     pub placement: String,

@@ -17,7 +17,6 @@ pub struct Comparison {
     pub base: String,
     /// Name of the other placement, B.
     pub other: String,
-    /// Compared metrics.
     pub differences: Vec<ComparedMetric>,
     /// Duration of each operation, at the load that the report describes in detail.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -28,7 +27,6 @@ pub struct Comparison {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ComparedOperation {
-    /// Name of the operation.
     pub name: String,
     #[serde(flatten)]
     pub metric: ComparedMetric,

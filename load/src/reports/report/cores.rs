@@ -18,7 +18,6 @@ const NEAR_SATURATION: f64 = 0.75;
 pub struct Cores {
     /// Cores of the home node and its children on the same machine. `None` if they are unknown.
     pub server: Option<f64>,
-    /// Cores of the load generator.
     pub load_generator: Option<f64>,
     /// Share of the machine's CPU time that other processes used, from 0 to 1. Absent if it is unknown.
     #[serde(skip_serializing_if = "Option::is_none")]

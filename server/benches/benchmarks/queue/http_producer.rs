@@ -20,7 +20,6 @@ pub struct HttpServer {
 }
 
 impl HttpServer {
-    /// Starts the server.
     pub fn start() -> Self {
         let folder = tempfile::tempdir().expect("a directory for the server");
         Self {

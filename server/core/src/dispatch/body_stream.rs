@@ -26,10 +26,7 @@ pub type BoxedBody = UnsyncBoxBody<Bytes, BodyError>;
 pub enum BodyError {
     /// The body has more bytes than its receiver accepts.
     #[error("the body has more than {bytes_max} bytes, which is the limit")]
-    TooLarge {
-        /// Maximum number of bytes.
-        bytes_max: u64,
-    },
+    TooLarge { bytes_max: u64 },
     /// No data arrived for too long.
     #[error("the body made no progress; send it faster")]
     Stalled,

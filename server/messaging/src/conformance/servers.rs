@@ -134,7 +134,6 @@ impl Server {
         self.program != Program::Nats || can_sync_each_message(&self.executable)
     }
 
-    /// Returns the port of the server.
     pub fn port(&self) -> u16 {
         self.port
     }

@@ -65,7 +65,6 @@ impl Call {
         }
     }
 
-    /// Creates a call of a command.
     pub(super) fn command(name: &str) -> Self {
         Self {
             command: ::redis::cmd(name),

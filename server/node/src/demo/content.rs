@@ -21,7 +21,6 @@ impl Content {
         if labs { Self::labs() } else { Self::shop() }
     }
 
-    /// Returns the shop.
     pub(super) fn shop() -> Self {
         let handlers = embedded::components().iter();
         Self {

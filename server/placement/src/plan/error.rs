@@ -11,15 +11,12 @@ pub enum PlanError {
     /// A group or an edge names an unknown handler.
     #[error("no handler is called `{name}`{}", nearest.as_ref().map(|near| format!("; did you mean `{near}`?")).unwrap_or_default())]
     UnknownHandler {
-        /// The unknown name.
         name: HandlerName,
-        /// The most similar existing name.
         nearest: Option<HandlerName>,
     },
     /// A handler is in two groups.
     #[error("`{name}` is in group {first} and again in group {second}; a handler is in one group")]
     DuplicateHandler {
-        /// The handler.
         name: HandlerName,
         /// Number of the first group with the handler, counted from 1.
         first: usize,
@@ -36,34 +33,21 @@ pub enum PlanError {
         if *has_same_machines { "" } else { ", and allow both the same `machines`" }
     )]
     SplitLocalEdge {
-        /// The calling handler.
         caller: HandlerName,
-        /// The called handler.
         callee: HandlerName,
-        /// The called function.
         function: FunctionPath,
         /// True if both may run on the same machines.
         has_same_machines: bool,
     },
     /// The number of replicas is 0 or too high.
     #[error("`{name}` cannot have {wanted} replicas; write 1 to {REPLICAS_MAX}")]
-    InvalidReplicas {
-        /// The handler.
-        name: HandlerName,
-        /// The requested number.
-        wanted: u32,
-    },
+    InvalidReplicas { name: HandlerName, wanted: u32 },
     /// Replicas were requested for a handler that is not alone on its node.
     #[error(
         "`{name}` shares node `{node}` or runs on the home node, and replicas need nodes of their own; place it \
          `apart`, or in a group of its own"
     )]
-    ReplicaNotAlone {
-        /// The handler.
-        name: HandlerName,
-        /// The node that serves it.
-        node: NodeName,
-    },
+    ReplicaNotAlone { name: HandlerName, node: NodeName },
     /// The placement needs more child nodes than the machines can run, each [`CHILDREN_MAX`].
     #[error("{wanted} child nodes exceed the maximum of {max}; put handlers in groups")]
     TooManyNodes {
@@ -80,9 +64,7 @@ pub enum PlanError {
         CHILDREN_MAX
     )]
     NoMachine {
-        /// The handlers of the node.
         handlers: Vec<HandlerName>,
-        /// The allowed machines.
         machines: Vec<MachineName>,
     },
 }

@@ -103,7 +103,6 @@ pub enum Operation {
         key: String,
         /// Expected version, `None` if the key must not exist.
         expected: Option<u64>,
-        /// New value.
         value: Bytes,
     },
 }
@@ -168,7 +167,6 @@ pub enum StateFault {
 }
 
 impl Request {
-    /// Returns the function of this request.
     pub fn function(&self) -> Function {
         match &self.operation {
             Operation::Get { .. } => Function::Get,

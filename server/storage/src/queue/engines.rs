@@ -67,11 +67,7 @@ pub enum OpenError {
     },
     /// The file that records the moves cannot be read.
     #[error("`{}`: {reason}", file.display())]
-    Moves {
-        file: PathBuf,
-        /// Reason and remedy.
-        reason: String,
-    },
+    Moves { file: PathBuf, reason: String },
     /// The node was alone before, and its messages cannot move to the database of its new cluster.
     #[error(
         "`{}` has {}, which cannot move to the database of [store]; start once without [store] until they are processed, \
@@ -79,11 +75,7 @@ pub enum OpenError {
         file.display(),
         plural(*messages, "message", "messages")
     )]
-    FormerMessages {
-        file: PathBuf,
-        /// Number of messages.
-        messages: u64,
-    },
+    FormerMessages { file: PathBuf, messages: u64 },
     /// The state of a node that was alone before cannot be read.
     #[error("the state of the handlers cannot move to the database of [store]: {0}")]
     FormerState(String),

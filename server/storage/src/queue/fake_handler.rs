@@ -113,7 +113,6 @@ pub(super) struct ConsumerHarness {
     calls: mpsc::Receiver<Call>,
     spans: mpsc::Receiver<Span>,
     pub consumers: Consumers,
-    /// Tasks of the consumers.
     pub tasks: Tasks,
 }
 

@@ -40,7 +40,6 @@ pub(crate) struct Position {
 }
 
 impl Position {
-    /// Returns the position of a trace.
     pub(crate) fn from_trace(trace: &StoredTrace, sort: TraceSort) -> Self {
         let summary = &trace.summary;
         let key = match sort {

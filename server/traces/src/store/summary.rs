@@ -86,7 +86,6 @@ pub(crate) enum RootRank {
 }
 
 impl<'a> SpanFacts<'a> {
-    /// Returns the facts of a span.
     pub(crate) fn from_span(span: &'a Span, numbers: StringIds) -> Self {
         let failure = match &span.status {
             SpanStatus::Failed { code, message } => Some((*code, message.as_str())),

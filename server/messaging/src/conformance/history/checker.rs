@@ -484,7 +484,6 @@ impl<'a> Checker<'a> {
 struct KeyFacts {
     /// Accepted messages in the order of their acceptance. The first one may not have finished.
     unfinished: VecDeque<Label>,
-    /// The last delivery.
     last: Option<Delivery>,
 }
 

@@ -17,7 +17,6 @@ pub enum WriteKind {
     Swap {
         /// Expected version.
         expected: Option<u64>,
-        /// New value.
         value: Bytes,
     },
 }

@@ -174,7 +174,6 @@ pub enum Response {
 }
 
 impl Request {
-    /// Returns the function of this request.
     pub fn function(&self) -> Function {
         match self {
             Self::CreateContainer { .. } => Function::CreateContainer,

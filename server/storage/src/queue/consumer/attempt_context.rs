@@ -26,7 +26,6 @@ pub(in crate::queue) struct AttemptContext {
     pub queues: Queues,
     pub config: ConsumerConfig,
     pub queue: QueueName,
-    /// Duration of a lease.
     pub lease: Duration,
     /// Handler of plain messages.
     pub handler: Option<HandlerName>,

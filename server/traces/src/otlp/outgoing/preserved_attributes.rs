@@ -27,7 +27,6 @@ impl<'a> PreservedAttributes<'a> {
         }
     }
 
-    /// Returns the resource attributes.
     pub(super) fn resource(&self) -> impl Iterator<Item = KeyValue> {
         let attributes = self.attributes.iter();
         attributes

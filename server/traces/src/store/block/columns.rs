@@ -16,7 +16,6 @@ span_columns! {
     version 1 {
         values {
             id: u64, Fixed = span.span_id.0;
-            /// Span id of the parent, or 0.
             parent: u64, Reference = span.parent_id.map_or(0, |id| id.0);
             /// Nanoseconds since the Unix epoch.
             start_ns: u64, Difference = span.start_unix_ns;

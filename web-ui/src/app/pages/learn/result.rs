@@ -10,7 +10,6 @@ use crate::steps::CallStep;
 
 #[derive(Clone, Default)]
 pub struct StepResult {
-    /// Headline.
     pub headline: String,
     /// Labels and values.
     pub numbers: Vec<(String, String)>,

@@ -74,7 +74,6 @@ pub(crate) struct QueueRow {
 }
 
 impl QueueRow {
-    /// Creates the row of a new queue.
     pub(crate) fn new(id: i64, name: QueueName, calls: bool, tries: u32) -> Self {
         Self {
             id,

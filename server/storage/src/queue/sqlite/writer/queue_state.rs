@@ -189,7 +189,6 @@ impl QueueState {
         }
     }
 
-    /// Returns the rows of changed queues.
     pub(super) fn changed_rows(&self) -> Vec<&QueueRow> {
         let changed = self.queues.values().filter(|queue| queue.is_changed);
         changed.map(|queue| &queue.row).collect()
