@@ -111,7 +111,7 @@ fn compare(rate: u64, rounds: usize) -> anyhow::Result<()> {
         }
     }
     if has_oha {
-        _ = print_ratio("plain GET, compared with oha", &plain, &others)
+        _ = print_ratio("plain GET, compared with oha", &plain, &others);
     } else {
         println!("`{oha}` is not installed: `cargo install oha`, or set OHA to its path")
     }

@@ -80,6 +80,23 @@ pub struct Action {
     pub effect: LabEffect,
 }
 
+impl Action {
+    /// Returns an action with [`LabEffect::Call`].
+    const fn call(
+        label: &'static str,
+        function: &'static str,
+        arguments: fn(&[Participant]) -> Value,
+        callees: Selection,
+    ) -> Self {
+        let effect = LabEffect::Call {
+            function,
+            arguments,
+            callees,
+        };
+        Self { label, effect }
+    }
+}
+
 /// Selects participants by their current states.
 pub type Selection = fn(&[Participant]) -> Vec<&Participant>;
 

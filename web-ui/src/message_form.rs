@@ -70,9 +70,9 @@ impl EditForm {
             && let Some(content) = &self.content
         {
             if is_call(detail) {
-                edit.arguments = Some(parse_json(content)?)
+                edit.arguments = Some(parse_json(content)?);
             } else {
-                edit.text = Some(content.clone())
+                edit.text = Some(content.clone());
             }
         }
         if self.priority.trim() != before.priority {

@@ -70,22 +70,13 @@ const STEPS: &[LabStep] = &[
              If both accept, it decides to commit, and tells them.",
         ],
         actions: &[
-            Action {
-                label: "Start all participants",
-                effect: LabEffect::Call {
-                    function: "start",
-                    arguments: start,
-                    callees: everybody,
-                },
-            },
-            Action {
-                label: "Place an order",
-                effect: LabEffect::Call {
-                    function: "place-order",
-                    arguments: |_| json!(["two-phase-commit", false]),
-                    callees: |now| coordinators(now).take(1).collect(),
-                },
-            },
+            Action::call("Start all participants", "start", start, everybody),
+            Action::call(
+                "Place an order",
+                "place-order",
+                |_| json!(["two-phase-commit", false]),
+                |now| coordinators(now).take(1).collect(),
+            ),
         ],
         goal: "Wait until both services have done the order.",
         reached: Goal::State(|_, now| {
@@ -102,14 +93,12 @@ const STEPS: &[LabStep] = &[
             "This order has a pause of ten seconds between the phases. Place it, and stop the coordinator in this time.",
         ],
         actions: &[
-            Action {
-                label: "Place a slow order",
-                effect: LabEffect::Call {
-                    function: "place-order",
-                    arguments: |_| json!(["two-phase-commit", true]),
-                    callees: |now| coordinators(now).take(1).collect(),
-                },
-            },
+            Action::call(
+                "Place a slow order",
+                "place-order",
+                |_| json!(["two-phase-commit", true]),
+                |now| coordinators(now).take(1).collect(),
+            ),
             Action {
                 label: "Stop the coordinator",
                 effect: LabEffect::Stop {
@@ -135,17 +124,15 @@ const STEPS: &[LabStep] = &[
             "There is a second coordinator, which works perfectly. It has nothing to do with the open order.",
             "Let it place an order of its own.",
         ],
-        actions: &[Action {
-            label: "Order at the other coordinator",
-            effect: LabEffect::Call {
-                function: "place-order",
-                arguments: |_| json!(["two-phase-commit", false]),
-                callees: |now| {
-                    let working = coordinators(now).filter(|coordinator| coordinator.is_answering);
-                    working.take(1).collect()
-                },
+        actions: &[Action::call(
+            "Order at the other coordinator",
+            "place-order",
+            |_| json!(["two-phase-commit", false]),
+            |now| {
+                let working = coordinators(now).filter(|coordinator| coordinator.is_answering);
+                working.take(1).collect()
             },
-        }],
+        )],
         goal: "Wait until the order is cancelled. If it is done, the services are no longer locked, because the first \
                coordinator returns after three minutes: repeat step 2, and try again.",
         reached: Goal::State(|before, now| cancelled(now) > cancelled(before)),
@@ -180,22 +167,18 @@ const STEPS: &[LabStep] = &[
             "Sell the last item, so that shipping refuses, and place an order as a saga.",
         ],
         actions: &[
-            Action {
-                label: "Empty the warehouse",
-                effect: LabEffect::Call {
-                    function: "set-stock",
-                    arguments: |_| json!([0]),
-                    callees: |now| managers(now).skip(1).take(1).collect(),
-                },
-            },
-            Action {
-                label: "Order with a saga",
-                effect: LabEffect::Call {
-                    function: "place-order",
-                    arguments: |_| json!(["saga", false]),
-                    callees: |now| coordinators(now).take(1).collect(),
-                },
-            },
+            Action::call(
+                "Empty the warehouse",
+                "set-stock",
+                |_| json!([0]),
+                |now| managers(now).skip(1).take(1).collect(),
+            ),
+            Action::call(
+                "Order with a saga",
+                "place-order",
+                |_| json!(["saga", false]),
+                |now| coordinators(now).take(1).collect(),
+            ),
         ],
         goal: "Wait until the order is cancelled, and look at the latest changes.",
         reached: Goal::State(|before, now| cancelled(now) > cancelled(before)),
@@ -211,14 +194,12 @@ const STEPS: &[LabStep] = &[
             "Fill the warehouse again, stop payment, and order. Two-phase commit would cancel this order.",
         ],
         actions: &[
-            Action {
-                label: "Fill the warehouse",
-                effect: LabEffect::Call {
-                    function: "set-stock",
-                    arguments: |_| json!([5]),
-                    callees: |now| managers(now).skip(1).take(1).collect(),
-                },
-            },
+            Action::call(
+                "Fill the warehouse",
+                "set-stock",
+                |_| json!([5]),
+                |now| managers(now).skip(1).take(1).collect(),
+            ),
             Action {
                 label: "Stop payment",
                 effect: LabEffect::Stop {
@@ -226,14 +207,12 @@ const STEPS: &[LabStep] = &[
                     seconds: 15,
                 },
             },
-            Action {
-                label: "Order with an outbox",
-                effect: LabEffect::Call {
-                    function: "place-order",
-                    arguments: |_| json!(["outbox", false]),
-                    callees: |now| coordinators(now).take(1).collect(),
-                },
-            },
+            Action::call(
+                "Order with an outbox",
+                "place-order",
+                |_| json!(["outbox", false]),
+                |now| coordinators(now).take(1).collect(),
+            ),
         ],
         goal: "Wait until payment is back and the order is done: about 20 seconds.",
         reached: Goal::State(|before, now| done(now) > done(before)),
@@ -248,14 +227,12 @@ const STEPS: &[LabStep] = &[
             "Fill both stocks, and place an order in each of the three ways.",
         ],
         actions: &[
-            Action {
-                label: "Fill both stocks",
-                effect: LabEffect::Call {
-                    function: "set-stock",
-                    arguments: |_| json!([5]),
-                    callees: |now| managers(now).collect(),
-                },
-            },
+            Action::call(
+                "Fill both stocks",
+                "set-stock",
+                |_| json!([5]),
+                |now| managers(now).collect(),
+            ),
             Action {
                 label: "Order in all three ways",
                 effect: LabEffect::CompareOrders {

@@ -62,22 +62,13 @@ const STEPS: &[LabStep] = &[
             "Start the participants, tell one of them a rumour, and watch the curve.",
         ],
         actions: &[
-            Action {
-                label: "Start all participants",
-                effect: LabEffect::Call {
-                    function: "start",
-                    arguments: all_names,
-                    callees: everybody,
-                },
-            },
-            Action {
-                label: "Tell one of them a rumour",
-                effect: LabEffect::Call {
-                    function: "spread",
-                    arguments: |_| json!([1, 0]),
-                    callees: |now| now.iter().take(1).collect(),
-                },
-            },
+            Action::call("Start all participants", "start", all_names, everybody),
+            Action::call(
+                "Tell one of them a rumour",
+                "spread",
+                |_| json!([1, 0]),
+                |now| now.iter().take(1).collect(),
+            ),
         ],
         goal: "Wait until everybody knows it: about 20 seconds.",
         reached: Goal::State(|_, now| now.iter().all(|participant| numbers(participant) == [1])),
@@ -92,22 +83,8 @@ const STEPS: &[LabStep] = &[
             "Start both rumours, and compare the curves.",
         ],
         actions: &[
-            Action {
-                label: "Tell two in each round",
-                effect: LabEffect::Call {
-                    function: "spread",
-                    arguments: |_| json!([2, 0]),
-                    callees: ONE,
-                },
-            },
-            Action {
-                label: "Tell four in each round",
-                effect: LabEffect::Call {
-                    function: "spread",
-                    arguments: |_| json!([4, 0]),
-                    callees: ONE,
-                },
-            },
+            Action::call("Tell two in each round", "spread", |_| json!([2, 0]), ONE),
+            Action::call("Tell four in each round", "spread", |_| json!([4, 0]), ONE),
         ],
         goal: "Wait until everybody knows both.",
         reached: Goal::State(has_spread),
@@ -120,14 +97,12 @@ const STEPS: &[LabStep] = &[
             "Nobody confirms a message, and nobody repeats one. Can that work on a bad network?",
             "Tell two others in each round again, but lose half of these messages.",
         ],
-        actions: &[Action {
-            label: "Lose half of the messages",
-            effect: LabEffect::Call {
-                function: "spread",
-                arguments: |_| json!([2, 50]),
-                callees: ONE,
-            },
-        }],
+        actions: &[Action::call(
+            "Lose half of the messages",
+            "spread",
+            |_| json!([2, 50]),
+            ONE,
+        )],
         goal: "Wait until everybody knows it.",
         reached: Goal::State(has_spread),
         explanation: "The rumour is as fast as one that is told to a single other without losses. No message is important: \
@@ -140,17 +115,15 @@ const STEPS: &[LabStep] = &[
             "Does a rumour need ten times as long in a group that is ten times as large?",
             "This computer cannot run thousands of processes. But it can simulate them with the same protocol.",
         ],
-        actions: &[Action {
-            label: "Simulate larger groups",
-            effect: LabEffect::Call {
-                function: "simulate",
-                arguments: |_| json!([1, 0]),
-                callees: |now| {
-                    let answering = now.iter().filter(|participant| participant.is_answering);
-                    answering.take(1).collect()
-                },
+        actions: &[Action::call(
+            "Simulate larger groups",
+            "simulate",
+            |_| json!([1, 0]),
+            |now| {
+                let answering = now.iter().filter(|participant| participant.is_answering);
+                answering.take(1).collect()
             },
-        }],
+        )],
         goal: "Compare the numbers of rounds.",
         reached: Goal::Result,
         explanation: "Each time, only about five rounds are added. In every round, the number of those who know the rumour is \

@@ -45,14 +45,7 @@ pub static LAB: Lab = Lab {
 };
 
 /// Lets all participants forget everything, because a chosen value never changes.
-const START_AGAIN: Action = Action {
-    label: "Start again",
-    effect: LabEffect::Call {
-        function: "start",
-        arguments: start,
-        callees: everybody,
-    },
-};
+const START_AGAIN: Action = Action::call("Start again", "start", start, everybody);
 
 const STEPS: &[LabStep] = &[
     LabStep {
@@ -63,22 +56,13 @@ const STEPS: &[LabStep] = &[
             "Start the participants, and let the first proposer suggest “tea”. The trace shows its calls.",
         ],
         actions: &[
-            Action {
-                label: "Start all participants",
-                effect: LabEffect::Call {
-                    function: "start",
-                    arguments: start,
-                    callees: everybody,
-                },
-            },
-            Action {
-                label: "Propose “tea”",
-                effect: LabEffect::Call {
-                    function: "propose",
-                    arguments: |_| json!(["tea", false]),
-                    callees: first_proposer,
-                },
-            },
+            Action::call("Start all participants", "start", start, everybody),
+            Action::call(
+                "Propose “tea”",
+                "propose",
+                |_| json!(["tea", false]),
+                first_proposer,
+            ),
         ],
         goal: "Wait until the proposer knows that “tea” is chosen.",
         reached: Goal::State(|_, now| proposers(now).take(1).any(|proposer| has_chosen(proposer, "tea"))),
@@ -91,14 +75,12 @@ const STEPS: &[LabStep] = &[
             "The second proposer knows nothing about “tea”, and wants “milk”.",
             "It begins with a higher number, so the acceptors must listen to it.",
         ],
-        actions: &[Action {
-            label: "Propose “milk”",
-            effect: LabEffect::Call {
-                function: "propose",
-                arguments: |_| json!(["milk", false]),
-                callees: second_proposer,
-            },
-        }],
+        actions: &[Action::call(
+            "Propose “milk”",
+            "propose",
+            |_| json!(["milk", false]),
+            second_proposer,
+        )],
         goal: "Wait until the second proposer knows the chosen value.",
         reached: Goal::State(|_, now| have_chosen(now, "tea")),
         explanation: "In the first phase, the acceptors also reported what they had accepted. The proposer took over “tea” \
@@ -113,22 +95,18 @@ const STEPS: &[LabStep] = &[
         ],
         actions: &[
             START_AGAIN,
-            Action {
-                label: "Propose “tea” slowly",
-                effect: LabEffect::Call {
-                    function: "propose",
-                    arguments: |_| json!(["tea", true]),
-                    callees: first_proposer,
-                },
-            },
-            Action {
-                label: "Propose “milk”",
-                effect: LabEffect::Call {
-                    function: "propose",
-                    arguments: |_| json!(["milk", false]),
-                    callees: second_proposer,
-                },
-            },
+            Action::call(
+                "Propose “tea” slowly",
+                "propose",
+                |_| json!(["tea", true]),
+                first_proposer,
+            ),
+            Action::call(
+                "Propose “milk”",
+                "propose",
+                |_| json!(["milk", false]),
+                second_proposer,
+            ),
         ],
         goal: "Wait until both know that “milk” is chosen: about 15 seconds. If they choose “tea”, you were too slow.",
         reached: Goal::State(|_, now| have_chosen(now, "milk")),
@@ -151,14 +129,12 @@ const STEPS: &[LabStep] = &[
                     seconds: 120,
                 },
             },
-            Action {
-                label: "Propose “tea”",
-                effect: LabEffect::Call {
-                    function: "propose",
-                    arguments: |_| json!(["tea", false]),
-                    callees: first_proposer,
-                },
-            },
+            Action::call(
+                "Propose “tea”",
+                "propose",
+                |_| json!(["tea", false]),
+                first_proposer,
+            ),
         ],
         goal: "Wait until the proposer tries a second time.",
         reached: Goal::State(|_, now| {
@@ -201,22 +177,18 @@ const STEPS: &[LabStep] = &[
                     seconds: 120,
                 },
             },
-            Action {
-                label: "Propose “tea”",
-                effect: LabEffect::Call {
-                    function: "propose",
-                    arguments: |_| json!(["tea", false]),
-                    callees: first_proposer,
-                },
-            },
-            Action {
-                label: "Propose “milk”",
-                effect: LabEffect::Call {
-                    function: "propose",
-                    arguments: |_| json!(["milk", false]),
-                    callees: second_proposer,
-                },
-            },
+            Action::call(
+                "Propose “tea”",
+                "propose",
+                |_| json!(["tea", false]),
+                first_proposer,
+            ),
+            Action::call(
+                "Propose “milk”",
+                "propose",
+                |_| json!(["milk", false]),
+                second_proposer,
+            ),
         ],
         goal: "Wait until both proposers know the same value. They may need several attempts.",
         reached: Goal::State(|_, now| have_chosen(now, "tea") || have_chosen(now, "milk")),

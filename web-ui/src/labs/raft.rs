@@ -45,14 +45,12 @@ const STEPS: &[LabStep] = &[
              then becomes a candidate. It begins a new term, votes for itself, and asks the others for their votes.",
             "A term is the number of an election. Start all participants, and watch it.",
         ],
-        actions: &[Action {
-            label: "Start all participants",
-            effect: LabEffect::Call {
-                function: "start",
-                arguments: all_names,
-                callees: everybody,
-            },
-        }],
+        actions: &[Action::call(
+            "Start all participants",
+            "start",
+            all_names,
+            everybody,
+        )],
         goal: "Wait until there is a leader: up to 8 seconds.",
         reached: Goal::State(|_, now| leader(now).is_some()),
         explanation: "The leader got the votes of more than half of all participants. Each of them votes only once in a \
@@ -86,14 +84,12 @@ const STEPS: &[LabStep] = &[
             "Only the leader accepts new values. It writes them to its log, and sends them to all others.",
             "Store a value, and compare the logs.",
         ],
-        actions: &[Action {
-            label: "Store “tea”",
-            effect: LabEffect::Call {
-                function: "propose",
-                arguments: |_| json!(["tea"]),
-                callees: |now| leader(now).into_iter().collect(),
-            },
-        }],
+        actions: &[Action::call(
+            "Store “tea”",
+            "propose",
+            |_| json!(["tea"]),
+            |now| leader(now).into_iter().collect(),
+        )],
         goal: "Wait until every participant knows that the entry is final.",
         reached: Goal::State(|before, now| {
             let highest = before.iter().map(final_entries).max().unwrap_or_default();
@@ -159,14 +155,12 @@ const STEPS: &[LabStep] = &[
                     seconds: 60,
                 },
             },
-            Action {
-                label: "Store “milk”",
-                effect: LabEffect::Call {
-                    function: "propose",
-                    arguments: |_| json!(["milk"]),
-                    callees: |now| leader(now).into_iter().collect(),
-                },
-            },
+            Action::call(
+                "Store “milk”",
+                "propose",
+                |_| json!(["milk"]),
+                |now| leader(now).into_iter().collect(),
+            ),
         ],
         goal: "Wait until the log of the leader has an entry that is not final.",
         reached: Goal::State(|_, now| {
@@ -186,14 +180,12 @@ const STEPS: &[LabStep] = &[
                 label: "End all faults",
                 effect: LabEffect::Resume,
             },
-            Action {
-                label: "Store “sugar”",
-                effect: LabEffect::Call {
-                    function: "propose",
-                    arguments: |_| json!(["sugar"]),
-                    callees: |now| leader(now).into_iter().collect(),
-                },
-            },
+            Action::call(
+                "Store “sugar”",
+                "propose",
+                |_| json!(["sugar"]),
+                |now| leader(now).into_iter().collect(),
+            ),
         ],
         goal: "Wait until all logs are equal and final.",
         reached: Goal::State(|_, now| {

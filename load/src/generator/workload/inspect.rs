@@ -113,9 +113,9 @@ impl<'b> Visitor<'b> for Child<'_> {
         let mut found = None;
         while let Some(Name(name)) = fields.next_key()? {
             if name == self.0 {
-                found = Some(fields.next_value()?)
+                found = Some(fields.next_value()?);
             } else {
-                drop(fields.next_value::<IgnoredAny>()?)
+                fields.next_value::<IgnoredAny>()?;
             }
         }
         Ok(found)

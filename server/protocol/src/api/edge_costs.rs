@@ -14,10 +14,8 @@ use crate::transport::{Transport, TransportChoice, TransportOptions};
 #[serde(deny_unknown_fields)]
 pub struct EdgeCostsQuery {
     /// Only requests that started at or after this time, in ms since the Unix epoch.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub since: Option<u64>,
     /// Only requests that started before this time, in ms since the Unix epoch.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub until: Option<u64>,
 }
 

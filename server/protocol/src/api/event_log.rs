@@ -66,18 +66,13 @@ pub struct LifecycleEvent {
 #[serde(deny_unknown_fields)]
 pub struct EventLogQuery {
     /// Only events of this node.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<NodeName>,
     /// Only events of this handler.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub handler: Option<HandlerName>,
     /// Only events at or after this time, in ms since the Unix epoch.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from: Option<u64>,
     /// Maximum number of events, 1 to [`ENTRIES_MAX`], by default 100.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limit: Option<u32>,
     /// Cursor of the previous page.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub before: Option<u64>,
 }

@@ -23,10 +23,8 @@ pub const ROWS_DEFAULT: u32 = 24;
 #[serde(deny_unknown_fields)]
 pub struct HeatmapQuery {
     /// Maximum number of columns, 1 to [`COLUMNS_MAX`].
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub columns: Option<u32>,
     /// Maximum number of rows, 1 to [`ROWS_MAX`].
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rows: Option<u32>,
 }
 

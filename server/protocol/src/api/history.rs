@@ -12,7 +12,6 @@ use crate::transport::Transport;
 #[serde(deny_unknown_fields)]
 pub struct HistoryQuery {
     /// Number of minutes, 1 to 60, by default 60.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub minutes: Option<u32>,
 }
 

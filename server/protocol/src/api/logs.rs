@@ -66,34 +66,24 @@ impl Severity {
 #[serde(deny_unknown_fields)]
 pub struct LogQuery {
     /// Only lines of this handler.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub handler: Option<HandlerName>,
     /// Only lines of this node.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<NodeName>,
     /// Only lines of this trace.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trace: Option<TraceId>,
     /// Minimum severity.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub level: Option<Severity>,
     /// Only lines that contain this text. ASCII letters match in both cases.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub q: Option<String>,
     /// Only lines at or after this time, in ms since the Unix epoch.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from: Option<u64>,
     /// Only lines before this time, in ms since the Unix epoch.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to: Option<u64>,
     /// Maximum number of lines, 1 to [`LINES_MAX`], by default 100.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limit: Option<u32>,
     /// Cursor of the previous page: only older lines.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub before: Option<u64>,
     /// Only lines that arrived after the one with this number. They are returned oldest first.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after: Option<u64>,
 }
 

@@ -11,10 +11,8 @@ pub struct MapQuery {
     /// Width of the frame in pixels, 200 to 8,000.
     pub width: u32,
     /// Point in time within the last hour, by default now.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub at_unix_ms: Option<u64>,
     /// Handlers that get no box: comma-separated names. They stay in [`MapLayout::handlers`], with an empty rectangle.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hidden: Option<String>,
 }
 

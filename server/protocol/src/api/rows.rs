@@ -75,35 +75,25 @@ impl From<RowKey> for String {
 #[serde(deny_unknown_fields)]
 pub struct RowsQuery {
     /// Index of the first row among the visible ones, by default 0.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub at: Option<u64>,
     /// Number of rows, 1 to [`ROWS_MAX`].
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub count: Option<u32>,
     /// Rows whose collapsed state differs from the default: comma-separated [`RowKey`]s, at most [`TOGGLED_MAX`].
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub collapsed: Option<String>,
     /// Level below the root from which rows are collapsed at first.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub level: Option<u32>,
     /// Minimum duration. Shorter rows are omitted with everything below them.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub min_ns: Option<u64>,
     /// Only the row of this span and the rows below it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub focus: Option<SpanId>,
     /// Span whose row must be visible. Rows that hide it are expanded, and the window starts near it unless `at` is
     /// set.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reveal: Option<SpanId>,
     /// Start of the time range for which the critical path and repeated calls are returned.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from: Option<u64>,
     /// End of the time range, by default the end of the trace.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to: Option<u64>,
     /// True if the response should include [`Rows::head`].
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub head: Option<bool>,
 }
 
@@ -263,19 +253,14 @@ pub struct PathShare {
 #[serde(deny_unknown_fields)]
 pub struct OverviewQuery {
     /// Number of columns, 16 to [`COLUMNS_MAX`], by default 256.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub columns: Option<u32>,
     /// Start of the time range.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from: Option<u64>,
     /// End of the time range, by default the end of the trace.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to: Option<u64>,
     /// Only the row of this span and the rows below it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub focus: Option<SpanId>,
     /// True if each run should include its span and label. The number of runs is then at most 2,048.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub names: Option<bool>,
 }
 

@@ -139,10 +139,8 @@ pub struct FindQuery {
     /// Query in the language of `docs/measure/traces.md`.
     pub q: String,
     /// Cursor of the previous page.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after: Option<String>,
     /// Maximum number of spans, 1 to 10,000, by default 1,000.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limit: Option<u32>,
 }
 
@@ -151,7 +149,6 @@ pub struct FindQuery {
 #[serde(deny_unknown_fields)]
 pub struct LinksQuery {
     /// Only links of this span.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub span: Option<SpanId>,
 }
 
@@ -197,46 +194,32 @@ impl std::str::FromStr for TraceSort {
 #[serde(deny_unknown_fields)]
 pub struct TraceQuery {
     /// Only traces in which this handler took part.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub handler: Option<HandlerName>,
     /// Only traces with a call along this edge, such as `checkout -> shop:email/email`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub edge: Option<String>,
     /// Minimum duration in ms.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub min_ms: Option<u64>,
     /// Maximum duration in ms.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_ms: Option<u64>,
     /// Minimum duration in µs, for traces below one ms.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub min_us: Option<u64>,
     /// Maximum duration in µs.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_us: Option<u64>,
     /// `ok` or `error`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub status: Option<String>,
     /// `together`, `apart` or `groups`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub placement: Option<String>,
     /// Only traces that started at or after this time, in ms since the Unix epoch.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from: Option<u64>,
     /// Only traces that started before this time, in ms since the Unix epoch.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to: Option<u64>,
     /// Only traces with spans that match this query, in the language of `docs/measure/traces.md`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub q: Option<String>,
     /// Order of the list, by default [`TraceSort::Newest`]. Charts ignore it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sort: Option<TraceSort>,
     /// Maximum number of traces, 1 to 500, by default 50.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limit: Option<u32>,
     /// Cursor of the previous page.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub before: Option<String>,
 }
 
@@ -259,7 +242,6 @@ pub struct Imported {
 pub struct StepsQuery {
     pub caller: HandlerName,
     /// Only calls of this handler. Several handlers can export the function.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub callee: Option<HandlerName>,
     /// Full name of the function as in its spans, such as `shop:payment/payment.charge`.
     pub function: String,

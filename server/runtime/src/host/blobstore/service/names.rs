@@ -15,7 +15,7 @@ pub(super) fn escape(name: &str) -> Result<String, Error> {
         // Names with a dot at their start are for other files.
         let is_hidden = position == 0 && letter == '.';
         if is_hidden || matches!(letter, '/' | '%') || letter.is_ascii_control() {
-            _ = write!(escaped, "%{:02X}", u32::from(letter))
+            _ = write!(escaped, "%{:02X}", u32::from(letter));
         } else {
             escaped.push(letter)
         }
