@@ -310,11 +310,7 @@ impl State {
             .rev()
             .find(|change| change.0 <= since)
             .map(|change| change.1);
-        let overhead = if mode == Some(Mode::Together) {
-            1_000
-        } else {
-            900_000
-        };
+        let overhead = if mode == Some(Mode::Together) { 1_000 } else { 900_000 };
         let stages = protocol::CallerStages::default();
         let sample = json!({
             "calls": 10, "requests": 10, "calls_per_request": 1.0, "p50": stages, "p99": stages,

@@ -139,11 +139,7 @@ fn compares_single_traces(diff: &Diff) -> bool {
 
 /// Describes a side: `POST /cart/checkout, apart: 30 traces, 1,470 spans`.
 pub fn describe_side(side: &DiffSide) -> String {
-    let name = if side.name.is_empty() {
-        "several requests"
-    } else {
-        &side.name
-    };
+    let name = if side.name.is_empty() { "several requests" } else { &side.name };
     let mut text = format!(
         "{name}, {}: {}, {}",
         format::list(&side.placements),
@@ -169,11 +165,7 @@ pub fn ordered(diff: &Diff, order: Order) -> Vec<&DiffPath> {
         Order::Difference => rows.sort_by_key(|path| {
             let by = path.length.map_or(0, |shift| shift.by_ns.unsigned_abs());
             // A path that only one side calls differs by its full duration.
-            let only = if path.length.is_none() {
-                median(&path.a).max(median(&path.b))
-            } else {
-                0
-            };
+            let only = if path.length.is_none() { median(&path.a).max(median(&path.b)) } else { 0 };
             std::cmp::Reverse(by.max(only))
         }),
         Order::A => rows.sort_by_key(|path| std::cmp::Reverse(median(&path.a))),

@@ -201,11 +201,7 @@ pub fn suggested_change(edge: &EdgeCost) -> Option<SuggestedChange> {
         (false, true) => (&edge.caller, &edge.callee),
     };
     let config = edge.configured_transport.unwrap_or_default().resolve();
-    let target_transport = if joins {
-        config.in_process
-    } else {
-        config.between_nodes
-    };
+    let target_transport = if joins { config.in_process } else { config.between_nodes };
     let cost = edge
         .transport_costs
         .iter()

@@ -40,11 +40,7 @@ pub fn queue_delay(wait_ns: u64) -> String {
 
 /// Formats a ratio of at least 1: `1.3`, `9.7`, `51`.
 pub fn ratio(times: f64) -> String {
-    if times < 9.95 {
-        format!("{times:.1}")
-    } else {
-        count(times.round() as u64)
-    }
+    if times < 9.95 { format!("{times:.1}") } else { count(times.round() as u64) }
 }
 
 /// Formats whole nanoseconds in groups of three digits: `1 893 204`.
@@ -123,11 +119,7 @@ fn date(day: i64) -> (usize, i64) {
     let year = (of_era - of_era / 1_460 + of_era / 36_524 - of_era / 146_096) / 365;
     let of_year = of_era - (365 * year + year / 4 - year / 100);
     let from_march = (5 * of_year + 2) / 153;
-    let month = if from_march < 10 {
-        from_march + 2
-    } else {
-        from_march - 10
-    };
+    let month = if from_march < 10 { from_march + 2 } else { from_march - 10 };
     (month as usize, of_year - (153 * from_march + 2) / 5 + 1)
 }
 

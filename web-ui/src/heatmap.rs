@@ -193,11 +193,7 @@ pub fn row_position(heatmap: &Heatmap, ns: u64) -> f64 {
         above.checked_sub(1).and_then(|at| heatmap.bounds_ns.get(at)),
         heatmap.bounds_ns.get(above),
     ) else {
-        return if above == 0 {
-            0.0
-        } else {
-            f64::from(row_count(heatmap))
-        };
+        return if above == 0 { 0.0 } else { f64::from(row_count(heatmap)) };
     };
     let log = |ns: u64| (ns.max(1) as f64).ln();
     (above - 1) as f64 + (log(ns) - log(*low)) / (log(*high) - log(*low))

@@ -36,11 +36,7 @@ impl MessageContent {
                 None => Self::text("text", text, text),
             },
             body => Self {
-                kind: if is_call(detail) {
-                    "encoded arguments"
-                } else {
-                    "bytes"
-                },
+                kind: if is_call(detail) { "encoded arguments" } else { "bytes" },
                 shown: None,
                 is_cut: false,
                 base64: match body {

@@ -193,11 +193,7 @@ pub fn lanes(steps: &[CallStep]) -> Vec<(f64, f64)> {
     let weights: Vec<f64> = steps
         .iter()
         .map(|step| {
-            let least = if step.kind == StepKind::Travel {
-                TRAVEL_LEAST
-            } else {
-                LEAST
-            };
+            let least = if step.kind == StepKind::Travel { TRAVEL_LEAST } else { LEAST };
             least + (step.ns as f64 / total).sqrt() * 0.6
         })
         .collect();

@@ -384,13 +384,11 @@ fn debian_changelog(version: &str, time: u64) -> Result<String> {
 
 /// Formats text as the continuation of a field in Debian's control files.
 fn as_field(text: &str) -> String {
-    let lines = text.lines().map(|line| {
-        if line.is_empty() {
-            " .\n".to_owned()
-        } else {
-            format!(" {line}\n")
-        }
-    });
+    let lines = text.lines().map(
+        |line| {
+            if line.is_empty() { " .\n".to_owned() } else { format!(" {line}\n") }
+        },
+    );
     lines.collect()
 }
 

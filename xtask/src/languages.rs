@@ -59,11 +59,7 @@ pub fn run(project: &Project, options: &Options) -> Result<()> {
     steps.run("Build the server", || {
         server::build(project, &server::UNOPTIMIZED)
     })?;
-    let wasm_std = if needs_rust {
-        Some(build::wasm_std(project, &mut steps)?)
-    } else {
-        None
-    };
+    let wasm_std = if needs_rust { Some(build::wasm_std(project, &mut steps)?) } else { None };
     let folder = project.target.join("languages");
     let mut built = Vec::new();
     let mut problems = Vec::new();

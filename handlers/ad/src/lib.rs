@@ -63,11 +63,7 @@ impl Ad for AdHandler {
             .iter()
             .filter(|(category, ..)| fits(category))
             .collect::<Vec<_>>();
-        let chosen = if fitting.is_empty() {
-            one_per_category()
-        } else {
-            fitting
-        };
+        let chosen = if fitting.is_empty() { one_per_category() } else { fitting };
         let notice = |(_, text, product): &(&str, &str, &str)| Notice {
             text: (*text).to_owned(),
             product_id: (*product).to_owned(),

@@ -44,11 +44,7 @@ pub(crate) fn confirmation(order: &Order) -> Message {
 
 /// Formats an amount with two decimal places.
 fn format_amount(money: &Money) -> String {
-    let sign = if money.units < 0 || money.nanos < 0 {
-        "-"
-    } else {
-        ""
-    };
+    let sign = if money.units < 0 || money.nanos < 0 { "-" } else { "" };
     let cents = money.nanos.unsigned_abs() / 10_000_000;
     format!(
         "{sign}{}.{cents:02} {}",

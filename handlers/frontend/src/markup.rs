@@ -65,11 +65,7 @@ fn currencies(world: &impl Backends, session: &Session) -> String {
         return String::new();
     };
     let options = all.iter().map(|code| {
-        let selected = if *code == session.currency {
-            " selected"
-        } else {
-            ""
-        };
+        let selected = if *code == session.currency { " selected" } else { "" };
         let code = escape(code);
         format!("<option value=\"{code}\"{selected}>{code}</option>")
     });

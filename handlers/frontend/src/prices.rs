@@ -47,11 +47,7 @@ impl<'a, W: Currency + Log> Prices<'a, W> {
 
 /// Formats an amount, such as `€34.00` or `JPY 2,043`.
 pub(crate) fn format_money(money: &Money) -> String {
-    let sign = if money.units < 0 || money.nanos < 0 {
-        "−"
-    } else {
-        ""
-    };
+    let sign = if money.units < 0 || money.nanos < 0 { "−" } else { "" };
     let symbol = match money.currency.as_str() {
         "EUR" => "€",
         "USD" => "$",

@@ -42,11 +42,7 @@ fn products() -> Vec<Product> {
         summary: "A <fine> thing.".into(),
         description: vec!["Long text.".into()],
         price: Money::from_cents(SHOP_CURRENCY, 1_000),
-        categories: vec![if id == "kite" {
-            "play".into()
-        } else {
-            "kitchen".into()
-        }],
+        categories: vec![if id == "kite" { "play".into() } else { "kitchen".into() }],
     };
     vec![
         product("mug", "Mug"),

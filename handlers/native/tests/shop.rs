@@ -172,11 +172,7 @@ fn of_two_orders_of_one_cart_at_the_same_time_one_is_charged() {
 
         let first = native.place_order(order_request());
         let second = native.0.rival_order.take().expect("it was placed meanwhile");
-        let (charged, refused) = if is_first_charged {
-            (first, second)
-        } else {
-            (second, first)
-        };
+        let (charged, refused) = if is_first_charged { (first, second) } else { (second, first) };
         assert!(charged.is_ok(), "{charged:?}");
         assert!(matches!(refused, Err(CheckoutFault::Invalid(_))), "{refused:?}");
         assert_eq!(native.place_order(order_request()), Err(CheckoutFault::CartEmpty));

@@ -25,11 +25,7 @@ fn year_and_month(seconds: u64) -> (u16, u8) {
     let year = (day - day / 1_460 + day / 36_524 - day / 146_096) / 365;
     let day_of_year = day - (365 * year + year / 4 - year / 100);
     let from_march = (5 * day_of_year + 2) / 153;
-    let (month, next) = if from_march < 10 {
-        (from_march + 3, 0)
-    } else {
-        (from_march - 9, 1)
-    };
+    let (month, next) = if from_march < 10 { (from_march + 3, 0) } else { (from_march - 9, 1) };
     let year = era * 400 + year + next;
     (
         u16::try_from(year).unwrap_or(u16::MAX),

@@ -110,11 +110,7 @@ fn moved(sides: &[Side], deployed: &[HandlerName]) -> Vec<HandlerName> {
         })
     };
     let moved: Vec<HandlerName> = deployed.iter().filter(is_moved).cloned().collect();
-    if moved.is_empty() {
-        deployed.to_vec()
-    } else {
-        moved
-    }
+    if moved.is_empty() { deployed.to_vec() } else { moved }
 }
 
 /// Sends each operation several times and reads its traces.

@@ -141,11 +141,7 @@ pub async fn run<M: Meter>(
     let interrupted = stop.is_stopped();
     let ended = Instant::now();
     let elapsed = ended.saturating_duration_since(measured);
-    let recorded = if interrupted {
-        elapsed.min(plan.duration)
-    } else {
-        plan.duration
-    };
+    let recorded = if interrupted { elapsed.min(plan.duration) } else { plan.duration };
     let after = meter.read_at_end().await;
     Ok(OpenLoopOutcome {
         recorder,

@@ -326,11 +326,7 @@ mod tests {
             let outcome = if ms % 10 == 0 { Err(Failure::Body) } else { Ok(()) };
             let sample = sample(base, ms / 2, ms, outcome);
             all.record(&sample);
-            if ms % 2 == 0 {
-                left.record(&sample)
-            } else {
-                right.record(&sample)
-            }
+            if ms % 2 == 0 { left.record(&sample) } else { right.record(&sample) }
         }
         left.merge(&right);
         assert_eq!(

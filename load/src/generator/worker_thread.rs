@@ -106,11 +106,7 @@ impl ThreadUsage {
         let now = Self::read();
         let passed = now.at.saturating_duration_since(self.at).as_secs_f64();
         let busy = now.busy.saturating_sub(self.busy).as_secs_f64();
-        if passed > 0.0 {
-            (busy / passed).min(1.0)
-        } else {
-            0.0
-        }
+        if passed > 0.0 { (busy / passed).min(1.0) } else { 0.0 }
     }
 }
 

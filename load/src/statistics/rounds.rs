@@ -27,11 +27,7 @@ pub fn order(rounds: usize, sides: usize, seed: u64, current: Option<usize>) -> 
     for round in 0..rounds {
         let is_backwards = (round % 2 == 1) != starts_backwards;
         for position in 0..sides {
-            let side = if is_backwards {
-                sides - 1 - position
-            } else {
-                position
-            };
+            let side = if is_backwards { sides - 1 - position } else { position };
             blocks.push(Block {
                 round,
                 side,

@@ -128,11 +128,7 @@ impl PlacementTotals {
 
     /// Returns a count per recorded second.
     pub fn per_second(&self, count: u64) -> f64 {
-        if self.seconds > 0.0 {
-            count as f64 / self.seconds
-        } else {
-            0.0
-        }
+        if self.seconds > 0.0 { count as f64 / self.seconds } else { 0.0 }
     }
 
     /// Adds a result of the closed loop. The capacity is the mean of two results.

@@ -249,11 +249,7 @@ impl Page {
     /// Moves the pointer, or presses or releases the left button, at a point of the window. `buttons` is 1 while the
     /// button is down.
     pub async fn mouse(&mut self, kind: &str, (x, y): (f64, f64), buttons: u32) {
-        let button = if kind == "mouseMoved" && buttons == 0 {
-            "none"
-        } else {
-            "left"
-        };
+        let button = if kind == "mouseMoved" && buttons == 0 { "none" } else { "left" };
         let event =
             json!({ "type": kind, "x": x, "y": y, "button": button, "buttons": buttons, "clickCount": 1 });
         self.command("Input.dispatchMouseEvent", event).await;

@@ -59,11 +59,7 @@ pub struct Client {
 impl Client {
     /// Creates a client for a URL without a path. If `credentials` has an error, every request fails with it.
     pub fn new(server: &str, credentials: Result<Option<Credentials>, String>) -> Self {
-        let credentials = if server.starts_with("https:") {
-            credentials
-        } else {
-            Ok(None)
-        };
+        let credentials = if server.starts_with("https:") { credentials } else { Ok(None) };
         let authority = credentials.iter().flatten().next().map(|given| given.authority);
         let connector = Connector::new(authority, CONNECT_TIMEOUT);
         Self {

@@ -60,11 +60,7 @@ pub(super) async fn check_origin(
     }
     Err(Error::Foreign {
         path: path.to_owned(),
-        tables: if named.is_empty() {
-            "none".to_owned()
-        } else {
-            named.join(", ")
-        },
+        tables: if named.is_empty() { "none".to_owned() } else { named.join(", ") },
     })
 }
 

@@ -183,20 +183,12 @@ async fn finds_every_value_grafana_suggests() {
         let name = scope["name"].as_str().unwrap();
         for tag in scope["tags"].as_array().unwrap() {
             let tag = tag.as_str().unwrap();
-            let of_scope = if name == "intrinsic" {
-                tag.to_owned()
-            } else {
-                format!("{name}.{tag}")
-            };
+            let of_scope = if name == "intrinsic" { tag.to_owned() } else { format!("{name}.{tag}") };
             let values = get(&format!("v2/search/tag/{of_scope}/values")).await;
             for value in values["tagValues"].as_array().unwrap() {
                 let text = value["value"].as_str().unwrap();
                 // Grafana quotes only strings.
-                let written = if value["type"] == "string" {
-                    format!("{text:?}")
-                } else {
-                    text.to_owned()
-                };
+                let written = if value["type"] == "string" { format!("{text:?}") } else { text.to_owned() };
                 // The trace has no spans with these values.
                 if ["ok", "consumer", "client", "internal", "producer"].contains(&text) {
                     continue;

@@ -54,11 +54,7 @@ struct Scene {
 /// Computes the layout.
 pub fn layout(input: &LayoutInput) -> MapLayout {
     let narrow = input.width < NARROW_WIDTH;
-    let scene = if narrow {
-        narrow::scene(input)
-    } else {
-        wide::scene(input)
-    };
+    let scene = if narrow { narrow::scene(input) } else { wide::scene(input) };
     let curves = curves::draw(&scene, &input.edges);
     let labels = if narrow {
         vec![None; curves.len()]

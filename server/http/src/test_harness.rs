@@ -143,11 +143,7 @@ impl FakeHome {
             file: None,
             state: HandlerState::Serving,
             version: "0123456789ab".into(),
-            size_bytes: if self.is_large.load(Ordering::SeqCst) {
-                2
-            } else {
-                1
-            },
+            size_bytes: if self.is_large.load(Ordering::SeqCst) { 2 } else { 1 },
             compile_ms: 0,
             compiling: None,
             stopped: false,

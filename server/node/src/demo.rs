@@ -59,11 +59,7 @@ pub async fn run(
     let content = Content::new(args.labs);
     let config = Config::parse(&content.config).expect("each demo is tested with its configuration");
     let requested = initial_placement(&config, args.node.placement.as_deref())?;
-    let placement = if args.labs {
-        labs::placement(requested)
-    } else {
-        requested
-    };
+    let placement = if args.labs { labs::placement(requested) } else { requested };
     let directory = data.insert(DataDirectory::open(args.data.as_deref())?);
     let path = directory.path().to_owned();
     let mut lock = DataLock::acquire(&path)?;

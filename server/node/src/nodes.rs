@@ -309,11 +309,7 @@ impl NodeRegistry {
             .unwrap_or_default();
             Some(Node {
                 name: name.clone(),
-                state: if status.pid.is_none() {
-                    NodeState::Down
-                } else {
-                    entry.state
-                },
+                state: if status.pid.is_none() { NodeState::Down } else { entry.state },
                 pid: status.pid.unwrap_or(0),
                 address: status.address.map(|address| address.to_string()),
                 incarnation: u64::from(start_of(status.incarnation)),

@@ -47,11 +47,7 @@ impl NodeCommand {
     /// Returns the command `cleave node` with the executable of this process, even if its file was replaced.
     pub fn current_binary() -> std::io::Result<Self> {
         let running = PathBuf::from(CURRENT_EXE);
-        let path = if running.exists() {
-            running
-        } else {
-            std::env::current_exe()?
-        };
+        let path = if running.exists() { running } else { std::env::current_exe()? };
         Ok(Self {
             path,
             args: vec!["node".to_owned()],

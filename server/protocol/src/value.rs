@@ -107,11 +107,7 @@ impl<'a> Reader<'a> {
     /// Fails if there are unread bytes.
     #[inline]
     pub fn finish(self) -> Result<(), ValueError> {
-        if self.rest.is_empty() {
-            Ok(())
-        } else {
-            Err(ValueError::TrailingBytes)
-        }
+        if self.rest.is_empty() { Ok(()) } else { Err(ValueError::TrailingBytes) }
     }
 
     /// Reads the next `count` bytes.
@@ -223,11 +219,7 @@ impl<'a> Reader<'a> {
         let fits = count
             .checked_mul(bytes_min)
             .is_some_and(|bytes| bytes <= self.rest.len());
-        if fits {
-            Ok(count)
-        } else {
-            Err(ValueError::UnexpectedEnd)
-        }
+        if fits { Ok(count) } else { Err(ValueError::UnexpectedEnd) }
     }
 
     /// Reads a `list<u8>`.
@@ -285,11 +277,7 @@ impl<'a> Reader<'a> {
     #[inline]
     pub fn discriminant(&mut self, cases: usize) -> Result<usize, ValueError> {
         let case: usize = self.unsigned()?;
-        if case < cases {
-            Ok(case)
-        } else {
-            Err(ValueError::InvalidDiscriminant)
-        }
+        if case < cases { Ok(case) } else { Err(ValueError::InvalidDiscriminant) }
     }
 }
 

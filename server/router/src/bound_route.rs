@@ -67,11 +67,7 @@ impl BoundRoute {
     /// Fast path: starts an unsampled call if its route is cached and the callee can accept it at once. Otherwise
     /// returns the call unchanged. A call that was accepted needs no retry, so no copy of it is kept.
     fn try_fast_path(&self, mut call: Call) -> Result<ReplyFuture<'_>, Call> {
-        let cached = if call.trace.sampled {
-            None
-        } else {
-            self.cached(&self.router.table.load())
-        };
+        let cached = if call.trace.sampled { None } else { self.cached(&self.router.table.load()) };
         let Some(route) = cached else {
             return Err(call);
         };

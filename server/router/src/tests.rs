@@ -510,11 +510,7 @@ async fn handler_timeout_applies_to_all_callers() {
 async fn rejects_oversized_args_and_results() {
     let mut harness = harness();
     let callee = fake_dispatch(async |call: Call| {
-        let len = if call.args.is_empty() {
-            (16 << 20) + 1
-        } else {
-            16 << 20
-        };
+        let len = if call.args.is_empty() { (16 << 20) + 1 } else { 16 << 20 };
         Ok(Reply::new(Bytes::from(vec![0; len])))
     });
     harness

@@ -200,11 +200,7 @@ impl ExportedInterface {
             return;
         };
         let is_program = is_run(&self.name);
-        let ty = if is_program {
-            program::run_type()
-        } else {
-            crate::reflect::function_type(ty)
-        };
+        let ty = if is_program { program::run_type() } else { crate::reflect::function_type(ty) };
         let own_obstacle = is_program.then_some("the input of a program");
         self.functions.push(ExportedFunction {
             path: Arc::new(FunctionPath::new(self.name.clone(), name)),
@@ -246,11 +242,7 @@ fn imports(engine: &Engine, component: &Component) -> Vec<ImportedInterface> {
         let kind = if host::is_capability(name) {
             ImportKind::Capability
         } else if builtin::provider(name).is_some() {
-            if functions.is_empty() {
-                ImportKind::Types
-            } else {
-                ImportKind::BuiltIn
-            }
+            if functions.is_empty() { ImportKind::Types } else { ImportKind::BuiltIn }
         } else if functions.is_empty() && !resources {
             ImportKind::Types
         } else {

@@ -49,11 +49,7 @@ impl CompileQueue {
         progress: &CompileProgress,
         compile: impl FnOnce() -> T + Send + 'static,
     ) -> Option<T> {
-        let large = if progress.is_large() {
-            Some(acquire(&self.large).await)
-        } else {
-            None
-        };
+        let large = if progress.is_large() { Some(acquire(&self.large).await) } else { None };
         let permits = (acquire(&self.all).await, large);
         let threads = compiler_threads()
             .inspect_err(|error| tracing::error!(%error, "cannot create threads for a compilation"))

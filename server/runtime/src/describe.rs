@@ -92,10 +92,6 @@ pub fn describe_missing(missing: &MissingImport) -> String {
     } else {
         format!("its calls of {}", functions.join(", "))
     };
-    let outcome = if missing.queued {
-        "wait in their queue"
-    } else {
-        "fail with `not-found`"
-    };
+    let outcome = if missing.queued { "wait in their queue" } else { "fail with `not-found`" };
     format!("{}; {calls} {outcome} until one does", missing.reason)
 }

@@ -83,11 +83,7 @@ fn rust(lines: &[&str]) -> Option<GuestException> {
         .count();
     let panic = &lines[start..start + length];
     let message: Vec<&str> = panic[1..].iter().map(|line| line.trim()).collect();
-    let message = if message.is_empty() {
-        panic[0].to_owned()
-    } else {
-        message.join("; ")
-    };
+    let message = if message.is_empty() { panic[0].to_owned() } else { message.join("; ") };
     Some(quickjs(&message).unwrap_or_else(|| GuestException::new(&message, panic)))
 }
 

@@ -396,11 +396,7 @@ async fn run_until_deadline<F: Future>(
             timer = executor.deadline_timer(moment);
         }
         // Checked last, because the switch wakes only the tasks whose timers are registered.
-        if kill_switch.is_killed() {
-            Poll::Ready(None)
-        } else {
-            Poll::Pending
-        }
+        if kill_switch.is_killed() { Poll::Ready(None) } else { Poll::Pending }
     })
     .await
 }

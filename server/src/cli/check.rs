@@ -100,11 +100,7 @@ pub(super) async fn run(args: &CheckArgs) -> Result<(), Error> {
         print(&report.text())?;
     }
     let is_good = checked.iter().all(|checked| checked.outcome.is_ok());
-    if is_good {
-        Ok(())
-    } else {
-        Err(Error::AlreadyReported)
-    }
+    if is_good { Ok(()) } else { Err(Error::AlreadyReported) }
 }
 
 fn configuration(path: Option<&Path>) -> Result<Config, Error> {

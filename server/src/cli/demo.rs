@@ -67,11 +67,7 @@ fn print_line(text: &str) {
 
 fn started_text(args: &DemoArgs, started: &StartupSummary) -> String {
     let cleave = format!("http://{}", started.ui_url);
-    let server = if cleave == SERVER {
-        String::new()
-    } else {
-        format!(" --server {cleave}")
-    };
+    let server = if cleave == SERVER { String::new() } else { format!(" --server {cleave}") };
     let mut text = String::new();
     for (wanted, got) in &started.replaced_ports {
         text.push_str(&format!("Port {wanted} is in use; using {got} instead.\n"));

@@ -162,11 +162,7 @@ async fn set(args: &SetArgs) -> Result<(), Error> {
         error_share: args.errors.unwrap_or_default(),
         freeze: args.freeze,
         down: false,
-        drop_share: if args.cut {
-            1.0
-        } else {
-            args.drop.unwrap_or_default()
-        },
+        drop_share: if args.cut { 1.0 } else { args.drop.unwrap_or_default() },
         drop_reply_share: args.drop_replies.unwrap_or_default(),
         duplicate_share: args.duplicate.unwrap_or_default(),
         reorder_ms: args.reorder.unwrap_or_default(),

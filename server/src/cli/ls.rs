@@ -109,11 +109,7 @@ fn non_default_policy(handler: &Handler) -> String {
         .chain(grants)
         .map(|(key, value)| format!("{key} {value}"))
         .collect();
-    if set.is_empty() {
-        String::new()
-    } else {
-        note(handler, &set.join(", "))
-    }
+    if set.is_empty() { String::new() } else { note(handler, &set.join(", ")) }
 }
 
 /// Formats a note about a handler, printed below the table.
@@ -150,11 +146,7 @@ fn nodes(nodes: &[Node]) -> String {
         table.row([
             node.name.to_string(),
             enum_name(&node.state),
-            if node.pid == 0 {
-                "-".to_owned()
-            } else {
-                node.pid.to_string()
-            },
+            if node.pid == 0 { "-".to_owned() } else { node.pid.to_string() },
             node.incarnation.to_string(),
             format!("{:.1} s", node.cpu_seconds),
             size(node.resident_bytes),

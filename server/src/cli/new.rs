@@ -76,11 +76,7 @@ pub(super) async fn run(args: &NewArgs) -> Result<(), Error> {
     let (Some(name), Some(language)) = (&args.name, args.lang) else {
         return list(args.remote.json);
     };
-    let project = if args.add {
-        addition::open_project(name)?
-    } else {
-        None
-    };
+    let project = if args.add { addition::open_project(name)? } else { None };
     let packages = find_imports(args, project.as_ref()).await?;
     let sections = project.as_ref().map(Project::node_sections).unwrap_or_default();
     let kind = Kind {
@@ -105,11 +101,7 @@ pub(super) async fn run(args: &NewArgs) -> Result<(), Error> {
         let paths: Vec<_> = files.iter().map(|(path, _)| path).collect();
         return print_json(&json!({ "directory": name, "language": language.name(), "files": paths }));
     }
-    let added = if args.add {
-        ", and added it to cleave.toml"
-    } else {
-        ""
-    };
+    let added = if args.add { ", and added it to cleave.toml" } else { "" };
     print(&format!(
         "Created {} in {name}/{added}. Next:\n\n  cd {name}\n{}",
         scaffold.description(),

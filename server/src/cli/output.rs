@@ -138,11 +138,7 @@ pub(super) fn time(unix_ms: i64) -> String {
 /// Joins names with commas. Returns `-` if there are none.
 pub(super) fn list(names: impl IntoIterator<Item = impl AsRef<str>>) -> String {
     let names: Vec<String> = names.into_iter().map(|name| name.as_ref().to_owned()).collect();
-    if names.is_empty() {
-        "-".to_owned()
-    } else {
-        names.join(", ")
-    }
+    if names.is_empty() { "-".to_owned() } else { names.join(", ") }
 }
 
 /// Returns the name of an enum value in the API's JSON, e.g. `local-only`.

@@ -32,11 +32,7 @@ pub fn summary(status: &PlacementStatus) -> String {
         .max()
         .unwrap_or_default();
     for (name, handlers) in nodes {
-        let handlers = if handlers.is_empty() {
-            "no handlers".to_owned()
-        } else {
-            handlers.join(" ")
-        };
+        let handlers = if handlers.is_empty() { "no handlers".to_owned() } else { handlers.join(" ") };
         lines.push(format!("{:width$}  {handlers}", name.as_str()));
     }
     lines.join("\n") + "\n"
@@ -47,11 +43,7 @@ fn handlers_by_node(status: &PlacementStatus) -> Vec<(NodeName, Vec<String>)> {
     let mut children: BTreeMap<NodeName, Vec<String>> = BTreeMap::new();
     for (handler, place) in &status.handlers {
         let planned = std::slice::from_ref(&place.desired_node);
-        let served = if place.nodes.is_empty() {
-            planned
-        } else {
-            &place.nodes
-        };
+        let served = if place.nodes.is_empty() { planned } else { &place.nodes };
         let shown = match place.state.as_str() {
             "serving" => handler.to_string(),
             state => format!("{handler} ({state})"),

@@ -138,11 +138,7 @@ fn calls_of_a_dead_node_end_as_unreachable() {
     let steps = serde_json::json!([1]);
     wait_for("the function to be served again", || {
         let response = home.call("hostile:guests/spin", "steps", &steps);
-        if response.status.as_u16() == 200 {
-            Ok(())
-        } else {
-            Err(response.text())
-        }
+        if response.status.as_u16() == 200 { Ok(()) } else { Err(response.text()) }
     });
 }
 
@@ -153,11 +149,7 @@ fn no_child_outlives_its_home() {
     assert_eq!(children.len(), SHOP.len());
     wait_for("the children to end", || {
         let alive: Vec<_> = children.iter().filter(|pid| is_alive(**pid)).collect();
-        if alive.is_empty() {
-            Ok(())
-        } else {
-            Err(format!("{alive:?} live on"))
-        }
+        if alive.is_empty() { Ok(()) } else { Err(format!("{alive:?} live on")) }
     });
     home.restart();
     home.visitor().buy_something();

@@ -117,11 +117,7 @@ fn check_queue_commands(home: &Home) {
             .or_else(|| listed["items"].as_array())
             .cloned()
             .unwrap_or_default();
-        if items.iter().any(is_done) {
-            Ok(())
-        } else {
-            Err(ran.stdout)
-        }
+        if items.iter().any(is_done) { Ok(()) } else { Err(ran.stdout) }
     });
     assert!(
         run_against(home, &["queue", "ls"])
@@ -163,11 +159,7 @@ fn load_reports_a_run_and_a_missed_threshold() {
     ];
     // On a busy machine, the load generator may be the bottleneck. This result takes precedence over a threshold.
     let expected = |report: &Value, code: i32| {
-        if report["generator"]["limited"] == json!(true) {
-            4
-        } else {
-            code
-        }
+        if report["generator"]["limited"] == json!(true) { 4 } else { code }
     };
     let ran = run_against(&home, &common);
     let report = ran.json();

@@ -55,11 +55,7 @@ fn serves_added_files_and_stops_removed_ones() {
     std::fs::remove_file(home.folder().join("hello.wasm")).expect("the file goes");
     wait_for("`hello` to be gone", || {
         let handlers = home.handlers();
-        if handlers.is_empty() {
-            Ok(())
-        } else {
-            Err(format!("{handlers:?}"))
-        }
+        if handlers.is_empty() { Ok(()) } else { Err(format!("{handlers:?}")) }
     });
 }
 

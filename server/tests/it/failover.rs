@@ -94,19 +94,11 @@ fn next_home_node_continues_with_state_handlers_and_placement() {
     // Nobody can take over without the server, and home continues when it is there again.
     server.kill();
     wait_for("home to miss its database", || {
-        if is_ready(&home) {
-            Err("ready".to_owned())
-        } else {
-            Ok(())
-        }
+        if is_ready(&home) { Err("ready".to_owned()) } else { Ok(()) }
     });
     server.restart();
     wait_for("home to be ready again", || {
-        if is_ready(&home) {
-            Ok(())
-        } else {
-            Err("not ready".to_owned())
-        }
+        if is_ready(&home) { Ok(()) } else { Err("not ready".to_owned()) }
     });
     add_item(&home);
 

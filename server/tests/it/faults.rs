@@ -33,11 +33,7 @@ fn wait_marks(home: &Home, trace_id: &str, expected: &[&str]) {
         }
         let mut marks = marks_of(&response.expect());
         marks.sort();
-        if marks == expected {
-            Ok(())
-        } else {
-            Err(format!("{marks:?}"))
-        }
+        if marks == expected { Ok(()) } else { Err(format!("{marks:?}")) }
     });
 }
 
@@ -231,11 +227,7 @@ fn fault_expires_by_itself() {
             .into_iter()
             .filter(|event| matches!(event.kind, EventKind::FaultStarted | EventKind::FaultEnded));
         let texts: Vec<String> = faults.map(|event| event.text).collect();
-        if texts.len() == 2 {
-            Ok(texts)
-        } else {
-            Err(format!("{texts:?}"))
-        }
+        if texts.len() == 2 { Ok(texts) } else { Err(format!("{texts:?}")) }
     });
     assert_eq!(texts, ["errors 100%: expired", "errors 100% for 50ms"]);
 }

@@ -15,11 +15,7 @@ fn call_ad(home: &Home) -> Result<(), String> {
     let request = Req::new(Method::POST, "/api/v1/call/shop:ad/ad/get-ads")
         .json(&json!({ "args": { "categories": [] } }));
     let response = home.api.send(request);
-    if response.status.is_success() {
-        Ok(())
-    } else {
-        Err(response.text())
-    }
+    if response.status.is_success() { Ok(()) } else { Err(response.text()) }
 }
 
 #[test]
@@ -55,11 +51,7 @@ fn restart_replaces_instances_together_and_processes_apart() {
     let before = ended();
     cleave(&["handler", "restart", "ad", "--server", &server]).ok();
     wait_for("an ended instance", || {
-        if ended() > before {
-            Ok(())
-        } else {
-            Err(format!("{before} ended"))
-        }
+        if ended() > before { Ok(()) } else { Err(format!("{before} ended")) }
     });
     call_ad(&home).unwrap();
 

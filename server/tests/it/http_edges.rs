@@ -43,11 +43,7 @@ fn spans(home: &Home, response: &Response, count: usize) -> Vec<Span> {
             .is_success()
             .then(|| found.expect::<TraceDetail>().spans);
         let spans: Vec<Span> = rows.into_iter().flatten().map(|row| row.span).collect();
-        if spans.len() == count {
-            Ok(spans)
-        } else {
-            Err(format!("{spans:?}"))
-        }
+        if spans.len() == count { Ok(spans) } else { Err(format!("{spans:?}")) }
     })
 }
 

@@ -200,11 +200,7 @@ fn accepts_tunnelled_requests_and_escapes_output() {
         (home.ingress.address(), format!("GET /~currency/ {head}\r\n\r\n")),
     ] {
         let response = send_half_closed(address, &request);
-        let expected = if address == home.ingress.address() {
-            " 404 "
-        } else {
-            " 200 "
-        };
+        let expected = if address == home.ingress.address() { " 404 " } else { " 200 " };
         assert!(response.contains(expected), "{request}: {response}");
     }
     let marked = "\u{feff}{\"args\": [{\"currency\": \"EUR\", \"units\": 1, \"nanos\": 0}, \"EUR\"]}";

@@ -84,11 +84,7 @@ fn place_orders(home: &Home) {
         });
         let cost = wait_for("the end of the order", || {
             let cost = call(home, "checkout-1", "cost", &Value::Null)["ok"].take();
-            if cost["duration-ms"].is_u64() {
-                Ok(cost)
-            } else {
-                Err(cost.to_string())
-            }
+            if cost["duration-ms"].is_u64() { Ok(cost) } else { Err(cost.to_string()) }
         });
         let cost = ["calls", "messages", "writes"].map(|name| cost[name].clone());
         assert_eq!(cost, counted, "{method}");

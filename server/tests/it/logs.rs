@@ -16,11 +16,7 @@ fn orders(home: &Home) -> Vec<LogLine> {
 fn wait_orders(home: &Home, count: usize) -> Vec<LogLine> {
     wait_for(&format!("log lines of {count} orders"), || {
         let lines = orders(home);
-        if lines.len() == count {
-            Ok(lines)
-        } else {
-            Err(format!("{lines:?}"))
-        }
+        if lines.len() == count { Ok(lines) } else { Err(format!("{lines:?}")) }
     })
 }
 

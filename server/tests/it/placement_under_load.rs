@@ -167,11 +167,7 @@ impl ChangeRunner<'_> {
         });
         wait_for("the version to be applied", || {
             let status = self.home.placement();
-            if status.settled {
-                Ok(())
-            } else {
-                Err(format!("{status:?}"))
-            }
+            if status.settled { Ok(()) } else { Err(format!("{status:?}")) }
         });
     }
 }
@@ -206,11 +202,7 @@ fn placement_changes_fail_no_call() {
                 mover.apply(&change);
                 wait_for("calls to go on", || {
                     let calls = tally.calls.load(Ordering::Relaxed) - before;
-                    if calls > 0 {
-                        Ok(())
-                    } else {
-                        Err("none did".to_owned())
-                    }
+                    if calls > 0 { Ok(()) } else { Err("none did".to_owned()) }
                 });
             }
         }));

@@ -57,11 +57,7 @@ fn predicts_a_split_and_measures_its_error() {
     }
     let report = wait_for("enough stored requests", || {
         let ran = predict(&home, &["--split", "catalog", "--json"]);
-        if ran.stdout.is_empty() {
-            Err(ran.stderr)
-        } else {
-            Ok(ran.json())
-        }
+        if ran.stdout.is_empty() { Err(ran.stderr) } else { Ok(ran.json()) }
     });
     assert_eq!(report["transports"][0]["basis"], json!("calls"), "{report}");
     assert!(report["total"]["measured"].is_null(), "{report}");

@@ -247,11 +247,7 @@ fn ctrl_c_finishes_what_was_accepted_and_leaves_no_child() {
     wait_for("the call to be in progress", || {
         let handler = home.wait_serving("hostile-spin");
         let is_begun = handler.stats.instances_busy > 0 || work.is_finished();
-        if is_begun {
-            Ok(())
-        } else {
-            Err(format!("{:?}", handler.stats))
-        }
+        if is_begun { Ok(()) } else { Err(format!("{:?}", handler.stats)) }
     });
     let (status, log) = home.interrupt();
     assert_eq!(status.code(), Some(0), "{log:?}");
@@ -263,10 +259,6 @@ fn ctrl_c_finishes_what_was_accepted_and_leaves_no_child() {
     );
     wait_for("the children to end", || {
         let alive: Vec<_> = children.iter().filter(|pid| is_alive(**pid)).collect();
-        if alive.is_empty() {
-            Ok(())
-        } else {
-            Err(format!("{alive:?} live on"))
-        }
+        if alive.is_empty() { Ok(()) } else { Err(format!("{alive:?} live on")) }
     });
 }

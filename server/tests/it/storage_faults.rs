@@ -96,11 +96,7 @@ fn recovers_from_failed_writes() {
         wait_for("the traces to be stored", || {
             let now = status(&home).spans;
             assert_eq!(now.dropped, before.dropped, "round {round}");
-            if now.recorded > before.recorded {
-                Ok(())
-            } else {
-                Err(format!("{now:?}"))
-            }
+            if now.recorded > before.recorded { Ok(()) } else { Err(format!("{now:?}")) }
         });
         wait_for("the e-mails", || match emails(&home) - orders {
             4 => Ok(()),

@@ -58,11 +58,7 @@ impl CodecLoopback {
         let sent = self.encode(&call)?;
         let body = call.body.take();
         drop(call);
-        let sent_ns = if sampled {
-            began.elapsed().as_nanos() as u64
-        } else {
-            0
-        };
+        let sent_ns = if sampled { began.elapsed().as_nanos() as u64 } else { 0 };
         let (answer, body) = self
             .serve(sent.freeze(), body)
             .await

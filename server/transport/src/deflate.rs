@@ -86,11 +86,7 @@ pub(super) fn inflate(deflated: &[u8]) -> Result<Vec<u8>, FrameError> {
             bytes_max: CONTROL_BYTES_MAX,
         });
     }
-    if decoder.get_ref().is_empty() {
-        Ok(body)
-    } else {
-        Err(FrameError::Trailing)
-    }
+    if decoder.get_ref().is_empty() { Ok(body) } else { Err(FrameError::Trailing) }
 }
 
 #[cfg(test)]

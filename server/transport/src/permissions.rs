@@ -89,11 +89,7 @@ impl AuthCache {
     }
 
     fn with_row(&self, version: u64, caller: u32, row: &FunctionBitmap) -> Self {
-        let mut rows = if self.version == version {
-            self.rows.clone()
-        } else {
-            Vec::new()
-        };
+        let mut rows = if self.version == version { self.rows.clone() } else { Vec::new() };
         // The id was announced, so this is no longer than the table of callers.
         rows.resize(rows.len().max(caller as usize + 1), None);
         if let Some(entry) = rows.get_mut(caller as usize) {

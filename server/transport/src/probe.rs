@@ -41,11 +41,7 @@ impl PeerTransport {
             let reason = connection.closed().await;
             let is_answer = matches!(&reason, ConnectionError::ApplicationClosed(close)
                 if close.error_code.into_inner() == CloseReason::Done as u64);
-            if is_answer {
-                Ok(connection.rtt())
-            } else {
-                Err(reason)
-            }
+            if is_answer { Ok(connection.rtt()) } else { Err(reason) }
         });
         match answered.await {
             Ok(Ok(round_trip)) => Ok(round_trip),

@@ -55,11 +55,7 @@ impl QuicConfig {
 
     /// Returns the parameters of a connection to this address.
     pub(super) fn transport(&self, peer: IpAddr) -> Arc<TransportConfig> {
-        Arc::clone(if self.is_local(peer) {
-            &self.local
-        } else {
-            &self.remote
-        })
+        Arc::clone(if self.is_local(peer) { &self.local } else { &self.remote })
     }
 
     /// Returns the configuration for incoming connections from the same machine, which is the default.

@@ -13,10 +13,6 @@ pub fn stored(key: &str) -> String {
 /// Stores a text. An empty one is removed.
 pub fn store(key: &str, text: &str) {
     if let Some(store) = window().local_storage().ok().flatten() {
-        let _ = if text.is_empty() {
-            store.remove_item(key)
-        } else {
-            store.set_item(key, text)
-        };
+        let _ = if text.is_empty() { store.remove_item(key) } else { store.set_item(key, text) };
     }
 }

@@ -19,11 +19,7 @@ pub fn sidebar(navigation: Navigation, help: RwSignal<bool>, search: RwSignal<bo
                 .with(|route| route.section() == section)
                 .then_some("page")
         };
-        let href = if section == "map" {
-            "/".to_owned()
-        } else {
-            format!("/{section}")
-        };
+        let href = if section == "map" { "/".to_owned() } else { format!("/{section}") };
         view! { <a href=href data-nav=section aria-current=current>{label}<span class="n">{count}</span></a> }
     };
     let counted =

@@ -21,11 +21,7 @@ fn removes_filters_added_by_facets() {
         "{ log =~ `{` }",
         "node = home",
     ] {
-        let before = if typed.is_empty() {
-            TraceQuery::default()
-        } else {
-            with_q(typed)
-        };
+        let before = if typed.is_empty() { TraceQuery::default() } else { with_q(typed) };
         let named = with_filter(&before, Filter::Name, Some("GET /\"x\" \\ && }"));
         let both = with_filter(&named, Filter::Node, Some("home"));
         assert_eq!(

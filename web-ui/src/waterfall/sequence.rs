@@ -105,11 +105,7 @@ pub fn sequence<'a>(
     }
     // At the same moment, a nested call comes after its caller, and its reply before the caller's.
     messages.sort_by_key(|message| {
-        let order = if message.reply {
-            usize::MAX - message.number
-        } else {
-            message.number
-        };
+        let order = if message.reply { usize::MAX - message.number } else { message.number };
         (message.at, message.reply, order)
     });
     group_by_node(Sequence { lifelines, messages })

@@ -136,11 +136,7 @@ fn list(folder: &Path, prefix: &str, entries: &mut Vec<Entry>) -> Result<()> {
             let is_shared = metadata.permissions().mode() & 0o7777 == MODE_SHARED_FOLDER;
             entries.push(Entry {
                 path,
-                mode: if is_shared {
-                    MODE_SHARED_FOLDER
-                } else {
-                    MODE_PROGRAM
-                },
+                mode: if is_shared { MODE_SHARED_FOLDER } else { MODE_PROGRAM },
                 bytes: 0,
             });
         } else {

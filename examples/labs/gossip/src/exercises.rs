@@ -23,11 +23,7 @@ pub const RUMOUR: Spread = Spread {
 pub fn search(rule: Rule) -> Search<GossipMachine> {
     let is_about_rumours = rule == Rule::KeepTelling;
     Search {
-        start: if is_about_rumours {
-            rumours(Some(rule))
-        } else {
-            heartbeats(Some(rule))
-        },
+        start: if is_about_rumours { rumours(Some(rule)) } else { heartbeats(Some(rule)) },
         commands: Vec::new(),
         runs: RUNS,
         steps: STEPS,

@@ -77,9 +77,5 @@ fn list(entries: &[LogEntry]) -> String {
         .iter()
         .map(|entry| format!("{} ({})", entry.value, entry.term))
         .collect();
-    if entries.is_empty() {
-        "–".to_owned()
-    } else {
-        entries.join(", ")
-    }
+    if entries.is_empty() { "–".to_owned() } else { entries.join(", ") }
 }

@@ -214,11 +214,7 @@ fn checkout_form(form: &Form, refusal: Option<&str>) -> String {
     let fields = FIELDS.iter().map(|(name, label, autocomplete, sample)| {
         let typed = form.get(name);
         // Card data is not sent back, so a rejected card must be typed again.
-        let value = if typed.is_empty() || name.starts_with("card_") {
-            sample
-        } else {
-            &typed
-        };
+        let value = if typed.is_empty() || name.starts_with("card_") { sample } else { &typed };
         let kind = if *name == "email" { "email" } else { "text" };
         format!(
             "<label class=\"{name}\">{label} <input type=\"{kind}\" name=\"{name}\" value=\"{}\" \

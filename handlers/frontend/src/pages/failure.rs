@@ -33,11 +33,7 @@ pub(crate) fn failure(world: &impl Backends, session: &Session, failure: &Failur
             None,
         ),
         Failure::HandlerUnavailable(handler, error) => {
-            let again = if error.retryable {
-                " Please try again in a moment."
-            } else {
-                ""
-            };
+            let again = if error.retryable { " Please try again in a moment." } else { "" };
             (
                 502,
                 "Service unavailable",

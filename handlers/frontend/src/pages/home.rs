@@ -31,11 +31,7 @@ pub(crate) fn home<W: Backends>(world: &W, session: &Session, query: &Form) -> R
         .map(|product| product_card(product, &prices))
         .collect::<String>();
     let cart = cart_items(world, session);
-    let ad_categories = if category.is_empty() {
-        vec![]
-    } else {
-        vec![category.to_owned()]
-    };
+    let ad_categories = if category.is_empty() { vec![] } else { vec![category.to_owned()] };
     let ads = world
         .get_ads(ad_categories)
         .optional(world, "ad")
@@ -69,22 +65,14 @@ fn categories(products: &[Product], current: &str) -> String {
         .flat_map(|product| &product.categories)
         .collect::<BTreeSet<_>>();
     let links = all.into_iter().map(|category| {
-        let current_attribute = if category == current {
-            " aria-current=\"page\""
-        } else {
-            ""
-        };
+        let current_attribute = if category == current { " aria-current=\"page\"" } else { "" };
         format!(
             "<a href=\"/?category={}\"{current_attribute}>{}</a>",
             percent_encode(category),
             escape(category)
         )
     });
-    let everything = if current.is_empty() {
-        " aria-current=\"page\""
-    } else {
-        ""
-    };
+    let everything = if current.is_empty() { " aria-current=\"page\"" } else { "" };
     format!(
         "<nav class=\"categories\" aria-label=\"Categories\"><a href=\"/\"{everything}>All products</a>{}</nav>",
         links.collect::<String>()

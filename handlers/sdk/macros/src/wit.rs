@@ -48,11 +48,7 @@ impl World {
         let shared = Path::new(SHARED_WIT)
             .canonicalize()
             .map_err(|e| fail(format!("`{SHARED_WIT}`: {e}")))?;
-        let paths = if own == shared {
-            vec![own]
-        } else {
-            vec![shared, own]
-        };
+        let paths = if own == shared { vec![own] } else { vec![shared, own] };
 
         let mut resolve = Resolve::default();
         let mut main = None;
@@ -232,11 +228,7 @@ impl World {
     /// Converts an expression of type `&T` to the parameter that `wit_bindgen` expects for an imported function.
     pub(crate) fn borrowed_arg(&self, ty: &Type, value: TokenStream) -> syn::Result<TokenStream> {
         let Type::Id(id) = ty else {
-            return Ok(if *ty == Type::String {
-                quote!(#value.as_str())
-            } else {
-                quote!(*#value)
-            });
+            return Ok(if *ty == Type::String { quote!(#value.as_str()) } else { quote!(*#value) });
         };
         match &self.resolve.types[*id].kind {
             TypeDefKind::Type(ty) => self.borrowed_arg(ty, value),

@@ -149,11 +149,7 @@ mod tests {
             Attempt {
                 operation,
                 began,
-                outcome: Some(if fails(ms, operation) {
-                    Err(Failure::Timeout)
-                } else {
-                    Ok(())
-                }),
+                outcome: Some(if fails(ms, operation) { Err(Failure::Timeout) } else { Ok(()) }),
             }
         });
         let observed = Observation {

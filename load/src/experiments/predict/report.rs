@@ -122,11 +122,7 @@ impl Report {
             Some(TransportRow {
                 name: transport.as_str(),
                 basis: costs.basis,
-                calls: if costs.basis == Basis::Calls {
-                    costs.count()
-                } else {
-                    0
-                },
+                calls: if costs.basis == Basis::Calls { costs.count() } else { 0 },
                 cost_p50_ns: costs.round_trip_p50_ns(),
             })
         });

@@ -70,11 +70,7 @@ pub fn compare(run: Measured, earlier: &[Measured], spread: f64, error: f64) -> 
     let (total, weight) = variances.fold((0.0, 0.0), |(sum, weight), (variance, freedom)| {
         (sum + variance, weight + variance * variance / freedom)
     });
-    let freedom = if weight > 0.0 {
-        (total * total / weight) as usize
-    } else {
-        FREEDOM_MAX
-    };
+    let freedom = if weight > 0.0 { (total * total / weight) as usize } else { FREEDOM_MAX };
     let freedom = freedom.max(1);
     let half = quantile(1.0 - error / 2.0, freedom) * total.sqrt();
     let difference = run.value - base;

@@ -223,11 +223,7 @@ fn comparisons(report: &ScaleReport) -> Section {
 fn cpu_shares(report: &ScaleReport) -> Section {
     let mut table = Table::new(&["process", "#share of CPU time"]);
     for share in report.cpu_shares.iter().take(SHARES_MAX) {
-        let tone = if share.process == report.handler {
-            Tone::Strong
-        } else {
-            Tone::Plain
-        };
+        let tone = if share.process == report.handler { Tone::Strong } else { Tone::Plain };
         table.row([
             Cell::new(share.process.as_str(), tone),
             Cell::from(percent(share.share)),

@@ -99,11 +99,7 @@ fn common_tokens(old: &[&str], new: &[&str]) -> Vec<(usize, usize)> {
         history.push(reached[shift - edits..=shift + edits].to_vec());
         for diagonal in (shift - edits..=shift + edits).step_by(2) {
             let is_insertion = is_insertion(diagonal, (shift - edits, shift + edits), |k| reached[k]);
-            let mut a = if is_insertion {
-                reached[diagonal + 1]
-            } else {
-                reached[diagonal - 1] + 1
-            };
+            let mut a = if is_insertion { reached[diagonal + 1] } else { reached[diagonal - 1] + 1 };
             // Positions before the start of `new` cannot occur, because the first step begins at 0.
             let mut b = a + shift - diagonal;
             while a < old.len() && b < new.len() && old[a] == new[b] {

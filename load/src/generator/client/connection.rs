@@ -172,11 +172,7 @@ impl Connection {
                 return Ok(head);
             }
             if self.receive(expected).await? == 0 {
-                return if head.body.is_until_close() {
-                    Ok(head)
-                } else {
-                    Err(Failure::Broken)
-                };
+                return if head.body.is_until_close() { Ok(head) } else { Err(Failure::Broken) };
             }
         }
     }

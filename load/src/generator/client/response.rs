@@ -87,11 +87,7 @@ impl Head {
 
 /// Returns `None`, or an error if the input is too long to wait for more.
 pub fn incomplete<T>(input: &[u8]) -> Result<Option<T>, Malformed> {
-    if input.len() < HEAD_BYTES_MAX {
-        Ok(None)
-    } else {
-        Err(Malformed)
-    }
+    if input.len() < HEAD_BYTES_MAX { Ok(None) } else { Err(Malformed) }
 }
 
 /// Copies the headers. All values share one allocation.
@@ -119,11 +115,7 @@ fn body(method: &Method, status: StatusCode, headers: &HeaderMap) -> Result<Body
     if let Some(last) = headers.get_all(TRANSFER_ENCODING).iter().next_back() {
         let coding = last.as_bytes().rsplit(|byte| *byte == b',').next();
         let is_chunked = coding.is_some_and(|coding| coding.trim_ascii().eq_ignore_ascii_case(b"chunked"));
-        return Ok(if is_chunked {
-            Body::chunked()
-        } else {
-            Body::until_close()
-        });
+        return Ok(if is_chunked { Body::chunked() } else { Body::until_close() });
     }
     let mut length = None;
     let values = headers.get_all(CONTENT_LENGTH).iter();

@@ -155,11 +155,7 @@ impl<'t> Rows<'t> {
             rest = after;
         }
         self.line += field.matches('\n').count();
-        if self.unquoted().trim().is_empty() {
-            Ok(field)
-        } else {
-            Err(unclosed())
-        }
+        if self.unquoted().trim().is_empty() { Ok(field) } else { Err(unclosed()) }
     }
 
     fn unquoted(&mut self) -> &'t str {

@@ -75,11 +75,7 @@ impl UserState {
                 .map(|(name, value)| format!("{name}={value}"))
                 .collect::<Vec<_>>()
                 .join("; ");
-            self.header = if text.is_empty() {
-                None
-            } else {
-                HeaderValue::from_str(&text).ok()
-            };
+            self.header = if text.is_empty() { None } else { HeaderValue::from_str(&text).ok() };
         }
     }
 

@@ -121,11 +121,7 @@ impl Axis {
     /// Returns the position of a value, from 0 to 1.
     fn position(&self, value: f64) -> f64 {
         let scaled = |value: f64| {
-            if self.is_logarithmic {
-                value.max(f64::MIN_POSITIVE).ln()
-            } else {
-                value
-            }
+            if self.is_logarithmic { value.max(f64::MIN_POSITIVE).ln() } else { value }
         };
         let length = scaled(self.high) - scaled(self.low);
         if length <= 0.0 {

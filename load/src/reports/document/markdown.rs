@@ -56,13 +56,11 @@ fn paragraph(text: &str, out: &mut String) {
 fn table_text(table: &Table, out: &mut String) {
     out.push('\n');
     row(table.columns.iter().map(|column| escape(&column.name)), out);
-    let rules = table.columns.iter().map(|column| {
-        if column.is_number {
-            "---:".to_owned()
-        } else {
-            "---".to_owned()
-        }
-    });
+    let rules = table.columns.iter().map(
+        |column| {
+            if column.is_number { "---:".to_owned() } else { "---".to_owned() }
+        },
+    );
     row(rules, out);
     for cells in &table.rows {
         let cells = cells.iter().map(|cell| match cell.tone {

@@ -94,11 +94,7 @@ fn added(metric: &ComparedMetric) -> Cell {
         return "".into();
     };
     let text = format::range(&format::duration_f64(low), &format::duration_f64(high));
-    let tone = if metric.has_winner() {
-        Tone::Strong
-    } else {
-        Tone::Soft
-    };
+    let tone = if metric.has_winner() { Tone::Strong } else { Tone::Soft };
     Cell::new(text, tone)
 }
 

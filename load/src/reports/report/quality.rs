@@ -30,11 +30,7 @@ pub(super) fn section(report: &Report) -> Section {
     for note in &report.notes {
         row("note", note.clone(), Tone::Plain);
     }
-    let tone = if report.generator.limited {
-        Tone::Bad
-    } else {
-        Tone::Plain
-    };
+    let tone = if report.generator.limited { Tone::Bad } else { Tone::Plain };
     row("load generator", generator(report), tone);
     row("machine", machine(report), Tone::Plain);
     row("traces", format!("sampled: {}", report.sampling), Tone::Plain);

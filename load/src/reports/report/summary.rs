@@ -141,11 +141,7 @@ fn cpu_text(cpu: &ComparedMetric, rate_per_s: f64) -> Option<String> {
         return is_equal.then(|| format!("{rate} requests/s need the same CPU"));
     }
     let (low, high) = cpu.interval?;
-    let (low, high, more) = if cpu.other > cpu.base {
-        (low, high, "more")
-    } else {
-        (-high, -low, "fewer")
-    };
+    let (low, high, more) = if cpu.other > cpu.base { (low, high, "more") } else { (-high, -low, "fewer") };
     let [low, high] = [low, high].map(|seconds| format::significant(seconds * rate_per_s));
     Some(format!(
         "{rate} requests/s need {} {more} cores",
@@ -173,11 +169,7 @@ fn cause(
     let is_fixed = [&edge.caller, &edge.callee]
         .iter()
         .any(|name| RESERVED.contains(&name.as_str()));
-    let advice = if is_fixed || report.is_spoiled() {
-        ""
-    } else {
-        ": keep these two together"
-    };
+    let advice = if is_fixed || report.is_spoiled() { "" } else { ": keep these two together" };
     Some(format!(
         "The largest part of the added time, {:.0} %, is on the calls from {} to {}{advice}.",
         share * 100.0,

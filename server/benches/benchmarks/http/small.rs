@@ -111,9 +111,5 @@ fn is_complete(response: &[u8]) -> bool {
     let (head, body) = response.split_at(head + 4);
     assert!(head.starts_with(b"HTTP/1.1 200"), "the request succeeds");
     let is_chunked = head.windows(7).any(|word| word.eq_ignore_ascii_case(b"chunked"));
-    if is_chunked {
-        body.ends_with(b"0\r\n\r\n")
-    } else {
-        body == BODY
-    }
+    if is_chunked { body.ends_with(b"0\r\n\r\n") } else { body == BODY }
 }

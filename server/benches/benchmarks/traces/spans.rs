@@ -154,12 +154,7 @@ fn add_outcome(server: &mut Span, at: u64) {
         server.logs.push(Log {
             unix_ns: server.start_unix_ns + 5,
             level: "warn".into(),
-            message: if at % 5_000 == 13 {
-                "the payment was refused"
-            } else {
-                "two in the cart"
-            }
-            .into(),
+            message: if at % 5_000 == 13 { "the payment was refused" } else { "two in the cart" }.into(),
         });
     }
 }
@@ -208,11 +203,7 @@ pub fn large_trace_part(trace: u128, request: u64) -> Vec<Span> {
         let start_ns = top.start_unix_ns + request * 3_000_000 + number * 100_000;
         let pair = call(trace, (first + 1 + 2 * number, parent), start_ns);
         // Every fifth call starts below the root again.
-        parent = if number % 5 == 4 {
-            top.span_id
-        } else {
-            pair[1].span_id
-        };
+        parent = if number % 5 == 4 { top.span_id } else { pair[1].span_id };
         spans.extend(pair);
     }
     spans

@@ -93,11 +93,7 @@ fn named<'n>(names: &'n [String], reader: &mut Reader<'_>) -> Result<&'n str, Va
 }
 
 fn unsigned(value: u64) -> Value {
-    if value <= EXACT_MAX {
-        value.into()
-    } else {
-        value.to_string().into()
-    }
+    if value <= EXACT_MAX { value.into() } else { value.to_string().into() }
 }
 
 fn signed(value: i64) -> Value {

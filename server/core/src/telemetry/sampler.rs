@@ -117,11 +117,7 @@ impl Sampler {
         let admitted = self
             .window
             .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |window| {
-                let taken = if window >> 32 == second {
-                    window & 0xffff_ffff
-                } else {
-                    0
-                };
+                let taken = if window >> 32 == second { window & 0xffff_ffff } else { 0 };
                 (taken < u64::from(rate)).then_some(second << 32 | (taken + 1))
             });
         admitted.is_ok()

@@ -51,11 +51,7 @@ pub(super) fn place(scene: &Scene, input: &LayoutInput, curves: &[Curve]) -> Vec
     order.sort_by_key(|at| lines[*at].len());
     for at in order {
         let line = &lines[at];
-        let w = if input.is_within_node(input.edges[at]) {
-            WIDTHS.1
-        } else {
-            WIDTHS.0
-        };
+        let w = if input.is_within_node(input.edges[at]) { WIDTHS.1 } else { WIDTHS.0 };
         let candidates = line
             .iter()
             .enumerate()

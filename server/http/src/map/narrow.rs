@@ -22,16 +22,8 @@ pub(super) fn scene(input: &LayoutInput) -> Scene {
     let [within, between] = counts.map(|count| count as f64);
     let lane_width = LANE_WIDTH.min(scene.width * LANES_SHARE_MAX / (within + between).max(1.0));
     let margin = if scene.machines.is_empty() { 0.0 } else { PADDING };
-    let outer_lanes = if between > 0.0 {
-        TURN_MIN - PADDING + between * lane_width
-    } else {
-        0.0
-    };
-    let inner_lanes = if within > 0.0 {
-        TURN_MIN + (within - 1.0) * lane_width
-    } else {
-        0.0
-    };
+    let outer_lanes = if between > 0.0 { TURN_MIN - PADDING + between * lane_width } else { 0.0 };
+    let inner_lanes = if within > 0.0 { TURN_MIN + (within - 1.0) * lane_width } else { 0.0 };
     let node_right = scene.width - margin - outer_lanes;
     let handler_right = node_right - PADDING - inner_lanes;
     for node in scene.nodes.values_mut() {
@@ -41,11 +33,7 @@ pub(super) fn scene(input: &LayoutInput) -> Scene {
         (handler.x, handler.w) = (margin + PADDING, handler_right - margin - PADDING);
     }
     let route = |(edge, lane): (&(usize, usize), usize)| {
-        let side = if input.is_within_node(*edge) {
-            handler_right
-        } else {
-            node_right - PADDING
-        };
+        let side = if input.is_within_node(*edge) { handler_right } else { node_right - PADDING };
         Route::Turn(side + TURN_MIN + lane as f64 * lane_width)
     };
     scene.routes = input.edges.iter().zip(lanes).map(route).collect();

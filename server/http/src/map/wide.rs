@@ -38,11 +38,7 @@ struct Plan<'a> {
 
 pub(super) fn scene(input: &LayoutInput) -> Scene {
     let machines = input.machines();
-    let margin = if machines.len() > 1 {
-        2.0 * PADDING
-    } else {
-        PADDING
-    };
+    let margin = if machines.len() > 1 { 2.0 * PADDING } else { PADDING };
     let room = f64::from(input.width) - 2.0 * margin;
     let fitting = ((room + COLUMN_GAP.0) / (HANDLER_WIDTH + COLUMN_GAP.0)) as usize;
     let plan = Plan::new(input, machines, fitting);
@@ -168,11 +164,7 @@ impl<'a> Plan<'a> {
         let mut gaps = vec![Vec::new(); self.last_column()];
         for (&(from, to), track) in self.input.edges.iter().zip(&self.tracks) {
             let nodes = [from, to].map(|handler| Kind::Node(self.nodes[handler]));
-            let (left, right) = if self.columns[from] < self.columns[to] {
-                (from, to)
-            } else {
-                (to, from)
-            };
+            let (left, right) = if self.columns[from] < self.columns[to] { (from, to) } else { (to, from) };
             let (first, end) = (self.columns[left], self.columns[right]);
             let leaf_in = |column: usize| match track {
                 Some((leaf, passed)) if passed.contains(&column) => *leaf,

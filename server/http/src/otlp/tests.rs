@@ -205,11 +205,7 @@ async fn errors_use_request_encoding() {
         assert_eq!(status, expected, "{path} {headers:?}");
         // Errors are always a `Status`, in protobuf only if the request has that encoding.
         let is_protobuf = headers.contains(&PROTOBUF);
-        let media_type = if is_protobuf {
-            "application/x-protobuf"
-        } else {
-            "application/json"
-        };
+        let media_type = if is_protobuf { "application/x-protobuf" } else { "application/json" };
         assert_eq!(answered["content-type"], media_type, "{path} {headers:?}");
         if !is_protobuf {
             let reply: serde_json::Value = serde_json::from_slice(&body).unwrap();

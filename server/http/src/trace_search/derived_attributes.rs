@@ -57,11 +57,7 @@ pub(crate) fn attribute_compares(key: &str, op: Op, value: Literal) -> Condition
 fn derived_condition(key: &str, op: Op, text: &str) -> Option<Condition> {
     let field = |column| Condition::Compare(Field::Builtin(column), op, Literal::Text(text.to_owned()));
     let constant = |word: &str, of: Condition| {
-        if constant_matches(op, word, text) {
-            of
-        } else {
-            match_nothing()
-        }
+        if constant_matches(op, word, text) { of } else { match_nothing() }
     };
     let operation =
         || constant("send", span_kind_is("producer")).or(constant("process", span_kind_is("consumer")));

@@ -363,11 +363,7 @@ impl QueueIndex {
             Phase::Ready if key.is_some_and(|key| key.next != Some(id)) => Place::Blocked,
             Phase::Ready => {
                 entry.at_ms = entry.at_ms.max(key.map_or(i64::MIN, |key| key.free_ms));
-                if entry.at_ms > self.now_ms {
-                    Place::Waiting
-                } else {
-                    Place::Ready
-                }
+                if entry.at_ms > self.now_ms { Place::Waiting } else { Place::Ready }
             }
         };
         match entry.place {

@@ -185,11 +185,7 @@ impl ClusterFiles {
             return Ok(None);
         };
         let hash = to_hash(&content);
-        let content = if name == AUTHORITY {
-            self.key.seal(&content)
-        } else {
-            content
-        };
+        let content = if name == AUTHORITY { self.key.seal(&content) } else { content };
         Ok(Some((StoredFile { name, hash }, content)))
     }
 

@@ -227,11 +227,7 @@ fn check_clock(request: &JoinRequest, now_ms: u64) -> Result<(), Error> {
     if difference <= CLOCK_DIFFERENCE_MAX {
         return Ok(());
     }
-    let direction = if request.unix_ms > now_ms {
-        "ahead of"
-    } else {
-        "behind"
-    };
+    let direction = if request.unix_ms > now_ms { "ahead of" } else { "behind" };
     let difference = humantime::format_duration(Duration::from_secs(difference.as_secs()));
     Err(Error::Refused(format!(
         "the clock of `{}` is {difference} {direction} home's; set it, then join again",

@@ -481,11 +481,7 @@ fn read_document<'i, T>(
     let value = walk(&mut root);
     root.report_unknown_keys();
     let problems = document.into_problems(syntax_error);
-    if problems.is_empty() {
-        Ok(value)
-    } else {
-        Err(problems)
-    }
+    if problems.is_empty() { Ok(value) } else { Err(problems) }
 }
 
 /// Describes the syntax error of a line. The TOML parser takes an unquoted word for a boolean, so its message needs a

@@ -74,11 +74,7 @@ pub(crate) fn next_steps(folder: &Path) -> [String; 2] {
 /// Quotes a path as one word of a shell command that is not taken for an option.
 pub fn quoted(path: &Path) -> String {
     let text = path.to_string_lossy();
-    let text = if text.starts_with('-') {
-        format!("./{text}")
-    } else {
-        text.into_owned()
-    };
+    let text = if text.starts_with('-') { format!("./{text}") } else { text.into_owned() };
     let is_plain = |char: char| char.is_alphanumeric() || "/._-+,:@%=".contains(char);
     if !text.is_empty() && text.chars().all(is_plain) {
         return text;

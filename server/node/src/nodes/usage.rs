@@ -43,11 +43,7 @@ impl UsageHistory {
             let used = node.cpu_seconds - if is_same { samples.cpu_seconds } else { 0.0 };
             (samples.incarnation, samples.cpu_seconds) = (node.incarnation, node.cpu_seconds);
             // The CPU time before the first sample belongs to an unknown period.
-            let share = if is_new {
-                0.0
-            } else {
-                (used / elapsed.as_secs_f64()).max(0.0)
-            };
+            let share = if is_new { 0.0 } else { (used / elapsed.as_secs_f64()).max(0.0) };
             if samples.values.len() == SAMPLES_MAX {
                 samples.values.pop_front();
             }

@@ -127,11 +127,7 @@ impl fmt::Display for Fault {
             ms("delay", self.delay_ms),
             ms("cpu", self.cpu_ms),
             share("errors", self.error_share),
-            if is_cut {
-                flag("cut", true)
-            } else {
-                share("drop", self.drop_share)
-            },
+            if is_cut { flag("cut", true) } else { share("drop", self.drop_share) },
             share("drop replies", self.drop_reply_share),
             share("duplicate", self.duplicate_share),
             ms("reorder", self.reorder_ms),

@@ -183,9 +183,5 @@ pub(super) fn decode_message<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Fra
     // Postcard limits its allocations, whatever length the bytes announce.
     let (control, rest) =
         postcard::take_from_bytes(bytes).map_err(|_| FrameError::Malformed("control message"))?;
-    if rest.is_empty() {
-        Ok(control)
-    } else {
-        Err(FrameError::Trailing)
-    }
+    if rest.is_empty() { Ok(control) } else { Err(FrameError::Trailing) }
 }

@@ -32,11 +32,7 @@ impl<'a> Cursor<'a> {
 
     /// Fails if there are unread bytes.
     pub(super) fn expect_end(&self) -> Result<(), FrameError> {
-        if self.remaining() == 0 {
-            Ok(())
-        } else {
-            Err(FrameError::Trailing)
-        }
+        if self.remaining() == 0 { Ok(()) } else { Err(FrameError::Trailing) }
     }
 
     pub(super) fn u8(&mut self) -> Result<u8, FrameError> {

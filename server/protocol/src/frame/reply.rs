@@ -84,11 +84,7 @@ fn read(bytes: &[u8], stages: bool) -> Result<(ReplyHead, usize), FrameError> {
             });
         }
     };
-    let stages = if stages {
-        Some(read_stages(&mut cursor)?)
-    } else {
-        None
-    };
+    let stages = if stages { Some(read_stages(&mut cursor)?) } else { None };
     let len = cursor.len(BODY_BYTES_MAX)?;
     let head = ReplyHead {
         status,

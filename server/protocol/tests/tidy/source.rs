@@ -79,11 +79,7 @@ fn is_included(path: &Path, name: &str) -> bool {
 impl File {
     pub fn new(path: String, text: &str) -> Self {
         let lines: Vec<String> = text.lines().map(str::to_owned).collect();
-        let test = if is_test_file(&path) {
-            vec![true; lines.len()]
-        } else {
-            test_lines(&lines)
-        };
+        let test = if is_test_file(&path) { vec![true; lines.len()] } else { test_lines(&lines) };
         Self { path, lines, test }
     }
 

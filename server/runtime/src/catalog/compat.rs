@@ -176,11 +176,7 @@ impl Incompatibilities {
             });
             return;
         }
-        let missing = if callee == Some(blamed) {
-            missing
-        } else {
-            all_functions_missing(import)
-        };
+        let missing = if callee == Some(blamed) { missing } else { all_functions_missing(import) };
         for function in missing {
             self.functions
                 .entry(function)

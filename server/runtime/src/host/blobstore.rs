@@ -87,11 +87,7 @@ impl Capability for Blobstore {
     }
 
     fn calls(&self, artifact: &Artifact, _: &Grants) -> Vec<FunctionPath> {
-        if artifact.uses("wasi:blobstore/") {
-            self.service()
-        } else {
-            Vec::new()
-        }
+        if artifact.uses("wasi:blobstore/") { self.service() } else { Vec::new() }
     }
 
     fn service(&self) -> Vec<FunctionPath> {

@@ -53,11 +53,7 @@ impl Capability for Logging {
             "log",
             move |mut store: StoreContextMut<'_, StoreState>,
                   (level, context, message): (Level, String, String)| {
-                let line = if context.is_empty() {
-                    message
-                } else {
-                    format!("{context}: {message}")
-                };
+                let line = if context.is_empty() { message } else { format!("{context}: {message}") };
                 enter(&mut store)?;
                 store.data_mut().log(Severity::from(level).as_str(), &line);
                 Ok(())

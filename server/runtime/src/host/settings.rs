@@ -63,11 +63,7 @@ impl Capability for Config {
 
     /// Instances do not call the service. The nodes that start them do.
     fn calls(&self, _: &Artifact, grants: &Grants) -> Vec<FunctionPath> {
-        if grants.settings {
-            self.service()
-        } else {
-            Vec::new()
-        }
+        if grants.settings { self.service() } else { Vec::new() }
     }
 
     fn service(&self) -> Vec<FunctionPath> {

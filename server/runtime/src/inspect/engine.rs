@@ -25,11 +25,7 @@ pub fn required_engine(component: &[u8]) -> EngineKind {
         }
         _ => false,
     });
-    if is_async {
-        EngineKind::Concurrent
-    } else {
-        EngineKind::Sync
-    }
+    if is_async { EngineKind::Concurrent } else { EngineKind::Sync }
 }
 
 fn is_async_function(function: &CanonicalFunction) -> bool {

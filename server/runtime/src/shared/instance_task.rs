@@ -373,11 +373,7 @@ fn end_all(
         ),
     );
     for (task, active_call) in active_calls::take_all(guest) {
-        let error = if culprit == Some(task) {
-            &culprit_error
-        } else {
-            &other_error
-        };
+        let error = if culprit == Some(task) { &culprit_error } else { &other_error };
         send_result(active_call, Err(error.clone()), None, false);
     }
     end

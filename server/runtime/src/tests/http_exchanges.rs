@@ -43,11 +43,7 @@ async fn detects_single_use_instances() {
             .unwrap();
         assert!(!harness.runtime.is_single_use(&artifact));
         for round in 0..6 {
-            let exchange = if round % 2 == 0 {
-                get("web")
-            } else {
-                sampled(get("web"))
-            };
+            let exchange = if round % 2 == 0 { get("web") } else { sampled(get("web")) };
             assert_eq!(
                 status(&harness.call(exchange).await.unwrap()),
                 200,

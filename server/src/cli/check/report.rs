@@ -90,11 +90,7 @@ impl<'a> Report<'a> {
         let mut text = format!(
             "{}  {}  {}, compiled in {} ms\n",
             checked.file.display(),
-            if has_missing {
-                "ok, with missing imports"
-            } else {
-                "ok"
-            },
+            if has_missing { "ok, with missing imports" } else { "ok" },
             size(checked.size_bytes),
             good.accepted.compile_ms
         );

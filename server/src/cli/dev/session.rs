@@ -279,11 +279,7 @@ impl<'p> Session<'p> {
         }
         if handler.http {
             let is_root = self.target == Target::Own && self.project.config.ingress.root == *name;
-            let path = if is_root {
-                "/".to_owned()
-            } else {
-                format!("/~{name}/")
-            };
+            let path = if is_root { "/".to_owned() } else { format!("/~{name}/") };
             text.push_str(&format!("  page     http://{}{path}\n", status.ingress));
         }
         if !handler.exports.is_empty() {

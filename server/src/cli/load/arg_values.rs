@@ -45,13 +45,11 @@ pub(in crate::cli) fn time(text: &str) -> Result<Duration, String> {
 
 /// Parses a time to measure, which is above 0.
 pub(in crate::cli) fn measured_time(text: &str) -> Result<Duration, String> {
-    time(text).and_then(|time| {
-        if time.is_zero() {
-            Err("must be above 0".to_owned())
-        } else {
-            Ok(time)
-        }
-    })
+    time(text).and_then(
+        |time| {
+            if time.is_zero() { Err("must be above 0".to_owned()) } else { Ok(time) }
+        },
+    )
 }
 
 /// Parses a placement with transport options, such as `apart+2ms`.

@@ -49,11 +49,7 @@ pub(super) fn find_baseline(selector: &str, folder: &FolderArgs) -> Result<Basel
     let newest = folder.find(selector)?;
     let id = newest.run.as_ref().map_or(0, |run| run.id);
     let mut baseline = Baseline {
-        name: if is_file(selector) {
-            format!("`{selector}`")
-        } else {
-            format!("run {id}")
-        },
+        name: if is_file(selector) { format!("`{selector}`") } else { format!("run {id}") },
         runs: vec![newest],
     };
     if is_file(selector) || Store::check_name(selector).is_err() {

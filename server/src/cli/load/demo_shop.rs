@@ -27,11 +27,7 @@ pub(super) struct ShopArgs {
 impl ShopArgs {
     /// Starts a shop if it is requested.
     pub(super) async fn start(&self) -> anyhow::Result<Option<DemoShop>> {
-        if self.demo {
-            DemoShop::start().await.map(Some)
-        } else {
-            Ok(None)
-        }
+        if self.demo { DemoShop::start().await.map(Some) } else { Ok(None) }
     }
 }
 

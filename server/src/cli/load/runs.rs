@@ -227,11 +227,7 @@ fn diff(args: &DiffArgs) -> Result<(), Error> {
         None => format!("`{}`", args.run),
     };
     let document = diff.to_document(&name);
-    print(&if args.markdown {
-        document.to_markdown()
-    } else {
-        document.to_text()
-    })
+    print(&if args.markdown { document.to_markdown() } else { document.to_text() })
 }
 
 fn rm(args: &RemoveArgs) -> Result<(), Error> {

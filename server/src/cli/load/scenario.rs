@@ -78,11 +78,7 @@ impl ScenarioArgs {
             .iter()
             .map(|name| format!("{name}=… "))
             .collect();
-        let target = if converted.origin.contains('$') {
-            "URL"
-        } else {
-            &converted.origin
-        };
+        let target = if converted.origin.contains('$') { "URL" } else { &converted.origin };
         eprint_line(&format!(
             "read the scenario, then run it:\n  {variables}cleave load --scenario {} --target {}",
             shell_word(&file),

@@ -104,11 +104,7 @@ impl Language {
             })
         });
         let calls: String = calls.collect();
-        let separator = if imports.is_empty() || calls.is_empty() {
-            ""
-        } else {
-            "\n"
-        };
+        let separator = if imports.is_empty() || calls.is_empty() { "" } else { "\n" };
         format!("```{}\n{imports}{separator}{calls}```", self.name())
     }
 

@@ -59,11 +59,7 @@ impl Scaffold {
             }
         }
         let imported = roots.len();
-        roots.push(if kind.is_http {
-            packages.http_handler()
-        } else {
-            packages.call_types()
-        });
+        roots.push(if kind.is_http { packages.http_handler() } else { packages.call_types() });
         let interfaces: Vec<_> = roots[..imported]
             .iter()
             .map(|id| packages.describe(*id, &roots))

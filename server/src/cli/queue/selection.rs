@@ -230,11 +230,7 @@ async fn delete_selected(
 
 /// Returns a remark if fewer messages were changed than named.
 fn others(ids: &[i64], changed: u64) -> &'static str {
-    if changed < ids.len() as u64 {
-        "; the others do not match"
-    } else {
-        ""
-    }
+    if changed < ids.len() as u64 { "; the others do not match" } else { "" }
 }
 
 async fn count(client: &Client, queue: &QueueName, request: &MessageSelection) -> Result<u64, Error> {

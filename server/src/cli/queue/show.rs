@@ -93,11 +93,7 @@ pub(super) async fn peek(args: &PeekArgs) -> Result<(), Error> {
 async fn show_message(queue: &QueueName, id: i64, remote: &Remote) -> Result<(), Error> {
     let endpoint = endpoints::MESSAGE.at(queue).at(id);
     let detail = remote.client().fetch(&endpoint).await?;
-    if remote.json {
-        print_json(&detail)
-    } else {
-        print(&message(&detail))
-    }
+    if remote.json { print_json(&detail) } else { print(&message(&detail)) }
 }
 
 fn messages(page: &Page<Message>) -> String {

@@ -32,11 +32,7 @@ pub(super) fn render(detail: &TraceDetail) -> String {
         }
     }
     for linked in &detail.linked {
-        let how = if linked.follows {
-            "continues as"
-        } else {
-            "continues"
-        };
+        let how = if linked.follows { "continues as" } else { "continues" };
         text.push_str(&format!(
             "{how} {}  {}  after {} in the queue  cleave trace {}\n",
             escape(&linked.name),

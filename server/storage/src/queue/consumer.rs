@@ -285,11 +285,7 @@ impl QueueConsumer {
             return 0;
         }
         // While the handler is unavailable, a single attempt is enough to detect its return.
-        let calls_max = if self.backoff.has_failed() {
-            1
-        } else {
-            self.concurrency
-        };
+        let calls_max = if self.backoff.has_failed() { 1 } else { self.concurrency };
         // A call can start while the previous one is being settled, so that one commit does both. If the engine is
         // slow, the number of unsettled messages is still limited.
         let unsettled_max = 2 * self.concurrency;

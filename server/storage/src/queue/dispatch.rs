@@ -75,11 +75,7 @@ impl QueueDispatch {
                 Err(fault) => Err(fault),
             }
         } else {
-            let (kind, key) = if is_topic {
-                ("topic", "topics")
-            } else {
-                ("queue", "queues")
-            };
+            let (kind, key) = if is_topic { ("topic", "topics") } else { ("queue", "queues") };
             tracing::debug!(
                 handler = %call.caller,
                 "`{}` has no grant for {kind} `{}`; add it to `{key}` in the handler's section of cleave.toml",

@@ -67,11 +67,7 @@ impl FakeHandler {
 
     fn next_behavior(&self) -> FakeBehavior {
         let mut behaviors = self.behaviors.lock();
-        if behaviors.len() > 1 {
-            behaviors.pop().unwrap()
-        } else {
-            behaviors[0]
-        }
+        if behaviors.len() > 1 { behaviors.pop().unwrap() } else { behaviors[0] }
     }
 
     async fn behave(&self) -> Result<Reply, CallError> {

@@ -109,13 +109,12 @@ impl HomeEngine {
             Self::Postgres(database) => database,
         };
         let destinations = database.outbox_destinations().await?.into_iter();
-        let destinations = destinations.map(|(is_topic, name)| {
-            if is_topic {
-                Destination::Topic(name)
-            } else {
-                Destination::Queue(name)
-            }
-        });
+        let destinations =
+            destinations.map(
+                |(is_topic, name)| {
+                    if is_topic { Destination::Topic(name) } else { Destination::Queue(name) }
+                },
+            );
         Ok(destinations.collect())
     }
 

@@ -242,11 +242,7 @@ impl Queues {
         (!is_named).then(|| {
             let section = section("queue", queue.as_str());
             let engine = record.to.shown();
-            let hint = if engine.contains('…') {
-                " with the password instead of `…`"
-            } else {
-                ""
-            };
+            let hint = if engine.contains('…') { " with the password instead of `…`" } else { "" };
             format!("`engine = \"{engine}\"`{hint} under [{section}]")
         })
     }

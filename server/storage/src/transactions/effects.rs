@@ -210,11 +210,7 @@ impl Effects {
     }
 
     fn check_changes(&self) -> Result<(), Error> {
-        if self.changes < CHANGES_MAX {
-            Ok(())
-        } else {
-            Err(Error::TooManyChanges)
-        }
+        if self.changes < CHANGES_MAX { Ok(()) } else { Err(Error::TooManyChanges) }
     }
 }
 

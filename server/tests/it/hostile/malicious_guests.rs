@@ -164,11 +164,7 @@ fn lifted() -> String {
     let mut functions = String::new();
     let mut exports = String::new();
     let mut add = |name: &str, signature: &str, options: &str| {
-        let core = if options.contains("realloc (core func $zoo") {
-            "take"
-        } else {
-            name
-        };
+        let core = if options.contains("realloc (core func $zoo") { "take" } else { name };
         functions.push_str(&format!(
             r#"(func ${name} {signature} (canon lift (core func $zoo "{core}") (memory (core memory $memory)) {options}))"#
         ));

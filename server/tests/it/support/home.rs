@@ -352,11 +352,7 @@ impl Drop for Home {
         // The next home node must not share the machine with the rest of this one.
         wait_for("the children to end with their home", || {
             let alive: Vec<_> = children.iter().filter(|pid| is_alive(**pid)).collect();
-            if alive.is_empty() {
-                Ok(())
-            } else {
-                Err(format!("{alive:?} live"))
-            }
+            if alive.is_empty() { Ok(()) } else { Err(format!("{alive:?} live")) }
         });
     }
 }

@@ -170,11 +170,7 @@ impl JoinedMachine {
     pub(crate) fn wait_without_nodes(&self) {
         wait_for(&format!("`{}` to end its nodes", self.name), || {
             let nodes = children_of(self.pid());
-            if nodes.is_empty() {
-                Ok(())
-            } else {
-                Err(format!("{nodes:?}"))
-            }
+            if nodes.is_empty() { Ok(()) } else { Err(format!("{nodes:?}")) }
         });
     }
 

@@ -189,11 +189,7 @@ impl SpanConverter {
         let node = own.or_else(|| {
             let host = find_text(&resource.attributes, fields::HOST_NAME)?;
             let node = NodeName::parse(&slug(host, "host")).expect("a slug is a valid node name");
-            Some(if node == NodeName::home() {
-                NodeName::parse("host-home").ok()?
-            } else {
-                node
-            })
+            Some(if node == NodeName::home() { NodeName::parse("host-home").ok()? } else { node })
         });
         let node = node.filter(|node| self.intern_name(node.as_str()));
         node.unwrap_or_else(|| {

@@ -132,11 +132,7 @@ fn any_condition() -> impl Strategy<Value = Condition> {
             Condition::Compare(Field::Builtin(Column::Duration), op, Literal::Duration(ns))
         }),
         ("[a-z.]{1,9}|\\PC{1,5}", any::<i64>(), any::<bool>()).prop_map(|(key, number, is_nil)| {
-            let value = if is_nil {
-                Literal::Nil
-            } else {
-                Literal::Int(number)
-            };
+            let value = if is_nil { Literal::Nil } else { Literal::Int(number) };
             Condition::Compare(Field::Attribute(key), Op::Unequal, value)
         }),
         ("[a-z]{1,9}", prop::num::f64::NORMAL).prop_map(|(key, number)| Condition::Compare(

@@ -55,11 +55,7 @@ impl ColumnCache {
         let mut list = blocks::list(&mut *connection, row).await?;
         let is_small = span_count(&list) < SPANS_MIN;
         // The semaphore is never closed. Without a permit, the trace would only be read twice.
-        let permit = if is_small {
-            None
-        } else {
-            self.load_permit.acquire().await.ok()
-        };
+        let permit = if is_small { None } else { self.load_permit.acquire().await.ok() };
         if permit.is_some() {
             list = blocks::list(&mut *connection, row).await?;
         }

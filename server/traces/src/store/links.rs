@@ -46,11 +46,7 @@ pub(crate) async fn linked_traces(
     .bind(LINKED_MAX)
     .fetch_all(&mut *connection)
     .await?;
-    let filter = if span.is_some() {
-        "AND l.link_span = ?2"
-    } else {
-        "AND ?2 IS NULL"
-    };
+    let filter = if span.is_some() { "AND l.link_span = ?2" } else { "AND ?2 IS NULL" };
     let after = sqlx::query(sqlx::AssertSqlSafe(format!(
         "SELECT t.trace_id, t.root_name, t.root_handler, t.root_node, t.root_ns, t.errors, \
          l.link_span, l.start_at, ?3, l.link_span FROM links l CROSS JOIN traces t ON t.id = l.trace \

@@ -49,11 +49,7 @@ fn parse(line: &str) -> Span {
         SpanKind::Client => Some(Transport::Quic),
         _ => None,
     };
-    if marks.contains(&"failed") {
-        failed(made)
-    } else {
-        made
-    }
+    if marks.contains(&"failed") { failed(made) } else { made }
 }
 
 fn parse_layout(input: &str) -> TraceLayout {

@@ -10,12 +10,7 @@ fn request(trace: u128, begun_ms: u64, duration_ms: u64, has_failed: bool) -> Ve
     let root = Span {
         start_unix_ns: 1_790_000_000_000_000_000 + begun_ms * 1_000_000,
         duration_ns: duration_ms * 1_000_000,
-        name: if duration_ms > 50 {
-            "POST /cart/checkout"
-        } else {
-            "GET /"
-        }
-        .into(),
+        name: if duration_ms > 50 { "POST /cart/checkout" } else { "GET /" }.into(),
         ..span(trace, 1, None)
     };
     let call = Span {

@@ -129,11 +129,7 @@ impl Paths {
         let mut touched: Vec<u32> = Vec::new();
         for row in 0..saturating_u32(table.len()) {
             let parent = table.parent[row as usize];
-            let parent_path = if parent == NONE {
-                NONE
-            } else {
-                path_of[parent as usize]
-            };
+            let parent_path = if parent == NONE { NONE } else { path_of[parent as usize] };
             if table.repeats(row).is_some() {
                 path_of.push(parent_path);
                 continue;

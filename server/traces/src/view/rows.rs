@@ -175,11 +175,7 @@ impl RowTable {
                     self.push(*span, GROUP, parent, ungrouped.depth[row] + deeper);
                 }
                 // The row of the group is directly before the first call.
-                let group = if first == row {
-                    last_index(&self.span)
-                } else {
-                    new_rows[first].0 - 1
-                };
+                let group = if first == row { last_index(&self.span) } else { new_rows[first].0 - 1 };
                 parent = group;
             }
             let deeper = deeper + u32::from(is_run);
@@ -263,20 +259,12 @@ fn ungrouped_rows(columns: &SpanColumns, tree: &Tree, row_of: &mut [u32]) -> Ung
             continue;
         }
         let row = u32::try_from(ungrouped.span.len()).unwrap_or(NONE);
-        let parent = if above == NONE {
-            NONE
-        } else {
-            row_of[above as usize]
-        };
+        let parent = if above == NONE { NONE } else { row_of[above as usize] };
         row_of[at] = row;
         ungrouped.span.push(*span);
         ungrouped.server.push(NONE);
         ungrouped.parent.push(parent);
-        let depth = if parent == NONE {
-            0
-        } else {
-            ungrouped.depth[parent as usize] + 1
-        };
+        let depth = if parent == NONE { 0 } else { ungrouped.depth[parent as usize] + 1 };
         ungrouped.depth.push(depth);
         ungrouped.run.push((row, 1));
         last_children.push(NONE);

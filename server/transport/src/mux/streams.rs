@@ -359,11 +359,7 @@ impl Streams {
 
     /// Returns the local key of a wire id.
     fn key(&self, id: u64) -> Option<u64> {
-        if self.is_dialer {
-            self.keys_by_id.get(&id).copied()
-        } else {
-            Some(id)
-        }
+        if self.is_dialer { self.keys_by_id.get(&id).copied() } else { Some(id) }
     }
 
     fn add_send_credit(&mut self, id: u64, more: u64) -> Result<(), FrameError> {

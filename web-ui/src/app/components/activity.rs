@@ -112,11 +112,7 @@ pub fn chart(
     let highest = values.iter().copied().fold(0.0, f64::max);
     let last = values.last().copied().unwrap_or_default();
     let value = |value: f64| {
-        if value > 0.0 {
-            describe(value)
-        } else {
-            "–".to_owned()
-        }
+        if value > 0.0 { describe(value) } else { "–".to_owned() }
     };
     let label = format!("{name}: now {}, highest {}", value(last), value(highest));
     let line = curve(values, highest);

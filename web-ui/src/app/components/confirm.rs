@@ -58,11 +58,7 @@ pub fn button_after(
         match question.warning.get() {
             None => {
                 // A new page keeps its own focus.
-                let first = if has_asked.get_value() {
-                    focused_when_shown()
-                } else {
-                    NodeRef::new()
-                };
+                let first = if has_asked.get_value() { focused_when_shown() } else { NodeRef::new() };
                 view! { <button class="btn small" type="button" node_ref=first data-action=action on:click=press>{label}</button> }.into_any()
             }
             Some(warning) => {

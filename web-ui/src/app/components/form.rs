@@ -190,11 +190,7 @@ fn text(form: Form, ty: WitType, at: &str, name: &str) -> AnyView {
     let is_number = matches!(ty, WitType::Integer { .. } | WitType::Float);
     let (id, described) = (field_id(at), format!("wrong{at}"));
     let write = move |typed: String| {
-        let value = if is_number {
-            form::parse_number(&ty, &typed)
-        } else {
-            Value::String(typed)
-        };
+        let value = if is_number { form::parse_number(&ty, &typed) } else { Value::String(typed) };
         form.set_value(&pointer, value);
     };
     if value.contains('\n') {

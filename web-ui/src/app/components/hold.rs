@@ -91,11 +91,7 @@ impl Hold {
                 if self.version.try_get_value() != Some(version) {
                     return;
                 }
-                if self.is_in_use() {
-                    self.extend()
-                } else {
-                    self.is_held.set(false)
-                }
+                if self.is_in_use() { self.extend() } else { self.is_held.set(false) }
             },
             RELEASE_DELAY,
         );

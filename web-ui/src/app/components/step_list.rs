@@ -14,11 +14,7 @@ pub fn list(
     let item = |(number, title): (u8, &'static str)| {
         let is_done = move || is_done(number);
         let mark = move || {
-            if is_done() {
-                "✓".to_owned()
-            } else {
-                number.to_string()
-            }
+            if is_done() { "✓".to_owned() } else { number.to_string() }
         };
         let current = (number == current).then_some("step");
         view! {

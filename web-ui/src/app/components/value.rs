@@ -47,11 +47,7 @@ pub fn value(ty: &WitType, value: &Value) -> AnyView {
         }
         (WitType::Flags(_), Value::Array(set)) => {
             let names: Vec<String> = set.iter().map(form::field_text).collect();
-            let text = if names.is_empty() {
-                "none".to_owned()
-            } else {
-                names.join(", ")
-            };
+            let text = if names.is_empty() { "none".to_owned() } else { names.join(", ") };
             view! { <span>{text}</span> }.into_any()
         }
         _ => view! { <span class="num-left">{form::field_text(value)}</span> }.into_any(),

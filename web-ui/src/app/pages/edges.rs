@@ -230,13 +230,8 @@ impl EdgesState {
     /// Returns a column header that sorts by the column.
     fn sort_header(self, sort: Sort, label: &'static str, class: &'static str) -> AnyView {
         let is_chosen = move || self.address.with(|address| address.sort == sort);
-        let order = move || {
-            is_chosen().then_some(if sort == Sort::Edge {
-                "ascending"
-            } else {
-                "descending"
-            })
-        };
+        let order =
+            move || is_chosen().then_some(if sort == Sort::Edge { "ascending" } else { "descending" });
         view! {
             <th class=class aria-sort=order>
                 <button class="sort" data-sort=sort.as_str() on:click=move |_| self.edit_address(&|address| address.sort = sort)>

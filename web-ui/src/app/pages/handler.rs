@@ -299,9 +299,5 @@ fn termination_reasons(ends: &InstanceEnds) -> String {
         .filter(|(_, count)| *count > 0)
         .map(|(reason, count)| format!("{} {reason}", format::count(count)))
         .collect();
-    if reasons.is_empty() {
-        "none".to_owned()
-    } else {
-        reasons.join(", ")
-    }
+    if reasons.is_empty() { "none".to_owned() } else { reasons.join(", ") }
 }

@@ -167,11 +167,7 @@ fn exports(handler: &Handler) -> String {
     if handler.http {
         names.insert(0, "HTTP");
     }
-    if names.is_empty() {
-        "–".to_owned()
-    } else {
-        names.join(", ")
-    }
+    if names.is_empty() { "–".to_owned() } else { names.join(", ") }
 }
 
 /// Returns links to the providers of the imports. Imports without a provider are marked.

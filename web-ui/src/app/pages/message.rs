@@ -75,11 +75,7 @@ pub fn page(name: QueueName, id: i64) -> AnyView {
 
 fn body(page: MessagePage) -> AnyView {
     let main = move || {
-        if page.is_editing.get() {
-            edit::form(page)
-        } else {
-            content::card(page)
-        }
+        if page.is_editing.get() { edit::form(page) } else { content::card(page) }
     };
     view! {
         {facts(page)}

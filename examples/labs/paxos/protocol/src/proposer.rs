@@ -100,11 +100,7 @@ impl Proposer {
     /// the second 2, 4, 6.
     fn next_number(&self) -> u32 {
         let next = self.number / self.count * self.count + self.id as u32 + 1;
-        if next > self.number {
-            next
-        } else {
-            next + self.count
-        }
+        if next > self.number { next } else { next + self.count }
     }
 
     /// Begins an attempt.

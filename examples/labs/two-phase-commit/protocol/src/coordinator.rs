@@ -234,11 +234,7 @@ impl Machine for Coordinator {
 
 impl Describe for Coordinator {
     fn state(&self) -> &'static str {
-        if self.orders.iter().all(OrderState::has_ended) {
-            "ready"
-        } else {
-            "busy"
-        }
+        if self.orders.iter().all(OrderState::has_ended) { "ready" } else { "busy" }
     }
 
     fn facts(&self, _names: &[String]) -> Vec<Fact> {

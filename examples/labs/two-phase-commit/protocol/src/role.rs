@@ -83,11 +83,7 @@ impl Checked for Role {
                 return Some(ATOMIC);
             }
             if state.method != Method::TwoPhaseCommit && state.has_ended() {
-                let is_broken = if state.decision == Some(true) {
-                    is_undone
-                } else {
-                    is_done
-                };
+                let is_broken = if state.decision == Some(true) { is_undone } else { is_done };
                 if is_broken {
                     return Some(FINISHED);
                 }

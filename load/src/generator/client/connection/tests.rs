@@ -60,13 +60,11 @@ impl Scripted {
     /// Waits until the client knows that the idle connection has ended, which it can see any number of times.
     async fn wait_until_unusable(&mut self) {
         let connection = self.slot.as_mut().unwrap();
-        poll_fn(|cx| {
-            if connection.is_idle(cx) {
-                Poll::Pending
-            } else {
-                Poll::Ready(())
-            }
-        })
+        poll_fn(
+            |cx| {
+                if connection.is_idle(cx) { Poll::Pending } else { Poll::Ready(()) }
+            },
+        )
         .await;
     }
 

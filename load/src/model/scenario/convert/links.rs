@@ -150,11 +150,7 @@ impl Finder<'_> {
         let segments = self.requests[index].route().rsplit('/');
         let mut named = segments.filter(|segment| !segment.contains(char::is_numeric));
         let of_path = named.next().unwrap_or_default().to_ascii_lowercase();
-        let subject = if subject.is_empty() {
-            of_path.trim_end_matches('s')
-        } else {
-            subject
-        };
+        let subject = if subject.is_empty() { of_path.trim_end_matches('s') } else { subject };
         let fits = |origin: &&Origin| {
             let route = self.requests[origin.request].route();
             let place = format!("{route} {}", origin.capture).to_ascii_lowercase();

@@ -49,11 +49,7 @@ pub(super) fn commands(text: &str) -> Result<Vec<Command>, Problem> {
 fn from_windows(text: &str) -> String {
     let (mut out, mut chars) = (String::new(), text.chars());
     while let Some(char) = chars.next() {
-        match if char == '^' {
-            (true, chars.next())
-        } else {
-            (false, Some(char))
-        } {
+        match if char == '^' { (true, chars.next()) } else { (false, Some(char)) } {
             (true, Some('\n')) => out.push_str("\\\n"),
             (_, Some('$')) => out.push_str("\\$"),
             (_, char) => out.extend(char),

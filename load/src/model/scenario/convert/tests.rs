@@ -43,11 +43,7 @@ fn pairs(pairs: &[(&str, &str)]) -> Json {
 /// Returns an entry of a HAR file. `request` is the method and the URL.
 fn entry(request: &str, headers: &[(&str, &str)], body: Json, status: u16, answer: &str) -> Json {
     let (method, url) = request.split_once(' ').unwrap();
-    let media_type = if answer.starts_with('<') {
-        "text/html"
-    } else {
-        "application/json"
-    };
+    let media_type = if answer.starts_with('<') { "text/html" } else { "application/json" };
     json!({
         "request": { "method": method, "url": url, "headers": pairs(headers), "postData": body },
         "response": { "status": status, "headers": [], "content": { "mimeType": media_type, "text": answer } },

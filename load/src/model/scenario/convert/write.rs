@@ -98,13 +98,12 @@ fn advice(requests: &[Recorded], links: &[Links], login: Option<usize>) -> Vec<S
     let files = requests.iter().flat_map(|request| match &request.body {
         Body::File(file) => vec![file],
         Body::Multipart(fields) => {
-            let files = fields.iter().filter_map(|(_, field)| {
-                if let Field::File(file) = field {
-                    Some(file)
-                } else {
-                    None
-                }
-            });
+            let files =
+                fields.iter().filter_map(
+                    |(_, field)| {
+                        if let Field::File(file) = field { Some(file) } else { None }
+                    },
+                );
             files.collect()
         }
         _ => Vec::new(),
@@ -225,11 +224,7 @@ impl Writer<'_> {
             .collect();
         let wanted = Some(words.join("_").to_ascii_lowercase()).filter(|name| !name.is_empty());
         let wanted = wanted.unwrap_or_else(|| "value".to_owned());
-        let others = if is_shared {
-            &self.all_local_names
-        } else {
-            &self.local_names
-        };
+        let others = if is_shared { &self.all_local_names } else { &self.local_names };
         let mut names =
             std::iter::once(wanted.clone()).chain((2..).map(|number| format!("{wanted}_{number}")));
         let name =
@@ -285,11 +280,7 @@ impl Writer<'_> {
                 let count = routes.entry(route.clone()).or_insert(0);
                 *count += 1;
                 merged.push((
-                    if *count > 1 {
-                        format!("{route} ({count})")
-                    } else {
-                        route
-                    },
+                    if *count > 1 { format!("{route} ({count})") } else { route },
                     1,
                     text,
                 ));
@@ -315,13 +306,12 @@ impl Writer<'_> {
         let is_early = self
             .login
             .is_some_and(|login| *index < login && !self.setup.contains(index));
-        let status = request.response.as_ref().map(|response| {
-            if response.status == 304 {
-                200
-            } else {
-                response.status
-            }
-        });
+        let status =
+            request.response.as_ref().map(
+                |response| {
+                    if response.status == 304 { 200 } else { response.status }
+                },
+            );
         let keys = [
             (request.method != "GET").then(|| ("method", request.method.as_str().into())),
             Some(("path", step.path.as_str().into())),

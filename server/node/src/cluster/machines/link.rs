@@ -272,11 +272,7 @@ impl MachineLink {
     pub(super) fn set_lost(&self, reason: &str) {
         let was_up = self.contact.borrow().is_up;
         let was_leaving = self.is_leaving();
-        let reason = if was_leaving {
-            "its agent was stopped"
-        } else {
-            reason
-        };
+        let reason = if was_leaving { "its agent was stopped" } else { reason };
         let mut state = self.state.lock();
         state.is_prepared = false;
         state.last_error = Some(reason.to_owned());
@@ -290,11 +286,7 @@ impl MachineLink {
         let name = &self.name;
         tracing::warn!(machine = %name, "machine `{name}` is lost: {reason}");
         if was_up {
-            let kind = if was_leaving {
-                EventKind::NodeStopped
-            } else {
-                EventKind::NodeDied
-            };
+            let kind = if was_leaving { EventKind::NodeStopped } else { EventKind::NodeDied };
             self.record_event(kind, reason);
         }
         self.notify();

@@ -27,11 +27,7 @@ impl MachineRegistry {
     pub(super) async fn probe_all(&self) -> Vec<TestedConnection> {
         let machines = self.list();
         let agents = machines.iter().filter_map(|machine| {
-            let node = if machine.is_home {
-                NodeName::home()
-            } else {
-                NodeName::agent(&machine.name)
-            };
+            let node = if machine.is_home { NodeName::home() } else { NodeName::agent(&machine.name) };
             let address: SocketAddr = machine.address.as_ref()?.parse().ok()?;
             Some((machine.name.clone(), (node, address)))
         });

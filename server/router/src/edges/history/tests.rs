@@ -86,11 +86,7 @@ fn history_is_bounded_in_time_and_edges() {
             )
         });
         // Only a few steps have all edges, because a thousand histograms per step are slow.
-        let counted: Vec<_> = if step < 2 {
-            counted.collect()
-        } else {
-            counted.take(1).collect()
-        };
+        let counted: Vec<_> = if step < 2 { counted.collect() } else { counted.take(1).collect() };
         history.close(1_000_000 + step * BUCKET_MS, counted);
     }
     assert_eq!(history.edges.len(), EDGES_MAX);
@@ -190,11 +186,7 @@ fn restart_between_samples_records_both_events() {
     );
     assert_eq!(history.events[1].reason.as_deref(), Some("exit code 137"));
     for second in 0..2_000 {
-        let state = if second % 2 == 0 {
-            NodeState::Down
-        } else {
-            NodeState::Ready
-        };
+        let state = if second % 2 == 0 { NodeState::Down } else { NodeState::Ready };
         history.record_topology(10_000 + second, &[node("cart", second, state)], &status);
     }
     assert_eq!(history.events.len(), EVENTS_MAX);

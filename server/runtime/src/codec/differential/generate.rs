@@ -128,11 +128,7 @@ pub(crate) fn pass_through(ty: &WitType) -> String {
         is_async: false,
     };
     let params = flat(ty);
-    let param_types = if function.flat_params().is_some() {
-        params.clone()
-    } else {
-        vec!["i32"]
-    };
+    let param_types = if function.flat_params().is_some() { params.clone() } else { vec!["i32"] };
     let returns_pointer = function.flat_results().is_none();
     let results = if returns_pointer { vec!["i32"] } else { params };
     let list = |types: &[&str]| types.join(" ");

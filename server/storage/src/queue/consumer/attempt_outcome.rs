@@ -109,9 +109,5 @@ fn describe_callee_error(
 
 fn truncated(text: &str) -> String {
     let start = &text[..text.floor_char_boundary(ERROR_BYTES_MAX)];
-    if start.len() < text.len() {
-        format!("{start}…")
-    } else {
-        start.to_owned()
-    }
+    if start.len() < text.len() { format!("{start}…") } else { start.to_owned() }
 }

@@ -54,11 +54,7 @@ fn own_log_line(event: &Event) -> Option<(&str, &str)> {
 
 fn event_to_log(event: &Event, start_unix_ns: u64) -> Log {
     let line = |level: &str, message: &str| Log {
-        unix_ns: if event.time_unix_nano == 0 {
-            start_unix_ns
-        } else {
-            event.time_unix_nano
-        },
+        unix_ns: if event.time_unix_nano == 0 { start_unix_ns } else { event.time_unix_nano },
         level: truncate(level, LEVEL_BYTES_MAX).into(),
         message: truncate(message, LOG_BYTES_MAX).to_owned(),
     };

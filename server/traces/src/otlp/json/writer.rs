@@ -57,19 +57,11 @@ impl<M: SerializeMap> Object<M> {
     }
 
     fn text(&mut self, name: &'static str, text: &str) -> Result<(), M::Error> {
-        if text.is_empty() {
-            Ok(())
-        } else {
-            self.put(name, &text)
-        }
+        if text.is_empty() { Ok(()) } else { self.put(name, &text) }
     }
 
     fn count(&mut self, name: &'static str, count: u32) -> Result<(), M::Error> {
-        if count == 0 {
-            Ok(())
-        } else {
-            self.put(name, &count)
-        }
+        if count == 0 { Ok(()) } else { self.put(name, &count) }
     }
 
     fn part(&mut self, name: &'static str, part: &impl Fields) -> Result<(), M::Error> {
@@ -85,11 +77,7 @@ impl<M: SerializeMap> Object<M> {
 
     /// Writes a list unless it is empty.
     fn list(&mut self, name: &'static str, list: &[impl Fields]) -> Result<(), M::Error> {
-        if list.is_empty() {
-            Ok(())
-        } else {
-            self.all(name, list)
-        }
+        if list.is_empty() { Ok(()) } else { self.all(name, list) }
     }
 
     fn id(&mut self, name: &'static str, id: &[u8]) -> Result<(), M::Error> {

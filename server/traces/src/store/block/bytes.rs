@@ -118,11 +118,7 @@ impl<'a> Reader<'a> {
     }
 
     pub(super) fn expect_end(&self) -> Result<(), CorruptBlock> {
-        if self.is_empty() {
-            Ok(())
-        } else {
-            Err(self.corrupt("has trailing bytes"))
-        }
+        if self.is_empty() { Ok(()) } else { Err(self.corrupt("has trailing bytes")) }
     }
 }
 

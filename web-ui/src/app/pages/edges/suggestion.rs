@@ -23,11 +23,7 @@ pub fn cell(edge: Memo<Option<EdgeCost>>, period: Memo<Period>) -> AnyView {
     (move || match (change.get(), period.get()) {
         (None, _) => view! { <span class="faint">"–"</span> }.into_any(),
         (Some((joins, href)), Period::Newest) => {
-            let (kind, verb) = if joins {
-                ("join", "merge")
-            } else {
-                ("cut", "split")
-            };
+            let (kind, verb) = if joins { ("join", "merge") } else { ("cut", "split") };
             view! { <a class="instead" data-change=kind href=href title=title>{verb} ": " {text}</a> }
                 .into_any()
         }

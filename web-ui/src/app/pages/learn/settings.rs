@@ -33,11 +33,7 @@ pub fn set_left(is_left: bool) {
 }
 
 fn check_open() -> Result<(), String> {
-    if IS_LEFT.get() {
-        Err("The tour was left.".to_owned())
-    } else {
-        Ok(())
-    }
+    if IS_LEFT.get() { Err("The tour was left.".to_owned()) } else { Ok(()) }
 }
 
 /// Returns true if there are settings to restore.

@@ -140,11 +140,7 @@ fn charts(seconds: &[LoadTestSecond]) -> AnyView {
     };
     // A second without responses has no latency.
     let latency = |ns: f64| {
-        if ns > 0.0 {
-            format::duration(ns as u64)
-        } else {
-            "–".to_owned()
-        }
+        if ns > 0.0 { format::duration(ns as u64) } else { "–".to_owned() }
     };
     view! {
         {chart("requests", |second| second.requests as f64, format::rate)}

@@ -21,11 +21,7 @@ pub fn handler_caption(handler: &Handler, waiting: Option<&HealthIssue>, then: O
         return issue.label.clone();
     }
     let rate = format::rate(then.unwrap_or(handler.stats.rate_per_s));
-    if handler.http {
-        format!("{rate} · http")
-    } else {
-        rate
-    }
+    if handler.http { format!("{rate} · http") } else { rate }
 }
 
 /// Line between two handlers. It combines all their edges, or shows an import without calls.

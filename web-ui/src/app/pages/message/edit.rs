@@ -76,11 +76,7 @@ impl FormState {
         let Some(text) = self.form.with_untracked(|form| form.content.clone()) else {
             return view! { <p class="small soft load-wide">"This content is not text, so only the other values can be changed."</p> }.into_any();
         };
-        let label = if self.before.with_value(is_call) {
-            "Arguments as JSON"
-        } else {
-            "Content"
-        };
+        let label = if self.before.with_value(is_call) { "Arguments as JSON" } else { "Content" };
         let content = RwSignal::new(text);
         let set = move |text: String| {
             content.set(text.clone());
@@ -127,11 +123,7 @@ impl FormState {
             match result {
                 Ok(()) => {
                     self.page.is_editing.set(false);
-                    if retries {
-                        self.page.retry()
-                    } else {
-                        self.page.fetch()
-                    }
+                    if retries { self.page.retry() } else { self.page.fetch() }
                 }
                 Err(problem) => self.error.set(Some(("", problem.detail))),
             }

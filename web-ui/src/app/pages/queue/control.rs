@@ -107,11 +107,7 @@ fn pause(name: &QueueName, is_paused: Memo<bool>) -> AnyView {
     };
     let (action, label) = (
         move || {
-            if is_paused.get() {
-                "resume-queue"
-            } else {
-                "pause-queue"
-            }
+            if is_paused.get() { "resume-queue" } else { "pause-queue" }
         },
         move || if is_paused.get() { "Resume" } else { "Pause" },
     );

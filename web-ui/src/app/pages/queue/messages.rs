@@ -180,11 +180,7 @@ impl MessagesState {
         let navigation = navigation();
         // Dead messages need attention. Later changes do not switch the tab.
         let has_dead = queue.with_untracked(|queue| queue.as_ref().is_some_and(|queue| queue.dead > 0));
-        let initial = if has_dead {
-            MessageState::Dead
-        } else {
-            MessageState::Ready
-        };
+        let initial = if has_dead { MessageState::Dead } else { MessageState::Ready };
         let search = Memo::new(move |previous: Option<&MessageSearch>| {
             let search = navigation.route.with(|route| match route {
                 Route::Queue(_, search) => search.clone(),

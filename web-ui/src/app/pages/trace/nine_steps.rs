@@ -45,11 +45,7 @@ fn shape(step: &CallStep, left: f64, width: f64) -> AnyView {
     let title = format!("{}. {}: {}", step.number, step.title, format::duration(step.ns));
     if matches!(step.number, 3 | 8) {
         let down = step.number == 3;
-        let (y1, y2) = if down {
-            (TOP_LANE, BOTTOM_LANE)
-        } else {
-            (BOTTOM_LANE, TOP_LANE)
-        };
+        let (y1, y2) = if down { (TOP_LANE, BOTTOM_LANE) } else { (BOTTOM_LANE, TOP_LANE) };
         let path = format!("M{left:.1} {y1} L{:.1} {y2}", left + width);
         // Places the label above the middle of the line, at a right angle to it.
         let height = BOTTOM_LANE - TOP_LANE;

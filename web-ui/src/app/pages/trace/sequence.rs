@@ -171,11 +171,7 @@ fn arrow(
         tip_y + 4.0
     );
     let label: String = message.label.chars().take(30).collect();
-    let text = if message.reply {
-        label
-    } else {
-        format!("{}  {label}", message.number)
-    };
+    let text = if message.reply { label } else { format!("{}  {label}", message.number) };
     let middle = if own { from + 32.0 } else { (from + to) / 2.0 };
     let anchor = if own { "start" } else { "middle" };
     let at = format::duration(message.at);

@@ -105,11 +105,7 @@ fn focus(state: TraceState) -> AnyView {
             state.edit(|view| view.focus = if focus.is_some() { None } else { chosen });
             state.with_chart(Chart::sync_with_state);
         };
-        let text = if focus.is_some() {
-            "Whole trace"
-        } else {
-            "Only this call"
-        };
+        let text = if focus.is_some() { "Whole trace" } else { "Only this call" };
         (focus.is_some() || chosen.is_some())
             .then(|| view! { <button class="btn tiny" data-action="focus" aria-pressed=focus.is_some().to_string() on:click=act>{text}</button> })
     };

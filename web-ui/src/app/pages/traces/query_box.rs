@@ -276,11 +276,7 @@ impl QueryBox {
             let word: String = rest.chars().take_while(|char| !char.is_whitespace()).collect();
             (
                 before.to_owned(),
-                if word.is_empty() {
-                    "\u{a0}\u{a0}".to_owned()
-                } else {
-                    word
-                },
+                if word.is_empty() { "\u{a0}\u{a0}".to_owned() } else { word },
             )
         });
         let shift = move || format!("translateX({}px)", -self.scroll.get());

@@ -50,11 +50,7 @@ pub fn head(traces: TracesState) -> AnyView {
             (Some(ms), true, is_reading) => {
                 let here = time_context();
                 let back = format::moment(ms, here.now_ms, here.offset_min);
-                let verb = if is_reading {
-                    "searching, so far"
-                } else {
-                    "searched"
-                };
+                let verb = if is_reading { "searching, so far" } else { "searched" };
                 format!("{listed}, {verb} back to {back}")
             }
             (_, true, _) if traces.query.with(|query| query.sort.is_some()) => {

@@ -51,11 +51,7 @@ impl MessageType {
     pub(crate) fn backoff(&self) -> Backoff {
         Backoff {
             first: Duration::from_millis(self.backoff_ms.unsigned_abs()),
-            growth: if self.is_backoff_fixed {
-                Growth::Fixed
-            } else {
-                Growth::Exponential
-            },
+            growth: if self.is_backoff_fixed { Growth::Fixed } else { Growth::Exponential },
         }
     }
 

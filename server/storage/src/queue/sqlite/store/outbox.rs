@@ -61,11 +61,7 @@ pub(crate) async fn outbox_destinations(pool: &SqlitePool) -> Result<Vec<Destina
         .map(|row| {
             let name = parse_name(row, 1, QueueName::parse)?;
             let is_topic: bool = row.try_get(0)?;
-            Ok(if is_topic {
-                Destination::Topic(name)
-            } else {
-                Destination::Queue(name)
-            })
+            Ok(if is_topic { Destination::Topic(name) } else { Destination::Queue(name) })
         })
         .collect()
 }

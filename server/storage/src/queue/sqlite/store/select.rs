@@ -101,11 +101,7 @@ impl<'a> Scope<'a> {
                  AND (instr(lower(a.code), lower(?10)) > 0 OR instr(lower(a.message), lower(?10)) > 0) \
                  AND NOT EXISTS (SELECT 1 FROM attempts n WHERE n.message_id = a.message_id AND n.lease > a.lease)",
                 "a.message_id",
-                if is_any_id {
-                    ""
-                } else {
-                    " AND m.id IN (SELECT value FROM json_each(?9))"
-                },
+                if is_any_id { "" } else { " AND m.id IN (SELECT value FROM json_each(?9))" },
             ),
         };
         let conditions = self.conditions();

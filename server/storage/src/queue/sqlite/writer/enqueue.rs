@@ -192,11 +192,7 @@ impl Batch<'_> {
 }
 
 fn initial_state(message: &NewMessage) -> State {
-    if message.delay.is_zero() {
-        State::Ready
-    } else {
-        State::Delayed
-    }
+    if message.delay.is_zero() { State::Ready } else { State::Delayed }
 }
 
 /// Returns the id of the first message with the same dedupe key.

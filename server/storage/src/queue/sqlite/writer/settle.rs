@@ -168,11 +168,7 @@ impl Batch<'_> {
         }
         self.wait_until(due_ms);
         let retry_ms = BACKOFF_MAX.max(first_backoff).as_millis() as i64;
-        if due_ms - self.now_ms > retry_ms {
-            State::Delayed
-        } else {
-            State::Retrying
-        }
+        if due_ms - self.now_ms > retry_ms { State::Delayed } else { State::Retrying }
     }
 
     /// Returns true if a done message is kept for inspection.

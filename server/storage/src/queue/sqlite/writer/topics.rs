@@ -320,11 +320,7 @@ impl Batch<'_> {
             let order_key = publication.order_key.as_deref();
             self.prepare_priority(queue, order_key, publication.priority)
                 .await?;
-            let state = if publication.due_ms > self.now_ms {
-                State::Delayed
-            } else {
-                State::Ready
-            };
+            let state = if publication.due_ms > self.now_ms { State::Delayed } else { State::Ready };
             self.state.count(queue, None, Some(state), 1);
             self.state.last_id += 1;
             rows.push(NewRow {

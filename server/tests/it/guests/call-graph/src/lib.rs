@@ -111,11 +111,7 @@ mod component {
 
     fn new_request(scheme: &str, host: &str, path: &str) -> OutgoingRequest {
         let request = OutgoingRequest::new(Fields::new());
-        let scheme = if scheme == "https" {
-            Scheme::Https
-        } else {
-            Scheme::Http
-        };
+        let scheme = if scheme == "https" { Scheme::Https } else { Scheme::Http };
         request.set_scheme(Some(&scheme)).expect("the scheme is valid");
         request.set_authority(Some(host)).expect("the host is valid");
         let path = format!("/{path}");

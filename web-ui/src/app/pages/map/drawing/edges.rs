@@ -168,11 +168,7 @@ impl EdgeLayer {
                 false if is_failing(link) => " failing",
                 false => "",
             };
-            let faulty = if fault.with(Option::is_some) {
-                " faulty"
-            } else {
-                ""
-            };
+            let faulty = if fault.with(Option::is_some) { " faulty" } else { "" };
             format!("map-line {kind} {}{state}{faulty}", hue())
         };
         let path = move || drawn.with(|line| line.as_ref().map(|line| line.path.clone()));

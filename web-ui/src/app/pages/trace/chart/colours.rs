@@ -60,11 +60,7 @@ impl Colours {
             by_handler: HashMap::new(),
         };
         for hue in 0..=NO_HUE {
-            let class = if hue == NO_HUE {
-                "hue-none".to_owned()
-            } else {
-                format!("hue-{hue}")
-            };
+            let class = if hue == NO_HUE { "hue-none".to_owned() } else { format!("hue-{hue}") };
             probe.set_class_name(&class);
             colours.hues.push(read("--hue"));
         }

@@ -165,21 +165,14 @@ impl RowPainter<'_> {
     /// Draws a message as a dot, with the delay until it was handled.
     fn draw_message(&self, row_ref: RowRef<'_>, x: f64, colours: &Colours) {
         let y = self.y + ROW_HEIGHT / 2.0;
-        self.pen.fill(if row_ref.row.failed {
-            &colours.error
-        } else {
-            &colours.queue
-        });
+        self.pen
+            .fill(if row_ref.row.failed { &colours.error } else { &colours.queue });
         self.pen.dot(x.max(5.0), y, 5.0);
         let Some(later) = row_ref.row.later else { return };
         let text = format!("→ {}", format::queue_delay(later.wait_ns));
         let width = text.chars().count() as f64 * CHAR_WIDTH;
         let fits = x + 14.0 + width < self.pen.width;
-        let left = if fits {
-            x + 11.0
-        } else {
-            (x - 11.0 - width).max(0.0)
-        };
+        let left = if fits { x + 11.0 } else { (x - 11.0 - width).max(0.0) };
         self.pen.text(&text, left, y, TextStyle::Plain);
     }
 
@@ -223,11 +216,7 @@ impl RowPainter<'_> {
 
     /// Draws an arrow that points to a bar outside of the visible time range.
     fn draw_offscreen_arrow(&self, is_right: bool, colours: &Colours) {
-        let (text, x) = if is_right {
-            ("›", self.pen.width - 9.0)
-        } else {
-            ("‹", 2.0)
-        };
+        let (text, x) = if is_right { ("›", self.pen.width - 9.0) } else { ("‹", 2.0) };
         self.pen.fill(&colours.soft);
         self.pen
             .text(text, x, self.y + ROW_HEIGHT / 2.0, TextStyle::Plain);

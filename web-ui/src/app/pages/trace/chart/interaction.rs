@@ -449,11 +449,7 @@ impl Chart {
             row_ref.label(),
             row_ref.description()
         );
-        let left = if x + 340.0 > right {
-            x - 320.0 - TOOLTIP_OFFSET
-        } else {
-            x + TOOLTIP_OFFSET
-        };
+        let left = if x + 340.0 > right { x - 320.0 - TOOLTIP_OFFSET } else { x + TOOLTIP_OFFSET };
         let place = format!("translate({:.0}px, {:.0}px)", left.max(4.0), y + TOOLTIP_OFFSET);
         let _ = style.set_property("transform", &place);
         if self.tooltip != text {

@@ -29,11 +29,7 @@ pub struct Highlight {
 
 /// Returns the area of the cells.
 pub fn plot(width: f64, height: f64, columns: u32, rows: u32) -> Plot {
-    let [left, top, right, bottom] = if width < NARROW_WIDTH {
-        MARGINS_NARROW
-    } else {
-        MARGINS
-    };
+    let [left, top, right, bottom] = if width < NARROW_WIDTH { MARGINS_NARROW } else { MARGINS };
     Plot {
         left,
         top,
@@ -131,11 +127,7 @@ fn draw_cells(pen: &Canvas, heatmap: &Heatmap, plot: Plot, colours: &Colours) {
         let (width, height) = ((width - gap).max(1.0), (height - GAP).max(1.0));
         let failed = width * f64::from(cell.failed) / f64::from(cell.count.max(1));
         // A single error among a thousand traces stays visible.
-        let failed = if cell.failed > 0 {
-            failed.max(3.0).min(width)
-        } else {
-            0.0
-        };
+        let failed = if cell.failed > 0 { failed.max(3.0).min(width) } else { 0.0 };
         pen.fill(&colours.ink);
         pen.alpha(SHADE_OPACITY[(shade(cell.count, most) - 1) as usize]);
         pen.rect(x, y, width - failed, height);
