@@ -71,13 +71,9 @@ pub async fn run<M: Meter>(
     let window = Window::default();
     let start = Instant::now();
     let measured = start + plan.warmup;
-    let users = worker_thread::users_per_thread(plan.users, plan.threads);
     let mut workers = JoinSet::new();
     for index in 0..plan.threads {
-        let (plan, window, stop) = (plan.clone(), window.clone(), stop.clone());
-        workers.spawn(
-            WorkerThread::spawn(index, move || run_thread(plan, index, users, start, window, stop))?.join(),
-        );
+        workers.spawn(spawn_thread(plan, index, start, &window, stop)?.join());
     }
     let mut before = None;
     let mut recorder = Recorder::new(operations);
@@ -109,8 +105,21 @@ pub async fn run<M: Meter>(
         recorder,
         before,
         after,
-        users: users * plan.threads,
+        users: worker_thread::users_per_thread(plan.users, plan.threads) * plan.threads,
     })
+}
+
+/// Not `async`, so that the work of the thread is compiled in this crate, which is optimized.
+fn spawn_thread(
+    plan: &CapacityPlan,
+    index: usize,
+    start: Instant,
+    window: &Window,
+    stop: &Stop,
+) -> anyhow::Result<WorkerThread<Recorder>> {
+    let users = worker_thread::users_per_thread(plan.users, plan.threads);
+    let (plan, window, stop) = (plan.clone(), window.clone(), stop.clone());
+    WorkerThread::spawn(index, move || run_thread(plan, index, users, start, window, stop))
 }
 
 async fn run_thread(

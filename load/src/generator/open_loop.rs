@@ -107,10 +107,7 @@ pub async fn run<M: Meter>(
     let start_line = Arc::new(StartLine::new(plan.threads + 1, START_DELAY));
     let mut workers = JoinSet::new();
     for index in 0..plan.threads {
-        let (plan, stop, progress) = (plan.clone(), stop.clone(), progress.clone());
-        let start_line = Arc::clone(&start_line);
-        let send = move || run_thread(plan, index, start_line, stop, progress);
-        workers.spawn(WorkerThread::spawn(index, send)?.join());
+        workers.spawn(spawn_thread(plan, index, &start_line, stop, &progress)?.join());
     }
     let start = tokio::select! {
         biased;
@@ -154,6 +151,23 @@ pub async fn run<M: Meter>(
         due: due(plan, recorded),
         interrupted,
     })
+}
+
+/// Not `async`, so that the work of the thread is compiled in this crate, which is optimized.
+fn spawn_thread(
+    plan: &OpenLoopPlan,
+    index: usize,
+    start_line: &Arc<StartLine>,
+    stop: &Stop,
+    progress: &Window,
+) -> anyhow::Result<WorkerThread<Recorder>> {
+    let (plan, start_line, stop, progress) = (
+        plan.clone(),
+        Arc::clone(start_line),
+        stop.clone(),
+        progress.clone(),
+    );
+    WorkerThread::spawn(index, move || run_thread(plan, index, start_line, stop, progress))
 }
 
 /// Connects the users of one thread, waits for the other threads, and sends its arrivals.

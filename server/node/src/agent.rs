@@ -27,7 +27,8 @@ use cleave_core::shutdown_signals::ShutdownSignals;
 use cleave_placement::children::{LocalStarter, NodeCommand, RestartPolicy};
 use cleave_transport::{self as transport, ExportEntry, PeerTransport};
 use common::backoff::Backoff;
-use futures_util::future::join_all;
+use futures_util::FutureExt as _;
+use futures_util::future::{LocalBoxFuture, join_all};
 use parking_lot::Mutex;
 use protocol::control::incarnation;
 use protocol::machine::{self, Function, MachineReply, MachineRequest, MachineStatus};
@@ -55,14 +56,14 @@ const LEAVE_MAX: Duration = Duration::from_secs(60);
 const NOTICE_MAX: Duration = Duration::from_secs(2);
 
 /// Runs the agent of this machine until Ctrl-C.
-pub async fn join(args: JoinArgs) -> ExitCode {
-    match Box::pin(run(args)).await {
+pub fn join(args: JoinArgs) -> LocalBoxFuture<'static, ExitCode> {
+    Box::pin(run(args).map(|outcome| match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             console::print(&format!("cleave join: {error:#}"));
             ExitCode::FAILURE
         }
-    }
+    }))
 }
 
 async fn run(args: JoinArgs) -> anyhow::Result<()> {

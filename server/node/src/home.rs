@@ -33,6 +33,8 @@ use cleave_runtime::folder::Folder;
 use cleave_runtime::host::settings::service::SettingsDispatch;
 use cleave_storage::queue::{ConsumerConfig, Consumers, QueueEdge, ScheduleRunner};
 use cleave_transport::CertificateAuthority;
+use futures_util::FutureExt as _;
+use futures_util::future::LocalBoxFuture;
 use protocol::NodeName;
 use protocol::api::placement::Placement;
 use protocol::control::Control;
@@ -64,14 +66,14 @@ const LISTENER_DRAIN_MAX: Duration = Duration::from_secs(10);
 const BACKEND_DRAIN_MAX: Duration = Duration::from_secs(10);
 
 /// Runs home until Ctrl-C. A second Ctrl-C exits immediately.
-pub async fn up(args: UpArgs) -> ExitCode {
-    match Box::pin(run(args)).await {
+pub fn up(args: UpArgs) -> LocalBoxFuture<'static, ExitCode> {
+    Box::pin(run(args).map(|outcome| match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             console::print(&format!("cleave up: {error:#}"));
             ExitCode::FAILURE
         }
-    }
+    }))
 }
 
 async fn run(args: UpArgs) -> anyhow::Result<()> {
@@ -164,8 +166,13 @@ pub(super) struct HomeConfig {
 }
 
 impl HomeConfig {
-    /// Builds the node, loads its handlers and starts its listeners.
-    pub(super) async fn run(self) -> anyhow::Result<Arc<Home>> {
+    /// Builds the node, loads its handlers and starts its listeners. Boxed, so that the tasks of the node are compiled
+    /// in this crate and not in the command line, which is not optimized.
+    pub(super) fn run(self) -> LocalBoxFuture<'static, anyhow::Result<Arc<Home>>> {
+        Box::pin(self.build_and_listen())
+    }
+
+    async fn build_and_listen(self) -> anyhow::Result<Arc<Home>> {
         let otlp = OtlpListeners::listen(&self.config.otlp).await?;
         let config = Arc::new(self.config);
         let addresses = Addresses::new(&self.ui, &self.ingress, &config);
