@@ -353,7 +353,12 @@ async fn rejects_invalid_component_with_reason() {
         (response.status.as_u16(), response.json()["code"].as_str()),
         (422, Some("handler-rejected"))
     );
-    assert!(response.json()["detail"].as_str().unwrap().contains("text"));
+    assert!(
+        response.json()["detail"]
+            .as_str()
+            .unwrap()
+            .contains("not WebAssembly; build")
+    );
     assert_eq!(
         harness
             .json("DELETE", "/api/v1/handlers/till", "")
