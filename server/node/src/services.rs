@@ -20,6 +20,8 @@ pub(super) struct Services {
     /// Each service with the name of its interface.
     services: Vec<(&'static str, Dispatcher)>,
     queued_edges: Arc<QueueEdge>,
+    /// The callee of queued edges.
+    queue_name: HandlerName,
 }
 
 impl Services {
@@ -50,6 +52,7 @@ impl Services {
         Self {
             services,
             queued_edges,
+            queue_name: HandlerName::queue(),
         }
     }
 }
@@ -59,7 +62,7 @@ impl Dispatch for Services {
         let interface = &call.function.interface;
         let callee = call.handler.as_ref();
         let provider = builtin::provider(interface.as_str());
-        if provider.is_none() && callee == Some(&HandlerName::queue()) {
+        if provider.is_none() && callee == Some(&self.queue_name) {
             return self.queued_edges.dispatch(call);
         }
         let is_called = |name: &str| name.split('@').next() == Some(interface.unversioned());

@@ -1,5 +1,5 @@
 //! Converts each call of an import that another handler serves to a `Call`, for shared instances. See
-//! `runtime/imports.rs` for others.
+//! `../imports.rs` for others.
 //!
 //! An import that is an `async func` runs in a separate task, and the instance's other calls continue. A plain `func`
 //! blocks the whole store. To avoid this, declare it as `async func` in the importer's WIT; the provider does not
