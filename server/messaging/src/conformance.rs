@@ -44,7 +44,7 @@ const CASE_TIMEOUT: Duration = Duration::from_secs(180);
 /// Panics with a list of the broken promises.
 pub async fn run(open: impl Fn(EngineOptions) -> BoxFuture<'static, Arc<dyn Engine>>) {
     let first = open(EngineOptions::default()).await;
-    let guarantee = first.guarantee().clone();
+    let guarantee = first.guarantee();
     first.close().await;
     drop(first);
     let cases = all_cases();

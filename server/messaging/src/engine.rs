@@ -84,8 +84,8 @@ pub enum Settlement {
 /// - Dropping the future of an operation does not cancel it. Messages that were already leased stay leased until the
 ///   lease ends.
 pub trait Engine: fmt::Debug + Send + Sync + 'static {
-    /// Returns the promise of the engine, as read when the connection was made.
-    fn guarantee(&self) -> &Guarantee;
+    /// Returns the promise of the engine, as last read from its settings.
+    fn guarantee(&self) -> Guarantee;
 
     /// Returns the reason why the engine cannot store messages at the moment, or `None` if it can.
     fn problem(&self) -> Option<String>;
@@ -97,6 +97,11 @@ pub trait Engine: fmt::Debug + Send + Sync + 'static {
     /// Stores a message. If the queue still remembers its dedupe key, the message is dropped and the id of the first one
     /// is returned.
     fn enqueue(&self, message: NewMessage) -> BoxFuture<'_, Result<MessageId>>;
+
+    /// Makes the ids of all later messages greater than `id`. A queue that comes from another engine needs this.
+    fn raise_ids(&self, _id: MessageId) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async { Ok(()) })
+    }
 
     /// Leases up to `count` messages for `length`. Returns none while the queue is paused or its rate is used up.
     fn lease<'a>(

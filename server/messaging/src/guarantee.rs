@@ -1,4 +1,4 @@
-//! `Guarantee`: what an engine promises, as read from its settings when the connection was made.
+//! `Guarantee`: what an engine promises, as read from its settings.
 
 use std::fmt;
 

@@ -29,7 +29,7 @@ pub use guarantee::{Durability, EngineKind, Guarantee};
 pub use message::{
     BODY_BYTES_MAX, DELAY_MAX, FailedAttempt, Fence, HEADERS_BYTES_MAX, Headers, History, KEY_BYTES_MAX,
     Lease, MessageId, NewMessage, PAGE_BODY_BYTES_MAX, PAGE_MAX, Settled, StoredMessage, TIMEOUT_MAX,
-    TRIES_MAX, lease_expired, link_to_span,
+    TRIES_MAX, id_floor, lease_expired, link_to_span,
 };
 pub use options::{EngineOptions, QueueOptions, RatePerSecond, TopicOptions};
 pub use selection::{Edit, Selection};

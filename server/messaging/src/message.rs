@@ -13,8 +13,18 @@ use protocol::{FunctionPath, HandlerName, QueueName, TraceContext, TypeHash};
 
 use crate::{Backoff, Error, QueueOptions, Result};
 
-/// Message id. An engine never uses an id twice, even after the message was deleted.
+/// Message id. A queue never uses an id twice, even after the message was deleted or the engine has lost its data.
 pub type MessageId = i64;
+
+/// Returns an id above all that any engine has assigned until `now_ms`, in ms since the Unix epoch.
+///
+/// A counter that may have been lost or set back continues from here. The result grows by 4 million per second, which is
+/// faster than engines use ids, and stays below 2^53, the limit of JavaScript and Lua, until the year 2097.
+pub fn id_floor(now_ms: i64) -> MessageId {
+    const START_OF_2026_MS: i64 = 1_767_225_600_000;
+    const IDS_PER_MS: i64 = 4_000;
+    (now_ms - START_OF_2026_MS).max(0) * IDS_PER_MS
+}
 
 /// Content type and further metadata of a message, in the order of the sender.
 pub type Headers = Vec<(String, String)>;

@@ -194,8 +194,8 @@ async fn delete_old(topics: Arc<Topics>) {
 }
 
 impl Engine for NatsEngine {
-    fn guarantee(&self) -> &Guarantee {
-        &self.guarantee
+    fn guarantee(&self) -> Guarantee {
+        self.guarantee.clone()
     }
 
     fn problem(&self) -> Option<String> {

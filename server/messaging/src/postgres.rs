@@ -213,8 +213,8 @@ impl PostgresEngine {
 }
 
 impl Engine for PostgresEngine {
-    fn guarantee(&self) -> &Guarantee {
-        &self.guarantee
+    fn guarantee(&self) -> Guarantee {
+        self.guarantee.clone()
     }
 
     fn problem(&self) -> Option<String> {

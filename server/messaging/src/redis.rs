@@ -189,8 +189,8 @@ fn accepted(queue: &QueueName, answer: Value, messages_max: u64) -> Result<i64> 
 }
 
 impl Engine for RedisEngine {
-    fn guarantee(&self) -> &Guarantee {
-        &self.guarantee
+    fn guarantee(&self) -> Guarantee {
+        self.guarantee.clone()
     }
 
     fn problem(&self) -> Option<String> {

@@ -360,7 +360,7 @@ fn to_routes(plan: &EnginePlan, engines: &[Arc<ConnectedEngine>]) -> Routes {
 }
 
 /// Returns the promise of the engine of a queue or topic, or of the default engine.
-fn guarantee<'r>(routes: &'r Routes, destination: Option<&Destination>) -> &'r Guarantee {
+fn guarantee(routes: &Routes, destination: Option<&Destination>) -> Guarantee {
     let connected = match destination {
         Some(Destination::Queue(queue)) => routes.of_queue(queue),
         Some(Destination::Topic(topic)) => routes.of_topic(topic),

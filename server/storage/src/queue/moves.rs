@@ -135,7 +135,7 @@ impl Queues {
         to: EngineAddress,
     ) -> std::result::Result<(), MoveError> {
         let refused = |reason: String| MoveError::Refused(format!("`{queue}` cannot move: {reason}"));
-        check_queue(self.settings(), queue, target.engine.guarantee())
+        check_queue(self.settings(), queue, &target.engine.guarantee())
             .map_err(|error| refused(error.to_string()))?;
         let state = |connected: &ConnectedEngine| connected.engine.watch().borrow().get(queue).cloned();
         let (old, new) = (state(source), state(target));

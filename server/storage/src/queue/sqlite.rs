@@ -220,8 +220,8 @@ fn failed(error: db::Error) -> Error {
 }
 
 impl Engine for SqliteEngine {
-    fn guarantee(&self) -> &Guarantee {
-        &self.guarantee
+    fn guarantee(&self) -> Guarantee {
+        Guarantee::clone(&self.guarantee)
     }
 
     fn problem(&self) -> Option<String> {

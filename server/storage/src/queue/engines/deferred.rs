@@ -141,7 +141,7 @@ pub(super) fn attempt(
             let connected = connect(&url, options, &settings, CONNECT_TIMEOUT).await;
             let engine = connected.map_err(ConnectError::into_reason)?;
             let others = unknown_guarantee(&url);
-            let missing = missing_feature(&plan, index, &settings, engine.guarantee(), &others);
+            let missing = missing_feature(&plan, index, &settings, &engine.guarantee(), &others);
             match missing {
                 Some(reason) => {
                     engine.close().await;
@@ -161,10 +161,9 @@ fn missing_feature(
     own: &Guarantee,
     others: &Guarantee,
 ) -> Option<String> {
-    let checked = features::check(
-        settings,
-        |destination| if plan.has(index, destination) { own } else { others },
-    );
+    let checked = features::check(settings, |destination| {
+        if plan.has(index, destination) { own } else { others }.clone()
+    });
     checked.err().map(|error| error.to_string())
 }
 
@@ -182,10 +181,10 @@ fn unknown_guarantee(url: &EngineUrl) -> Guarantee {
 }
 
 impl Engine for DeferredEngine {
-    fn guarantee(&self) -> &Guarantee {
+    fn guarantee(&self) -> Guarantee {
         match self.engine.get() {
             Some(engine) => engine.guarantee(),
-            None => &self.unknown,
+            None => self.unknown.clone(),
         }
     }
 

@@ -9,15 +9,19 @@ use crate::queue::settings::{QueueSettings, full_key};
 
 /// Fails if a setting needs a feature that its engine lacks. `guarantee` returns the promise of the engine of a queue,
 /// or of the default engine.
-pub(super) fn check<'g>(
+pub(super) fn check(
     settings: &QueueSettings,
-    guarantee: impl Fn(Option<&Destination>) -> &'g Guarantee,
+    guarantee: impl Fn(Option<&Destination>) -> Guarantee,
 ) -> Result<(), OpenError> {
     if keeps_done(&settings.options.default) && !guarantee(None).keeps_done {
-        return Err(unsupported(guarantee(None), "queue.keep_done".to_owned()));
+        return Err(unsupported(&guarantee(None), "queue.keep_done".to_owned()));
     }
     for name in settings.options.queues.keys() {
-        check_queue(settings, name, guarantee(Some(&Destination::Queue(name.clone()))))?;
+        check_queue(
+            settings,
+            name,
+            &guarantee(Some(&Destination::Queue(name.clone()))),
+        )?;
     }
     Ok(())
 }
@@ -74,17 +78,17 @@ mod tests {
         });
         let mut settings = QueueSettings::default();
         assert!(
-            check(&settings, |_| &without).is_ok(),
+            check(&settings, |_| without.clone()).is_ok(),
             "the defaults suit every engine"
         );
         let name = QueueName::parse("shop.news").unwrap();
         settings.options.queues.entry(name).or_default().keep_done = Duration::from_secs(1);
-        assert!(check(&settings, |_| &with).is_ok());
-        let error = check(&settings, |_| &without).unwrap_err().to_string();
+        assert!(check(&settings, |_| with.clone()).is_ok());
+        let error = check(&settings, |_| without.clone()).unwrap_err().to_string();
         assert!(error.starts_with("`queue.\"shop.news\".keep_done`"), "{error}");
         assert!(error.contains("remove the key"), "{error}");
         settings.options.default.keep_done = Duration::from_secs(1);
-        let error = check(&settings, |_| &without).unwrap_err().to_string();
+        let error = check(&settings, |_| without.clone()).unwrap_err().to_string();
         assert!(error.starts_with("`queue.keep_done`"), "{error}");
     }
 }

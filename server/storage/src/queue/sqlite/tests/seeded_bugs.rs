@@ -187,7 +187,7 @@ impl Engine for FaultyEngine {
 
     // The rest is correct.
 
-    fn guarantee(&self) -> &Guarantee {
+    fn guarantee(&self) -> Guarantee {
         self.engine.guarantee()
     }
 
