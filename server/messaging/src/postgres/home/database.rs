@@ -124,6 +124,16 @@ impl HomeDatabase {
         Ok(read.await?)
     }
 
+    /// Returns the number of messages that wait for other engines.
+    pub async fn outbox_length(&self) -> Result<u64> {
+        let read = limited(async {
+            let mut session = self.engine.shared.connections.acquire().await?;
+            let length = store::outbox::length(session.connection()).await;
+            session.finish(length)
+        });
+        Ok(read.await?)
+    }
+
     /// Returns the oldest messages that wait for a destination, with their numbers.
     pub async fn outgoing(
         &self,

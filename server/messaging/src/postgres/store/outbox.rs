@@ -119,6 +119,11 @@ pub(in crate::postgres) async fn retry_refused(connection: &mut PgConnection) ->
     sqlx::query("UPDATE cleave.outbox SET is_refused = false WHERE is_refused")
         .execute(&mut *connection)
         .await?;
+    length(connection).await
+}
+
+/// Returns the number of stored messages. Reads the whole table.
+pub(in crate::postgres) async fn length(connection: &mut PgConnection) -> Result<u64> {
     let length: i64 = sqlx::query_scalar("SELECT count(*) FROM cleave.outbox")
         .fetch_one(connection)
         .await?;
