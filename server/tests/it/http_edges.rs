@@ -203,7 +203,9 @@ fn delay_of_an_edge_is_travel_and_its_handshake_is_a_step_of_its_own() {
         let Some(Stages::Caller(stages)) = call.stages else {
             panic!("{call:?}");
         };
-        assert!(stages.travel >= 2 * DELAY_NS, "{plan}: {stages:?}");
+        // The delay can begin before the sender has noted the end of its write.
+        assert!(stages.send + stages.travel >= 2 * DELAY_NS, "{plan}: {stages:?}");
+        assert!(stages.travel > stages.send, "{plan}: {stages:?}");
         assert_eq!(call.connect_ns() >= 2 * DELAY_NS, is_first, "{plan}: {call:?}");
         let sum = stages.lift + stages.send + stages.travel + stages.callee.total + stages.lower;
         assert!(

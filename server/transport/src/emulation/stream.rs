@@ -183,7 +183,11 @@ impl EmulatedStream {
                 Poll::Pending => return Ok(()),
                 Poll::Ready(Err(error)) => return Err(error),
                 Poll::Ready(Ok(())) if arrived.filled().is_empty() => self.is_eof = true,
-                Poll::Ready(Ok(())) => self.inbound.push(now, Bytes::copy_from_slice(arrived.filled())),
+                Poll::Ready(Ok(())) => {
+                    // `now` could be before the peer has sent the data, which would shorten the delay.
+                    let bytes = Bytes::copy_from_slice(arrived.filled());
+                    self.inbound.push(Instant::now(), bytes);
+                }
             }
         }
         Ok(())

@@ -128,7 +128,7 @@ impl EmulatedUdpSocket {
     }
 
     /// Reads all received datagrams and queues them.
-    fn enqueue_received(&self, state: &mut State, cx: &mut Context<'_>, now: Instant) -> io::Result<()> {
+    fn enqueue_received(&self, state: &mut State, cx: &mut Context<'_>) -> io::Result<()> {
         let mut arrived = std::mem::take(&mut state.arrived);
         let outcome = loop {
             let mut meta = [RecvMeta::default()];
@@ -139,7 +139,8 @@ impl EmulatedUdpSocket {
                 Poll::Pending => break Ok(()),
                 Poll::Ready(Err(error)) => break Err(error),
                 Poll::Ready(Ok(_)) => {
-                    let [meta] = meta;
+                    // An earlier time could be before the peer has sent the data, which would shorten the delay.
+                    let ([meta], now) = (meta, Instant::now());
                     let datagrams = arrived.get(..meta.len).unwrap_or_default();
                     for datagram in datagrams.chunks(meta.stride.max(1)) {
                         state.inbound.push(now, meta.addr, datagram);
@@ -202,7 +203,7 @@ impl AsyncUdpSocket for EmulatedUdpSocket {
         let now = Instant::now();
         let mut state = self.state();
         self.flush_due(&mut state, now);
-        self.enqueue_received(&mut state, cx, now)?;
+        self.enqueue_received(&mut state, cx)?;
         let mut received = 0;
         for (buffer, meta) in bufs.iter_mut().zip(meta.iter_mut()) {
             let Some(datagram) = state.inbound.pop(now) else {
