@@ -3,7 +3,7 @@
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// Replaces a file. If the machine crashes, the new content can be lost.
 pub fn write(path: &Path, content: &[u8]) -> io::Result<()> {
@@ -27,6 +27,19 @@ pub fn write_private(path: &Path, content: &[u8]) -> io::Result<()> {
         Some(folder) => File::open(folder)?.sync_all(),
         None => Ok(()),
     }
+}
+
+/// Renames a file that is no longer used to `target`, or to `target.2` and so on if that exists. Returns its new path.
+pub fn set_aside(path: &Path, target: &Path) -> io::Result<PathBuf> {
+    let mut free = target.to_owned();
+    for number in 2.. {
+        if !free.try_exists()? {
+            break;
+        }
+        free = target.with_added_extension(number.to_string());
+    }
+    fs::rename(path, &free)?;
+    Ok(free)
 }
 
 /// Replaces a file by the one that `write_temporary` creates in the same folder.

@@ -35,6 +35,7 @@ use crate::transactions::{self, EntryKey, Transaction};
 
 pub use cache::StateCache;
 pub use dispatch::StateDispatch;
+pub(crate) use import::FORMER_FILE;
 pub use import::prepare;
 pub use postgres::entry_name;
 pub use reader::StateReader;

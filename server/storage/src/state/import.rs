@@ -2,16 +2,19 @@
 //! has left one, otherwise without entries.
 //!
 //! The import is one transaction. Afterwards `state.db` gets another name. If the process is killed before that, the
-//! next start sees that the state is complete and only changes the name.
+//! next start finds the same entries in both files, and only changes the name. If both have entries and differ, the
+//! start fails, because only the operator knows which are right.
 
+use std::io;
 use std::path::Path;
 
+use cleave_core::atomic_file;
 use cleave_db::{Db, Error, Synchronous, Writer};
 
 use super::store;
 
 /// File with the state of earlier versions, beside the database of the queues.
-const FORMER_FILE: &str = "state.db";
+pub(crate) const FORMER_FILE: &str = "state.db";
 /// Name of this file after the import.
 const IMPORTED_FILE: &str = "state.db.old";
 
@@ -22,55 +25,67 @@ pub async fn prepare(writer: &mut Writer) -> Result<(), Error> {
         path: former.clone(),
         source,
     })?;
-    let is_complete = store::is_complete(writer.connection()).await;
-    if !is_complete.map_err(|error| writer.error(error))? {
-        if has_former {
-            import(writer, &former).await?;
-        } else {
-            let begun = store::begin_empty(writer.connection()).await;
-            begun.map_err(|error| writer.error(error))?;
-        }
-    }
     if has_former {
+        import(writer, &former).await?;
         set_aside(&former);
+        return Ok(());
+    }
+    let is_new = store::begin_empty(writer.connection()).await;
+    let imported = former.with_file_name(IMPORTED_FILE);
+    if is_new.map_err(|error| writer.error(error))? && imported.exists() {
+        tracing::warn!(
+            "the handlers begin without state; to import that of `{}`, rename it to `{FORMER_FILE}` and restart",
+            imported.display()
+        );
     }
     Ok(())
 }
 
+/// Ensures that the database has the entries of the former file.
 async fn import(writer: &mut Writer, former: &Path) -> Result<(), Error> {
     // Checks the file, updates its schema, and moves its write-ahead log into it.
     let (db, former_writer) = Db::open(former, store::FORMER_MIGRATIONS, Synchronous::Normal).await?;
     db.close().await;
     former_writer.close().await?;
+    let path = writer.path().to_owned();
     let copied = async {
         store::attach_former(writer.connection(), former).await?;
         let mut transaction = writer.begin().await?;
-        let entries = store::import_former(&mut transaction).await?;
+        if !store::has_entries(&mut transaction).await? {
+            let entries = store::import_former(&mut transaction).await?;
+            tracing::info!(
+                entries,
+                "the state of the handlers is now in `{}`",
+                path.display()
+            );
+        }
+        let is_imported = store::has_former_entries(&mut transaction).await?;
         transaction.commit().await?;
         store::detach_former(writer.connection()).await?;
-        Ok::<_, sqlx::Error>(entries)
+        Ok::<_, sqlx::Error>(is_imported)
     };
     let copied = copied.await;
-    let entries = copied.map_err(|error| writer.error(error))?;
-    tracing::info!(
-        entries,
-        "the state of the handlers is now in `{}`",
-        writer.path().display()
+    if copied.map_err(|error| writer.error(error))? {
+        return Ok(());
+    }
+    let reason = format!(
+        "it has state of an earlier version that `{0}` lacks, and `{0}` has state of its own; move the file away whose \
+         state you do not need, with its `-wal` file. `{0}` also has the messages",
+        path.display()
     );
-    Ok(())
+    Err(Error::Io {
+        path: former.to_owned(),
+        source: io::Error::other(reason),
+    })
 }
 
-/// Renames the file, so that nobody takes it for the current state.
+/// Renames the imported file, so that nobody takes it for the current state.
 fn set_aside(former: &Path) {
-    let imported = former.with_file_name(IMPORTED_FILE);
-    match std::fs::rename(former, &imported) {
-        Ok(()) => tracing::info!(
-            "`{}` has the state of an earlier version, and can be deleted",
-            imported.display()
-        ),
+    match atomic_file::set_aside(former, &former.with_file_name(IMPORTED_FILE)) {
+        Ok(imported) => tracing::info!("`{}` was imported, and can be deleted", imported.display()),
         Err(error) => tracing::warn!(
             %error,
-            "`{}` has the state of an earlier version; it is not used, but cannot be renamed",
+            "`{}` was imported, but cannot be renamed; move it away before the next start",
             former.display()
         ),
     }

@@ -173,19 +173,34 @@ pub(super) fn set_last_version(connection: &mut BlockingConnection, last: u64) -
     updated.map(drop)
 }
 
-/// Returns true if the database has the complete state.
-pub(super) async fn is_complete(connection: &mut SqliteConnection) -> Result<bool> {
-    sqlx::query_scalar("SELECT EXISTS (SELECT 1 FROM versions)")
+/// Completes the state without any entries. Returns false if it was complete before.
+pub(super) async fn begin_empty(connection: &mut SqliteConnection) -> Result<bool> {
+    let is_complete = sqlx::query_scalar("SELECT EXISTS (SELECT 1 FROM versions)");
+    // No write otherwise, so that a node with a full disk starts.
+    if is_complete.fetch_one(&mut *connection).await? {
+        return Ok(false);
+    }
+    sqlx::query("INSERT INTO versions (id, last) VALUES (1, 0)")
+        .execute(connection)
+        .await?;
+    Ok(true)
+}
+
+/// Returns true if any handler has state.
+pub(super) async fn has_entries(connection: &mut SqliteConnection) -> Result<bool> {
+    sqlx::query_scalar("SELECT EXISTS (SELECT 1 FROM main.entries)")
         .fetch_one(connection)
         .await
 }
 
-/// Completes the state without any entries.
-pub(super) async fn begin_empty(connection: &mut SqliteConnection) -> Result<()> {
-    sqlx::query("INSERT INTO versions (id, last) VALUES (1, 0)")
-        .execute(connection)
-        .await
-        .map(drop)
+/// Returns true if every entry of the attached file exists with its value.
+pub(super) async fn has_former_entries(connection: &mut SqliteConnection) -> Result<bool> {
+    sqlx::query_scalar(
+        "SELECT NOT EXISTS (SELECT 1 FROM former.entries f WHERE NOT EXISTS (SELECT 1 FROM main.entries e \
+         WHERE e.handler = f.handler AND e.bucket = f.bucket AND e.key = f.key AND e.value = f.value))",
+    )
+    .fetch_one(connection)
+    .await
 }
 
 /// Makes the tables of another file available as `former`. Call it outside of transactions.
@@ -214,8 +229,11 @@ pub(super) async fn import_former(connection: &mut SqliteConnection) -> Result<u
     )
     .execute(&mut *connection)
     .await?;
-    sqlx::query("INSERT INTO main.versions (id, last) SELECT id, last FROM former.versions")
-        .execute(connection)
-        .await?;
+    sqlx::query(
+        "INSERT INTO main.versions (id, last) SELECT id, last FROM former.versions WHERE true \
+         ON CONFLICT (id) DO UPDATE SET last = max(last, excluded.last)",
+    )
+    .execute(connection)
+    .await?;
     Ok(entries.rows_affected())
 }

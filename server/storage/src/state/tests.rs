@@ -503,17 +503,35 @@ async fn state_of_earlier_versions_is_imported_once() {
     assert_eq!((&anna.value[..], anna.version), (&[0, 255][..], 41));
     assert_eq!(harness.value("cart", "bert").await.unwrap().version, 7);
     assert_eq!(harness.value("ad", "anna").await.unwrap().value, "other");
+
+    // As if the process had been killed before it renamed the file.
+    let dir = harness.close().await;
+    let (former, imported) = (dir.path().join("state.db"), dir.path().join("state.db.old"));
+    std::fs::copy(&imported, &former).unwrap();
+    let harness = Harness::in_dir(dir).await;
+    assert!(!former.exists());
+    assert!(imported.with_added_extension("2").exists(), "no file is replaced");
     harness.run("cart", set("anna", "new")).await.unwrap();
     let changed = harness.value("cart", "anna").await.unwrap();
     assert_eq!(changed.version, 42, "no version is used twice");
 
-    // As if the process had been killed before it renamed the file.
     let dir = harness.close().await;
-    let former = dir.path().join("state.db");
-    std::fs::rename(dir.path().join("state.db.old"), &former).unwrap();
+    std::fs::copy(&imported, &former).unwrap();
+    let (path, tasks) = (dir.path().join("queue.db"), Tasks::new());
+    let opened = Queues::open(&path, QueueSettings::default(), Clock::test(1_000), &tasks).await;
+    let refused = opened.unwrap_err().to_string();
+    assert!(refused.contains("has state of its own"), "{refused}");
+    assert!(former.exists());
+}
+
+#[tokio::test]
+async fn state_of_earlier_versions_is_imported_after_a_first_start_without_it() {
+    let dir = Harness::new().await.close().await;
+    write_former_file(dir.path()).await;
     let harness = Harness::in_dir(dir).await;
-    assert_eq!(harness.value("cart", "anna").await, Some(changed));
-    assert!(!former.exists());
+    assert_eq!(harness.value("ad", "anna").await.unwrap().value, "other");
+    harness.run("cart", set("anna", "new")).await.unwrap();
+    assert_eq!(harness.value("cart", "anna").await.unwrap().version, 42);
 }
 
 #[tokio::test]
