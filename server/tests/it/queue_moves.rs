@@ -38,7 +38,8 @@ fn check_move(server: &Server, engine: &str) {
         send(&home, &json!({"text": number.to_string(), "order_key": key}));
     }
     send(&home, &json!({"text": "later", "delay_ms": HOUR_MS}));
-    let due_ms = messages(&home)[MESSAGES].due_unix_ms;
+    let last = messages(&home).remove(MESSAGES);
+    let (due_ms, last_id) = (last.due_unix_ms, last.id);
     let request = Req::new(Method::POST, "/api/v1/queues/orders/move");
     let request = request.json(&json!({"to": server.url()}));
     let started: QueueMove = home.api.send(request).expect();
@@ -53,6 +54,7 @@ fn check_move(server: &Server, engine: &str) {
     assert!(listed.contains(engine), "{listed}");
     let mut texts: BTreeMap<Option<String>, Vec<String>> = BTreeMap::new();
     for message in messages(&home) {
+        assert!(message.id > last_id, "{engine} repeats the id {}", message.id);
         let text = message.arguments.as_ref().and_then(Value::as_str);
         if text == Some("later") {
             assert!((message.due_unix_ms - due_ms).abs() < HOUR_MS / 2, "{message:?}");

@@ -77,6 +77,20 @@ impl EngineAddress {
         format!("{scheme}://{rest}")
     }
 
+    /// Returns the scheme, hosts and database of a server, without user and settings. Returns `None` for SQLite.
+    pub fn server(&self) -> Option<String> {
+        let url = match self.resolve() {
+            Ok(url) => url?,
+            // Only the environment of the node has the variable.
+            Err(_) => return Some(self.shown()),
+        };
+        let (scheme, rest) = url.text.split_once("://")?;
+        let address = rest.split('?').next().unwrap_or_default();
+        let path = address.find('/').filter(|_| !url.hosts().is_empty());
+        let path = path.and_then(|start| address.get(start..)).unwrap_or_default();
+        Some(format!("{scheme}://{}{path}", url.hosts()))
+    }
+
     /// Returns true if both values lead to the same engine.
     pub(super) fn is_same(&self, other: &Self) -> bool {
         let resolved = (self.resolve(), other.resolve());

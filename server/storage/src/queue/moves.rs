@@ -14,11 +14,9 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use messaging::{Error, NewMessage, QueueStatus, Result, Selection, WatchedQueue};
+use messaging::{Error, QueueStatus, Result, Selection, id_floor};
+use protocol::QueueName;
 use protocol::api::queues::QueueMove;
-use protocol::builtin::queue::on_message;
-use protocol::{HandlerName, QueueName};
 
 use super::Queues;
 use super::engine_address::EngineAddress;
@@ -86,6 +84,13 @@ pub(super) async fn read_no_moves(database: &Path) -> std::result::Result<MoveFi
     })
 }
 
+/// Returns the servers that have messages of moved queues. `database` is the file of the engine for one machine.
+pub fn servers_of_moves(database: &Path) -> std::result::Result<Vec<String>, OpenError> {
+    let records = MoveFile::read_records(&database.with_file_name(MOVES_FILE))?.into_values();
+    let engines = records.flat_map(|record| [Some(record.to), (!record.is_complete).then_some(record.from)]);
+    Ok(engines.filter_map(|engine| engine?.server()).collect())
+}
+
 impl Queues {
     /// Stores the messages of a queue in another engine from now on, and starts to copy the present ones. `to` is a value
     /// of the key `engine` in `cleave.toml`.
@@ -145,8 +150,14 @@ impl Queues {
             let reason = "the other engine has a queue with this name for messages of the other kind, calls or plain ones";
             return Err(refused(reason.to_owned()));
         }
+        let all = Selection::all(queue.clone());
+        // The old engine may be lost. Then the clock is enough.
+        let newest = source.engine.messages(&all, None, 1).await.unwrap_or_default();
+        let newest = newest.first().map_or(0, |stored| stored.message.id);
+        let floor = id_floor(self.shared.clock.unix_ms()).max(newest);
+        target.clean(target.engine.raise_ids(floor).await)?;
         if let Some(old) = &old {
-            self.copy_pause(queue, old, target).await?;
+            self.pause_in(target, queue, old).await?;
         }
         let last = self.shared.moves.get(queue).await;
         let last = last.filter(|last| last.is_complete);
@@ -167,37 +178,6 @@ impl Queues {
                 "cannot write `{MOVES_FILE}` in the data directory: {error}"
             ))
         })
-    }
-
-    /// Pauses the queue in the new engine if it is paused in the old one.
-    async fn copy_pause(
-        &self,
-        queue: &QueueName,
-        old: &WatchedQueue,
-        target: &ConnectedEngine,
-    ) -> Result<()> {
-        let exists = target.clean(target.engine.pause(queue, old.paused).await)?;
-        if exists || !old.paused {
-            return Ok(());
-        }
-        // A queue is created by its first message. Nobody can lease this one before it is deleted.
-        let first = NewMessage {
-            function: old.calls.then(on_message),
-            delay: HOLD,
-            ..NewMessage::plain(
-                queue.clone(),
-                HandlerName::queue(),
-                Bytes::new(),
-                self.options(queue),
-            )
-        };
-        let id = target.clean(target.engine.enqueue(first).await)?;
-        target.clean(target.engine.pause(queue, true).await)?;
-        let selection = Selection {
-            ids: vec![id],
-            ..Selection::all(queue.clone())
-        };
-        target.clean(target.engine.delete(&selection).await).map(drop)
     }
 
     /// Returns the last move of a queue, or `None` if it never moved.

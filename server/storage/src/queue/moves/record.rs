@@ -61,19 +61,22 @@ impl MoveFile {
     /// messages of moved queues would be missed.
     pub(in crate::queue) fn read(database: &Path) -> Result<Self, OpenError> {
         let path = database.with_file_name(MOVES_FILE);
+        Ok(Self {
+            records: Arc::new(Mutex::new(Self::read_records(&path)?)),
+            path: path.into(),
+        })
+    }
+
+    pub(super) fn read_records(path: &Path) -> Result<BTreeMap<QueueName, MoveRecord>, OpenError> {
         let failed = |reason: String| OpenError::Moves {
-            file: path.clone(),
+            file: path.to_owned(),
             reason,
         };
-        let records = match fs::read(&path) {
-            Ok(json) => serde_json::from_slice(&json).map_err(|error| failed(error.to_string()))?,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => BTreeMap::new(),
-            Err(error) => return Err(failed(error.to_string())),
-        };
-        Ok(Self {
-            path: path.into(),
-            records: Arc::new(Mutex::new(records)),
-        })
+        match fs::read(path) {
+            Ok(json) => serde_json::from_slice(&json).map_err(|error| failed(error.to_string())),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(BTreeMap::new()),
+            Err(error) => Err(failed(error.to_string())),
+        }
     }
 
     /// Returns the records of all moved queues.

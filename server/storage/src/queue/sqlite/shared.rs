@@ -25,6 +25,8 @@ pub(super) struct Shared {
     /// Time of the next sweep, in ms since the Unix epoch.
     next_due_ms: AtomicI64,
     due_changed: Notify,
+    /// New messages get greater ids than this one.
+    pub id_floor: AtomicI64,
     /// Notified after a commit with messages for other engines.
     pub outgoing_added: Notify,
     /// Recently used entries in the state of the handlers.
@@ -40,6 +42,7 @@ impl Shared {
             signals: Mutex::default(),
             next_due_ms: AtomicI64::new(i64::MAX),
             due_changed: Notify::new(),
+            id_floor: AtomicI64::new(0),
             outgoing_added: Notify::new(),
             state_cache: Arc::default(),
         }
