@@ -239,7 +239,7 @@ impl Agent {
             let (_, last) = node_ports(listen.port());
             print_line(&format!(
                 "home has not called this machine at {listen} yet; open ports {} to {last} for UDP and TCP between all \
-                 machines",
+                 machines, or, if the address is new and another node is home now, name that node in `cleave join`",
                 listen.port()
             ));
         }
@@ -309,12 +309,7 @@ impl Agent {
     async fn follow(&self, epoch: u32) -> Result<(), CallError> {
         let followed = self.membership.follow(epoch).await;
         if followed == Ok(false) {
-            let name = self.membership.name();
-            let message = format!(
-                "machine `{name}` follows a later home node; stop this home node, or, if there is no other, set its clock \
-                 and start it again"
-            );
-            return Err(CallError::new(ErrorCode::Rejected, message));
+            return Err(CallError::new(ErrorCode::Rejected, transport::FOLLOWS_LATER_HOME));
         }
         self.set_problem(followed.err());
         self.quic()?.peer_down(&NodeName::home(), incarnation(epoch, 0));

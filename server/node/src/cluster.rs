@@ -2,6 +2,7 @@
 //!
 //! The modules are home's side of the other machines, and of the nodes that replace home. `agent` is their other side.
 
+mod copies;
 pub(crate) mod files;
 pub(crate) mod home;
 pub(crate) mod join;
@@ -20,7 +21,9 @@ use cleave_core::dispatch::Dispatcher;
 use cleave_core::shutdown::Tasks;
 use cleave_core::telemetry::Recorder;
 use cleave_placement::children::{NodeCommand, ProcessStarter, RestartPolicy};
-use cleave_placement::cluster::{ClusterData, ClusterStore, Document, DocumentStorage, FileStorage};
+use cleave_placement::cluster::{
+    ClusterData, ClusterStore, Document, DocumentStorage, FileStorage, HomeRecord,
+};
 use cleave_placement::{ChildEvent, Children, Inventory, PlacementController, Reconciler};
 use cleave_router::Router;
 use cleave_transport as transport;
@@ -39,6 +42,7 @@ use super::local_node::LocalNode;
 use super::nodes::{NodeRegistry, NodeRegistryConfig};
 use super::services::{Services, built_in_exports};
 use crate::config::Config;
+use crate::origin::Directory;
 use home::ClusterHome;
 use join::MachineJoins;
 use machines::{MachineRegistry, MachineRegistryConfig};
@@ -94,6 +98,7 @@ impl ClusterConfig<'_> {
             authority: Arc::clone(&self.authority),
             clock: clock.clone(),
             address,
+            copies: Arc::default(),
         });
         let event_log = Arc::new(EventLog::new(clock.clone()));
         let machines = joins.clone().map(|joins| {
@@ -147,7 +152,8 @@ impl ClusterConfig<'_> {
         &self,
         machines: Option<Arc<MachineRegistry>>,
     ) -> anyhow::Result<(Children, mpsc::Receiver<ChildEvent>)> {
-        let (command, policy) = (NodeCommand::current_binary()?, RestartPolicy::default());
+        let (mut command, policy) = (NodeCommand::current_binary()?, RestartPolicy::default());
+        command.hidden_variables.extend(self.config.secret_variables());
         let clock = self.recorder.clock().clone();
         let (children, events) = Children::new(command, policy, self.tasks.child(), clock);
         let children = match machines {
@@ -235,32 +241,43 @@ impl ClusterConfig<'_> {
 pub(super) async fn open_cluster_store(
     data: &Path,
     config: &Config,
-    clock: &Clock,
+    authority: &CertificateAuthority,
+    directory: Directory,
     home: Option<&Arc<ClusterHome>>,
 ) -> anyhow::Result<Option<ClusterStore>> {
-    if let Some(home) = home {
-        // The machines of a cluster that had only one home node before.
-        if home.load().await?.is_none()
-            && let Some(former) = cluster_document(data).load().await?
-        {
-            let revision = 1;
-            home.replace(Document { revision, ..former }).await?;
+    let storage = match home {
+        Some(home) => {
+            // The machines of a cluster that had only one home node before.
+            if home.load().await?.is_none()
+                && let Some(former) = cluster_document(data).load().await?
+            {
+                let revision = 1;
+                home.replace(Document { revision, ..former }).await?;
+            }
+            Arc::clone(home) as Arc<dyn DocumentStorage>
         }
-        let store = ClusterStore::open(Arc::clone(home) as Arc<dyn DocumentStorage>).await?;
-        // The database has assigned the epoch.
-        let epoch = home.lease.epoch();
-        let begin = |data: &mut ClusterData| {
-            data.epoch = epoch;
-            Ok(())
-        };
-        store.update(begin).await?;
-        return Ok(Some(store));
+        None if config.cluster.listen.is_some() => cluster_document(data),
+        None => return Ok(None),
+    };
+    let store = ClusterStore::open(storage).await?;
+    let own = config.cluster.listen.map(|address| HomeRecord {
+        address,
+        store: config.store.as_ref().and_then(|store| store.engine.server()),
+    });
+    if let Some(own) = &own {
+        copies::check_home(&store.data(), own, directory, authority).await?;
     }
-    if config.cluster.listen.is_none() {
-        return Ok(None);
-    }
-    let store = ClusterStore::open(cluster_document(data)).await?;
-    store.begin_epoch(clock.now_ms()).await?;
+    let replaces_original = directory != Directory::Same && !store.data().machines.is_empty();
+    let now_ms = Clock::system().now_ms();
+    let begin = |data: &mut ClusterData| {
+        match home {
+            Some(home) => data.epoch = home.lease.epoch(),
+            None => data.begin_epoch(replaces_original.then_some(now_ms)),
+        }
+        data.home = own.clone().or_else(|| data.home.take());
+        Ok(())
+    };
+    store.update(begin).await?;
     Ok(Some(store))
 }
 

@@ -45,6 +45,7 @@ use super::handlers::Handlers;
 use super::listen::{Addresses, Sockets, bind_for_proxies, open_certificate};
 use super::local_node::LocalNode;
 use super::nodes::NodeRegistry;
+use super::origin::{self, Directory, Origin};
 use super::otlp::{OtlpEndpoints, OtlpListeners};
 use super::queued_edges::error_formatter;
 use super::services::Services;
@@ -84,6 +85,7 @@ async fn run(args: UpArgs) -> anyhow::Result<()> {
     config.cluster.listen = args.listen.or(config.cluster.listen);
     let placement = initial_placement(&config, args.node.placement.as_deref())?;
     let _lock = DataLock::acquire(&args.data)?;
+    origin::check_restored(&args.data, &mut config)?;
     let standby = Box::pin(failover::stand_by(&args.data, &config)).await?;
     let (home, interrupts) = match standby {
         Standby::NotNeeded => {
@@ -172,7 +174,8 @@ impl HomeConfig {
         Box::pin(self.build_and_listen())
     }
 
-    async fn build_and_listen(self) -> anyhow::Result<Arc<Home>> {
+    async fn build_and_listen(mut self) -> anyhow::Result<Arc<Home>> {
+        origin::check_restored(&self.data, &mut self.config)?;
         let otlp = OtlpListeners::listen(&self.config.otlp).await?;
         let config = Arc::new(self.config);
         let addresses = Addresses::new(&self.ui, &self.ingress, &config);
@@ -240,9 +243,15 @@ impl Home {
         let clock = Clock::system();
         let settings = SettingsDispatch::new(config.read_settings()?);
         let authority = CertificateAuthority::open(&data.join("identity"), &clock)?;
-        let cluster_store = open_cluster_store(data, &config, &clock, cluster_home.as_ref()).await?;
+        let last = Origin::read(data)?;
+        let directory = last
+            .as_ref()
+            .map_or(Directory::Unknown, |last| last.directory(data));
+        let cluster_store =
+            open_cluster_store(data, &config, &authority, directory, cluster_home.as_ref()).await?;
+        let origin = Origin::record(last.as_ref(), data, &config);
         let placement = failover::placement_to_start(cluster_store.as_ref(), placement, &config);
-        let stores = Stores::open(data, &config, &clock, cluster_home.as_deref()).await?;
+        let stores = Stores::open(data, &config, &origin, &clock, cluster_home.as_deref()).await?;
         stores.recorder.hide_secrets(settings.secrets());
         let background_tasks = Tasks::new();
         let edges = Arc::new(Edges::new(clock.clone()));

@@ -21,6 +21,7 @@ use protocol::NodeName;
 
 use crate::cluster::home::ClusterHome;
 use crate::config::Config;
+use crate::origin::Origin;
 
 /// Maximum time for the writers to finish.
 const CLOSE_MAX: Duration = Duration::from_secs(10);
@@ -41,15 +42,24 @@ impl Stores {
     pub(super) async fn open(
         data: &Path,
         config: &Config,
+        origin: &Origin,
         clock: &Clock,
         cluster: Option<&ClusterHome>,
     ) -> anyhow::Result<Self> {
         let writers = Tasks::new();
-        let opened = Self::open_with(data, config, clock, cluster, &writers).await;
+        let opened = async {
+            let stores = Self::open_with(data, config, clock, cluster, &writers).await?;
+            if origin.raises_ids {
+                stores.queues.raise_ids().await?;
+            }
+            anyhow::Ok(stores)
+        };
+        let opened = opened.await;
         if opened.is_err() {
             let _ = writers.drain(CLOSE_MAX).await;
         }
-        opened
+        // These errors contain the text of their causes.
+        opened.map_err(|error| anyhow::anyhow!("{error}"))
     }
 
     async fn open_with(
@@ -60,14 +70,6 @@ impl Stores {
         writers: &Tasks,
     ) -> anyhow::Result<Self> {
         let (recorder, spans) = Recorder::channel(NodeName::home(), clock.clone());
-        let (database, settings) = (data.join("queue.db"), config.queue.clone());
-        let queues = match cluster {
-            Some(cluster) => {
-                Queues::open_in_cluster(&cluster.lease, &database, settings, clock.clone(), writers).await?
-            }
-            None => Queues::open(&database, settings, clock.clone(), writers).await?,
-        };
-        let state = queues.state(config.state.synchronous);
         let traces = Traces::open(
             &data.join("traces.db"),
             config.traces.retention,
@@ -79,6 +81,15 @@ impl Stores {
         let log_file = data.join("logs.db");
         let has_logs = log_file.exists();
         let logs = Logs::open(&log_file, config.logs.retention, recorder.log_lines(), writers).await?;
+        // Last, so that a start that another file prevents does not migrate this one.
+        let (database, settings) = (data.join("queue.db"), config.queue.clone());
+        let queues = match cluster {
+            Some(cluster) => {
+                Queues::open_in_cluster(&cluster.lease, &database, settings, clock.clone(), writers).await?
+            }
+            None => Queues::open(&database, settings, clock.clone(), writers).await?,
+        };
+        let state = queues.state(config.state.synchronous);
         if !has_logs {
             let started_ms = clock.now_ms();
             let import = import_log_lines(traces.clone(), Arc::clone(&recorder), started_ms);

@@ -17,12 +17,10 @@ use std::sync::Arc;
 use cleave_core::clock::Clock;
 use tokio::sync::watch;
 
-pub use document::{ClusterData, Document, DocumentStorage, MachineRecord};
+pub use document::{ClusterData, Document, DocumentStorage, HomeRecord, MachineRecord};
 pub use file_storage::FileStorage;
 pub use token::{NewToken, Role, Token, TokenError, TokenRecord};
 
-/// Start of the epochs that follow the clock (2026-01-01), in seconds since the Unix epoch.
-const EPOCHS_BEGIN_S: u64 = 1_767_225_600;
 /// Maximum number of attempts for a change, of which all but the last were overtaken by other changes.
 const ATTEMPTS_MAX: u32 = 10;
 
@@ -125,18 +123,6 @@ impl ClusterStore {
             }
             is_newer
         });
-    }
-
-    /// Begins a new epoch, with a higher number than all before. It follows the clock, so that a document from a backup
-    /// cannot lead to an old number.
-    pub async fn begin_epoch(&self, now_ms: u64) -> Result<u32, Error> {
-        let seconds = (now_ms / 1_000).saturating_sub(EPOCHS_BEGIN_S);
-        let from_clock = u32::try_from(seconds).unwrap_or(u32::MAX);
-        self.update(|data| {
-            data.epoch = data.epoch.saturating_add(1).max(from_clock);
-            Ok(data.epoch)
-        })
-        .await
     }
 
     /// Creates a token. Only its hash is stored, so the caller must show it now.

@@ -24,7 +24,8 @@ const CLOCK_OFFSET_NS_MAX: u64 = 1_000_000_000;
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Every machine connects to all others, over UDP and TCP. For a blocked connection, the message names the port to open.
-Also reports machines that are lost, disks that are full, clocks that differ and other versions of Cleave.
+Also reports machines that are lost, disks that are full, clocks that differ, other versions of Cleave, and copies of
+home or of a machine that were refused.
 
 EXAMPLES:
   cleave doctor
@@ -87,6 +88,7 @@ fn problems(machines: &[Machine], connections: &[TestedConnection]) -> Vec<Strin
             }
             MachineState::Preparing | MachineState::Ready | MachineState::Draining => {}
         }
+        problems.extend(machine.conflict.clone());
         let offset = machine.clock_offset_ns;
         if offset.unsigned_abs() >= CLOCK_OFFSET_NS_MAX + machine.clock_error_ns {
             let direction = if offset < 0 { "behind" } else { "ahead of" };

@@ -148,6 +148,12 @@ async fn wait_until_empty(client: &Client, name: &MachineName, timeout: Duration
         if nodes.is_empty() {
             return Ok(());
         }
+        if let Some(reason) = obstacle(client, name).await? {
+            return Err(Error::Failed(format!(
+                "{} cannot leave `{name}`: {reason}; `cleave machine drain {name} --cancel` ends the drain",
+                list(&nodes)
+            )));
+        }
         if began.elapsed() >= timeout {
             return Err(Error::Failed(format!(
                 "{} still runs on `{name}` after {}; `cleave place` shows the reason, and `cleave machine remove {name} \
@@ -162,6 +168,12 @@ async fn wait_until_empty(client: &Client, name: &MachineName, timeout: Duration
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
+}
+
+/// Returns the error of the placement if a handler may run on no other machine. Waiting does not help then.
+async fn obstacle(client: &Client, name: &MachineName) -> Result<Option<String>, Error> {
+    let error = client.fetch(&endpoints::PLACEMENT).await?.error;
+    Ok(error.filter(|error| error.contains(&format!("may run only on `{name}`, which"))))
 }
 
 async fn find(client: &Client, name: &MachineName) -> Result<Machine, Error> {

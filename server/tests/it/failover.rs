@@ -17,7 +17,7 @@ const FAILOVERS: u32 = 2;
 const TAKEN_OVER: &str = "this node is home";
 
 /// Returns the section that lets home nodes replace each other.
-fn store(server: &Server) -> String {
+pub(crate) fn store(server: &Server) -> String {
     format!(
         "[store]\nengine = \"{}\"\nsecret = \"only known to the home nodes of this test\"\n",
         server.url()
@@ -94,8 +94,15 @@ fn next_home_node_continues_with_state_handlers_and_placement() {
     // Nobody can take over without the server, and home continues when it is there again.
     server.kill();
     wait_for("home to miss its database", || {
-        if is_ready(&home) { Err("ready".to_owned()) } else { Ok(()) }
+        let answer = home.api.send(Req::get("/readyz")).text();
+        if answer.contains("[store], Postgres at") { Ok(()) } else { Err(answer) }
     });
+    let metrics = home.api.send(Req::get("/metrics")).text();
+    let engine = metrics
+        .lines()
+        .find(|line| line.starts_with("cleave_queue_engine_up{"));
+    assert!(engine.is_some_and(|line| line.ends_with(" 0")), "{metrics}");
+    assert!(!metrics.contains("\ncleave_queue_outbox_messages "), "{metrics}");
     server.restart();
     wait_for("home to be ready again", || {
         if is_ready(&home) { Ok(()) } else { Err("not ready".to_owned()) }

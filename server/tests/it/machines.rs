@@ -120,6 +120,28 @@ fn machines_with_neighbouring_wire_protocols_work_together() {
 }
 
 #[test]
+fn drain_of_the_only_allowed_machine_fails_with_the_reason() {
+    let home = Home::with(&["currency"])
+        .more_rules("[cluster]\nlost_after = \"10s\"\n\n[handler.currency]\nmachines = [\"b\"]\n")
+        .before_its_machines()
+        .cluster(cluster_address(1, 9_343))
+        .start();
+    let _machine = JoinedMachine::join(&home, "b", cluster_address(2, 9_343));
+    home.wait_serving("currency");
+    let refused = cleave(&[
+        "machine",
+        "drain",
+        "b",
+        "--timeout",
+        "1h",
+        "--server",
+        &home.url(),
+    ])
+    .failed(1);
+    assert!(refused.stderr.contains("may run only on `b`"), "{refused:?}");
+}
+
+#[test]
 fn drained_machines_fail_no_call() {
     let rules = "[cluster]\nlost_after = \"10s\"\n\n[handler.catalog]\nmachines = [\"b\", \"c\"]\n";
     let home = Home::with(&["catalog"])

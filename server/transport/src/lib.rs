@@ -74,6 +74,7 @@ pub use codec_loopback::CodecLoopback;
 pub use deflate::ControlMessage;
 pub use error::Error;
 pub use join::{JoinAttempt, JoinConnection, JoinService};
+pub use listener::FOLLOWS_LATER_HOME;
 pub use permissions::Permissions;
 pub use protocol::frame::ExportEntry;
 pub use tls::certificate_authority::{CERT_ROTATION_INTERVAL, CertificateAuthority, NODE_CERT_VALIDITY};

@@ -5,6 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use protocol::NodeName;
 use protocol::control::epoch_of;
 use protocol::frame::{Hello, MUX_ALPN, PROBE_ALPN, Version};
 use quinn::{Connection, Incoming, VarInt};
@@ -23,6 +24,9 @@ use crate::tls::identity::node_from_certificate;
 /// Timeout for the TLS handshake and the hello. They take milliseconds, or longer while a busy machine starts many
 /// processes.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+/// What an agent tells a home node whose epoch is lower than one that it has followed.
+pub const FOLLOWS_LATER_HOME: &str = "it follows a later home node, such as a restored backup; to use this home node \
+     instead, stop both, delete `identity/origin.json` in its data directory, check its clock, and start it";
 
 impl PeerTransport {
     /// Accepts connections until the tasks are cancelled.
@@ -231,6 +235,9 @@ impl PeerTransport {
                 "it uses version {} of the wire protocol, this connection uses {version}",
                 hello.version
             ));
+        }
+        if peer.is_gone(incarnation) && self.node.is_agent() && peer.node == NodeName::home() {
+            return Err(FOLLOWS_LATER_HOME.to_owned());
         }
         if peer.is_gone(incarnation) || (expected != 0 && incarnation != expected) {
             return Err(format!("it is incarnation {incarnation}, not the current one"));

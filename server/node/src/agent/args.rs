@@ -19,8 +19,9 @@ EXAMPLES:
   cleave join 10.0.0.1:7443                                  return, for example after a restart
   CLEAVE_JOIN_TOKEN=cleave1-… cleave join home.example.org   the token is not visible in the list of processes")]
 pub struct JoinArgs {
-    /// Address of home, as `cleave up --listen` printed it [default port: 7443]
-    #[arg(value_name = "HOME", value_parser = home_address)]
+    /// Address of home, as `cleave up --listen` printed it; with several home nodes, all of them with commas [default port:
+    /// 7443]
+    #[arg(value_name = "HOME", value_parser = home_addresses)]
     pub home: String,
 
     /// Token from home, for the first start. The variable CLEAVE_JOIN_TOKEN can contain it instead
@@ -38,6 +39,11 @@ pub struct JoinArgs {
     /// Directory for the certificate and the compiled code of handlers
     #[arg(long, value_name = "DIR", default_value = "./data")]
     pub data: PathBuf,
+}
+
+fn home_addresses(text: &str) -> Result<String, String> {
+    let addresses: Result<Vec<String>, String> = text.split(',').map(home_address).collect();
+    Ok(addresses?.join(","))
 }
 
 /// Checks the address of home, which can be a host name. Adds the default port if there is none.

@@ -64,7 +64,7 @@ struct StoredMachine {
 /// The membership of this machine. Clones share it.
 #[derive(Clone)]
 pub(super) struct Membership {
-    /// Host and port of home.
+    /// Host and port of each home node, with commas between them.
     home: String,
     listen: Option<SocketAddr>,
     token: Option<Token>,
@@ -158,7 +158,7 @@ impl Membership {
                 )));
             }
         };
-        let connection = JoinConnection::open(self.resolve_home().await?, authority, valid).await?;
+        let connection = self.connect(authority, valid).await?;
         let own_address = connection.local_ip().map(|ip| SocketAddr::new(ip, CLUSTER_PORT));
         let listen = self.listen.or(own_address);
         let listen = listen.ok_or_else(|| JoinFailure::Unreachable("the connection has ended".to_owned()))?;
@@ -198,10 +198,27 @@ impl Membership {
         }
     }
 
-    async fn resolve_home(&self) -> Result<SocketAddr, JoinFailure> {
-        let failed =
-            |reason: String| JoinFailure::Unreachable(format!("cannot find `{}`: {reason}", self.home));
-        let mut addresses = tokio::net::lookup_host(&self.home)
+    /// Connects to the first home node that answers. Those that stand by do not.
+    async fn connect(
+        &self,
+        authority: [u8; 32],
+        identity: Option<&Identity>,
+    ) -> Result<JoinConnection, JoinFailure> {
+        let mut reasons = Vec::new();
+        for home in self.home.split(',') {
+            let opened =
+                async { Ok(JoinConnection::open(self.resolve(home).await?, authority, identity).await?) };
+            match opened.await {
+                Err(JoinFailure::Unreachable(reason)) => reasons.push(reason),
+                opened => return opened,
+            }
+        }
+        Err(JoinFailure::Unreachable(reasons.join("; ")))
+    }
+
+    async fn resolve(&self, home: &str) -> Result<SocketAddr, JoinFailure> {
+        let failed = |reason: String| JoinFailure::Unreachable(format!("cannot find `{home}`: {reason}"));
+        let mut addresses = tokio::net::lookup_host(home)
             .await
             .map_err(|error| failed(error.to_string()))?;
         let is_usable = |address: &SocketAddr| {

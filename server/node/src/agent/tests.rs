@@ -49,7 +49,11 @@ impl Home {
         let authority = Arc::new(CertificateAuthority::open(&data.join("identity"), &clock).unwrap());
         let storage = FileStorage::new(&data.join("identity/cluster.json"));
         let store = ClusterStore::open(Arc::new(storage)).await.unwrap();
-        let epoch = store.begin_epoch(0).await.unwrap();
+        let begun = store.update(|data| {
+            data.begin_epoch(None);
+            Ok(data.epoch)
+        });
+        let epoch = begun.await.unwrap();
         let address = home_address();
         let identity = authority.issue(&NodeName::home()).unwrap();
         let config = transport::Config::new(address, identity, incarnation(epoch, 1));
@@ -57,6 +61,7 @@ impl Home {
         let tasks = Tasks::new();
         let quic = PeerTransport::bind(config, Arc::new(NoHandlers), control, tasks.clone()).unwrap();
         let joins = MachineJoins {
+            copies: Arc::default(),
             store,
             authority,
             clock,

@@ -2,6 +2,7 @@
 //!
 //! - Home copies them there before it serves, after each deployment, and within a second of any other change.
 //! - Before a node becomes home, it gets all of them. Handlers that the cluster does not have are moved aside.
+//! - A node with another key than the cluster is refused if it has data of its own. Otherwise its key is moved aside.
 //! - The key of the CA is sealed ([`SealingKey`]). It is stored last, so a database that has it has all files.
 
 use std::collections::{BTreeMap, HashMap};
@@ -15,9 +16,12 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use cleave_core::atomic_file;
+use cleave_placement::cluster::{ClusterStore, Role, TokenRecord};
+use cleave_storage::queue::has_data;
 use messaging::postgres::home::{HomeFiles, HomeLease, StoredFile};
 use parking_lot::Mutex;
 
+use super::cluster_document;
 use super::sealing_key::SealingKey;
 
 const AUTHORITY: &str = "identity/authority.pem";
@@ -33,6 +37,16 @@ type Hashes = BTreeMap<String, String>;
 
 /// What changes when a file is written or replaced.
 type Fingerprint = [i64; 5];
+
+/// Refusal of a node that has been home of another cluster.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "`{}` has state, messages, machines or tokens of its own, but another node has founded the cluster in the database \
+     of [store]. To continue with this data, stop all home nodes, give [store] an empty database, and start this node \
+     first. To stand by for the other node, choose an empty directory with --data",
+    .0.display()
+)]
+pub(crate) struct OtherCluster(PathBuf);
 
 /// The files of a home node that others need too.
 pub(crate) struct ClusterFiles {
@@ -73,10 +87,14 @@ impl ClusterFiles {
     /// Returns the components that have changed.
     pub(crate) async fn restore(self: &Arc<Self>, stored: &HomeFiles) -> Result<Vec<PathBuf>> {
         let listed = stored.list().await?;
-        if !listed.iter().any(|file| file.name == AUTHORITY) {
+        let Some(authority) = listed.iter().find(|file| file.name == AUTHORITY) else {
             return Ok(Vec::new());
-        }
+        };
         let local = self.run_blocking(|files| Ok(files.hashes()?)).await?;
+        let is_new_member = local.get(AUTHORITY) != Some(&authority.hash);
+        if is_new_member {
+            self.check_new_member(stored).await?;
+        }
         let mut components = Vec::new();
         for file in &listed {
             let name = file.name.clone();
@@ -89,6 +107,10 @@ impl ClusterFiles {
             if name.starts_with(HANDLERS) {
                 components.push(self.data.join(&name));
             }
+            if is_new_member && local.contains_key(&name) {
+                let name = name.clone();
+                self.run_blocking(move |files| files.set_aside(&name)).await?;
+            }
             self.run_blocking(move |files| files.write(&name, &content))
                 .await?;
         }
@@ -99,6 +121,22 @@ impl ClusterFiles {
             }
         }
         Ok(components)
+    }
+
+    /// Fails if this node cannot become a home node of the cluster, or would lose something by that.
+    async fn check_new_member(&self, stored: &HomeFiles) -> Result<()> {
+        if let Some(sealed) = stored.read(AUTHORITY).await? {
+            self.unseal(&sealed)?;
+        }
+        let own = ClusterStore::open(cluster_document(&self.data)).await?.data();
+        let is_of_user = |token: &TokenRecord| token.role != Role::Machine;
+        if !own.machines.is_empty()
+            || own.tokens.iter().any(is_of_user)
+            || has_data(&self.data.join("queue.db")).await?
+        {
+            return Err(OtherCluster(self.data.clone()).into());
+        }
+        Ok(())
     }
 
     /// Copies all changes to the database of the cluster.
@@ -196,10 +234,7 @@ impl ClusterFiles {
         if name != AUTHORITY {
             return atomic_file::write(&path, content).with_context(failed);
         }
-        let opened = self.key.open(content);
-        let opened = opened.context(
-            "the key of the cluster cannot be read; write the same `secret` into [store] of all home nodes",
-        )?;
+        let opened = self.unseal(content)?;
         if let Some(folder) = path.parent().filter(|folder| !folder.exists()) {
             let created = fs::DirBuilder::new().recursive(true).mode(0o700).create(folder);
             created.with_context(|| format!("cannot create `{}`", folder.display()))?;
@@ -207,14 +242,26 @@ impl ClusterFiles {
         atomic_file::write_private(&path, &opened).with_context(failed)
     }
 
-    /// Moves a handler out of the folder that home serves.
+    fn unseal(&self, sealed: &[u8]) -> Result<Vec<u8>> {
+        self.key.open(sealed).context(
+            "the key of the cluster cannot be read; write the same `secret` into [store] of all home nodes",
+        )
+    }
+
+    /// Moves a file away that the cluster does not have, or has with other content.
     fn set_aside(&self, name: &str) -> Result<()> {
-        let folder = self.data.join(SET_ASIDE);
-        let target = folder.join(name.trim_start_matches(HANDLERS));
-        let moved = fs::create_dir_all(&folder).and_then(|()| fs::rename(self.data.join(name), &target));
-        moved.with_context(|| format!("cannot move `{name}` to `{}`", folder.display()))?;
+        let path = self.data.join(name);
+        let moved = match name.strip_prefix(HANDLERS) {
+            Some(handler) => {
+                let folder = self.data.join(SET_ASIDE);
+                fs::create_dir_all(&folder)
+                    .and_then(|()| atomic_file::set_aside(&path, &folder.join(handler)))
+            }
+            None => atomic_file::set_aside(&path, &path.with_added_extension("old")),
+        };
+        let target = moved.with_context(|| format!("cannot move `{}` aside", path.display()))?;
         tracing::warn!(
-            "the cluster does not have `{name}`; it is now in `{}`",
+            "the cluster does not have this `{name}`; it is now `{}`",
             target.display()
         );
         Ok(())
@@ -319,6 +366,7 @@ mod tests {
         assert_eq!(read("handlers/cart.wasm").as_deref(), Some("newer"));
         assert_eq!(read(AUTHORITY).as_deref(), Some("key"));
         assert_eq!(read("handlers.old/own.wasm").as_deref(), Some("own"));
+        assert_eq!(read("handlers.old/cart.wasm").as_deref(), Some("own"));
         assert_eq!(fs::read_dir(two.path().join(HANDLERS)).unwrap().count(), 1);
         assert_eq!(read("traces.db"), None);
 

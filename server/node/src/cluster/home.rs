@@ -19,7 +19,7 @@ use messaging::postgres::home::{HomeFiles, HomeLease, HomeStore};
 use super::sealing_key::SealingKey;
 use crate::agent::components::ComponentReceiver;
 use crate::cluster::cluster_document;
-use crate::cluster::files::ClusterFiles;
+use crate::cluster::files::{ClusterFiles, OtherCluster};
 use crate::config::{Config, Store};
 use crate::listen::hostname;
 
@@ -87,6 +87,12 @@ impl ClusterHome {
 async fn prepare_database(data: &Path, lease: &HomeLease) -> Result<()> {
     let (clock, former) = (Clock::system(), data.join("queue.db"));
     if ClusterFiles::are_missing(&lease.files()).await? {
+        if !former.exists() && data.join("identity/authority.pem").exists() {
+            tracing::warn!(
+                "the database of [store] is empty, although this node has run before; the cluster begins without state \
+                 and messages"
+            );
+        }
         import_state(&former, lease, &clock).await?;
     } else if former.exists() {
         tracing::warn!(
@@ -111,8 +117,11 @@ async fn follow(data: &Path, files: &Arc<ClusterFiles>, stored: HomeFiles) -> an
             let _ = compile(&compiler, path).await;
         }
         tokio::time::sleep(FOLLOW_INTERVAL).await;
-        // The next attempt follows, and the last one is made when the node is home.
-        components = files.restore(&stored).await.unwrap_or_default();
+        components = match files.restore(&stored).await {
+            Err(error) if error.is::<OtherCluster>() => return error,
+            // The next attempt follows, and the last one is made when the node is home.
+            restored => restored.unwrap_or_default(),
+        };
     }
 }
 

@@ -16,6 +16,8 @@ use futures_util::future::BoxFuture;
 use protocol::machine::{JoinReply, JoinRequest};
 use protocol::{MachineName, NodeName};
 
+use super::copies::Copies;
+
 /// Largest difference between the clocks of home and of a new machine. Later differences are corrected, but a wrong
 /// clock is easier to notice now.
 const CLOCK_DIFFERENCE_MAX: Duration = Duration::from_secs(5 * 60);
@@ -32,6 +34,7 @@ pub(crate) struct MachineJoins {
     pub(crate) clock: Clock,
     /// Home's address for other machines.
     pub(crate) address: SocketAddr,
+    pub(crate) copies: Arc<Copies>,
 }
 
 impl JoinService for MachineJoins {
@@ -87,6 +90,7 @@ impl MachineJoins {
             }
         };
         tasks.spawn("machines", tasks.token().run_until_cancelled_owned(follow));
+        self.copies.start(quic);
         quic.serve_joins(Arc::new(self.clone()));
     }
 
@@ -118,6 +122,7 @@ impl MachineJoins {
 
     async fn admit(&self, attempt: &JoinAttempt) -> Result<JoinReply, Refusal> {
         let request = &attempt.request;
+        self.copies.check(&self.store.data(), attempt).await?;
         check_versions(request)?;
         let token = request.token.as_deref().map(Token::parse).transpose();
         let token = token.map_err(|error| error.to_string())?;
@@ -211,7 +216,9 @@ fn use_join_token(
     let refused = |reason: String| Err(Error::Refused(format!("{reason}; {CREATE_TOKEN}")));
     let Some(token) = token else {
         return refused(if is_certified {
-            format!("machine `{name}` was removed from the cluster and needs a new token")
+            format!(
+                "machine `{name}` was removed from the cluster, or home has a backup from before it joined, so it needs a new token"
+            )
         } else {
             format!("machine `{name}` needs a token to join")
         });
@@ -271,6 +278,7 @@ mod tests {
             let file = directory.path().join("identity/cluster.json");
             Self {
                 joins: MachineJoins {
+                    copies: Arc::default(),
                     store: ClusterStore::open(Arc::new(FileStorage::new(&file)))
                         .await
                         .unwrap(),

@@ -36,6 +36,7 @@ use tokio_util::sync::CancellationToken;
 use self::components::KnownComponents;
 use self::link::{LinkContext, MachineLink, Timing};
 use self::process::RemoteProcess;
+use super::copies::Copies;
 use super::join::MachineJoins;
 use super::machine_monitor::MachineMonitor;
 use crate::event_log::EventLog;
@@ -56,6 +57,7 @@ pub(crate) struct MachineRegistry {
     authority: Arc<CertificateAuthority>,
     local_node: Arc<LocalNode>,
     monitor: MachineMonitor,
+    copies: Arc<Copies>,
     context: Arc<LinkContext>,
     members: Mutex<BTreeMap<MachineName, Member>>,
     components: watch::Sender<KnownComponents>,
@@ -81,6 +83,7 @@ impl MachineRegistry {
             store,
             authority,
             clock,
+            copies,
             ..
         } = config.joins;
         let quic = Arc::clone(&config.local_node.quic);
@@ -99,6 +102,7 @@ impl MachineRegistry {
             authority,
             local_node: config.local_node,
             monitor: MachineMonitor::new(clock),
+            copies,
             context: Arc::new(context),
             members: Mutex::default(),
             components: watch::Sender::default(),
@@ -136,11 +140,15 @@ impl MachineRegistry {
             clock_error_ns: 0,
             nodes: nodes_on(None),
             last_error: None,
+            conflict: self.copies.conflict(&MachineName::home()),
         };
         let members = self.members.lock();
         let others = members.iter().map(|(name, member)| {
             let is_draining = data.machines.get(name).is_some_and(|record| record.draining);
-            member.link.describe(is_draining, nodes_on(Some(name)))
+            Machine {
+                conflict: self.copies.conflict(name),
+                ..member.link.describe(is_draining, nodes_on(Some(name)))
+            }
         });
         std::iter::once(home).chain(others).collect()
     }

@@ -11,6 +11,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{Error, Role, Token, TokenError, TokenRecord};
 
+/// Start of the epochs that follow the clock (2026-01-01), in seconds since the Unix epoch.
+const EPOCHS_BEGIN_S: u64 = 1_767_225_600;
 /// Maximum number of tokens, including those that are no longer valid.
 const TOKENS_MAX: usize = 1_000;
 /// Time for which a token that is no longer valid stays in the list, counted from its creation: 30 days.
@@ -31,9 +33,20 @@ pub struct ClusterData {
     /// Requested placement, if the cluster keeps it for the next home node.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub placement: Option<Placement>,
+    /// The last home node that had an address for other machines.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub home: Option<HomeRecord>,
     /// Fields of a later release.
     #[serde(flatten)]
     other: serde_json::Map<String, serde_json::Value>,
+}
+
+/// Where a home node runs. A copy of the document still names the original.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HomeRecord {
+    pub address: SocketAddr,
+    /// Server and database of `[store]`, if it has one.
+    pub store: Option<String>,
 }
 
 /// A machine that has joined.
@@ -81,6 +94,14 @@ pub(super) async fn load(storage: &dyn DocumentStorage) -> Result<ClusterData, E
 }
 
 impl ClusterData {
+    /// Begins the next epoch. A document from a backup also needs the time: then its epoch follows the clock, and stays
+    /// above that of the original, which only counts its starts.
+    pub fn begin_epoch(&mut self, now_ms: Option<u64>) {
+        let seconds = now_ms.map_or(0, |now_ms| (now_ms / 1_000).saturating_sub(EPOCHS_BEGIN_S));
+        let from_clock = u32::try_from(seconds).unwrap_or(u32::MAX);
+        self.epoch = self.epoch.saturating_add(1).max(from_clock);
+    }
+
     pub(super) fn to_document(&self) -> Document {
         Document {
             revision: self.revision,

@@ -95,7 +95,7 @@ async fn stored_change_has_its_effect_although_nobody_waits() {
         .await
         .unwrap();
     tokio::select! {
-        _ = store.begin_epoch(0) => panic!("nothing is stored yet"),
+        _ = begin_epoch(&store, None) => panic!("nothing is stored yet"),
         () = storage.has_begun.notified() => {}
     }
     storage.may_end.notify_one();
@@ -107,17 +107,24 @@ async fn stored_change_has_its_effect_although_nobody_waits() {
         .unwrap();
 }
 
+async fn begin_epoch(store: &ClusterStore, now_ms: Option<u64>) -> u32 {
+    let begun = store.update(|data| {
+        data.begin_epoch(now_ms);
+        Ok(data.epoch)
+    });
+    begun.await.unwrap()
+}
+
 #[tokio::test]
-async fn epochs_increase_even_after_a_restored_backup() {
-    let directory = tempfile::tempdir().unwrap();
-    let store = ClusterStore::open(storage(&directory)).await.unwrap();
-    assert_eq!(store.begin_epoch(NOW_MS).await.unwrap(), 1_000);
-    assert_eq!(store.begin_epoch(NOW_MS).await.unwrap(), 1_001);
-    assert_eq!(store.begin_epoch(0).await.unwrap(), 1_002);
+async fn restored_backup_has_a_higher_epoch_than_its_original() {
+    let (first, second) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let original = ClusterStore::open(storage(&first)).await.unwrap();
+    assert_eq!(begin_epoch(&original, Some(NOW_MS)).await, 1_000);
+    assert_eq!(begin_epoch(&original, Some(NOW_MS)).await, 1_001);
     // The backup has no epoch, but the clock has moved on.
-    std::fs::remove_file(directory.path().join("cluster.json")).unwrap();
-    let restored = ClusterStore::open(storage(&directory)).await.unwrap();
-    assert!(restored.begin_epoch(NOW_MS + HOUR_MS).await.unwrap() > 1_002);
+    let restored = ClusterStore::open(storage(&second)).await.unwrap();
+    assert_eq!(begin_epoch(&restored, Some(NOW_MS + HOUR_MS)).await, 4_600);
+    assert_eq!(begin_epoch(&original, None).await, 1_002);
 }
 
 #[tokio::test]
@@ -130,7 +137,7 @@ async fn fields_of_later_releases_survive_changes() {
     )
     .unwrap();
     let store = ClusterStore::open(storage(&directory)).await.unwrap();
-    store.begin_epoch(0).await.unwrap();
+    begin_epoch(&store, None).await;
     let stored: serde_json::Value = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
     assert_eq!(stored["revision"], 5);
     assert_eq!(stored["cluster"]["epoch"], 8);

@@ -205,6 +205,7 @@ fn only_ready_machines_get_nodes() {
         clock_error_ns: 0,
         nodes: Vec::new(),
         last_error: None,
+        conflict: None,
     };
     let ready = ReadyMachine::from_machine(&b).unwrap();
     assert_eq!((ready.cpus, ready.is_last_resort), (4, false));

@@ -46,6 +46,9 @@ pub struct Machine {
     /// Reason for which it was last lost.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_error: Option<String>,
+    /// A copy of its data directory that was started and refused in the last ten minutes, with the remedy.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub conflict: Option<String>,
 }
 
 /// `PUT machines/{name}/draining`: whether the handlers of a machine move to others.

@@ -6,8 +6,10 @@
 use std::path::Path;
 use std::time::Duration;
 
+use cleave_core::atomic_file;
 use cleave_core::clock::Clock;
 use cleave_core::shutdown::Tasks;
+use cleave_db::Snapshot;
 use futures_util::future::try_join_all;
 use messaging::postgres::home::{HomeLease, StateWrite};
 use messaging::{Engine, EngineOptions, Result};
@@ -16,12 +18,25 @@ use protocol::builtin::state::WriteKind;
 use super::OpenError;
 use super::moves::count_all;
 use super::sqlite::SqliteEngine;
-use crate::state::{StateReader, entry_name};
+use crate::state::{FORMER_FILE, StateReader, entry_name};
 
 /// Number of entries that are copied at a time. With the largest values, they need 64 MiB.
 const PAGE_LENGTH: usize = 64;
 /// Time for the file to close.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Returns true if the files of a single node have state or messages. Changes nothing.
+pub async fn has_data(file: &Path) -> std::result::Result<bool, cleave_db::Error> {
+    let mut has_data = false;
+    for file in [file.to_owned(), file.with_file_name(FORMER_FILE)] {
+        if file.exists() {
+            let mut snapshot = Snapshot::begin(&file).await?;
+            has_data |= snapshot.has_rows("entries").await? || snapshot.has_rows("messages").await?;
+            snapshot.close().await;
+        }
+    }
+    Ok(has_data)
+}
 
 /// Copies the state and gives the file another name. Does nothing without a file. Call it before the cluster is used.
 pub async fn import_state(
@@ -47,14 +62,14 @@ pub async fn import_state(
     former.close().await;
     let _ = tasks.drain(CLOSE_TIMEOUT).await;
     let entries = copied?;
-    let imported = file.with_extension("db.old");
     tracing::info!(
         entries,
-        "the state of the handlers is now in the database of the cluster; `{}` can be deleted",
-        imported.display()
+        "the state of the handlers is now in the database of the cluster"
     );
-    if let Err(error) = std::fs::rename(file, &imported) {
-        tracing::warn!(%error, "`{}` is not used any more, but cannot be renamed", file.display());
+    let name = file.display();
+    match atomic_file::set_aside(file, &file.with_added_extension("old")) {
+        Ok(former) => tracing::info!("`{name}` is not used any more, and is now `{}`", former.display()),
+        Err(error) => tracing::warn!(%error, "`{name}` is not used any more, but cannot be renamed"),
     }
     Ok(())
 }

@@ -66,6 +66,8 @@ pub(crate) struct HomeBuilder {
     needs_slot: bool,
     /// True if handlers wait for machines that join later.
     needs_machines: bool,
+    /// Program and arguments that fill the data directory.
+    setup: Vec<String>,
 }
 
 /// Arguments and environment of the process.
@@ -111,6 +113,7 @@ impl Home {
             ports: Vec::new(),
             needs_slot: true,
             needs_machines: false,
+            setup: Vec::new(),
         }
     }
 
@@ -454,6 +457,28 @@ impl HomeBuilder {
         self
     }
 
+    /// Restores a backup into the data directory before the start.
+    pub(crate) fn restored(mut self, backup: &Path, options: &[&str]) -> Self {
+        let command = [
+            env!("CARGO_BIN_EXE_cleave"),
+            "restore",
+            backup.to_str().expect("a text"),
+        ];
+        self.setup = command
+            .iter()
+            .chain(options)
+            .map(|word| (*word).to_owned())
+            .collect();
+        self
+    }
+
+    /// Copies the key, machines and tokens of another node into the data directory, as `cp` does.
+    pub(crate) fn copy_of(mut self, original: &Home) -> Self {
+        let identity = original.data().join("identity").display().to_string();
+        self.setup = ["cp", "-a", &identity, "data"].map(str::to_owned).into();
+        self
+    }
+
     /// Starts the node through another program.
     pub(crate) fn launcher(mut self, launcher: Vec<String>) -> Self {
         self.options.launcher = launcher;
@@ -467,6 +492,14 @@ impl HomeBuilder {
         std::fs::create_dir_all(&folder).expect("the handlers' folder");
         for (name, file) in self.handlers() {
             std::fs::copy(file, folder.join(format!("{name}.wasm"))).expect("the folder takes a file");
+        }
+        if let Some((program, arguments)) = self.setup.split_first() {
+            super::finish(
+                std::process::Command::new(program)
+                    .args(arguments)
+                    .current_dir(&directory),
+            )
+            .ok();
         }
         std::fs::write(directory.path().join("cleave.toml"), &self.rules).expect("the rules can be written");
         directory

@@ -114,6 +114,20 @@ impl JoinedMachine {
         self.start_with(&[]);
     }
 
+    /// Starts the agent again at another address.
+    pub(crate) fn restart_at(&mut self, listen: SocketAddr) {
+        *self
+            .arguments
+            .last_mut()
+            .expect("the last argument is the address") = listen.to_string();
+        self.restart();
+    }
+
+    /// Returns the data directory.
+    pub(crate) fn data(&self) -> std::path::PathBuf {
+        self.directory.path().join("data")
+    }
+
     /// Stops the agent in order, and starts the binary under test with its data.
     pub(crate) fn upgrade(&mut self) {
         self.signal(libc::SIGTERM);

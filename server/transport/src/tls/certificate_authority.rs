@@ -83,9 +83,12 @@ impl CertificateAuthority {
                 if authority.is_valid_long_enough(&path)? {
                     return Ok(authority);
                 }
-                tracing::info!(
-                    "the CA certificate in `{}` expires soon or is not valid yet; creating a new CA",
-                    path.display()
+                // The reason can be a wrong clock, and the machines of a cluster know only this CA.
+                let former = atomic_file::set_aside(&path, &path.with_added_extension("old"));
+                tracing::warn!(
+                    "the CA certificate expires soon or is not valid yet; creating a new CA, and keeping the former \
+                     one in `{}`",
+                    former.map_err(storage)?.display()
                 );
                 Self::create(&path, clock)
             }

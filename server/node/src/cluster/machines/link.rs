@@ -358,6 +358,7 @@ impl MachineLink {
             clock_error_ns: error_ns,
             nodes,
             last_error: state.last_error.clone(),
+            conflict: None,
         }
     }
 
