@@ -1,13 +1,14 @@
 //! The command line: `cleave COMMAND`.
 //!
 //! Most commands talk to a running node over its HTTP API, as any script could. `up`, `join`, `demo`, `new`, `dev`,
-//! `check`, `completions` and the hidden `node` and `man` need no running node. Only `dev` runs the build commands of a
-//! project.
+//! `check`, `restore`, `completions` and the hidden `node` and `man` need no running node, and `backup` reads its files.
+//! Only `dev` runs the build commands of a project.
 //!
 //! Exit codes: 0 ok, 1 failed, 2 usage, 3 a threshold was missed, 4 the load generator was the bottleneck, 5 worse than
 //! the baseline, 6 placements behave differently. Results go to standard output, everything else to standard error.
 
 mod audit;
+mod backup;
 mod call;
 mod check;
 mod client;
@@ -116,6 +117,10 @@ enum Command {
     Machine(machine::MachineArgs),
     /// Find the problems of a cluster, such as blocked ports
     Doctor(doctor::DoctorArgs),
+    /// Write the handlers, state, queues and objects of a running node to one archive
+    Backup(backup::BackupArgs),
+    /// Check an archive of `cleave backup`, and unpack it into a data directory
+    Restore(backup::RestoreArgs),
     /// Inject faults: kill or freeze a handler, delay, lose or duplicate its calls
     Fault(fault::FaultArgs),
     /// Restart, stop or start a handler
@@ -184,7 +189,20 @@ impl Remote {
 
 /// Runs the command that the arguments name.
 pub fn run() -> ExitCode {
-    match Cli::parse().command {
+    let is_unsafe = |text: &str| cleave_core::text::escape(text) != text;
+    let cli = match Cli::try_parse() {
+        Ok(cli) => cli,
+        // The error repeats arguments as they are.
+        Err(error)
+            if error.use_stderr()
+                && std::env::args_os().any(|argument| is_unsafe(&argument.to_string_lossy())) =>
+        {
+            output::eprint_line(error.to_string().trim_end());
+            return ExitCode::from(2);
+        }
+        Err(error) => error.exit(),
+    };
+    match cli.command {
         // A child builds its own runtime, with as few threads as it needs.
         Command::Node => node::child(),
         Command::Demo(args) => demo::run(&args),
@@ -203,6 +221,8 @@ pub fn run() -> ExitCode {
         Command::Drain(args) => run_single_threaded("drain", async move { drain::run(&args).await }),
         Command::Machine(args) => run_single_threaded("machine", async move { machine::run(&args).await }),
         Command::Doctor(args) => run_single_threaded("doctor", async move { doctor::run(&args).await }),
+        Command::Backup(args) => run_single_threaded("backup", async move { backup::backup(&args).await }),
+        Command::Restore(args) => run_single_threaded("restore", async move { backup::restore(&args).await }),
         Command::Fault(args) => run_single_threaded("fault", async move { fault::run(&args).await }),
         Command::Handler(args) => run_single_threaded("handler", async move { handler::run(&args).await }),
         Command::Trace(args) => run_single_threaded("trace", async move { trace::run(&args).await }),

@@ -78,6 +78,14 @@ const FAILOVERS: SoakTest = SoakTest {
     count: 50,
 };
 
+const BACKUPS: SoakTest = SoakTest {
+    name: "backups",
+    binary: INTEGRATION,
+    test: "backup::backups_under_load",
+    variable: "CLEAVE_BACKUPS",
+    count: 20,
+};
+
 const UPGRADE: SoakTest = SoakTest {
     name: "upgrade",
     binary: INTEGRATION,
@@ -86,7 +94,15 @@ const UPGRADE: SoakTest = SoakTest {
     count: 2,
 };
 
-const TESTS: [&SoakTest; 6] = [&POWER_CUTS, &KILLS, &SERVERS, &MACHINES, &FAILOVERS, &UPGRADE];
+const TESTS: [&SoakTest; 7] = [
+    &POWER_CUTS,
+    &KILLS,
+    &SERVERS,
+    &MACHINES,
+    &FAILOVERS,
+    &BACKUPS,
+    &UPGRADE,
+];
 
 /// Options of `cargo xtask soak`.
 #[derive(Debug, Args)]
@@ -105,6 +121,8 @@ Names (default: all):
               (about eight minutes; needs root)
   failovers   50 failures of the home node, with another one that takes over. Prints the same
               (about eight minutes; needs Postgres)
+  backups     20 backups under write load, each restored and checked. Prints the longest write
+              during and between them
   upgrade     2 upgrades of a cluster, machine by machine, with the home node first and last.
               Builds the previous release once, below target/soak, unless --previous is set
 
@@ -122,7 +140,7 @@ pub struct Options {
     #[arg(long, visible_alias = "rounds", value_name = "N", requires = "name", value_parser = clap::value_parser!(u32).range(1..))]
     count: Option<u32>,
 
-    /// With `kills`, `machines`, `failovers` and `upgrade`: a finished, optimized `cleave` to test, instead of building one
+    /// With `kills`, `machines`, `failovers`, `backups` and `upgrade`: a finished, optimized `cleave` to test, instead of building one
     #[arg(long, value_name = "FILE")]
     binary: Option<PathBuf>,
 

@@ -18,6 +18,7 @@ mod health;
 mod origin;
 #[cfg(feature = "simulated-disk")]
 pub mod simulated_disk;
+mod snapshot;
 mod writer;
 mod writer_thread;
 
@@ -35,6 +36,7 @@ use tokio_util::sync::CancellationToken;
 pub use blocking::{BlockingConnection, Insertion, Value};
 use health::DatabaseFault;
 pub use health::Health;
+pub use snapshot::Snapshot;
 pub use writer::Writer;
 pub use writer_thread::run_on_own_thread;
 
@@ -103,7 +105,9 @@ pub enum Error {
         source: sqlx::Error,
     },
     /// The file is not an SQLite database.
-    #[error("open `{path}`: not a database, or a damaged one; move it away or choose another data directory")]
+    #[error(
+        "open `{path}`: not a database, or a damaged one; restore a backup, or move it away to begin with an empty one"
+    )]
     NotADatabase {
         path: PathBuf,
         #[source]
@@ -117,7 +121,7 @@ pub enum Error {
     Foreign { path: PathBuf, tables: String },
     /// The file has damaged pages.
     #[error(
-        "use `{path}`: it is damaged: {reason}; restore it from a copy, or move it away to begin with an empty one"
+        "use `{path}`: it is damaged: {reason}; restore a backup, or move it away to begin with an empty one"
     )]
     Damaged { path: PathBuf, reason: String },
     /// The linked SQLite version can corrupt files.
@@ -278,7 +282,7 @@ impl Db {
             let path = self.path.display();
             tracing::error!(
                 db.path = %path,
-                "`{path}` is damaged: {reason}; stop Cleave and restore it from a copy, or move it away"
+                "`{path}` is damaged: {reason}; stop Cleave and restore a backup, or move it away"
             );
         }
     }

@@ -9,11 +9,13 @@
 //! - All problems of a configuration are reported together, each with its line and the nearest known name.
 //! - A deployed handler is stored for the next home node before its user gets an answer.
 //! - The key of a cluster is never in a database without encryption.
+//! - No key, handler or state is replaced by that of another node without a copy.
 
 mod access_control;
 mod affinity;
 mod agent;
 mod api_backend;
+pub mod backup;
 mod browser;
 mod cert_rotation;
 mod child;
@@ -31,6 +33,7 @@ mod listen;
 mod local_dispatch;
 mod local_node;
 mod nodes;
+mod origin;
 mod otlp;
 mod placement_events;
 mod queue_consumers;

@@ -1,0 +1,289 @@
+//! `cleave backup` and `cleave restore`: their arguments, progress and summaries. `cleave_node::backup` does the work.
+
+use std::fs::File;
+use std::io::{self, IsTerminal as _, Read};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use cleave_core::shutdown_signals::ShutdownSignals;
+use cleave_node::backup::{self, Destination, Manifest, Progress, RestoreOptions};
+use cleave_node::quoted;
+use protocol::NodeName;
+use protocol::api::endpoints;
+use protocol::format::{plural, size};
+
+use super::Remote;
+use super::error::{Error, INTERRUPTED};
+use super::output::{eprint_line, list, print, print_json, time};
+
+/// Time between two lines about the same step.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Arguments of `cleave backup`.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+The backup has handlers, state, queues, objects, the key of the cluster, machines and tokens, as they are at one moment.
+It does not have cleave.toml, or data in other servers, which it names. Run it on the machine of the node, as its user or
+as root. The node continues to serve.
+
+EXAMPLES:
+  cleave backup shop.tar.gz                            of the running node
+  cleave backup shop.tar.gz --data /var/lib/cleave     of a data directory, whether its node runs or not
+  cleave backup - | age -r KEY > shop.tar.gz.age       to standard output")]
+pub(super) struct BackupArgs {
+    /// Archive to write, or `-` for standard output
+    file: PathBuf,
+
+    /// Data directory to back up [default: that of the node at --server]
+    #[arg(long, value_name = "DIR", conflicts_with = "server")]
+    data: Option<PathBuf>,
+
+    /// Include traces and log lines
+    #[arg(long)]
+    traces: bool,
+
+    /// Replace the file if it exists
+    #[arg(long)]
+    force: bool,
+
+    #[command(flatten)]
+    remote: Remote,
+}
+
+/// Arguments of `cleave restore`.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+The backup is checked before anything changes. A restored node replaces the original: it takes its machines, and uses the
+servers in cleave.toml. A copy does neither, but its handlers still process the waiting messages, run on schedules, and
+reach the hosts that cleave.toml grants.
+
+EXAMPLES:
+  cleave restore shop.tar.gz --data /var/lib/cleave --force     replace the data of a stopped node
+  cleave restore shop.tar.gz --data /tmp/try --as-copy          try a backup while the original runs")]
+pub(super) struct RestoreArgs {
+    /// Archive of `cleave backup`, or `-` for standard input
+    file: PathBuf,
+
+    /// Data directory to restore into
+    #[arg(long, value_name = "DIR", default_value = "./data")]
+    data: PathBuf,
+
+    /// Give the node a new key, no machines and no tokens, and keep it away from the servers in cleave.toml
+    #[arg(long)]
+    as_copy: bool,
+
+    /// Restore although the directory has data, which moves into its folder `replaced`
+    #[arg(long)]
+    force: bool,
+
+    /// Print JSON, for scripts
+    #[arg(long)]
+    json: bool,
+}
+
+pub(super) async fn backup(args: &BackupArgs) -> Result<(), Error> {
+    let destination = destination(args)?;
+    let data = match &args.data {
+        Some(data) => data.clone(),
+        None => data_directory(&args.remote).await?,
+    };
+    let (is_file, traces) = (matches!(destination, Destination::File(_)), args.traces);
+    let create = move |progress: &mut dyn Progress| backup::create(&data, &destination, traces, progress);
+    let manifest = run_until_interrupted(args.remote.json, create).await?;
+    if args.remote.json {
+        return print_json(&manifest);
+    }
+    let summary = describe(
+        &manifest,
+        &format!("not in the backup: cleave.toml{}", servers(&manifest)),
+    );
+    if is_file {
+        return print(&format!("wrote {}: {summary}\n", args.file.display()));
+    }
+    eprint_line(&summary);
+    Ok(())
+}
+
+pub(super) async fn restore(args: &RestoreArgs) -> Result<(), Error> {
+    let failed =
+        |reason: String| Error::Failed(format!("cannot restore `{}`: {reason}", args.file.display()));
+    let mut input: Box<dyn Read + Send> = if args.file == Path::new("-") {
+        Box::new(io::stdin())
+    } else {
+        Box::new(File::open(&args.file).map_err(|error| failed(error.to_string()))?)
+    };
+    let (data, force, as_copy) = (args.data.clone(), args.force, args.as_copy);
+    let options = RestoreOptions { force, as_copy };
+    let restore = move |progress: &mut dyn Progress| backup::restore(&mut input, &data, options, progress);
+    let restored = run_until_interrupted(args.json, restore).await;
+    let restored = restored.map_err(|error| match error {
+        Error::Failed(reason) => failed(reason),
+        error => error,
+    })?;
+    if args.json {
+        return print_json(&restored);
+    }
+    let note = if restored.is_copy {
+        "it is a copy: it has a new key, no machines and no tokens, and uses no other server".to_owned()
+    } else {
+        format!("not in the backup: cleave.toml{}", servers(&restored.manifest))
+    };
+    print(&format!("restored {}\n", describe(&restored.manifest, &note)))?;
+    if let Some(replaced) = &restored.replaced {
+        print(&format!("the former data is in {}\n", replaced.display()))?;
+    }
+    print(&format!(
+        "start it with `cleave up --data {}`\n",
+        quoted(&args.data)
+    ))
+}
+
+fn destination(args: &BackupArgs) -> Result<Destination, Error> {
+    let usage = |reason: &str| Err(Error::Usage(format!("`{}` {reason}", args.file.display())));
+    if args.file == Path::new("-") {
+        return if args.remote.json {
+            usage("and --json both need standard output; name a file")
+        } else if io::stdout().is_terminal() {
+            usage("would write the archive to the terminal; redirect the output, or name a file")
+        } else {
+            Ok(Destination::Output)
+        };
+    }
+    match args.file.symlink_metadata() {
+        Ok(found) if !found.is_file() => usage("is not a regular file; name one, or `-` for standard output"),
+        Ok(_) if !args.force => usage("exists; choose another name, or add --force"),
+        _ => Ok(Destination::File(args.file.clone())),
+    }
+}
+
+/// Returns the data directory of a node, which must be on this machine.
+async fn data_directory(remote: &Remote) -> Result<PathBuf, Error> {
+    let client = remote.client();
+    let status = client.fetch(&endpoints::STATUS).await;
+    let status =
+        status.map_err(|error| Error::Failed(format!("{error}; or name its directory with --data")))?;
+    let nodes = client.fetch(&endpoints::NODES).await?.items;
+    let pid = nodes
+        .iter()
+        .find(|node| node.name == NodeName::home())
+        .map(|home| home.pid);
+    let data = Path::new(&status.handlers_folder).with_file_name("");
+    // Another machine or container can have the same path. The lock names the process that uses the directory.
+    let is_its = match std::fs::read_to_string(data.join("lock")) {
+        Ok(lock) => lock.split(' ').next().and_then(|pid| pid.parse().ok()) == pid,
+        // The backup reports that with its remedy.
+        Err(error) => error.kind() == io::ErrorKind::PermissionDenied,
+    };
+    if !is_its {
+        return Err(Error::Failed(format!(
+            "the files of the node at {} are not on this machine; run `cleave backup` on its machine or in its \
+             container, with `-` as the file to send the archive through a pipe",
+            remote.server
+        )));
+    }
+    Ok(data)
+}
+
+/// Runs blocking work. The first Ctrl-C lets it remove its temporary files, the second one ends the process.
+async fn run_until_interrupted<T: Send + 'static>(
+    is_quiet: bool,
+    work: impl FnOnce(&mut dyn Progress) -> anyhow::Result<T> + Send + 'static,
+) -> Result<T, Error> {
+    let mut interrupts = ShutdownSignals::listen().map_err(|error| Error::Failed(error.to_string()))?;
+    let mut progress = ProgressLines {
+        is_quiet,
+        ..ProgressLines::default()
+    };
+    let is_interrupted = Arc::clone(&progress.is_interrupted);
+    let mut working = tokio::task::spawn_blocking(move || work(&mut progress));
+    let outcome = loop {
+        tokio::select! {
+            outcome = &mut working => break outcome.map_err(anyhow::Error::from).flatten(),
+            () = interrupts.next() => if is_interrupted.swap(true, Ordering::SeqCst) {
+                std::process::exit(INTERRUPTED);
+            },
+        }
+    };
+    outcome.map_err(|error| {
+        let is_interrupted = is_interrupted.load(Ordering::SeqCst);
+        Error::Failed(if is_interrupted {
+            "interrupted; nothing has changed".to_owned()
+        } else {
+            format!("{error:#}")
+        })
+    })
+}
+
+/// Prints each step, and how far long ones have come.
+#[derive(Default)]
+struct ProgressLines {
+    is_quiet: bool,
+    is_interrupted: Arc<AtomicBool>,
+    step: String,
+    done: u64,
+    total: u64,
+    printed: Option<Instant>,
+}
+
+impl ProgressLines {
+    fn print(&mut self, line: &str) {
+        self.printed = Some(Instant::now());
+        if !self.is_quiet {
+            eprint_line(line);
+        }
+    }
+}
+
+impl Progress for ProgressLines {
+    fn begin(&mut self, step: &str, bytes: u64) {
+        (self.step, self.done, self.total) = (step.to_owned(), 0, bytes);
+        self.print(&if bytes == 0 { step.to_owned() } else { format!("{step}: {}", size(bytes)) });
+    }
+
+    fn advance(&mut self, bytes: u64) -> io::Result<()> {
+        if self.is_interrupted.load(Ordering::SeqCst) {
+            return Err(io::Error::other("interrupted"));
+        }
+        self.done += bytes;
+        if bytes > 0
+            && self
+                .printed
+                .is_some_and(|printed| printed.elapsed() >= PROGRESS_INTERVAL)
+        {
+            self.print(&format!(
+                "{}: {} of {}",
+                self.step,
+                size(self.done),
+                size(self.total)
+            ));
+        }
+        Ok(())
+    }
+}
+
+fn describe(manifest: &Manifest, note: &str) -> String {
+    let content = &manifest.content;
+    let mut parts = vec![
+        plural(content.handlers, "handler", "handlers"),
+        plural(content.objects, "object", "objects"),
+    ];
+    parts.extend(content.has_queues.then(|| "state and queues".to_owned()));
+    parts.extend(content.has_traces.then(|| "traces and log lines".to_owned()));
+    let (bytes, created) = (size(content.bytes), time(manifest.created_unix_ms.cast_signed()));
+    format!("{} ({bytes} unpacked) as of {created}\n{note}", parts.join(", "))
+}
+
+/// Returns the end of a sentence that names the servers with further data.
+fn servers(manifest: &Manifest) -> String {
+    match manifest.servers.as_deref() {
+        Some([]) => String::new(),
+        Some(servers) => format!(
+            ", and the data in {}, for which their own tools make backups",
+            list(servers)
+        ),
+        None => ", and the data in the servers that it names".to_owned(),
+    }
+}
