@@ -25,14 +25,14 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 /// Arguments of `cleave backup`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The backup has handlers, state, queues, objects, the key of the cluster, machines and tokens, as they are at one moment.
-It does not have cleave.toml, or data in other servers, which it names. Run it on the machine of the node, as its user or
-as root. The node continues to serve.
+The backup has handlers, state, queues, objects, the key of the cluster, machines and tokens, as
+they are at one moment. It does not have cleave.toml, or data in other servers, which it names.
+Run it on the machine of the node, as its user or as root. The node continues to serve.
 
 EXAMPLES:
-  cleave backup shop.tar.gz                            of the running node
-  cleave backup shop.tar.gz --data /var/lib/cleave     of a data directory, whether its node runs or not
-  cleave backup - | age -r KEY > shop.tar.gz.age       to standard output")]
+  cleave backup shop.tar.gz                           of the running node
+  cleave backup shop.tar.gz --data /var/lib/cleave    of a directory, also of a stopped node
+  cleave backup - | ssh archive 'cat > shop.tar.gz'   to standard output")]
 pub(super) struct BackupArgs {
     /// Archive to write, or `-` for standard output
     file: PathBuf,
@@ -56,13 +56,13 @@ pub(super) struct BackupArgs {
 /// Arguments of `cleave restore`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The backup is checked before anything changes. A restored node replaces the original: it takes its machines, and uses the
-servers in cleave.toml. A copy does neither, but its handlers still process the waiting messages, run on schedules, and
-reach the hosts that cleave.toml grants.
+The backup is checked before anything changes. A restored node replaces the original: it takes its
+machines, and uses the servers in cleave.toml. A copy does neither, but its handlers still process
+the waiting messages, run on schedules, and reach the hosts that cleave.toml grants.
 
 EXAMPLES:
-  cleave restore shop.tar.gz --data /var/lib/cleave --force     replace the data of a stopped node
-  cleave restore shop.tar.gz --data /tmp/try --as-copy          try a backup while the original runs")]
+  cleave restore shop.tar.gz --data /var/lib/cleave --force   replace the data of a stopped node
+  cleave restore shop.tar.gz --data /tmp/try --as-copy        try it while the original runs")]
 pub(super) struct RestoreArgs {
     /// Archive of `cleave backup`, or `-` for standard input
     file: PathBuf,

@@ -23,9 +23,9 @@ const CLOCK_OFFSET_NS_MAX: u64 = 1_000_000_000;
 /// Arguments of `cleave doctor`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Every machine connects to all others, over UDP and TCP. For a blocked connection, the message names the port to open.
-Also reports machines that are lost, disks that are full, clocks that differ, other versions of Cleave, and copies of
-home or of a machine that were refused.
+Every machine connects to all others, over UDP and TCP. For a blocked connection, the message names
+the port to open. Also reports machines that are lost, disks that are full, clocks that differ,
+other versions of Cleave, and copies of home or of a machine that were refused.
 
 EXAMPLES:
   cleave doctor
