@@ -8,7 +8,6 @@ use std::collections::BTreeSet;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::LazyLock;
 
-use percent_encoding::utf8_percent_encode;
 use regex::{Captures, Regex};
 use toml::{Table, Value};
 
@@ -16,8 +15,6 @@ use crate::model::scenario::{self, Piece, Scenario, split};
 
 /// Replaces a secret value.
 const REDACTED: &str = "[redacted]";
-/// Shortest value that is hidden in a response. Shorter ones occur there by chance.
-const HIDDEN_BYTES_MIN: usize = 4;
 
 /// Words in the names of secret values.
 const SECRET_WORDS: [&str; 28] = [
@@ -306,18 +303,8 @@ impl Secrets {
             .variables
             .iter()
             .filter_map(|index| Some(&values.get(*index)?.text));
-        let mut secrets: Vec<&String> = current.chain(&self.found.literals).collect();
-        secrets.retain(|secret| secret.len() >= HIDDEN_BYTES_MIN);
-        // One secret can be a part of another one.
-        secrets.sort_by_key(|secret| std::cmp::Reverse(secret.len()));
-        let mut text = text.to_owned();
-        for secret in secrets {
-            let json = serde_json::Value::from(secret.as_str()).to_string();
-            let encoded = utf8_percent_encode(secret, protocol::url::VALUE).to_string();
-            for spelling in [secret, &json[1..json.len() - 1], &encoded] {
-                text = text.replace(spelling, REDACTED);
-            }
-        }
+        let secrets = current.chain(&self.found.literals).map(String::as_str);
+        let text = common::secrets::Secrets::new(secrets).replace(text, REDACTED);
         let hide = |named: &Captures<'_>| {
             if is_secret_name(&named[1]) {
                 format!(

@@ -6,9 +6,11 @@
 #![forbid(unsafe_code)]
 
 pub mod backoff;
+pub mod characters;
 pub mod lru;
 #[cfg(feature = "test-util")]
 pub mod polling;
 pub mod procfs;
+pub mod secrets;
 pub mod splitmix64;
 pub mod toml_document;

@@ -24,10 +24,11 @@ use tokio::sync::mpsc;
 
 use crate::clock::Clock;
 
+pub use common::secrets::Secrets;
 use log_queue::LogQueue;
 pub use open_span::OpenSpan;
 pub use sampler::{Sampler, Sampling};
-pub use secrets::Secrets;
+pub use secrets::{redact_error, redact_json};
 
 /// The maximum number of finished spans that wait to be stored or sent: about one second on a busy node. Further ones
 /// are dropped.
@@ -71,10 +72,16 @@ impl Recorder {
         }
     }
 
-    /// Removes the secrets from a span. Home uses it for those of other nodes.
+    /// Returns the secrets of all handlers on home, and none on other nodes.
+    pub fn secrets(&self) -> &Secrets {
+        static NONE: Secrets = Secrets::NONE;
+        self.secrets.get().unwrap_or(&NONE)
+    }
+
+    /// Removes the secrets from a span. Home uses it for those of other nodes and programs.
     pub fn redact_span(&self, span: &mut Span) {
         if let Some(secrets) = self.secrets.get() {
-            secrets.redact_span(span);
+            secrets::redact_span(secrets, span);
         }
     }
 
@@ -96,7 +103,7 @@ impl Recorder {
     /// Queues a log line. If the queue is full, drops and counts it. A later line states how many were dropped.
     pub fn record_log(&self, mut line: LogRecord) {
         if let Some(secrets) = self.secrets.get() {
-            secrets.redact_log(&mut line);
+            secrets::redact_log(secrets, &mut line);
         }
         self.log_lines.push(line);
     }

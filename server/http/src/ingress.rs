@@ -19,7 +19,7 @@ use std::time::Instant;
 
 use cleave_core::dispatch::{Call, Dispatch, Reply};
 use cleave_core::shutdown::Tasks;
-use cleave_core::telemetry::{OpenSpan, fields, propagation, status_from_http};
+use cleave_core::telemetry::{OpenSpan, fields, propagation, redact_error, status_from_http};
 use http::header::{LOCATION, RETRY_AFTER};
 use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode};
 use hyper::body::Incoming;
@@ -27,7 +27,9 @@ use protocol::api::START_ID_HEADER;
 use protocol::http_call::{self, HEADERS_MAX};
 use protocol::span::Value;
 use protocol::{CallError, ErrorCode, HandlerName, SpanKind, SpanStatus, TraceContext, TraceId};
-use request::{ClientState, RequestBody, TRACEPARENT, forwarded_headers, request_authority};
+use request::{
+    ClientState, RequestBody, TRACEPARENT, check_transfer_coding, forwarded_headers, request_authority,
+};
 use response::{HandlerResponse, ResponseBody};
 use routes::{Target, X_FORWARDED_PREFIX, outer_prefix};
 
@@ -117,7 +119,8 @@ fn open_span(
         return None;
     }
     let (method, path) = (request.method().as_str(), request.uri().path());
-    let name = Arc::from(format!("{method} {}", truncate(path, SPAN_NAME_BYTES_MAX)));
+    let start = |bytes_max| context.recorder.secrets().redact_and_cut(path, bytes_max);
+    let name = Arc::from(format!("{method} {}", start(SPAN_NAME_BYTES_MAX)));
     let ingress = HandlerName::ingress();
     let recorder = &context.recorder;
     let mut span = if is_inbound {
@@ -129,7 +132,7 @@ fn open_span(
     attributes.push((fields::HTTP_REQUEST_METHOD.into(), Value::Text(method.into())));
     attributes.push((
         fields::URL_PATH.into(),
-        Value::Text(truncate(path, SPAN_PATH_BYTES_MAX).into()),
+        Value::Text(start(SPAN_PATH_BYTES_MAX).into()),
     ));
     Some(span)
 }
@@ -152,11 +155,14 @@ async fn forward_to_handler(
     trace: TraceContext,
     began: Instant,
 ) -> RequestOutcome {
-    let authority = request_authority(request.uri(), request.headers());
+    let authority = match check_transfer_coding(request.headers()).and_then(|()| request_authority(request)) {
+        Ok(authority) => authority,
+        Err(failure) => return failure.into(),
+    };
     let outer_prefix = outer_prefix(request.headers());
     let target = context
         .ingress_routes
-        .resolve(request.uri(), &authority, outer_prefix);
+        .resolve(request.uri(), authority.unwrap_or_default(), outer_prefix);
     let (handler, path, prefix) = match target {
         Ok(Target::Handler { name, path, prefix }) => (name, path, prefix),
         Ok(Target::Redirect(to)) => return RequestOutcome::Redirected(to),
@@ -182,7 +188,7 @@ async fn forward_to_handler(
     let exchange = http_call::Request {
         method: request.method().as_str().to_owned(),
         scheme: forwarded::scheme(request.headers()).to_owned(),
-        authority,
+        authority: authority.unwrap_or("localhost").to_owned(),
         path,
         headers,
         body: body.first,
@@ -215,6 +221,8 @@ async fn dispatch(
     call: Call,
     client: Option<&ClientState>,
 ) -> Result<Reply, RequestOutcome> {
+    // Read first, because the handler can arrive between the lookup of its route and the response.
+    let was_ready = context.home.is_ready();
     let answered = match client {
         None => context.router.dispatch(call).await,
         Some(client) => {
@@ -231,9 +239,10 @@ async fn dispatch(
         }
     };
     answered.map_err(|error| {
+        let error = redact_error(context.recorder.secrets(), error);
         let failure = match error.code {
             // A missing handler may still be loading.
-            ErrorCode::NotFound if !context.home.is_ready() => Failure::not_ready(),
+            ErrorCode::NotFound if !was_ready => Failure::not_ready(),
             ErrorCode::Deadline if client.is_some_and(ClientState::is_awaited) => Failure::request_timeout(),
             _ => Failure::from_call_error(&error),
         };
@@ -279,11 +288,11 @@ fn error_response(
 
 /// Returns true if a program on this machine sent the request, and not a reverse proxy on this machine.
 fn is_local<B>(request: &Request<B>) -> bool {
-    let (uri, headers) = (request.uri(), request.headers());
+    let is_loopback = |authority: &str| request_guard::loopback_port(authority).is_some();
     let peer = request.extensions().get::<Peer>();
     peer.is_some_and(|peer| peer.is_local)
-        && !headers.contains_key(forwarded::X_FORWARDED_FOR)
-        && request_guard::loopback_port(&request_authority(uri, headers)).is_some()
+        && !request.headers().contains_key(forwarded::X_FORWARDED_FOR)
+        && request_authority(request).is_ok_and(|authority| authority.is_none_or(is_loopback))
 }
 
 /// Returns the URL of a trace in the UI. Programs on this machine get the local one, which needs no login.
@@ -292,10 +301,6 @@ fn trace_url(context: &Context, is_local: bool, trace_id: TraceId) -> String {
     let public = status.ui_url.filter(|_| !is_local);
     let ui = public.unwrap_or_else(|| format!("http://{}", status.ui));
     format!("{ui}/traces/{trace_id}")
-}
-
-fn truncate(text: &str, bytes_max: usize) -> &str {
-    &text[..text.floor_char_boundary(bytes_max)]
 }
 
 #[cfg(test)]

@@ -41,6 +41,8 @@ pub struct NodeCommand {
     pub path: PathBuf,
     /// Arguments. They must not contain secrets.
     pub args: Vec<String>,
+    /// Environment variables with secrets, which the child does not inherit.
+    pub hidden_variables: Vec<String>,
 }
 
 impl NodeCommand {
@@ -51,6 +53,7 @@ impl NodeCommand {
         Ok(Self {
             path,
             args: vec!["node".to_owned()],
+            hidden_variables: vec!["CLEAVE_TOKEN".to_owned(), "CLEAVE_JOIN_TOKEN".to_owned()],
         })
     }
 }

@@ -142,7 +142,7 @@ impl Deployed {
         policy: HandlerPolicy,
         stats: Arc<InstanceStats>,
     ) -> wasmtime::Result<Self> {
-        let mut linker = link_context.base.clone();
+        let mut linker = crate::host::linker_for(link_context.base, &artifact)?;
         match artifact.engine {
             EngineKind::Sync => imports::define(&mut linker, &artifact, &name, link_context.router)?,
             EngineKind::Concurrent => {
@@ -168,7 +168,12 @@ impl Deployed {
         if link_context.single_use.is_single_use(&artifact.hash) {
             pool.set_single_use();
         }
-        let settings = SettingsSource::new(&name, &policy.grants, link_context.router);
+        let settings = SettingsSource::new(
+            &name,
+            &policy.grants,
+            link_context.router,
+            link_context.recorder.secrets(),
+        );
         let (policy, denials) = (Arc::new(policy), Arc::default());
         let kill_switch = Arc::new(KillSwitch::new(link_context.tasks));
         let handler_context = HandlerContext {

@@ -6,6 +6,7 @@
 
 use std::time::Instant;
 
+use cleave_core::telemetry::redact_error;
 use protocol::http_call::HEADERS_MAX;
 use protocol::{CallError, ErrorCode, HandlerName};
 use wasmtime::{PoolConcurrencyLimitError, Trap};
@@ -31,6 +32,7 @@ pub(super) fn call_error(
     error: &wasmtime::Error,
 ) -> CallError {
     let error = explain_call_error(context, what, guest, error);
+    let error = redact_error(guest.settings.secrets(), error);
     guest.record_log("error", &error.message);
     error
 }
@@ -182,11 +184,11 @@ pub(super) fn start_error(
     }
     let (reason, detail) =
         explain_abort(guest, error).unwrap_or_else(|| (error.root_cause().to_string(), describe(error)));
-    CallError::new(
+    let error = CallError::new(
         ErrorCode::Trapped,
         format!("`{handler}` could not start: {reason}"),
-    )
-    .with_detail(detail)
+    );
+    redact_error(guest.settings.secrets(), error.with_detail(detail))
 }
 
 /// Returns the error for a call that was interrupted: its handler was killed, or the call did not end by its deadline.

@@ -1,7 +1,8 @@
 //! `Settings`: the settings and secrets of a handler, as its instances see them.
 //!
 //! Home has them. A node asks once per version, before it starts the first instance. Secrets are removed from log lines
-//! and error messages, and no type here has `Debug` output with them.
+//! and error messages: on home those of all handlers, elsewhere the handler's own. No type here has `Debug` output with
+//! them.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -49,7 +50,7 @@ impl Settings {
         self.secrets.redact(text)
     }
 
-    /// Returns the secrets, for text that arrives in parts.
+    /// Returns the secrets that texts of the handler must not have.
     pub(super) fn secrets(&self) -> &Secrets {
         &self.secrets
     }
@@ -85,22 +86,40 @@ impl fmt::Debug for Settings {
 pub(super) struct SettingsSource {
     handler: HandlerName,
     router: Dispatcher,
+    /// The secrets of all handlers, if this node knows them.
+    all_secrets: Secrets,
     loaded: OnceCell<Arc<Settings>>,
 }
 
 impl SettingsSource {
     /// Creates a source that asks home through `router`, if there is anything to load.
-    pub(super) fn new(handler: &HandlerName, grants: &Grants, router: &Dispatcher) -> Arc<Self> {
+    pub(super) fn new(
+        handler: &HandlerName,
+        grants: &Grants,
+        router: &Dispatcher,
+        all_secrets: &Secrets,
+    ) -> Arc<Self> {
         let loaded = if grants.settings {
             OnceCell::new()
         } else {
-            OnceCell::new_with(Some(Arc::default()))
+            OnceCell::new_with(Some(Arc::new(Settings {
+                secrets: all_secrets.clone(),
+                ..Settings::default()
+            })))
         };
         Arc::new(Self {
             handler: handler.clone(),
             router: Arc::clone(router),
+            all_secrets: all_secrets.clone(),
             loaded,
         })
+    }
+
+    /// Returns the secrets that are known without waiting for home.
+    pub(super) fn secrets(&self) -> &Secrets {
+        self.loaded
+            .get()
+            .map_or(&self.all_secrets, |settings| &settings.secrets)
     }
 
     /// Returns the settings. The first call loads them from home.
@@ -136,7 +155,11 @@ impl SettingsSource {
                 Ok(reply) => {
                     let loaded = HandlerSettings::decode(&reply.value)
                         .map_err(|error| self.load_error(ErrorCode::Internal, &error.to_string()))?;
-                    return Ok(Arc::new(loaded.into()));
+                    let mut settings = Settings::from(loaded);
+                    if !self.all_secrets.is_empty() {
+                        settings.secrets = self.all_secrets.clone();
+                    }
+                    return Ok(Arc::new(settings));
                 }
                 Err(error) if error.is_retryable() => sleep(RETRY_PAUSE).await,
                 Err(error) => return Err(self.load_error(error.code, &error.message)),
@@ -195,7 +218,7 @@ mod tests {
             settings: true,
             ..Grants::default()
         };
-        let source = SettingsSource::new(&mailer, &grants, &router);
+        let source = SettingsSource::new(&mailer, &grants, &router, &Secrets::NONE);
         for _ in 0..2 {
             let settings = source.load(deadline).await.unwrap();
             assert_eq!(settings.get("user"), Some("mailer"));
@@ -204,8 +227,15 @@ mod tests {
             assert_eq!(settings.redact("hunter2 and mailer"), "[secret] and mailer");
             assert!(!format!("{settings:?}").contains("hunter2"));
         }
-        let none = SettingsSource::new(&mailer, &Grants::default(), &router);
-        assert!(none.load(deadline).await.unwrap().environment().is_empty());
+        let none = SettingsSource::new(
+            &mailer,
+            &Grants::default(),
+            &router,
+            &Secrets::new(["of another"]),
+        );
+        let none = none.load(deadline).await.unwrap();
+        assert!(none.environment().is_empty());
+        assert_eq!(none.redact("of another"), "[secret]");
         assert_eq!(home.0.load(Ordering::SeqCst), 2);
     }
 }

@@ -10,7 +10,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use cleave_core::dispatch::{Call, Dispatcher, Progress};
-use cleave_core::telemetry::{Recorder, unsampled_context};
+use cleave_core::telemetry::{Recorder, Secrets, unsampled_context};
 use protocol::builtin::program::ProgramInput;
 use protocol::http_call::Request;
 use protocol::log_record::REQUEST_NAME_BYTES_MAX;
@@ -69,9 +69,12 @@ pub(super) enum CallName {
 
 impl CallName {
     /// Returns the name of an HTTP request: its method and path, truncated to [`REQUEST_NAME_BYTES_MAX`].
-    pub(super) fn from_request(request: &Request) -> Self {
-        let name = request.name();
-        Self::Request(name[..name.floor_char_boundary(REQUEST_NAME_BYTES_MAX)].into())
+    pub(super) fn from_request(request: &Request, secrets: &Secrets) -> Self {
+        Self::Request(
+            secrets
+                .redact_and_cut(&request.name(), REQUEST_NAME_BYTES_MAX)
+                .into(),
+        )
     }
 
     /// Returns the name for the log store.
@@ -302,8 +305,8 @@ impl StoreState {
     pub(super) fn log(&mut self, level: &str, message: &str) {
         let call = &mut self.call;
         if matches!(level, "error" | "critical") {
-            let message = self.settings.redact(message);
-            call.last_error = Some(message[..message.floor_char_boundary(LOG_BYTES_MAX)].to_owned());
+            let message = self.settings.secrets().redact_and_cut(message, LOG_BYTES_MAX);
+            call.last_error = Some(message.into_owned());
         }
         if let Some(line) = self.lines.record(level, message, &call.name, &call.trace) {
             call.logs.push(line);

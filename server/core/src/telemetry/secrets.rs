@@ -1,110 +1,52 @@
-//! `Secrets`: values that are removed from texts for people: log lines, spans and error messages.
-//!
-//! A secret is found as it is, in a URL and in JSON. Long lines of it are also found alone, because a log line has only
-//! one. Other encodings, such as Base64, are not recognized. `Debug` prints no secret.
+//! Removes the secrets of handlers from spans, log lines and errors. [`Secrets`] finds them.
 
-use std::borrow::Cow;
-use std::fmt;
-
+use common::secrets::Secrets;
 use protocol::log_record::LogRecord;
 use protocol::span::Value;
-use protocol::{Span, SpanStatus, url};
+use protocol::{CallError, Span, SpanStatus};
 
-/// The text that replaces a secret.
-const PLACEHOLDER: &str = "[secret]";
-
-/// Minimum length of a line that is found alone, in bytes. Shorter ones can be part of any text.
-const LINE_BYTES_MIN: usize = 8;
-
-/// Secrets in all forms in which they are found, longest first.
-#[derive(Clone, Default)]
-pub struct Secrets(Vec<String>);
-
-impl Secrets {
-    /// Collects the values.
-    pub fn new<'s>(values: impl IntoIterator<Item = &'s str>) -> Self {
-        let mut forms = Vec::new();
-        for value in values {
-            let lines = value.lines().filter(|line| line.len() >= LINE_BYTES_MIN);
-            for text in std::iter::once(value).chain(lines) {
-                let json = serde_json::Value::from(text).to_string();
-                let quoted = json.strip_prefix('"').and_then(|json| json.strip_suffix('"'));
-                forms.extend(quoted.map(str::to_owned));
-                forms.extend([text.to_owned(), url::encode(text)]);
-            }
-        }
-        forms.retain(|form| !form.is_empty());
-        // A secret can contain another one.
-        forms.sort_by(|a, b| b.len().cmp(&a.len()).then_with(|| a.cmp(b)));
-        forms.dedup();
-        Self(forms)
+pub(super) fn redact_span(secrets: &Secrets, span: &mut Span) {
+    secrets.redact_in_place(&mut span.name);
+    if let SpanStatus::Failed { message, .. } = &mut span.status {
+        secrets.redact_in_place(message);
     }
-
-    /// Returns true if there are none.
-    pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
-    /// Returns a text without the secrets.
-    pub fn redact<'t>(&self, text: &'t str) -> Cow<'t, str> {
-        let mut redacted = Cow::Borrowed(text);
-        for secret in &self.0 {
-            if redacted.contains(secret.as_str()) {
-                redacted = Cow::Owned(redacted.replace(secret.as_str(), PLACEHOLDER));
-            }
-        }
-        redacted
-    }
-
-    /// Returns a text without the secrets, which need not be valid UTF-8.
-    pub fn redact_bytes(&self, text: &[u8]) -> Vec<u8> {
-        let mut redacted = Vec::with_capacity(text.len());
-        for chunk in text.utf8_chunks() {
-            redacted.extend_from_slice(self.redact(chunk.valid()).as_bytes());
-            redacted.extend_from_slice(chunk.invalid());
-        }
-        redacted
-    }
-
-    /// Returns the length of the longest form of a secret in bytes.
-    pub fn longest(&self) -> usize {
-        self.0.first().map_or(0, String::len)
-    }
-
-    /// Removes the secrets from the texts of a span.
-    pub(super) fn redact_span(&self, span: &mut Span) {
-        self.redact_in_place(&mut span.name);
-        if let SpanStatus::Failed { message, .. } = &mut span.status {
-            self.redact_in_place(message);
-        }
-        for (_, value) in &mut span.attributes {
-            if let Value::Text(text) = value {
-                self.redact_in_place(text);
-            }
-        }
-        for log in &mut span.logs {
-            self.redact_in_place(&mut log.message);
+    for (_, value) in &mut span.attributes {
+        if let Value::Text(text) = value {
+            secrets.redact_in_place(text);
         }
     }
-
-    /// Removes the secrets from a log line.
-    pub(super) fn redact_log(&self, line: &mut LogRecord) {
-        self.redact_in_place(&mut line.message);
-        self.redact_in_place(&mut line.function);
-    }
-
-    fn redact_in_place<T: AsRef<str> + From<String>>(&self, text: &mut T) {
-        let redacted = match self.redact(text.as_ref()) {
-            Cow::Owned(redacted) => redacted,
-            Cow::Borrowed(_) => return,
-        };
-        *text = redacted.into();
+    for log in &mut span.logs {
+        secrets.redact_in_place(&mut log.message);
     }
 }
 
-impl fmt::Debug for Secrets {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Secrets")
+pub(super) fn redact_log(secrets: &Secrets, line: &mut LogRecord) {
+    secrets.redact_in_place(&mut line.message);
+    secrets.redact_in_place(&mut line.function);
+}
+
+/// Returns the error of a call without the secrets.
+pub fn redact_error(secrets: &Secrets, error: CallError) -> CallError {
+    // The constructors keep the limits of the texts, which placeholders can make longer.
+    let redacted = CallError {
+        unsent: error.unsent,
+        ..CallError::new(error.code, secrets.redact(&error.message))
+    };
+    match &error.detail {
+        Some(detail) => redacted.with_detail(secrets.redact(detail)),
+        None => redacted,
+    }
+}
+
+/// Removes the secrets from all strings of a JSON value.
+pub fn redact_json(secrets: &Secrets, value: &mut serde_json::Value) {
+    match value {
+        serde_json::Value::String(text) => secrets.redact_in_place(text),
+        serde_json::Value::Array(items) => items.iter_mut().for_each(|item| redact_json(secrets, item)),
+        serde_json::Value::Object(fields) => {
+            fields.values_mut().for_each(|field| redact_json(secrets, field))
+        }
+        _ => {}
     }
 }
 
@@ -117,24 +59,18 @@ mod tests {
     use crate::telemetry::Recorder;
 
     #[test]
-    fn secrets_are_found_in_every_form() {
-        let secrets = Secrets::new(["hunter2", "hunter2+more", "p\"ss/w", "first line\nx\nsecond line"]);
-        for (text, expected) in [
-            ("nothing", "nothing"),
-            ("a hunter2, hunter2", "a [secret], [secret]"),
-            ("hunter2+more", "[secret]"),
-            ("?key=p%22ss%2Fw&x", "?key=[secret]&x"),
-            (r#"{"key":"p\"ss/w"}"#, r#"{"key":"[secret]"}"#),
-            ("the second line, x", "the [secret], x"),
-        ] {
-            assert_eq!(secrets.redact(text), expected);
-        }
-        assert_eq!(secrets.redact_bytes(b"\xff hunter2 \xc3"), b"\xff [secret] \xc3");
-        assert!(matches!(
-            Secrets::default().redact("hunter2"),
-            Cow::Borrowed("hunter2")
-        ));
-        assert_eq!(format!("{secrets:?}"), "Secrets");
+    fn secrets_are_hidden_in_errors() {
+        let secrets = Secrets::new(["hunter2"]);
+        let error = CallError::new(protocol::ErrorCode::Trapped, "a hunter2").with_detail("b hunter2");
+        let error = redact_error(&secrets, error.unsent());
+        assert_eq!(error.message, "a [secret]");
+        assert_eq!(
+            (error.detail.as_deref(), error.unsent),
+            (Some("b [secret]"), true)
+        );
+        let mut value = serde_json::json!({"denied": [7, "hunter2"]});
+        redact_json(&secrets, &mut value);
+        assert_eq!(value, serde_json::json!({"denied": [7, "[secret]"]}));
     }
 
     #[test]

@@ -6,6 +6,8 @@
 use std::borrow::Cow;
 use std::fmt::Write;
 
+use common::characters::is_unsafe;
+
 /// Escapes text within a line, such as a name, a table cell or a message.
 pub fn escape(text: &str) -> Cow<'_, str> {
     replace(text, is_unsafe, |character, out| {
@@ -43,14 +45,6 @@ fn replace(text: &str, is_escaped: impl Fn(char) -> bool, put: impl Fn(char, &mu
         }
     }
     Cow::Owned(out)
-}
-
-fn is_unsafe(character: char) -> bool {
-    character.is_control()
-        || matches!(
-            character,
-            '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}'
-        )
 }
 
 #[cfg(test)]

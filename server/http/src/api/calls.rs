@@ -11,7 +11,7 @@ use axum::Json;
 use axum::extract::State;
 use cleave_core::dispatch::{Call, Dispatch};
 use cleave_core::json;
-use cleave_core::telemetry::OpenSpan;
+use cleave_core::telemetry::{OpenSpan, redact_error, redact_json};
 use protocol::api::calls::{CallReply, CallRequest};
 use protocol::api::handlers::Export;
 use protocol::{CallError, HandlerName, InterfaceName, SpanKind, SpanStatus, TraceContext, TraceId, suggest};
@@ -89,16 +89,22 @@ async fn dispatch_call(
             Err(error) => failed_status(error),
         };
     }
-    let mut reply = reply.map_err(|error| Failure::from_call_error(&error))?;
+    let secrets = context.recorder.secrets();
+    let mut reply = reply.map_err(|error| Failure::from_call_error(&redact_error(secrets, error)))?;
     // The span of the call must end before the root span.
     drop(reply.span.take());
     drop(span);
-    json::decode_result(&function.ty, &reply.value).map_err(|error| {
+    let mut result = json::decode_result(&function.ty, &reply.value).map_err(|error| {
         Failure::bad_gateway(format!(
             "`{}` returned a value of another type: {error}",
             function.path
         ))
-    })
+    })?;
+    // Other results are the data that the caller has asked for.
+    if reply.is_err {
+        redact_json(secrets, &mut result);
+    }
+    Ok(result)
 }
 
 fn failed_status(error: &CallError) -> SpanStatus {

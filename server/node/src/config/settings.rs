@@ -10,7 +10,8 @@ use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use cleave_core::text::{Error as TextError, read as read_text};
+use cleave_core::text::{Error as TextError, read as read_text, to_utf_8};
+use cleave_storage::queue::EngineAddress;
 use common::toml_document::values::{secret, text};
 use common::toml_document::{Located, Section};
 use protocol::HandlerName;
@@ -200,6 +201,28 @@ impl Config {
         Ok(all)
     }
 
+    /// Returns the environment variables from which secrets and URLs of engines are read. Only home needs them.
+    pub fn secret_variables(&self) -> Vec<String> {
+        let mut names = Vec::new();
+        for setting in self.settings.values().flatten() {
+            if let (true, Source::Variable(name)) = (setting.is_secret, &setting.source) {
+                names.push(name.clone());
+            }
+        }
+        let store = self.store.as_ref();
+        names.extend(store.and_then(|store| store.secret.variable()).map(str::to_owned));
+        let engines = self.queue.consumers.values().flat_map(|queue| &queue.engine);
+        for engine in engines
+            .chain([&self.queue.engine])
+            .chain(store.map(|store| &store.engine))
+        {
+            if let EngineAddress::Variable(name) = engine {
+                names.push(name.clone());
+            }
+        }
+        names
+    }
+
     /// Reads one value. The error never contains it.
     fn read_value(&self, setting: &SettingSource) -> Result<String, String> {
         let value = match &setting.source {
@@ -276,7 +299,7 @@ fn read_certificates(path: &Path) -> Result<Vec<Bytes>, String> {
         ));
     }
     let mut certificates = Vec::new();
-    for certificate in CertificateDer::pem_slice_iter(&pem) {
+    for certificate in CertificateDer::pem_slice_iter(&to_utf_8(&pem)) {
         let certificate = certificate.map_err(|error| format!("`{shown}` is damaged: {error}"))?;
         let added = RootCertStore::empty().add(certificate.clone());
         added.map_err(|error| format!("`{shown}` has a certificate that cannot be used: {error}"))?;

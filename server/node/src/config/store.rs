@@ -39,9 +39,14 @@ impl Secret {
         }
     }
 
+    /// Returns the name of the variable that has the secret.
+    pub(super) fn variable(&self) -> Option<&str> {
+        self.0.strip_prefix("env:")
+    }
+
     /// Returns the secret. Reads the variable if there is one. The error never contains the secret.
     pub fn resolve(&self) -> Result<String, String> {
-        let text = match self.0.strip_prefix("env:") {
+        let text = match self.variable() {
             Some(name) => std::env::var(name)
                 .map_err(|_| format!("the environment variable `{name}` is not set; set it to the secret"))?,
             None => self.0.clone(),

@@ -150,6 +150,9 @@ fn spawn(program: &NodeCommand) -> Result<tokio::process::Child, Error> {
         // Otherwise the process would be listed as `exe`.
         command.arg0("cleave");
     }
+    for name in &program.hidden_variables {
+        command.env_remove(name);
+    }
     command
         .args(&program.args)
         .stdin(Stdio::piped())

@@ -19,6 +19,7 @@ struct Harness {
 
 fn harness(script: &str) -> Harness {
     let command = NodeCommand {
+        hidden_variables: Vec::new(),
         path: PathBuf::from("/bin/sh"),
         args: vec!["-c".to_owned(), script.to_owned()],
     };
@@ -206,6 +207,7 @@ async fn stopped_child_is_not_restarted() {
 #[tokio::test]
 async fn kills_child_that_ignores_stdin_eof() {
     let command = NodeCommand {
+        hidden_variables: Vec::new(),
         path: PathBuf::from("/bin/sh"),
         args: vec!["-c".to_owned(), "echo 127.0.0.1:4001; exec sleep 1000".to_owned()],
     };
@@ -282,6 +284,7 @@ async fn failed_first_start_is_not_retried() {
 #[tokio::test]
 async fn silent_child_times_out() {
     let command = NodeCommand {
+        hidden_variables: Vec::new(),
         path: PathBuf::from("/bin/sh"),
         args: vec!["-c".to_owned(), "cat > /dev/null".to_owned()],
     };
@@ -298,6 +301,7 @@ async fn silent_child_times_out() {
 #[tokio::test]
 async fn missing_program_is_named_in_error() {
     let command = NodeCommand {
+        hidden_variables: Vec::new(),
         path: PathBuf::from("/nowhere/cleave"),
         args: Vec::new(),
     };

@@ -142,13 +142,16 @@ impl OutputState {
             let secrets = self.recorder.settings.secrets();
             // The end of a secret can still arrive.
             let length_max = LOG_BYTES_MAX + if is_complete { 0 } else { secrets.longest() };
-            if line.len() > length_max && !secrets.is_empty() {
+            // An unfinished line grows further first, so that small writes do not search the same text again and again.
+            if line.len() > 2 * length_max - LOG_BYTES_MAX {
                 line = secrets.redact_bytes(&line);
-            }
-            while line.len() > length_max {
-                let rest = line.split_off(char_boundary(&line, LOG_BYTES_MAX));
-                self.record(kind, &line);
-                line = rest;
+                let mut rest = line.as_slice();
+                while rest.len() > length_max {
+                    let start;
+                    (start, rest) = rest.split_at(char_boundary(rest, LOG_BYTES_MAX));
+                    self.record(kind, start);
+                }
+                line = rest.to_vec();
             }
             if is_complete {
                 self.record(kind, &line);
@@ -161,7 +164,8 @@ impl OutputState {
     /// Records a line, unless it is blank.
     fn record(&mut self, kind: StreamKind, line: &[u8]) {
         let text = String::from_utf8_lossy(line);
-        let text = self.recorder.settings.redact(text.trim_end());
+        let text = self.recorder.settings.redact(&text);
+        let text = text.trim_end();
         if text.is_empty() {
             return;
         }
@@ -169,7 +173,7 @@ impl OutputState {
             StreamKind::Stdout => "stdout",
             StreamKind::Stderr => "stderr",
         };
-        if let Some(log) = self.recorder.record(level, &text, &self.name, &self.trace) {
+        if let Some(log) = self.recorder.record(level, text, &self.name, &self.trace) {
             self.printed.logs.push(log);
         }
         if level == "stderr" {
@@ -177,7 +181,7 @@ impl OutputState {
             if errors.len() == ERROR_LINES_MAX {
                 errors.pop_front();
             }
-            errors.push_back(text.into_owned());
+            errors.push_back(text.to_owned());
         }
     }
 }
@@ -256,5 +260,42 @@ impl AsyncWrite for PrintStream {
 
     fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<std::io::Result<()>> {
         Poll::Ready(Ok(()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use cleave_core::clock::Clock;
+    use cleave_core::telemetry::{Recorder, unsampled_context};
+    use protocol::builtin::settings::{HandlerSettings, Setting};
+    use protocol::{HandlerName, NodeName};
+
+    use super::*;
+
+    #[test]
+    fn secret_is_hidden_wherever_writes_and_lines_end() {
+        let settings = HandlerSettings {
+            settings: vec![Setting {
+                name: "key".to_owned(),
+                value: "QQQ/QÜQ QQQ ".to_owned(),
+                is_secret: true,
+            }],
+            ..HandlerSettings::default()
+        };
+        let (recorder, _) = Recorder::channel(NodeName::home(), Clock::test(1_000));
+        let mut lines = recorder.log_lines();
+        let handler = HandlerName::parse("mailer").unwrap();
+        let recorder = LineRecorder::new(handler, Arc::new(settings.into()), recorder);
+        let stdio = Stdio::new(recorder, CallName::None, unsampled_context());
+        let text = r".QQQ%2FQ%C3%9CQ+QQQ+.QQQ/Q\u00dcQ QQQ .QQQ/QÜQ QQQ ".repeat(200);
+        for write_bytes in [1, 7, 1_000, text.len()] {
+            text.as_bytes()
+                .chunks(write_bytes)
+                .for_each(|part| stdio.stdout().print(part));
+            stdio.end_call();
+            let logged: String = std::iter::from_fn(|| Some(lines.try_recv().ok()?.message)).collect();
+            assert!(!logged.contains('Q'), "{logged}");
+            assert_eq!(logged.matches("[secret]").count(), 600);
+        }
     }
 }

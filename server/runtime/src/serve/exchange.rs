@@ -302,7 +302,7 @@ impl HttpExchange {
 
     fn call_context(&self, request: &Request, progress: &Arc<Progress>) -> CallContext {
         let call = &self.call;
-        let name = CallName::from_request(request);
+        let name = CallName::from_request(request, self.deployed.settings.secrets());
         CallContext {
             progress: Some(Arc::clone(progress)),
             ..CallContext::new(name, call.deadline, call.trace, call.hop)

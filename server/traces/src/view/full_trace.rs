@@ -23,7 +23,10 @@ pub struct FullTrace {
 
 impl Traces {
     /// Accepts the spans if there is room for all of them. Otherwise returns them, so that the sender can retry.
-    pub fn try_ingest(&self, spans: Vec<Span>) -> Result<(), Vec<Span>> {
+    pub fn try_ingest(&self, mut spans: Vec<Span>) -> Result<(), Vec<Span>> {
+        spans
+            .iter_mut()
+            .for_each(|span| self.0.recorder.redact_span(span));
         let stats = &self.0.stats;
         let count = spans.len();
         let waiting = stats.waiting.fetch_add(count, Ordering::Relaxed);

@@ -135,6 +135,7 @@ impl Harness {
         let (tasks, clock) = (Tasks::new(), Clock::test(1_000));
         let directory = tempfile::tempdir().unwrap();
         let command = NodeCommand {
+            hidden_variables: Vec::new(),
             path: PathBuf::from("/bin/sh"),
             args: vec!["-c".to_owned(), script.to_owned()],
         };

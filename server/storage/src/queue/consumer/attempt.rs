@@ -175,9 +175,10 @@ impl Attempt {
                 CommitOutcome::Stored => {}
                 CommitOutcome::Conflict(key) => {
                     let repetitions = context.count_conflict(self.fence.id);
-                    self.outcome = AttemptOutcome::from_conflict(&key, repetitions);
+                    self.outcome = AttemptOutcome::from_conflict(&context, &key, repetitions);
                 }
-                CommitOutcome::Refused(message) => {
+                CommitOutcome::Refused(mut message) => {
+                    context.config.recorder.secrets().redact_in_place(&mut message);
                     let code = "refused".to_owned();
                     self.outcome = AttemptOutcome::Failed(LastError { code, message }, SpanStatus::Err);
                 }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use cleave_core::dispatch::Reply;
+use cleave_core::telemetry::redact_error;
 use messaging::Lease;
 use protocol::api::queues::LastError;
 use protocol::{CallError, ErrorCode, FunctionPath, SpanStatus};
@@ -37,7 +38,7 @@ impl AttemptOutcome {
         called: &FunctionPath,
         reply: Result<Reply, CallError>,
     ) -> Self {
-        match reply {
+        match reply.map_err(|error| redact_error(context.config.recorder.secrets(), error)) {
             Ok(reply) if reply.is_err => {
                 let error = LastError {
                     code: "err".into(),
@@ -69,12 +70,13 @@ impl AttemptOutcome {
     }
 
     /// Returns the outcome of an attempt that has read an outdated value of `key`, after this number of repetitions.
-    pub(super) fn from_conflict(key: &str, repetitions: u32) -> Self {
+    pub(super) fn from_conflict(context: &AttemptContext, key: &str, repetitions: u32) -> Self {
         let error = LastError {
             code: "conflict".into(),
-            message: truncated(&format!(
-                "another call has changed the key `{key}` during the attempt"
-            )),
+            message: to_stored(
+                context,
+                &format!("another call has changed the key `{key}` during the attempt"),
+            ),
         };
         if repetitions >= CONFLICTS_MAX {
             return Self::Failed(error, SpanStatus::Err);
@@ -96,18 +98,27 @@ fn describe_callee_error(
         let message = context.receiver(called).error_text(value);
         return message.map_or_else(
             || "the handler returned an error".to_owned(),
-            |text| truncated(&text),
+            |text| to_stored(context, &text),
         );
     };
     let handler = lease.handler.as_ref();
     let detail = handler.and_then(|handler| (context.config.format_error)(handler, function, value));
     match detail {
-        Some(detail) => format!("`{function}` returned an error: {}", truncated(&detail)),
+        Some(detail) => format!("`{function}` returned an error: {}", to_stored(context, &detail)),
         None => format!("`{function}` returned an error"),
     }
 }
 
-fn truncated(text: &str) -> String {
-    let start = &text[..text.floor_char_boundary(ERROR_BYTES_MAX)];
-    if start.len() < text.len() { format!("{start}…") } else { start.to_owned() }
+/// Returns a text of a handler as it is stored with a message: without secrets, and truncated.
+fn to_stored(context: &AttemptContext, text: &str) -> String {
+    let start = context
+        .config
+        .recorder
+        .secrets()
+        .redact_and_cut(text, ERROR_BYTES_MAX);
+    if text.len() > ERROR_BYTES_MAX {
+        format!("{start}…")
+    } else {
+        start.into_owned()
+    }
 }

@@ -281,6 +281,30 @@ async fn callee_error_is_stored_truncated() {
 }
 
 #[tokio::test]
+async fn errors_are_stored_without_secrets() {
+    // The limit falls into one of the secrets.
+    static LONG: LazyLock<String> = LazyLock::new(|| "QQQ%2FQQQ".repeat(ERROR_BYTES_MAX));
+    for (value, message) in [
+        (LONG.as_bytes(), call_message()),
+        (b"\x01\x07QQQ/QQQ", plain_message("news")),
+    ] {
+        let harness = ConsumerHarness::new(&[FakeBehavior::Err(value)], with_reader(), LEASE).await;
+        let secrets = cleave_core::telemetry::Secrets::new(["QQQ/QQQ"]);
+        harness.consumers.config.recorder.hide_secrets(secrets);
+        let queue = message.queue.clone();
+        harness
+            .queues()
+            .enqueue(NewMessage { tries: 1, ..message })
+            .await
+            .unwrap();
+        harness.wait_for_count(&queue, MessageState::Dead, 1).await;
+        let dead = harness.single_message(&queue, MessageState::Dead).await.message;
+        let error = dead.last_error.unwrap().message;
+        assert!(error.contains("[secret]") && !error.contains('Q'), "{error}");
+    }
+}
+
+#[tokio::test]
 async fn attempt_times_out_and_is_retried() {
     let mut harness = harness(&[FakeBehavior::Hang, FakeBehavior::Ok]).await;
     let message = NewMessage {

@@ -1,0 +1,261 @@
+//! `Secrets`: finds secret values in texts for people, and replaces them.
+//!
+//! Libraries differ in which characters they escape, so the text is decoded and not the secret encoded. `escapes` has
+//! the encodings, which can be nested. A secret is also found without its outer blanks, in Base64, and by each long line.
+//!
+//! A part of a secret is not found: whoever sends text and reads the result could guess it character by character.
+//! So redact a text before it is cut. `Debug` prints no secret.
+
+mod escapes;
+
+use std::borrow::Cow;
+use std::fmt;
+use std::ops::Range;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::{STANDARD_NO_PAD, URL_SAFE_NO_PAD};
+
+use escapes::{Decoded, Escapes};
+
+/// The text that replaces a secret.
+const PLACEHOLDER: &str = "[secret]";
+/// Minimum length of a secret without its outer blanks, in bytes. Shorter ones can be part of any text.
+const TRIMMED_BYTES_MIN: usize = 4;
+/// The same for a line that is found alone, and for a secret that is found in Base64.
+const PART_BYTES_MIN: usize = 8;
+/// Maximum number of encodings within each other, such as a URL in JSON in a Python string.
+const NESTING_MAX: usize = 3;
+/// Maximum number of bytes that nested escapes are expected to need for one byte.
+const ESCAPED_BYTES_MAX: usize = 12;
+
+/// The texts to search for, longest first.
+#[derive(Clone, Default)]
+pub struct Secrets(Vec<String>);
+
+impl Secrets {
+    /// No secrets.
+    pub const NONE: Self = Self(Vec::new());
+
+    /// Collects the values.
+    pub fn new<'s>(values: impl IntoIterator<Item = &'s str>) -> Self {
+        let mut forms = Vec::new();
+        for value in values {
+            let trimmed = Some(value.trim()).filter(|text| text.len() >= TRIMMED_BYTES_MIN);
+            let lines = value.lines().map(str::trim);
+            let lines = lines.filter(|line| line.len() >= PART_BYTES_MIN);
+            for text in trimmed.into_iter().chain([value]).chain(lines) {
+                // Forms write `+` for a blank. Escapes of single bytes are decoded as if they were Latin-1.
+                for text in [text.to_owned(), text.replace(' ', "+")] {
+                    forms.extend([text.bytes().map(char::from).collect(), text]);
+                }
+            }
+            // Some encoders keep the escapes that a secret has already.
+            forms.extend(Decoded::new(value, Escapes::Percent).map(|decoded| decoded.text));
+            forms.extend(in_base64(value.as_bytes()));
+        }
+        forms.retain(|form| form.len() >= TRIMMED_BYTES_MIN);
+        forms.sort_by(|a, b| b.len().cmp(&a.len()).then_with(|| a.cmp(b)));
+        forms.dedup();
+        Self(forms)
+    }
+
+    /// Returns true if there are none.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Returns the number of bytes that a secret can have in a text.
+    pub fn longest(&self) -> usize {
+        self.0.first().map_or(0, String::len) * ESCAPED_BYTES_MAX
+    }
+
+    /// Returns a text without the secrets.
+    pub fn redact<'t>(&self, text: &'t str) -> Cow<'t, str> {
+        self.replace(text, PLACEHOLDER)
+    }
+
+    /// Returns a text with `placeholder` in place of the secrets.
+    pub fn replace<'t>(&self, text: &'t str, placeholder: &str) -> Cow<'t, str> {
+        self.replace_before(text, text.len(), placeholder)
+    }
+
+    /// Returns the start of a text without the secrets, in at most `bytes_max` bytes. The cut leaves no part of a secret.
+    pub fn redact_and_cut<'t>(&self, text: &'t str, bytes_max: usize) -> Cow<'t, str> {
+        let searched = &text[..text.floor_char_boundary(bytes_max + self.longest())];
+        let mut start = self.replace_before(searched, text.floor_char_boundary(bytes_max), PLACEHOLDER);
+        if let Cow::Owned(start) = &mut start {
+            start.truncate(start.floor_char_boundary(bytes_max));
+        }
+        start
+    }
+
+    /// Returns a text without the secrets, which need not be valid UTF-8.
+    pub fn redact_bytes(&self, text: &[u8]) -> Vec<u8> {
+        let mut redacted = Vec::with_capacity(text.len());
+        for chunk in text.utf8_chunks() {
+            redacted.extend_from_slice(self.redact(chunk.valid()).as_bytes());
+            redacted.extend_from_slice(chunk.invalid());
+        }
+        redacted
+    }
+
+    /// Removes the secrets from a text.
+    pub fn redact_in_place<T: AsRef<str> + From<String>>(&self, text: &mut T) {
+        if let Cow::Owned(redacted) = self.redact(text.as_ref()) {
+            *text = redacted.into();
+        }
+    }
+
+    /// Returns the text up to `end`, without the secrets that begin there.
+    fn replace_before<'t>(&self, text: &'t str, end: usize, placeholder: &str) -> Cow<'t, str> {
+        let mut found = if self.is_empty() { Vec::new() } else { self.find(text, NESTING_MAX) };
+        if found.is_empty() {
+            return Cow::Borrowed(&text[..end]);
+        }
+        // A text can pass here twice, and a secret can be a part of the placeholder.
+        found.extend(occurrences(text, placeholder));
+        found.sort_unstable_by_key(|range| range.start);
+        let (mut replaced, mut position) = (String::with_capacity(end), 0);
+        for range in found.into_iter().take_while(|range| range.start < end) {
+            // Secrets that overlap become one placeholder.
+            if range.start >= position {
+                replaced.push_str(&text[position..range.start]);
+                replaced.push_str(placeholder);
+            }
+            position = position.max(range.end);
+        }
+        replaced.push_str(&text[position.min(end)..end]);
+        Cow::Owned(replaced)
+    }
+
+    /// Returns the places of secrets that are within at most `nesting` encodings.
+    fn find(&self, text: &str, nesting: usize) -> Vec<Range<usize>> {
+        // `contains` is much faster than the search for places, and most texts have no secret.
+        let present = self.0.iter().filter(|form| text.contains(form.as_str()));
+        let mut found: Vec<_> = present.flat_map(|form| occurrences(text, form)).collect();
+        if nesting > 0 {
+            for decoded in Escapes::ALL
+                .into_iter()
+                .filter_map(|escapes| Decoded::new(text, escapes))
+            {
+                let inner = self.find(&decoded.text, nesting - 1);
+                found.extend(inner.into_iter().map(|range| decoded.source(range)));
+            }
+        }
+        found
+    }
+}
+
+fn occurrences(text: &str, form: &str) -> impl Iterator<Item = Range<usize>> {
+    text.match_indices(form).map(|(at, form)| at..at + form.len())
+}
+
+/// Returns a secret in Base64, alone and at each position within longer data, as in `Authorization: Basic`.
+fn in_base64(secret: &[u8]) -> Vec<String> {
+    if secret.len() < PART_BYTES_MIN {
+        return Vec::new();
+    }
+    // Only complete groups of three bytes do not depend on their neighbours.
+    let groups = (0..3).map(|skipped| secret[skipped..].as_chunks::<3>().0.as_flattened());
+    let parts = groups.chain([secret]);
+    parts
+        .flat_map(|part| [STANDARD_NO_PAD.encode(part), URL_SAFE_NO_PAD.encode(part)])
+        .collect()
+}
+
+impl fmt::Debug for Secrets {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Secrets")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn secrets_are_found_as_python_and_javascript_write_them() {
+        let secrets = Secrets::new([r#"p/1+ü "a"&'b'\😀!"#]);
+        for (writer, text) in [
+            ("print", r#"p/1+ü "a"&'b'\😀!"#),
+            ("quote", "p/1%2B%C3%BC%20%22a%22%26%27b%27%5C%F0%9F%98%80%21"),
+            ("urlencode", "p%2F1%2B%C3%BC+%22a%22%26%27b%27%5C%F0%9F%98%80%21"),
+            (
+                "encodeURIComponent",
+                "p%2F1%2B%C3%BC%20%22a%22%26'b'%5C%F0%9F%98%80!",
+            ),
+            ("encodeURI", "p/1+%c3%bc%20%22a%22&'b'%5c%f0%9f%98%80!"),
+            ("escape", "p/1+%FC%20%22a%22%26%27b%27%5C%uD83D%uDE00%21"),
+            ("json.dumps", r#"p/1+\u00fc \"a\"&'b'\\\ud83d\ude00!"#),
+            ("JSON.stringify", r#"p/1+ü \"a\"&'b'\\😀!"#),
+            ("repr", r#"p/1+ü "a"&\'b\'\\😀!"#),
+            ("ascii", r#"p/1+\xfc "a"&\'b\'\\\U0001f600!"#),
+            ("repr of bytes", r#"p/1+\xc3\xbc "a"&\'b\'\\\xf0\x9f\x98\x80!"#),
+            ("escape_default", r#"p/1+\u{fc} \"a\"&\'b\'\\\u{1f600}!"#),
+            ("html.escape", r"p/1+ü &quot;a&quot;&amp;&#x27;b&#39;\😀!"),
+            ("repr of JSON", r#"p/1+\\u00fc \\"a\\"&\'b\'\\\\\\ud83d\\ude00!"#),
+            (
+                "JSON in a URL",
+                "p/1%2B%5Cu00fc%20%5C%22a%5C%22%26'b'%5C%5C%5Cud83d%5Cude00!",
+            ),
+        ] {
+            let line = format!(r"100% \n %41 &lt; ({text}) ü\");
+            assert_eq!(
+                secrets.redact(&line),
+                r"100% \n %41 &lt; ([secret]) ü\",
+                "{writer}"
+            );
+        }
+    }
+
+    #[test]
+    fn overlaps_lines_blanks_and_base64_are_found() {
+        let secrets = Secrets::new([
+            "hunter2",
+            "hunter2+more",
+            "more-of-it ",
+            "first line\nx\n  second line",
+            "a%41 b",
+            "cret",
+        ]);
+        for (text, expected) in [
+            ("nothing", "nothing"),
+            ("a hunter2, hunter2hunter2", "a [secret], [secret][secret]"),
+            ("hunter2+more-of-it", "[secret]"),
+            ("the second line, x", "the [secret], x"),
+            (r"first line\nx\n  second line", "[secret]"),
+            ("/a%41%20b", "/[secret]"),
+            ("[secret]", "[secret]"),
+            ("aHVudGVyMittb3Jl", "[secret]"),
+            ("Basic YWRhOmh1bnRlcjIrbW9yZQ==", "Basic YWRhOmh1[secret]ZQ=="),
+        ] {
+            assert_eq!(secrets.redact(text), expected);
+        }
+        assert_eq!(secrets.redact_bytes(b"\xff hunter2 \xc3"), b"\xff [secret] \xc3");
+        assert!(matches!(
+            Secrets::NONE.redact("hunter2"),
+            Cow::Borrowed("hunter2")
+        ));
+        assert_eq!(format!("{secrets:?}"), "Secrets");
+    }
+
+    #[test]
+    fn cut_leaves_no_part_of_a_secret() {
+        let secrets = Secrets::new(["QWÜ QWQWQWQWQW"]);
+        let text = "ü QW%C3%9C%20QWQWQWQWQW QWÜ QWQWQWQWQW ".repeat(20);
+        for bytes_max in 0..text.len() {
+            let start = secrets.redact_and_cut(&text, bytes_max);
+            assert!(start.len() <= bytes_max && !start.contains('Q'), "{start}");
+        }
+        assert_eq!(Secrets::NONE.redact_and_cut("aü", 2), "a");
+    }
+
+    #[test]
+    fn incomplete_escapes_stay() {
+        let secrets = Secrets::new(["hunter2"]);
+        let text = r"\ud83d\u0041 \u{110000} \u{ \xü %ü1 %u12 &#x; &#99999999999; &ü; %+1 \U1 \";
+        for (end, _) in text.char_indices() {
+            assert_eq!(secrets.redact(&text[..end]), &text[..end]);
+        }
+    }
+}
