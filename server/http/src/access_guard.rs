@@ -2,10 +2,12 @@
 //!
 //! A program on this machine needs no token. Its connection and its `Host` are both loopback. All other requests need TLS,
 //! or a proxy that terminates it, and the token or session of a user with the role for the route. Files and pages of the UI
-//! need any role. Changes are recorded in the audit log.
+//! need any role. Changes and refusals are recorded in the audit log. `open_request` ends a request with its token.
 //!
 //! Reverse proxies on this machine have a socket of their own. Otherwise, their clients could pretend to be local with a
 //! `Host` header.
+
+mod open_request;
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -14,10 +16,11 @@ use axum::body::Body;
 use axum::extract::{MatchedPath, Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use cleave_core::shutdown::Tasks;
 use cleave_placement::cluster::Role;
 use cleave_placement::cluster::access::{Access, Credential, Denied, User};
 use http::header::{ACCEPT, AUTHORIZATION, CONTENT_LENGTH, HOST, RETRY_AFTER, WWW_AUTHENTICATE};
-use http::{HeaderMap, HeaderName, HeaderValue};
+use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 
 use super::connections::Peer;
 use super::error::Failure;
@@ -25,6 +28,7 @@ use super::ip_network::{IpNetwork, any_contains};
 use super::request_guard::{self, LocalUrl};
 use super::route_roles::needed_role;
 use super::{forwarded, login};
+use open_request::OpenRequest;
 
 /// Status in the audit log if the client did not wait for the response. Other servers write the same number.
 const CLIENT_GONE: u16 = 499;
@@ -39,6 +43,8 @@ pub(super) struct AccessGuard {
     pub(super) public_url: Option<String>,
     /// Proxies on other machines, which terminate TLS.
     pub(super) proxies: Arc<[IpNetwork]>,
+    /// Tasks that pass on streamed responses.
+    pub(super) tasks: Tasks,
 }
 
 /// Sender of a request that was admitted. The request has it as an extension.
@@ -57,6 +63,8 @@ pub(super) enum Visitor {
 /// Reason why a request is not admitted.
 enum Refusal {
     Failed(Failure),
+    /// The role of this user is too low.
+    Role(User, Failure),
     /// The client has no valid token or session.
     Denied(Denied),
     /// The client sent neither token nor session.
@@ -98,7 +106,10 @@ pub(super) async fn guard(
             let change = guard.audited_change(&request, &visitor);
             request.extensions_mut().insert(visitor.clone());
             let is_readiness = request.uri().path() == "/readyz";
-            let mut response = next.run(request).await;
+            let mut response = match guard.open_request(&request, &visitor) {
+                Some(open) => open.respond(next.run(request), &guard.tasks).await,
+                None => next.run(request).await,
+            };
             if let Some(mut change) = change {
                 change.status = response.status().as_u16();
             }
@@ -109,7 +120,10 @@ pub(super) async fn guard(
             }
             response
         }
-        Err(refusal) => refusal.into_response(&request),
+        Err(refusal) => {
+            guard.record_forbidden(&request, &refusal);
+            refusal.into_response(&request)
+        }
     };
     let nosniff = HeaderValue::from_static("nosniff");
     response.headers_mut().insert("x-content-type-options", nosniff);
@@ -137,12 +151,27 @@ impl AccessGuard {
         request_guard::check_origin(method, headers, |origin| {
             Some(self.is_own_origin(origin, peer, headers))
         })?;
-        let route = request.extensions().get::<MatchedPath>().map(MatchedPath::as_str);
-        let needed = needed_role(method, route);
+        let needed = role_of(request);
         // The login page sends a form. Its only effect is a session for a valid token.
         if needed.is_some() {
             request_guard::check_content_type(method, headers)?;
         }
+        let ip = self.client_address(peer, headers);
+        let user = match credential(headers) {
+            Some(credential) => access.authenticate(credential, ip).map_err(Refusal::Denied),
+            None => Err(Refusal::NotLoggedIn),
+        };
+        match (user, needed) {
+            (Ok(user), Some(needed)) if user.role < needed => {
+                let failure = Failure::role_required(role_problem(&user, needed));
+                Err(Refusal::Role(user, failure))
+            }
+            (Err(refusal), Some(_)) => Err(refusal),
+            (user, _) => Ok(Visitor::Remote { ip, user: user.ok() }),
+        }
+    }
+
+    fn client_address(&self, peer: Peer, headers: &HeaderMap) -> IpAddr {
         let is_proxy = |address: IpAddr| {
             if address == peer.ip {
                 peer.is_proxy
@@ -150,17 +179,32 @@ impl AccessGuard {
                 any_contains(&self.proxies, address)
             }
         };
-        let ip = forwarded::client_address(headers, peer.ip, is_proxy);
-        let user = match credential(headers) {
-            Some(credential) => access.authenticate(credential, ip).map_err(Refusal::Denied),
-            None => Err(Refusal::NotLoggedIn),
+        forwarded::client_address(headers, peer.ip, is_proxy)
+    }
+
+    /// Returns what ends a request that needs a token or a session.
+    fn open_request(&self, request: &Request, visitor: &Visitor) -> Option<OpenRequest> {
+        role_of(request)?;
+        Some(OpenRequest {
+            user: visitor.identity().0?.clone(),
+            access: Arc::clone(self.access.as_ref()?),
+            session: match credential(request.headers())? {
+                Credential::Session(session) => Some(session.to_owned()),
+                Credential::Bearer(_) => None,
+            },
+        })
+    }
+
+    /// Records a request that gets the status 403. [`Access`] records invalid tokens itself.
+    fn record_forbidden(&self, request: &Request, refusal: &Refusal) {
+        let (user, failure) = match refusal {
+            Refusal::Role(user, failure) => (Some(user), failure),
+            Refusal::Failed(failure) if failure.status() == StatusCode::FORBIDDEN => (None, failure),
+            _ => return,
         };
-        match (user, needed) {
-            (Ok(user), Some(needed)) if user.role < needed => {
-                Err(Failure::role_required(role_problem(&user, needed)).into())
-            }
-            (Err(refusal), Some(_)) => Err(refusal),
-            (user, _) => Ok(Visitor::Remote { ip, user: user.ok() }),
+        if let (Some(access), Some(peer)) = (&self.access, request.extensions().get::<Peer>()) {
+            let (from, problem) = (self.client_address(*peer, request.headers()), failure.problem());
+            access.record_refusal(user, from, &action(request), problem.status, &problem.detail);
         }
     }
 
@@ -174,13 +218,12 @@ impl AccessGuard {
     /// Returns the entry for the audit log if the request changes something.
     fn audited_change(&self, request: &Request, visitor: &Visitor) -> Option<AuditedChange> {
         let access = self.access.as_ref()?;
-        let route = request.extensions().get::<MatchedPath>().map(MatchedPath::as_str);
         let is_change = !request_guard::is_read(request.method())
-            && needed_role(request.method(), route).is_some_and(|role| role >= Role::Operate);
+            && role_of(request).is_some_and(|role| role >= Role::Operate);
         is_change.then(|| AuditedChange {
             access: Arc::clone(access),
             visitor: visitor.clone(),
-            action: format!("{} {}", request.method(), request.uri().path()),
+            action: action(request),
             status: CLIENT_GONE,
         })
     }
@@ -199,7 +242,7 @@ impl Visitor {
 impl Refusal {
     fn into_response(self, request: &Request) -> Response {
         let failure = match self {
-            Self::Failed(failure) => return failure.into_response(),
+            Self::Failed(failure) | Self::Role(_, failure) => return failure.into_response(),
             Self::Denied(Denied::Wait(wait)) => {
                 let mut response = Failure::from(Denied::Wait(wait)).into_response();
                 let seconds = HeaderValue::from(wait.as_secs() + 1);
@@ -218,6 +261,17 @@ impl Refusal {
         response.headers_mut().insert(WWW_AUTHENTICATE, scheme);
         response
     }
+}
+
+/// Returns the role that a request needs, or `None` if its route is public.
+fn role_of(request: &Request) -> Option<Role> {
+    let route = request.extensions().get::<MatchedPath>().map(MatchedPath::as_str);
+    needed_role(request.method(), route)
+}
+
+/// Returns the name of a request in the audit log.
+fn action(request: &Request) -> String {
+    format!("{} {}", request.method(), request.uri().path())
 }
 
 fn text<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<&'a str> {

@@ -251,6 +251,7 @@ pub async fn serve_ui(listener: Listener, context: Arc<Context>, tasks: Tasks) {
         access: context.access.clone(),
         public_url: context.home.status().ui_url,
         proxies: Arc::clone(&listener.proxies),
+        tasks: tasks.clone(),
     };
     let router = api::router(context, hub, guard);
     let service = TowerToHyperService::new(router);

@@ -1,4 +1,4 @@
-//! `cleave audit`: prints what users have changed, and failed logins.
+//! `cleave audit`: prints what users have changed, and refused requests.
 
 use clap::Args;
 use protocol::api::access::AuditEntry;
@@ -11,8 +11,8 @@ use super::output::{Table, time};
 /// Arguments of `cleave audit`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The node records changes, logins and failed logins if other machines can reach its UI. All entries are also in
-DATA/audit.log, as lines of JSON.
+The node records changes, logins and refused requests if other machines can reach its UI. Repeated logins and refusals
+are counted. All entries are also in DATA/audit.log, as lines of JSON.
 
 EXAMPLES:
   cleave audit

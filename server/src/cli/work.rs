@@ -119,10 +119,15 @@ async fn process(args: &WorkArgs, client: &Client, mut events: ResponseStream) -
                 stop(client, &args.queue, &events).await?;
                 signals.skip_duplicates().await;
             }
-            event = events.next_line::<WorkEvent>() => match event? {
-                Some(event) => printer.print(&event)?,
-                None if is_stopping || args.stop_when_empty => return Ok(()),
-                None => return Err(Error::Failed(format!(
+            event = events.next_line::<WorkEvent>() => match event {
+                Ok(Some(event)) => printer.print(&event)?,
+                // The stream of a token that has ended breaks off. Only another request is told the reason.
+                Err(error) => return Err(match client.fetch(&endpoints::STATUS).await {
+                    Err(refused @ ApiError::Refused(_)) => refused.into(),
+                    _ => error.into(),
+                }),
+                Ok(None) if is_stopping || args.stop_when_empty => return Ok(()),
+                Ok(None) => return Err(Error::Failed(format!(
                     "the node stopped processing {}; start this command again when the node is back",
                     args.queue
                 ))),

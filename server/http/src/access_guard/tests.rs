@@ -46,6 +46,7 @@ impl GuardedRouter {
             access: context.access.clone(),
             public_url: Some(format!("https://{HOST_NAME}")),
             proxies: Arc::default(),
+            tasks: harness.tasks.clone(),
         };
         let router = api::router(context, hub, guard);
         Self { harness, router }
@@ -309,13 +310,69 @@ async fn changes_and_failed_logins_are_recorded() {
             .send(other, "GET /api/v1/audit?limit=10", &headers, "")
             .await;
         let page: serde_json::Value = serde_json::from_str(&text_of(response).await).unwrap();
-        (page["items"].as_array().unwrap().len() == 6).then_some(page)
+        (page["items"].as_array().unwrap().len() == 2).then_some(page)
     })
     .await;
-    let (last, first) = (&page["items"][0], &page["items"][5]);
+    let (last, first) = (&page["items"][0], &page["items"][1]);
     assert_eq!(last["action"], "login");
     assert_eq!(last["status"], 401);
     assert_eq!(first["action"], "DELETE /api/v1/handlers/nobody");
     assert_eq!(first["user"], "ada");
     assert_eq!(first["from"], "203.0.113.7");
+}
+
+#[tokio::test]
+async fn forbidden_requests_are_recorded_once() {
+    let guarded = GuardedRouter::open().await;
+    let authorization = format!("Bearer {}", guarded.token(UserRole::View).await);
+    let headers = [JSON, ("authorization", authorization.as_str())];
+    for peer in [remote(true, false), remote(true, false), remote(false, false)] {
+        assert_eq!(guarded.status(peer, "DELETE /api/v1/faults", &headers).await, 403);
+    }
+    let access = guarded.harness.context.access.as_ref().unwrap();
+    let entries = eventually(async || {
+        let entries = access.audit_entries(10).unwrap();
+        entries.first()?.user.is_none().then_some(entries)
+    })
+    .await;
+    let [_, entry] = entries.as_slice() else {
+        panic!("{entries:?}")
+    };
+    assert_eq!((entry.user.as_deref(), entry.status), (Some("ada"), 403));
+    assert_eq!(entry.action, "DELETE /api/v1/faults");
+}
+
+#[tokio::test]
+async fn everything_that_a_token_has_open_ends_with_it() {
+    let guarded = GuardedRouter::open().await;
+    let (client, context) = (remote(true, false), &guarded.harness.context);
+    let authorization = format!("Bearer {}", guarded.token(UserRole::Admin).await);
+    let headers = [JSON, ("authorization", authorization.as_str())];
+    let events = guarded.send(client, "GET /api/v1/events", &headers, "").await;
+    let line = "POST /api/v1/queues/jobs/consumers";
+    let consumer = guarded
+        .send(client, line, &headers, r#"{"handler": "till"}"#)
+        .await;
+    assert_eq!(consumer.status(), StatusCode::OK);
+    let upload = http::Request::put("/api/v1/handlers/x")
+        .extension(client)
+        .header(HOST, HOST_NAME)
+        .header("content-type", "application/wasm")
+        .header("authorization", &authorization)
+        .body(Body::from_stream(pending::<Result<Bytes, Infallible>>()))
+        .unwrap();
+    let mut upload = Box::pin(guarded.router.clone().call(upload));
+    assert!(upload.as_mut().now_or_never().is_none());
+    let id = &context.access.as_ref().unwrap().tokens()[0].id;
+    guarded
+        .send(client, &format!("DELETE /api/v1/tokens/{id}"), &headers, "")
+        .await;
+    assert_eq!(upload.await.unwrap().status(), StatusCode::UNAUTHORIZED);
+    // The consumer ends although nobody reads its response.
+    let other = format!("Bearer {}", guarded.token(UserRole::Admin).await);
+    let stop = format!("DELETE {}", consumer.headers()[LOCATION].to_str().unwrap());
+    let other = [JSON, ("authorization", other.as_str())];
+    eventually(async || (guarded.status(client, &stop, &other).await == 404).then_some(())).await;
+    assert!(consumer.into_body().collect().await.is_err());
+    assert!(events.into_body().collect().await.is_ok());
 }

@@ -5,13 +5,9 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Extension;
 use axum::extract::State;
 use axum::response::sse::{Event as Sent, KeepAlive, Sse};
-use cleave_placement::cluster::access::Credential;
-use futures_util::StreamExt as _;
 use futures_util::stream::{Stream, unfold};
-use http::HeaderMap;
 use protocol::api::events::Event;
 use protocol::api::traces::TraceSummary;
 use tokio::sync::broadcast::error::RecvError;
@@ -20,7 +16,6 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::hub::{Hub, STREAMS_MAX, SnapshotKind, Snapshots, to_json};
-use crate::access_guard::{Visitor, credential};
 use crate::error::Failure;
 
 /// Interval between keep-alive comments on an idle stream.
@@ -33,14 +28,11 @@ const TRACES_MAX: usize = 100;
 /// Handles `GET events`.
 pub(crate) async fn stream(
     State(hub): State<Arc<Hub>>,
-    Extension(visitor): Extension<Visitor>,
-    headers: HeaderMap,
 ) -> Result<Sse<impl Stream<Item = Result<Sent, Infallible>>>, Failure> {
     let permit = Arc::clone(&hub.streams).try_acquire_owned();
     let permit = permit.map_err(|_| Failure::too_many_streams(STREAMS_MAX))?;
     let trace_updates = hub.context().traces.subscribe();
     let snapshots = hub.subscribe().await;
-    let access = hub.context().access.clone();
     let mut subscriber = Subscriber {
         snapshots,
         trace_updates,
@@ -55,16 +47,6 @@ pub(crate) async fn stream(
     let events = unfold(subscriber, |mut subscriber| async move {
         let event = subscriber.next().await?;
         Some((Ok(event), subscriber))
-    });
-    let events = events.take_until(async move {
-        let (Some(access), Visitor::Remote { user: Some(user), .. }) = (access, visitor) else {
-            return std::future::pending().await;
-        };
-        let session = match credential(&headers) {
-            Some(Credential::Session(session)) => Some(session),
-            _ => None,
-        };
-        access.access_ended(&user, session).await;
     });
     Ok(Sse::new(events).keep_alive(KeepAlive::new().interval(KEEP_ALIVE_EVERY)))
 }

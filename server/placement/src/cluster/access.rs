@@ -1,11 +1,12 @@
 //! `Access`: decides who may use the UI and the API from other machines, and records what they do.
 //!
 //! A user has a token with a role. Browsers exchange it for a session, which ends with its token. Clients that try
-//! invalid tokens must wait, so that they cannot fill the audit log. Programs on this machine need no token, so they do
-//! not pass here.
+//! unknown tokens must wait. Repeated logins and refusals are counted, so that they cannot fill the audit log. Programs
+//! on this machine need no token, so they do not pass here.
 
 mod audit_log;
 mod failed_logins;
+mod repetitions;
 mod sessions;
 
 use std::io;
@@ -23,12 +24,15 @@ use tokio::sync::watch;
 use super::{ClusterData, ClusterStore, Error, NewToken, Role, Token, TokenError, TokenRecord};
 use audit_log::AuditLog;
 use failed_logins::FailedLogins;
+use repetitions::Repetitions;
 use sessions::Sessions;
 
 /// Time after which a browser must log in again.
 pub const SESSION_LIFETIME: Duration = sessions::LIFETIME;
-/// Interval at which the token and the session of an open stream are checked for their expiry.
-const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_secs(60);
+/// Interval at which the token and the session of an open request are checked for their expiry.
+const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_millis(250);
+/// Maximum length of an action or a reason in the audit log. Clients choose parts of them.
+const AUDIT_TEXT_BYTES_MAX: usize = 512;
 
 /// Access control of a home node.
 pub struct Access {
@@ -37,6 +41,7 @@ pub struct Access {
     authority: [u8; 32],
     clock: Clock,
     failed: Mutex<FailedLogins>,
+    repetitions: Mutex<Repetitions>,
     sessions: Mutex<Sessions>,
     /// Changes when a session ends.
     logouts: watch::Sender<()>,
@@ -100,6 +105,7 @@ impl Access {
             authority,
             clock,
             failed: Mutex::default(),
+            repetitions: Mutex::default(),
             sessions: Mutex::default(),
             logouts: watch::Sender::new(()),
             audit: AuditLog::start(audit, tasks),
@@ -145,7 +151,7 @@ impl Access {
     /// Starts a session for a browser. Returns its secret.
     pub fn log_in(&self, token: &str, from: IpAddr) -> Result<String, Denied> {
         let user = self.check_token(token, from)?;
-        self.record(Some(&user), from, "login", 200);
+        self.record_repeatable(self.entry(Some(&user), from, "login", 200), from);
         let mut sessions = self.sessions.lock();
         Ok(sessions.start(user.token, self.clock.steady_ns()))
     }
@@ -172,29 +178,42 @@ impl Access {
         if let Denied::Token(TokenError::Malformed | TokenError::Unknown { .. }) = denied {
             self.failed.lock().record(from, now_ns);
         }
-        self.audit.record(AuditEntry {
-            unix_ms: self.clock.now_ms(),
-            user: None,
-            token: None,
-            from: from.to_string(),
-            action: "login".to_owned(),
-            status: 401,
-            reason: Some(denied.to_string()),
-        });
+        self.record_refusal(None, from, "login", 401, &denied.to_string());
         Err(denied)
     }
 
-    /// Records an action in the audit log. `user` is `None` for a program on this machine.
+    /// Records a change in the audit log. `user` is `None` for a program on this machine.
     pub fn record(&self, user: Option<&User>, from: IpAddr, action: &str, status: u16) {
-        self.audit.record(AuditEntry {
+        let mut entry = self.entry(user, from, action, status);
+        entry.user.get_or_insert_with(|| "this machine".to_owned());
+        self.audit.record(entry);
+    }
+
+    /// Records a refused request in the audit log, or counts it. `user` is `None` if the client is not logged in.
+    pub fn record_refusal(&self, user: Option<&User>, from: IpAddr, action: &str, status: u16, reason: &str) {
+        let entry = AuditEntry {
+            reason: Some(shortened(reason)),
+            ..self.entry(user, from, action, status)
+        };
+        self.record_repeatable(entry, from);
+    }
+
+    fn record_repeatable(&self, entry: AuditEntry, from: IpAddr) {
+        if let Some(entry) = self.repetitions.lock().count(entry, from, self.clock.steady_ns()) {
+            self.audit.record(entry);
+        }
+    }
+
+    fn entry(&self, user: Option<&User>, from: IpAddr, action: &str, status: u16) -> AuditEntry {
+        AuditEntry {
             unix_ms: self.clock.now_ms(),
-            user: Some(user.map_or_else(|| "this machine".to_owned(), |user| user.name.clone())),
+            user: user.map(|user| user.name.clone()),
             token: user.map(|user| user.token.clone()),
             from: from.to_string(),
-            action: action.to_owned(),
+            action: shortened(action),
             status,
             reason: None,
-        });
+        }
     }
 
     /// Returns the newest entries of the audit log, the newest first. Blocks on files.
@@ -259,6 +278,10 @@ impl From<&TokenRecord> for User {
             role: record.role,
         }
     }
+}
+
+fn shortened(text: &str) -> String {
+    text[..text.floor_char_boundary(AUDIT_TEXT_BYTES_MAX)].to_owned()
 }
 
 /// Returns the role of a user's token, or `None` for a machine's.

@@ -1,4 +1,4 @@
-//! `AuditLog`: files with one JSON line for each change, login and failed login.
+//! `AuditLog`: files with one JSON line for each change, login and refusal.
 //!
 //! Recording an entry never waits for the disk. Entries that cannot be written are counted in the node's own log. Only
 //! the user of the process can read the files. When the current one is full, it becomes `audit.log.1`, and so on.

@@ -61,7 +61,8 @@ impl FailedLogins {
     }
 }
 
-fn network(client: IpAddr) -> IpAddr {
+/// Returns the address by which a client is counted.
+pub(super) fn network(client: IpAddr) -> IpAddr {
     match client.to_canonical() {
         IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() & IPV6_NETWORK).into(),
         address => address,

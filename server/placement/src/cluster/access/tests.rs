@@ -110,9 +110,67 @@ async fn guesses_are_slowed_down_and_recorded() {
         .record(None, client(), "PUT /api/v1/placement", 200);
     assert_eq!(harness.tasks.drain(WATCHDOG).await, Ok(()));
     let entries = harness.access.audit_entries(100).unwrap();
-    assert_eq!(entries.len(), 7);
+    assert_eq!(entries.len(), 2);
     assert_eq!(entries[0].user.as_deref(), Some("this machine"));
     assert_eq!((entries[1].status, &entries[1].user), (401, &None));
+}
+
+#[tokio::test]
+async fn expiry_ends_open_requests() {
+    let harness = Harness::new().await;
+    let text = harness.token(UserRole::View, 60_000).await.to_secret_text();
+    let user = harness
+        .access
+        .authenticate(Credential::Bearer(&text), client())
+        .unwrap();
+    tokio::time::pause();
+    let ended = harness.access.access_ended(&user, None);
+    tokio::pin!(ended);
+    assert!(futures_util::poll!(ended.as_mut()).is_pending());
+    harness.clock.advance(Duration::from_secs(60));
+    // The time is virtual.
+    tokio::time::timeout(Duration::from_millis(500), ended)
+        .await
+        .unwrap();
+}
+
+#[tokio::test]
+async fn repetitions_are_counted_and_not_written() {
+    let harness = Harness::new().await;
+    let token = harness.token(UserRole::View, 0).await;
+    let text = token.to_secret_text();
+    for _ in 0..20 {
+        harness.access.log_in(&text, client()).unwrap();
+    }
+    harness.access.revoke_token(&token.id()).await.unwrap();
+    for _ in 0..120 {
+        assert!(matches!(harness.bearer(&text), Err(Denied::Token(_))));
+    }
+    harness.clock.advance(Duration::from_secs(3_600));
+    harness.bearer(&text).unwrap_err();
+    assert_eq!(harness.tasks.drain(WATCHDOG).await, Ok(()));
+    let entries = harness.access.audit_entries(100).unwrap();
+    let statuses: Vec<u16> = entries.iter().map(|entry| entry.status).collect();
+    assert_eq!(statuses, [401, 401, 401, 401, 200, 200]);
+    let reason = entries[1].reason.as_ref().unwrap();
+    assert!(reason.ends_with("(100 times within an hour)"), "{reason}");
+}
+
+#[tokio::test]
+async fn varied_refusals_neither_fill_the_log_nor_hide_users() {
+    let harness = Harness::new().await;
+    let text = harness.token(UserRole::View, 0).await.to_secret_text();
+    for number in 0..20_000 {
+        let from = std::net::Ipv4Addr::from_bits(number % 500).into();
+        let action = format!("GET /{number}/{}", "x".repeat(1_000));
+        harness.access.record_refusal(None, from, &action, 403, "no");
+    }
+    harness.access.log_in(&text, client()).unwrap();
+    assert_eq!(harness.tasks.drain(WATCHDOG).await, Ok(()));
+    let entries = harness.access.audit_entries(10_000).unwrap();
+    assert!(entries.len() < 400, "{}", entries.len());
+    assert_eq!(entries[0].user.as_deref(), Some("ada"));
+    assert_eq!(entries[1].action.len(), AUDIT_TEXT_BYTES_MAX);
 }
 
 #[tokio::test]
