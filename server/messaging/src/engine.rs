@@ -176,6 +176,10 @@ pub trait Engine: fmt::Debug + Send + Sync + 'static {
     /// Changes a message that is neither leased nor done. Returns false if there is no such message.
     fn edit<'a>(&'a self, queue: &'a QueueName, id: MessageId, edit: Edit) -> BoxFuture<'a, Result<bool>>;
 
+    /// Creates the queue of a message as [`Engine::enqueue`] would, but does not store the message. So a queue can be
+    /// paused before its first one.
+    fn create(&self, first: NewMessage) -> BoxFuture<'_, Result<()>>;
+
     /// Pauses or resumes leasing from a queue. Returns false if the queue does not exist.
     fn pause<'a>(&'a self, queue: &'a QueueName, paused: bool) -> BoxFuture<'a, Result<bool>>;
 

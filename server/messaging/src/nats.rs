@@ -292,6 +292,14 @@ impl Engine for NatsEngine {
         self.run(async move { queues.edit(&queue, id, edit).await })
     }
 
+    fn create(&self, first: NewMessage) -> BoxFuture<'_, Result<()>> {
+        let queues = Arc::clone(&self.queues);
+        self.run(async move {
+            queues.wait_until_loaded().await?;
+            queues.create(&first.queue, first.function.is_some()).await
+        })
+    }
+
     fn pause<'a>(&'a self, queue: &'a QueueName, paused: bool) -> BoxFuture<'a, Result<bool>> {
         let (queues, queue) = (Arc::clone(&self.queues), queue.clone());
         self.run(async move { queues.pause(&queue, paused).await })

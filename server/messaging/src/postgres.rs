@@ -311,6 +311,14 @@ impl Engine for PostgresEngine {
         run(async move { limited(shared.edit(&queue, id, &edit)).await })
     }
 
+    fn create(&self, first: NewMessage) -> BoxFuture<'_, Result<()>> {
+        let (shared, queue) = (Arc::clone(&self.shared), first.queue.clone());
+        Box::pin(async move {
+            let reason = run(async move { limited(shared.create(&first)).await }).await?;
+            reason.map_or(Ok(()), |reason| Err(Error::Refused { queue, reason }))
+        })
+    }
+
     fn pause<'a>(&'a self, queue: &'a QueueName, paused: bool) -> BoxFuture<'a, Result<bool>> {
         let (shared, queue) = (Arc::clone(&self.shared), queue.clone());
         run(async move { limited(shared.pause(&queue, paused)).await })

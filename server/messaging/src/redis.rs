@@ -285,6 +285,14 @@ impl Engine for RedisEngine {
         })
     }
 
+    fn create(&self, first: NewMessage) -> BoxFuture<'_, Result<()>> {
+        let (shared, queue) = (Arc::clone(&self.shared), first.queue.clone());
+        Box::pin(async move {
+            let answer = self.finish(async move { shared.create(&first).await }).await?;
+            accepted(&queue, answer, self.shared.options.queue(&queue).messages_max).map(drop)
+        })
+    }
+
     fn pause<'a>(&'a self, queue: &'a QueueName, paused: bool) -> BoxFuture<'a, Result<bool>> {
         let (shared, queue) = (Arc::clone(&self.shared), queue.clone());
         Box::pin(self.finish(async move { shared.pause(&queue, paused).await }))

@@ -10,6 +10,7 @@
 
 mod commit;
 mod consumer;
+mod declared;
 mod dispatch;
 mod edge;
 mod engine_address;
@@ -59,9 +60,10 @@ pub use dispatch::QueueDispatch;
 pub use edge::{EdgeSettings, ImmediateReply, QueueEdge};
 pub use engine_address::EngineAddress;
 pub use engines::OpenError;
-pub use import::import_state;
+pub use import::{has_data, import_state};
+pub use listing::QueueListing;
 pub use messaging::Error;
-pub use moves::MoveError;
+pub use moves::{MoveError, servers_of_moves};
 pub use receiver::Receiver;
 pub use schedule::{Destination, Schedule, ScheduleRunner, parse_cron, parse_time_zone};
 pub use settings::{ConsumerSettings, QueueSettings};
@@ -75,6 +77,8 @@ use stats::QueueStats;
 
 /// Maximum number of messages in a page.
 pub const PAGE_MAX: u32 = 200;
+/// Maximum number of queues that are declared or have messages.
+pub const QUEUES_MAX: usize = 1_000;
 
 /// Handle to the queues and topics of a node; cheap to clone.
 #[derive(Debug, Clone)]
@@ -95,6 +99,8 @@ struct Shared {
     handler_problems: watch::Sender<Arc<BTreeMap<QueueName, String>>>,
     /// Functions with which handlers receive messages. It does not contain [`Receiver::Consumer`].
     receivers: ArcSwap<BTreeMap<HandlerName, Receiver>>,
+    /// Queues of the queued edges, with the tries of their messages.
+    edge_queues: ArcSwap<BTreeMap<QueueName, u32>>,
     /// Progress of the schedules that have sent a message since the start.
     schedules: Mutex<HashMap<QueueName, ScheduleProgress>>,
     moves: Arc<MoveFile>,
@@ -160,6 +166,7 @@ impl Queues {
             stats: Mutex::default(),
             handler_problems: watch::Sender::new(Arc::default()),
             receivers: ArcSwap::default(),
+            edge_queues: ArcSwap::default(),
             schedules: Mutex::default(),
             moves: Arc::new(moves),
             starting_move: tokio::sync::Mutex::default(),
@@ -169,6 +176,13 @@ impl Queues {
         };
         queues.continue_moves().await;
         Ok(queues)
+    }
+
+    /// Continues the ids of the node's own database from the clock. Call it if the queues may have used higher ids than
+    /// the database knows: in another engine, or after a backup.
+    pub async fn raise_ids(&self) -> Result<()> {
+        let floor = messaging::id_floor(self.shared.clock.unix_ms());
+        self.shared.engines.home().engine().raise_ids(floor).await
     }
 
     /// Starts the task that ends leases and delays in the database of this node.
@@ -200,9 +214,9 @@ impl Queues {
         Arc::clone(self.shared.engines.routes().of_queue(queue))
     }
 
-    /// Returns true if the queue has settings, or had a message.
+    /// Returns true if the queue is declared, or had a message.
     pub fn contains(&self, queue: &QueueName) -> bool {
-        self.shared.settings.options.queues.contains_key(queue)
+        self.is_declared(queue)
             || self.engine(queue).watch().borrow().contains_key(queue)
             // The first copies may not have arrived yet.
             || self.shared.engines.routes().old_route(queue).is_some()
@@ -211,6 +225,7 @@ impl Queues {
     /// Stores a message, see [`Engine::enqueue`].
     pub async fn enqueue(&self, message: NewMessage) -> Result<MessageId> {
         let queue = message.queue.clone();
+        self.check_first_message(&message).await?;
         let id = self.shared.engines.routes().enqueue(message).await?;
         self.update_stats(&queue, |stats, now_ms| stats.record_enqueued(now_ms));
         Ok(id)
@@ -282,12 +297,6 @@ impl Queues {
         connected.clean(connected.engine.edit(queue, id, edit).await)
     }
 
-    /// Pauses or resumes leasing from a queue. Returns false if the queue had no message yet.
-    pub async fn pause(&self, queue: &QueueName, paused: bool) -> Result<bool> {
-        let connected = self.connected(queue);
-        connected.clean(connected.engine.pause(queue, paused).await)
-    }
-
     /// Moves the cursor of a subscribed queue, see [`Engine::replay`].
     pub async fn replay(&self, queue: &QueueName, from: ReplayFrom) -> Result<Option<u64>> {
         let connected = self.connected(queue);
@@ -313,6 +322,15 @@ impl Queues {
             Some((name, connected.problem()?))
         });
         problems.collect()
+    }
+
+    /// Returns the server with the state of the handlers, or `None` if that is in a file.
+    pub fn state_location(&self) -> Option<String> {
+        let home = self.shared.engines.home();
+        home.is_shared().then(|| {
+            let guarantee = home.engine().guarantee();
+            format!("{} at {}", guarantee.engine, guarantee.address)
+        })
     }
 
     /// Sets the queues whose handler cannot process messages, with the reason.

@@ -40,6 +40,10 @@ pub(super) async fn pause(
 ) -> Result<Json<Paused>, Failure> {
     if shared.context.queues.pause(&queue, request.paused).await? {
         Ok(Json(request))
+    } else if shared.context.queues.contains(&queue) {
+        Err(Failure::invalid(format!(
+            "`{queue}` has no message, no handler and no queued edge yet; set its `handler`, or wait for one of them"
+        )))
     } else {
         Err(queue_not_found(&queue))
     }

@@ -25,6 +25,7 @@ pub fn cases() -> Vec<Case> {
         case!(invalid_edit_is_rejected),
         case!(guarantee_describes_the_engine),
         case!(paused_queue_accepts_messages_but_delivers_none),
+        case!(created_queue_is_paused_before_its_first_message),
         case!(watch_reports_queues_of_all_machines),
     ]
 }
@@ -341,6 +342,31 @@ async fn paused_queue_accepts_messages_but_delivers_none(context: &Context) -> C
     for _ in 0..2 {
         context.lease().await?;
     }
+    Ok(())
+}
+
+async fn created_queue_is_paused_before_its_first_message(context: &Context) -> CaseResult {
+    for engine in [&context.engine, &context.other] {
+        engine.create(context.message()).await?;
+    }
+    ensure!(
+        context.engine.pause(&context.queue, true).await?,
+        "a created queue can be paused"
+    );
+    let all = Selection::all(context.queue.clone());
+    ensure_eq!(context.engine.count(&all).await?, 0, "a created queue is empty");
+    let call = context.with(|message| message.function = Some(protocol::builtin::queue::on_message()));
+    ensure!(
+        matches!(context.engine.create(call).await, Err(Error::Refused { .. })),
+        "a created queue keeps its kind"
+    );
+    context.send(context.message()).await?;
+    ensure!(
+        context.lease_all().await?.is_empty(),
+        "the first message does not end the pause"
+    );
+    context.engine.pause(&context.queue, false).await?;
+    context.lease().await?;
     Ok(())
 }
 

@@ -79,7 +79,7 @@ impl Queues {
     }
 
     /// Creates a queue unless it exists. Fails if it has the other kind of messages.
-    async fn create(&self, name: &QueueName, calls: bool) -> Result<()> {
+    pub(super) async fn create(&self, name: &QueueName, calls: bool) -> Result<()> {
         let known = self.index.queue(name, |queue| queue.settings);
         let settings = match known {
             Some(known) => known.value,

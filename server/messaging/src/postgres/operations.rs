@@ -10,7 +10,8 @@ use super::Shared;
 use super::failure::Failure;
 use super::store;
 use crate::{
-    Edit, Lease, MessageId, PAGE_MAX, QueueStatus, ReplayFrom, Selection, StoredMessage, TopicStatus,
+    Edit, Lease, MessageId, NewMessage, PAGE_MAX, QueueStatus, RejectReason, ReplayFrom, Selection,
+    StoredMessage, TopicStatus,
 };
 
 /// Maximum number of messages that are leased at once.
@@ -169,6 +170,13 @@ impl Shared {
         let is_changed = session.finish(result)?;
         self.wakeups.arrived(queue);
         Ok(is_changed)
+    }
+
+    /// Creates the queue of a message. Returns the reason if it would be rejected.
+    pub async fn create(&self, first: &NewMessage) -> Result<Option<RejectReason>, Failure> {
+        let mut session = self.connections.acquire().await?;
+        let result = self.catalog.admit(session.connection(), &[first]).await;
+        Ok(session.finish(result)?.pop().flatten())
     }
 
     pub async fn pause(&self, queue: &QueueName, paused: bool) -> Result<bool, Failure> {

@@ -15,7 +15,7 @@ use super::message::{AttemptAnswer, MessageAnswer, to_attempt, to_stored};
 use super::script::{self, Call};
 use super::settings::{to_json, to_ms};
 use super::shared::Shared;
-use crate::{Edit, History, MessageId, PAGE_MAX, QueueStatus, Selection, StoredMessage};
+use crate::{Edit, History, MessageId, NewMessage, PAGE_MAX, QueueStatus, Selection, StoredMessage};
 
 /// Number of given ids that a script treats at once.
 const IDS_MAX: usize = 200;
@@ -339,6 +339,17 @@ impl Shared {
             .arg(to_json(&changes))
             .arg(edit.body.as_deref());
         decode(self.link.call(call).await?)
+    }
+
+    /// Creates the queue of a message. Returns the answer of the script.
+    pub(super) async fn create(&self, first: &NewMessage) -> Result<::redis::Value, Failure> {
+        let call = self.queue_call(&script::CREATE, &first.queue);
+        let answer = self
+            .link
+            .call(call.arg(first.function.is_some()).arg(first.tries))
+            .await?;
+        self.refresh().await?;
+        Ok(answer)
     }
 
     /// Pauses or resumes a queue. Returns false if it does not exist.

@@ -37,6 +37,7 @@ scripts! {
     IDS = [QUEUE], "lua/ids.lua";
     RETRY = [QUEUE, SELECT], "lua/retry.lua";
     EDIT = [QUEUE], "lua/edit.lua";
+    CREATE = [QUEUE, INSERT], "lua/create.lua";
     PAUSE = [QUEUE], "lua/pause.lua";
     FEED = [QUEUE, INSERT], "lua/feed.lua";
     PUBLISH = [TOPIC], "lua/publish.lua";

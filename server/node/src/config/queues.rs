@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use cleave_storage::queue::{
-    ConsumerSettings, Destination, EngineAddress, Schedule, parse_cron, parse_time_zone,
+    ConsumerSettings, Destination, EngineAddress, QUEUES_MAX, Schedule, parse_cron, parse_time_zone,
 };
 use common::toml_document::values::{InvalidValue, boolean, choice, integer, secret, text};
 use common::toml_document::{Located, Section};
@@ -38,6 +38,12 @@ pub(super) fn read(root: &mut Section<'_, '_>, config: &mut Config) {
     }
     topics(root, config);
     schedules(root, config, &own_windows);
+    let count = config.queue.options.queues.len();
+    if count > QUEUES_MAX {
+        root.report(format!(
+            "{count} queues have settings or a schedule, and the maximum is {QUEUES_MAX}; remove some"
+        ));
+    }
 }
 
 /// Reads the keys of `[queue]`, which apply to all queues.

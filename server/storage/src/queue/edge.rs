@@ -68,6 +68,8 @@ impl QueueEdge {
 
     /// Replaces the table of queued edges.
     pub fn set_edges(&self, edges: Vec<EdgeSettings>) {
+        let tries = edges.iter().map(|edge| (edge.queue.clone(), edge.tries));
+        self.queues.set_edge_queues(tries.collect());
         let table: EdgeTable = edges
             .into_iter()
             .map(|edge| {

@@ -1,12 +1,14 @@
 //! Lists queues and topics for the API, with their statistics and the reason if nothing processes their messages.
 //!
-//! Queues of an engine that cannot be reached are listed with the reason and without numbers.
+//! All engines are asked at the same time, and each server has a timeout. Queues and topics of an engine that does not
+//! answer are listed with the reason, and their numbers are marked as unknown.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::join_all;
-use messaging::{Error, QueueStatus, Result, TopicStatus, WatchedQueue, WatchedQueues};
+use messaging::{EngineKind, Error, QueueStatus, Result, TopicStatus, WatchedQueue, WatchedQueues};
 use protocol::QueueName;
 use protocol::api::queues::{self, Queue, QueueDetail, Subscriber, Topic};
 
@@ -14,6 +16,24 @@ use super::engines::ConnectedEngine;
 use super::settings::section;
 use super::stats::{QueueCounts, QueueStats};
 use super::{Queues, steady_ms};
+
+/// Time that a server has for its numbers if they are read regularly. A scrape of the metrics must end within 2 s.
+const SAMPLE_TIMEOUT: Duration = Duration::from_millis(1_500);
+/// The same if a user asks for them, unless the server is known to have a problem.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// All queues and their engines at one moment.
+#[derive(Debug)]
+pub struct QueueListing {
+    /// Sorted by name, without leftovers.
+    pub queues: Vec<Queue>,
+    /// All engines, with the one that has the state of the handlers. Those that did not answer have a `problem`.
+    pub engines: Vec<(EngineKind, queues::Engine)>,
+    /// True if the default engine did not answer, so that it may have further queues.
+    pub is_partial: bool,
+    /// Set if no engine answered.
+    failure: Option<Error>,
+}
 
 /// State of one engine with all its queues.
 struct EngineSnapshot {
@@ -42,40 +62,103 @@ fn to_lag(topic: &TopicStatus, cursor: i64) -> u64 {
     (topic.last_offset - cursor).max(0).unsigned_abs()
 }
 
+/// Reads from an engine. A server has `timeout` for its answer. A file has none, because it cannot be silent.
+async fn ask<T>(
+    connected: &ConnectedEngine,
+    timeout: Duration,
+    reading: impl Future<Output = Result<T>>,
+) -> Result<T> {
+    let engine = connected.engine.guarantee().engine;
+    if engine == EngineKind::Sqlite {
+        return reading.await;
+    }
+    let timeout = connected.problem().map_or(timeout, |_| SAMPLE_TIMEOUT);
+    let outcome = tokio::time::timeout(timeout, reading).await.unwrap_or_else(|_| {
+        let reason = format!("no answer within {timeout:?}; check the server and the network");
+        let source = reason.into();
+        Err(Error::Failed { engine, source })
+    });
+    connected.clean(outcome)
+}
+
+/// Returns an engine with its promise and its current problem.
+fn describe_engine(connected: &ConnectedEngine) -> queues::Engine {
+    let guarantee = connected.engine.guarantee();
+    queues::Engine {
+        name: format!("{} {}", guarantee.engine, guarantee.version)
+            .trim_end()
+            .to_owned(),
+        address: guarantee.address,
+        durability: if connected.is_known() {
+            guarantee.durability.as_str().to_owned()
+        } else {
+            "unknown".to_owned()
+        },
+        settings: guarantee.settings,
+        advice: guarantee.advice,
+        problem: connected.problem(),
+    }
+}
+
 impl Queues {
     /// Returns all queues, sorted by name, except leftovers. Fails only if no engine answers.
     pub async fn list(&self) -> Result<Vec<Queue>> {
+        let listing = self.list_within(REQUEST_TIMEOUT).await;
+        listing.failure.map_or(Ok(listing.queues), Err)
+    }
+
+    /// Returns all queues and engines for metrics and events, which must not fail or wait long.
+    pub async fn sample(&self) -> QueueListing {
+        self.list_within(SAMPLE_TIMEOUT).await
+    }
+
+    /// Returns the number of messages of successful attempts that other engines have not accepted yet, or `None` if the
+    /// database does not answer soon.
+    pub async fn sample_outbox(&self) -> Option<u64> {
+        let home = self.shared.engines.home();
+        let connected = ConnectedEngine::new(home.engine(), None);
+        ask(&connected, SAMPLE_TIMEOUT, home.outbox_length()).await.ok()
+    }
+
+    async fn list_within(&self, timeout: Duration) -> QueueListing {
         let routes = self.shared.engines.routes();
         let mut reading = Vec::new();
         for connected in routes.engines() {
-            reading.push(self.snapshot(connected));
+            reading.push(self.snapshot(connected, timeout));
         }
-        let mut snapshots = join_all(reading).await;
-        if snapshots.iter().all(|snapshot| snapshot.failure.is_some())
-            && let Some(error) = snapshots.iter_mut().find_map(|snapshot| snapshot.failure.take())
-        {
-            return Err(error);
-        }
+        let snapshots = join_all(reading).await;
+        let mut engines = Vec::new();
         let mut queues = Vec::new();
         for (connected, snapshot) in routes.engines().iter().zip(&snapshots) {
             // Another engine can still have messages of a queue that was moved to this one.
             let is_own = |name: &&QueueName| Arc::ptr_eq(routes.of_queue(name), connected);
-            let configured = self.shared.settings.options.queues.keys();
-            let known = snapshot.watched.keys().chain(configured).chain(routes.moving());
+            let declared = self.declared_names();
+            let known = snapshot.watched.keys().chain(&declared).chain(routes.moving());
             let names: BTreeSet<&QueueName> = known.filter(is_own).collect();
             let own = names.into_iter().map(|name| self.describe(name, snapshot));
             queues.extend(own.filter(|queue| snapshot.failure.is_some() || !self.is_leftover(queue)));
+            engines.push((connected.engine.guarantee().engine, snapshot.engine.clone()));
         }
         queues.sort_by(|a, b| a.name.cmp(&b.name));
-        Ok(queues)
+        if !routes.engines().iter().any(|connected| connected.is_home()) {
+            let home = ConnectedEngine::new(self.shared.engines.home().engine(), None);
+            engines.push((home.engine.guarantee().engine, describe_engine(&home)));
+        }
+        let is_partial = snapshots.first().is_some_and(|default| default.failure.is_some());
+        let failures: Option<Vec<Error>> = snapshots.into_iter().map(|snapshot| snapshot.failure).collect();
+        QueueListing {
+            queues,
+            engines,
+            is_partial,
+            failure: failures.into_iter().flatten().next(),
+        }
     }
 
     /// Returns true if a queue has no settings, no consumer and no messages, as after a message to a wrong name was
     /// deleted.
     fn is_leftover(&self, queue: &Queue) -> bool {
         let stored = queue.ready + queue.delayed + queue.leased + queue.dead;
-        let is_configured = self.settings().options.queues.contains_key(&queue.name);
-        queue.without_consumer && !queue.paused && !is_configured && stored + queue.done == 0
+        queue.without_consumer && !queue.paused && !self.is_declared(&queue.name) && stored + queue.done == 0
     }
 
     /// Returns a queue with its recent history, or `None` if there is none.
@@ -83,7 +166,7 @@ impl Queues {
         if !self.contains(queue) {
             return Ok(None);
         }
-        let snapshot = self.snapshot(&self.connected(queue)).await;
+        let snapshot = self.snapshot(&self.connected(queue), REQUEST_TIMEOUT).await;
         let description = self.describe(queue, &snapshot);
         if let Some(error) = snapshot.failure {
             return Err(error);
@@ -97,54 +180,78 @@ impl Queues {
         }))
     }
 
-    /// Returns all topics, sorted by name.
+    /// Returns all topics, sorted by name. Fails only if none of their engines answers.
     pub async fn topics(&self) -> Result<Vec<Topic>> {
-        let mut topics = Vec::new();
-        for connected in self.shared.engines.routes().engines() {
-            let found = self.topics_of(connected).await?;
-            topics.extend(found.into_iter().map(to_api_topic));
+        let routes = self.shared.engines.routes();
+        let mut reading = Vec::new();
+        for connected in routes.engines() {
+            reading.push(ask(connected, REQUEST_TIMEOUT, self.topics_of(connected)));
+        }
+        let (mut topics, mut failure) = (Vec::new(), None);
+        for (connected, outcome) in routes.engines().iter().zip(join_all(reading).await) {
+            match outcome {
+                Ok(found) => topics.extend(found.into_iter().map(to_api_topic)),
+                Err(error) => {
+                    let names = self.topic_names(connected).into_iter();
+                    topics.extend(names.map(|name| self.uncounted_topic(name, &error)));
+                    failure = Some(error);
+                }
+            }
         }
         topics.sort_by(|a, b| a.name.cmp(&b.name));
-        Ok(topics)
+        let failure = failure.filter(|_| topics.iter().all(|topic| topic.problem.is_some()));
+        failure.map_or(Ok(topics), Err)
+    }
+
+    /// Returns the configured topics of an engine.
+    fn topic_names(&self, connected: &ConnectedEngine) -> Vec<&QueueName> {
+        let routes = self.shared.engines.routes();
+        let is_own = |topic: &&QueueName| std::ptr::eq(&**routes.of_topic(topic), connected);
+        self.settings().options.topics.keys().filter(is_own).collect()
     }
 
     /// Returns the topics of an engine. Does not ask it if it has none.
     async fn topics_of(&self, connected: &ConnectedEngine) -> Result<Vec<TopicStatus>> {
-        let mut configured = self.shared.settings.options.topics.keys();
-        let routes = self.shared.engines.routes();
-        if configured.any(|topic| std::ptr::eq(&**routes.of_topic(topic), connected)) {
-            connected.clean(connected.engine.topics().await)
-        } else {
-            Ok(Vec::new())
+        if self.topic_names(connected).is_empty() {
+            return Ok(Vec::new());
+        }
+        connected.engine.topics().await
+    }
+
+    /// Returns what the configuration says about a topic whose engine has failed.
+    fn uncounted_topic(&self, name: &QueueName, error: &Error) -> Topic {
+        let queues = self.settings().options.queues.iter();
+        let subscribers = queues.filter_map(|(queue, options)| {
+            options.subscription.as_ref().filter(|own| own.topic == *name)?;
+            Some(Subscriber {
+                queue: queue.clone(),
+                cursor: 0,
+                lag: 0,
+            })
+        });
+        Topic {
+            name: name.clone(),
+            messages: 0,
+            last_offset: 0,
+            oldest_unix_ms: None,
+            queues: subscribers.collect(),
+            problem: Some(error.to_string()),
         }
     }
 
-    async fn snapshot(&self, connected: &ConnectedEngine) -> EngineSnapshot {
+    async fn snapshot(&self, connected: &ConnectedEngine, timeout: Duration) -> EngineSnapshot {
         let counts = self.counts();
-        let (status, topics) = tokio::join!(connected.engine.status(), self.topics_of(connected));
-        let guarantee = connected.engine.guarantee();
+        let reading = async { tokio::try_join!(connected.engine.status(), self.topics_of(connected)) };
+        let outcome = ask(connected, timeout, reading).await;
         let mut snapshot = EngineSnapshot {
-            engine: queues::Engine {
-                name: format!("{} {}", guarantee.engine, guarantee.version)
-                    .trim_end()
-                    .to_owned(),
-                address: guarantee.address.clone(),
-                durability: if connected.is_known() {
-                    guarantee.durability.as_str().to_owned()
-                } else {
-                    "unknown".to_owned()
-                },
-                settings: guarantee.settings.clone(),
-                advice: guarantee.advice.clone(),
-                problem: connected.problem(),
-            },
+            engine: describe_engine(connected),
             counts,
             watched: connected.engine.watch().borrow().clone(),
             status: HashMap::new(),
             topics: Vec::new(),
             failure: None,
         };
-        match connected.clean(status.and_then(|status| Ok((status, topics?)))) {
+        match outcome {
             Ok((status, topics)) => {
                 snapshot.status = status;
                 snapshot.topics = topics;
@@ -167,7 +274,8 @@ impl Queues {
     }
 
     fn describe(&self, name: &QueueName, snapshot: &EngineSnapshot) -> Queue {
-        let watched = snapshot.watched.get(name);
+        let declared = self.declared(name);
+        let watched = snapshot.watched.get(name).or(declared.as_ref());
         let status = snapshot.status.get(name).copied().unwrap_or_default();
         let options = self.options(name);
         let counts = snapshot.counts.get(name).copied().unwrap_or_default();
@@ -191,7 +299,10 @@ impl Queues {
                 .map_or(0, |at| (unix_ms - at).max(0).unsigned_abs()),
             enqueue_rate_per_s: counts.enqueue_rate_per_s,
             done_rate_per_s: counts.done_rate_per_s,
-            tries: watched.map_or(options.tries, |watched| watched.tries),
+            tries: declared
+                .as_ref()
+                .or(watched)
+                .map_or(options.tries, |watched| watched.tries),
             paused: watched.is_some_and(|watched| watched.paused),
             without_consumer: consumer_problem.is_some(),
             consumer_problem,
@@ -203,6 +314,7 @@ impl Queues {
                 .map(|subscription| subscription.topic.clone()),
             lag: snapshot.lag(name),
             messages_max: options.messages_max,
+            uncounted: snapshot.failure.is_some(),
         }
     }
 
@@ -248,5 +360,6 @@ fn to_api_topic(topic: TopicStatus) -> Topic {
         messages: topic.messages,
         last_offset: topic.last_offset,
         oldest_unix_ms: topic.oldest_ms,
+        problem: None,
     }
 }

@@ -24,6 +24,7 @@ mod writer;
 use std::collections::HashMap;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use cleave_core::clock::Clock;
@@ -43,6 +44,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
+use crate::queue::QUEUES_MAX;
 use crate::state;
 
 use shared::Shared;
@@ -51,8 +53,6 @@ use writer::{ClockChange, EditRequest, LeaseRequest, Op, QueueBatchWriter, Sweep
 
 pub(super) use writer::{Commit, Sent};
 
-/// Maximum number of queues with settings or messages.
-const QUEUES_MAX: usize = 1_000;
 /// Maximum number of all queues. The name of an unused one stays in the database.
 const QUEUE_NAMES_MAX: usize = 10 * QUEUES_MAX;
 /// Maximum number of messages in one lease. With the largest bodies, they need 128 MiB.
@@ -80,7 +80,7 @@ impl SqliteEngine {
     /// The writer runs in `tasks` and also ends with them, so drain them after all users of the engine.
     pub async fn open(path: &Path, options: EngineOptions, clock: Clock, tasks: &Tasks) -> Result<Self> {
         let opened = Db::open(path, store::MIGRATIONS, Synchronous::Full).await;
-        let (db, mut writer) = opened.map_err(failed)?;
+        let (db, mut writer) = opened.map_err(not_opened)?;
         let (clock_change, version) = match prepare(&mut writer, &options, &clock).await {
             Ok(prepared) => prepared,
             Err(error) => {
@@ -209,6 +209,17 @@ fn guarantee(path: &Path, version: String) -> Guarantee {
     }
 }
 
+/// Warns of the loss if the remedy of an error is to move the file away.
+fn not_opened(error: db::Error) -> Error {
+    match error {
+        db::Error::Damaged { .. } | db::Error::NotADatabase { .. } => Error::Failed {
+            engine: EngineKind::Sqlite,
+            source: format!("{error}, without the messages and the state of all handlers").into(),
+        },
+        error => failed(error),
+    }
+}
+
 fn failed(error: db::Error) -> Error {
     match error {
         db::Error::Closed => Error::Closed,
@@ -245,6 +256,12 @@ impl Engine for SqliteEngine {
             let outcome = self.submit_then(message, Op::Enqueue, announce).await?;
             outcome.map_err(|reason| Error::Refused { queue, reason })
         })
+    }
+
+    fn raise_ids(&self, id: MessageId) -> BoxFuture<'_, Result<()>> {
+        // The next message stores it.
+        self.shared.id_floor.fetch_max(id, Ordering::SeqCst);
+        Box::pin(async { Ok(()) })
     }
 
     fn lease<'a>(
@@ -347,6 +364,14 @@ impl Engine for SqliteEngine {
             edit.check(queue)?;
             let queue = queue.clone();
             self.submit(EditRequest { queue, id, edit }, Op::Edit).await
+        })
+    }
+
+    fn create(&self, first: NewMessage) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            let queue = first.queue.clone();
+            let outcome = self.submit(first, Op::Create).await?;
+            outcome.map_err(|reason| Error::Refused { queue, reason })
         })
     }
 

@@ -18,7 +18,7 @@ async fn detail_has_numbers_of_the_current_minute() {
     assert_eq!(harness.queues.detail(&queue()).await.unwrap(), None);
     let configured = harness.queues.detail(&name("mail")).await.unwrap().unwrap();
     assert_eq!((configured.queue.messages_max, configured.queue.ready), (7, 0));
-    assert!(!configured.queue.without_consumer, "it has no messages");
+    assert!(configured.queue.without_consumer, "it has no handler");
 
     for _ in 0..3 {
         harness.queues.enqueue(call_message()).await.unwrap();
@@ -65,4 +65,53 @@ async fn problems_of_handlers_are_listed() {
         .set_handler_problems([(name("mail"), reason.clone())].into());
     assert_eq!(problem().await, Some(reason));
     assert_eq!(harness.ids(&name("mail"), MessageState::Ready).await.len(), 1);
+}
+
+#[tokio::test]
+async fn declared_queues_are_the_same_before_their_first_message() {
+    let mut settings = QueueSettings::default();
+    for queue in ["mail", "later.edge"] {
+        settings.options.queues.entry(name(queue)).or_default();
+    }
+    let harness = Harness::with_settings(settings, Clock::system()).await;
+    let queues = &harness.queues;
+    queues.set_edge_queues([(queue(), 7)].into());
+    let shown = async || {
+        let listed = queues.list().await.unwrap().into_iter();
+        Vec::from_iter(listed.map(|queue| (queue.name, queue.tries, queue.paused, queue.without_consumer)))
+    };
+    assert_eq!(shown().await[0], (queue(), 7, false, false));
+    let plain = queues.enqueue(plain_message("checkout.email")).await;
+    assert!(matches!(plain, Err(Error::Refused { .. })), "{plain:?}");
+    for (queue, exists) in [
+        ("mail", true),
+        ("checkout.email", true),
+        ("later.edge", false),
+        ("other", false),
+    ] {
+        assert_eq!(queues.pause(&name(queue), false).await.unwrap(), exists);
+        assert_eq!(queues.pause(&name(queue), true).await.unwrap(), exists);
+    }
+    let before = shown().await;
+    assert!(before[0].2 && before[2].2, "{before:?}");
+    queues.enqueue(call_message()).await.unwrap();
+    queues.enqueue(plain_message("mail")).await.unwrap();
+    assert_eq!(shown().await, before);
+}
+
+#[tokio::test]
+async fn declared_queues_count_towards_the_limit() {
+    let mut settings = QueueSettings::default();
+    for number in 1..QUEUES_MAX {
+        settings
+            .options
+            .queues
+            .entry(name(&format!("q{number}")))
+            .or_default();
+    }
+    let harness = Harness::with_settings(settings, Clock::system()).await;
+    for (queue, is_accepted) in [("last", true), ("further", false), ("q1", true)] {
+        let sent = harness.queues.enqueue(plain_message(queue)).await;
+        assert_eq!(sent.is_ok(), is_accepted, "{queue}: {sent:?}");
+    }
 }

@@ -64,8 +64,7 @@ impl Consumers {
 
     /// Fails unless the messages of a queue are calls, which need no handler of the queue.
     fn require_calls(&self, queue: &QueueName) -> Result<(), CallError> {
-        let watched = self.queues.engine(queue).watch();
-        let calls = watched.borrow().get(queue).map(|settings| settings.calls);
+        let calls = self.queues.watched(queue).map(|watched| watched.calls);
         let (code, message) = match calls {
             Some(true) => return Ok(()),
             Some(false) => (

@@ -180,3 +180,22 @@ fn unknown_handlers_of_queues_are_reported() {
          entry; did you mean `mailer`?"
     );
 }
+
+#[test]
+fn number_of_queues_has_a_limit() {
+    let file = |count| String::from_iter((0..count).map(|number| format!("[queue.q{number}]\n")));
+    assert!(Config::parse(&file(QUEUES_MAX)).is_ok());
+    assert!(problems(&file(QUEUES_MAX + 1)).contains("1001 queues have settings"));
+}
+
+#[test]
+fn variables_with_secrets_are_known() {
+    let text = r#"
+queue = { engine = "env:ALL", mail = { engine = "env:ONE" } }
+handler.mailer = { settings = { region = "env:REGION" }, secrets = { key = "env:KEY" } }
+"#;
+    assert_eq!(
+        Config::parse(text).unwrap().secret_variables(),
+        ["KEY", "ONE", "ALL"]
+    );
+}

@@ -206,6 +206,10 @@ impl Engine for DeferredEngine {
         self.forward(|engine| engine.enqueue(message))
     }
 
+    fn raise_ids(&self, id: MessageId) -> BoxFuture<'_, Result<()>> {
+        self.forward(move |engine| engine.raise_ids(id))
+    }
+
     fn lease<'a>(
         &'a self,
         queue: &'a QueueName,
@@ -280,6 +284,10 @@ impl Engine for DeferredEngine {
 
     fn edit<'a>(&'a self, queue: &'a QueueName, id: MessageId, edit: Edit) -> BoxFuture<'a, Result<bool>> {
         self.forward(move |engine| engine.edit(queue, id, edit))
+    }
+
+    fn create(&self, first: NewMessage) -> BoxFuture<'_, Result<()>> {
+        self.forward(|engine| engine.create(first))
     }
 
     fn pause<'a>(&'a self, queue: &'a QueueName, paused: bool) -> BoxFuture<'a, Result<bool>> {

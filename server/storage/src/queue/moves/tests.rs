@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt;
 
+use bytes::Bytes;
 use cleave_core::clock::Clock;
 use cleave_core::shutdown::Tasks;
 use common::polling::eventually;
-use messaging::{Backoff, EngineOptions, Growth, Lease, Settlement, StoredMessage};
+use messaging::{Backoff, EngineOptions, Growth, Lease, NewMessage, Settlement, StoredMessage};
 use protocol::api::queues::{LastError, MessageState};
 use tokio::time::timeout;
 

@@ -20,6 +20,7 @@ mod settle;
 mod topics;
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use cleave_db::group_commit::{BatchWriter, Request};
@@ -54,6 +55,8 @@ pub(super) enum Op {
     Extend(Request<(Fence, Duration), bool>),
     /// Ends expired leases and delays, and applies retention.
     Sweep(Request<(), SweepResult>),
+    /// Creates the queue of a message without storing that.
+    Create(Request<NewMessage, Result<(), RejectReason>>),
     Pause(Request<(QueueName, bool), bool>),
     /// Makes dead messages ready.
     Retry(Request<(QueueName, Vec<MessageId>), u64>),
@@ -186,6 +189,7 @@ impl BatchWriter for QueueBatchWriter {
                 QueueState::load(connection, &self.shared.options).await?
             }
         };
+        state.last_id = state.last_id.max(self.shared.id_floor.load(Ordering::SeqCst));
         let adjustment = self.shared.clock.adjustment();
         let steady_ms = self.shared.steady_ms();
         // Computed from the same adjustment as the shift, so that no lease ends between two readings.
@@ -243,6 +247,7 @@ impl BatchWriter for QueueBatchWriter {
                 Op::Settle(request) => request.send_outcome(),
                 Op::Commit(request) => request.send_outcome(),
                 Op::Extend(request) => request.send_outcome(),
+                Op::Create(request) => request.send_outcome(),
                 Op::Pause(request) => request.send_outcome(),
                 Op::Sweep(request) => request.send_outcome(),
                 Op::Retry(request) => request.send_outcome(),
@@ -270,6 +275,7 @@ impl BatchWriter for QueueBatchWriter {
             Op::Settle(request) => request.fail(error),
             Op::Commit(request) => request.fail(error),
             Op::Extend(request) => request.fail(error),
+            Op::Create(request) => request.fail(error),
             Op::Pause(request) => request.fail(error),
             Op::Sweep(request) => request.fail(error),
             Op::Retry(request) => request.fail(error),

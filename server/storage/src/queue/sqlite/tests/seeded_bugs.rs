@@ -249,6 +249,10 @@ impl Engine for FaultyEngine {
         self.engine.edit(queue, id, edit)
     }
 
+    fn create(&self, first: NewMessage) -> BoxFuture<'_, Result<()>> {
+        self.engine.create(first)
+    }
+
     fn pause<'a>(&'a self, queue: &'a QueueName, paused: bool) -> BoxFuture<'a, Result<bool>> {
         self.engine.pause(queue, paused)
     }

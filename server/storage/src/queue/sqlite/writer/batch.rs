@@ -55,6 +55,10 @@ impl Batch<'_> {
                     let is_edited = self.edit(&request.input).await?;
                     request.set(is_edited);
                 }
+                Op::Create(request) => {
+                    let accepted = self.accept(&request.input).await?;
+                    request.set(accepted.map(drop));
+                }
                 Op::Pause(request) => {
                     let (queue, paused) = &request.input;
                     let exists = self.pause(queue, *paused);

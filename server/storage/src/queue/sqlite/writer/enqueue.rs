@@ -138,7 +138,10 @@ impl Batch<'_> {
     }
 
     /// Returns the id of a message's queue, which is created if necessary, or the reason if the message is rejected.
-    async fn accept(&mut self, message: &NewMessage) -> Result<Result<i64, RejectReason>, sqlx::Error> {
+    pub(super) async fn accept(
+        &mut self,
+        message: &NewMessage,
+    ) -> Result<Result<i64, RejectReason>, sqlx::Error> {
         let calls = message.function.is_some();
         let Some(id) = self.state.queue_id(&message.queue) else {
             if self.state.free_places() == 0 {
