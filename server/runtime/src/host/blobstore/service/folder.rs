@@ -1,5 +1,8 @@
 //! `Folder`: the containers and objects of one handler, as folders and files. Its functions block.
+//!
+//! A change of names is durable only when their folder is synchronized. So each change does that before it returns.
 
+use std::collections::VecDeque;
 use std::fs::{self, DirBuilder, DirEntry, File, Metadata};
 use std::io::{self, Seek as _, SeekFrom};
 use std::os::unix::fs::DirBuilderExt as _;
@@ -9,16 +12,19 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::UNIX_EPOCH;
 
 use crate::host::blobstore::messages::{NAMES_MAX, NamePage, ObjectId, ObjectInfo, Request, Response};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use protocol::limits::format_size;
 use tokio::sync::Semaphore;
 
 use super::Error;
 use super::names::{escape, unescape};
+use super::snapshot;
 use super::temporary_file::TemporaryFile;
 
 /// Maximum number of objects of a handler that are read or written at a time. Each has an open file.
 pub(super) const TRANSFERS_MAX: usize = 64;
+/// Maximum number of containers whose names are kept for further pages.
+const LISTINGS_MAX: usize = 8;
 /// Folder of temporary files. No container has this name.
 const TEMPORARY: &str = ".temporary";
 
@@ -32,6 +38,8 @@ pub(super) struct Folder {
     bytes: AtomicU64,
     /// Locked while objects appear and disappear, so that `bytes` stays correct.
     changes: Mutex<()>,
+    /// Containers that are being listed with their sorted names, the one with the latest page last.
+    listings: Mutex<VecDeque<(PathBuf, Vec<String>)>>,
     /// Number of temporary files since the start.
     temporary_files: AtomicU64,
     /// Permits for objects that are read or written.
@@ -45,6 +53,8 @@ impl Folder {
         // A previous process may have left files.
         existing(fs::remove_dir_all(&temporary))?;
         DirBuilder::new().recursive(true).mode(0o700).create(&temporary)?;
+        // The folder of all handlers can be new too.
+        path.ancestors().take(2).try_for_each(sync_parent)?;
         let mut bytes = 0;
         for container in fs::read_dir(&path)? {
             let container = container?;
@@ -59,6 +69,7 @@ impl Folder {
             bytes_max,
             bytes: AtomicU64::new(bytes),
             changes: Mutex::default(),
+            listings: Mutex::default(),
             temporary_files: AtomicU64::new(0),
             transfers: Arc::new(Semaphore::new(TRANSFERS_MAX)),
         })
@@ -68,11 +79,13 @@ impl Folder {
     pub(super) fn execute(self: Arc<Self>, request: Request) -> Result<Response, Error> {
         match request {
             Request::CreateContainer { container } => {
-                if let Err(error) = fs::create_dir(self.container_path(&container)?)
+                let path = self.container_path(&container)?;
+                if let Err(error) = fs::create_dir(&path)
                     && error.kind() != io::ErrorKind::AlreadyExists
                 {
                     return Err(error.into());
                 }
+                sync_parent(&path)?;
             }
             Request::GetContainer { container } => {
                 let found = existing(fs::metadata(self.container_path(&container)?))?;
@@ -81,17 +94,19 @@ impl Folder {
             }
             Request::DeleteContainer { container } => {
                 let path = self.container_path(&container)?;
-                let _changes = self.changes.lock();
+                let _changes = self.begin_change()?;
                 if existing(fs::metadata(&path))?.is_some() {
                     self.clear(&path)?;
-                    fs::remove_dir_all(path)?;
+                    fs::remove_dir_all(&path)?;
+                    sync_parent(&path)?;
                 }
             }
             Request::ClearContainer { container } => {
                 let path = self.container_path(&container)?;
-                let _changes = self.changes.lock();
+                let _changes = self.begin_change()?;
                 self.clear(&path)
                     .map_err(|error| no_container(error, &container))?;
+                sync(&path)?;
             }
             Request::ListObjects { container, after } => {
                 let page = self.list(&container, after.as_deref().unwrap_or_default())?;
@@ -99,10 +114,11 @@ impl Folder {
             }
             Request::DeleteObjects { container, names } => {
                 let container = self.container_path(&container)?;
-                let _changes = self.changes.lock();
+                let _changes = self.begin_change()?;
                 for name in names {
                     self.remove(&container.join(escape(&name)?))?;
                 }
+                sync(&container)?;
             }
             Request::GetObject(object) => {
                 let found = existing(fs::metadata(self.object_path(&object)?))?;
@@ -120,6 +136,7 @@ impl Folder {
                 fs::metadata(&path).map_err(|error| no_object(error, &from))?;
                 if from != to {
                     self.add_object(&path, &to)?;
+                    sync_parent(&path)?;
                 }
             }
             Request::Read { .. } | Request::Write => {
@@ -148,11 +165,14 @@ impl Folder {
     /// Gives a file the name of an object, which replaces a former one.
     pub(super) fn add_object(&self, file: &Path, object: &ObjectId) -> Result<(), Error> {
         let path = self.object_path(object)?;
-        let _changes = self.changes.lock();
+        let changes = self.changes.lock();
         let replaced = existing(fs::metadata(&path))?.map_or(0, |metadata| metadata.len());
-        fs::rename(file, path).map_err(|error| no_container(error.into(), &object.container))?;
+        snapshot::preserve(self.store(), file)?;
+        snapshot::preserve(self.store(), &path)?;
+        fs::rename(file, &path).map_err(|error| no_container(error.into(), &object.container))?;
         self.release(replaced);
-        Ok(())
+        drop(changes);
+        Ok(sync_parent(&path)?)
     }
 
     /// Returns the path of a new temporary file.
@@ -183,6 +203,16 @@ impl Folder {
             .fetch_update(Ordering::Relaxed, Ordering::Relaxed, subtract);
     }
 
+    /// Locks `changes`, and keeps backups from beginning.
+    fn begin_change(&self) -> io::Result<(MutexGuard<'_, ()>, File)> {
+        Ok((self.changes.lock(), snapshot::begin_change(self.store())?))
+    }
+
+    /// Returns the folder with the objects of all handlers.
+    fn store(&self) -> &Path {
+        self.path.parent().unwrap_or(&self.path)
+    }
+
     fn container_path(&self, container: &str) -> Result<PathBuf, Error> {
         Ok(self.path.join(escape(container)?))
     }
@@ -193,20 +223,41 @@ impl Folder {
             .join(escape(&object.name)?))
     }
 
-    /// Returns the next names after `after`.
+    /// Returns the next names after `after`, which is empty for the first page.
+    ///
+    /// The first page reads the folder, and further ones use its names. So a list has all objects that exist from its
+    /// start to its end, and need not have newer ones.
     fn list(&self, container: &str, after: &str) -> Result<NamePage, Error> {
         let path = self.container_path(container)?;
-        let found = objects(&path).map_err(|error| no_container(error.into(), container))?;
-        let mut names = Vec::new();
-        for object in found {
-            let (name, _) = object?;
-            if name.as_str() > after {
-                names.push(name);
+        let mut listings = self.listings.lock();
+        let kept = listings.iter().position(|(listed, _)| *listed == path);
+        let kept = kept
+            .and_then(|at| listings.remove(at))
+            .filter(|_| !after.is_empty());
+        let is_fresh = kept.is_none();
+        let (path, all) = match kept {
+            Some(listing) => listing,
+            None => {
+                let found = objects(&path).map_err(|error| no_container(error.into(), container))?;
+                let mut all = found
+                    .map(|object| Ok(object?.0))
+                    .collect::<io::Result<Vec<_>>>()?;
+                all.sort_unstable();
+                (path, all)
             }
+        };
+        let exists = |name: &&String| is_fresh || escape(name).is_ok_and(|file| path.join(file).exists());
+        let mut next = all[all.partition_point(|name| name.as_str() <= after)..]
+            .iter()
+            .filter(exists);
+        let names = next.by_ref().take(NAMES_MAX).cloned().collect();
+        let has_more = next.next().is_some();
+        if has_more {
+            if listings.len() == LISTINGS_MAX {
+                listings.pop_front();
+            }
+            listings.push_back((path, all));
         }
-        names.sort_unstable();
-        let has_more = names.len() > NAMES_MAX;
-        names.truncate(NAMES_MAX);
         Ok(NamePage { names, has_more })
     }
 
@@ -229,6 +280,7 @@ impl Folder {
     /// Deletes an object if it exists. The caller has locked `changes`.
     fn remove(&self, path: &Path) -> Result<(), Error> {
         if let Some(metadata) = existing(fs::metadata(path))? {
+            snapshot::preserve(self.store(), path)?;
             fs::remove_file(path)?;
             self.release(metadata.len());
         }
@@ -249,6 +301,15 @@ fn objects(container: &Path) -> io::Result<impl Iterator<Item = io::Result<(Stri
     }))
 }
 
+/// Makes the names in a folder durable, unless it was deleted.
+fn sync(folder: &Path) -> io::Result<()> {
+    existing(File::open(folder))?.map_or(Ok(()), |folder| folder.sync_all())
+}
+
+fn sync_parent(path: &Path) -> io::Result<()> {
+    path.parent().map_or(Ok(()), sync)
+}
+
 /// Returns `None` if the file does not exist.
 fn existing<T>(found: io::Result<T>) -> io::Result<Option<T>> {
     match found {
@@ -259,8 +320,9 @@ fn existing<T>(found: io::Result<T>) -> io::Result<Option<T>> {
 
 /// Returns the time at which a file was created, in seconds since 1970.
 fn created_at(metadata: &Metadata) -> io::Result<u64> {
-    // Not every file system knows it.
-    let time = metadata.created().or_else(|_| metadata.modified())?;
+    // Not every file system knows it, and a restored file has only its former time of modification.
+    let modified = metadata.modified()?;
+    let time = metadata.created().map_or(modified, |created| created.min(modified));
     Ok(time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs())
 }
 

@@ -171,3 +171,37 @@ async fn size_is_limited_also_after_a_restart() {
     let files = std::fs::read_dir(directory.path().join("blobs/gallery")).unwrap();
     assert_eq!(files.count(), 1, "only the folder of temporary files is left");
 }
+
+#[tokio::test]
+async fn only_the_first_page_of_a_list_reads_the_folder() {
+    let directory = tempfile::tempdir().unwrap();
+    let (store, photos) = (
+        open(directory.path()),
+        directory.path().join("blobs/gallery/photos"),
+    );
+    std::fs::create_dir_all(&photos).unwrap();
+    let add = |name: &str| std::fs::write(photos.join(name), "").unwrap();
+    (0..1_002).for_each(|number| add(&format!("{number:04}")));
+    let rest = async || {
+        let list = Request::ListObjects {
+            container: "photos".to_owned(),
+            after: Some("0999".to_owned()),
+        };
+        match store.run(list).await {
+            Ok(Response::Names(NamePage {
+                names,
+                has_more: false,
+            })) => names,
+            other => panic!("{other:?}"),
+        }
+    };
+    assert_eq!(store.names().await.len(), 1_000);
+    add("new");
+    std::fs::remove_file(photos.join("1000")).unwrap();
+    assert_eq!(rest().await, ["1001"]);
+    // Another list is not as old as one that was abandoned.
+    store.names().await;
+    add("newer");
+    store.names().await;
+    assert_eq!(rest().await, ["1001", "new", "newer"]);
+}
