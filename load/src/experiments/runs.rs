@@ -13,7 +13,7 @@ mod repeat;
 mod store;
 mod welch;
 
-pub use store::{Error, RUNS_MAX, Store, read_report};
+pub use store::{Error, REPORT_BYTES_MAX, RUNS_MAX, Store};
 
 #[cfg(test)]
 mod tests;

@@ -5,8 +5,10 @@
 
 mod decode;
 pub mod escape;
+mod lines;
 pub mod lookalike;
 
-pub use decode::{Error, decode, read, read_named};
+pub use decode::{Error, decode, read, read_named, to_utf_8};
 pub use escape::{escape, escape_json, escape_lines};
+pub use lines::Lines;
 pub use lookalike::lookalike;

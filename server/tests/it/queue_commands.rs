@@ -14,14 +14,20 @@ const HOSTILE: &str = "\u{1b}[2Jbob";
 /// Configuration with a schedule that sends nothing during a test, except at New Year.
 const SCHEDULE: &str = "[schedule.report]\nqueue = \"reports\"\ncron = \"0 0 1 1 *\"\n";
 
+/// Returns a text as Windows PowerShell saves it.
+fn as_powershell(text: &str) -> Vec<u8> {
+    let text = format!("\u{feff}{}", text.replace('\n', "\r\n"));
+    text.encode_utf16().flat_map(u16::to_le_bytes).collect()
+}
+
 #[test]
 fn sends_shows_and_deletes_messages() {
     let home = Home::with(&["currency"]).rules(SCHEDULE).start();
     let run = |arguments: &[&str]| cleave(&[arguments, &["--server", &home.url()]].concat());
     let directory = tempfile::tempdir().unwrap();
     let lines = directory.path().join("orders.jsonl");
-    let orders = [json!({"customer": "ann"}), json!({"customer": HOSTILE})];
-    std::fs::write(&lines, format!("{}\n\n{}\n", orders[0], orders[1])).unwrap();
+    let [ann, other] = ["ann", HOSTILE].map(|name| json!({"customer": name}));
+    std::fs::write(&lines, as_powershell(&format!("{ann}\n\n{other}\n"))).unwrap();
     let lines = lines.display().to_string();
     let ran = run(&[
         "queue",

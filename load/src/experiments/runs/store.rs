@@ -18,7 +18,7 @@ pub const RUNS_MAX: usize = 100;
 /// Longest name of a run, in bytes.
 const NAME_BYTES_MAX: usize = 100;
 /// Largest report that is read, in bytes. One of 64 operations and 12 rounds has less than 1 MB.
-const REPORT_BYTES_MAX: u64 = 32 << 20;
+pub const REPORT_BYTES_MAX: u64 = 32 << 20;
 /// Selects the newest run.
 const LAST: &str = "last";
 /// File with the last used number. Who stores a run locks it.
@@ -103,7 +103,7 @@ impl Store {
 
     /// Checks a name for a run. Numbers and `last` already select other runs.
     pub fn check_name(name: &str) -> Result<(), String> {
-        if name.is_empty() || name.len() > NAME_BYTES_MAX || name.chars().any(char::is_control) {
+        if name.is_empty() || name.len() > NAME_BYTES_MAX || name.chars().any(common::characters::is_unsafe) {
             return Err(format!(
                 "must have 1 to {NAME_BYTES_MAX} bytes, without control characters"
             ));
@@ -273,12 +273,6 @@ impl Store {
         }
         Ok(())
     }
-}
-
-/// Reads a report that was written with `--json`, or the file of a stored run.
-pub fn read_report(path: &Path) -> Result<Report, String> {
-    let json = read_file(path).map_err(|error| error.to_string())?;
-    Report::from_json(&json)
 }
 
 fn read_file(path: &Path) -> io::Result<Vec<u8>> {

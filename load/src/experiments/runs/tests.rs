@@ -46,7 +46,10 @@ fn stored_report_is_read_unchanged() {
     let mut report = comparison();
     test.store.save(&mut report, Some("main".to_owned()), 5).unwrap();
     assert_eq!(test.store.read(1).unwrap(), report);
-    assert_eq!(read_report(&test.path("1.json")), Ok(report));
+    assert_eq!(
+        crate::reports::report::Report::from_json(&fs::read(test.path("1.json")).unwrap()),
+        Ok(report)
+    );
     let [run] = test.store.list().unwrap().try_into().unwrap();
     assert_eq!(
         (run.id, run.name.as_deref(), run.ended_unix_ms),

@@ -67,19 +67,82 @@ pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, Error> {
     decode_named(bytes).map(|(text, _)| text)
 }
 
+/// Converts a file whose format has ASCII content between arbitrary comments, such as PEM. Comments in a legacy code
+/// page stay as they are.
+pub fn to_utf_8(bytes: &[u8]) -> Vec<u8> {
+    decode(bytes).map_or_else(|_| bytes.to_vec(), |text| text.into_owned().into_bytes())
+}
+
 fn decode_named(bytes: &[u8]) -> Result<(Cow<'_, str>, &'static str), Error> {
-    let (text, encoding) = match bytes {
-        // UTF-32 comes first, because its mark starts with that of UTF-16.
-        [0xff, 0xfe, 0, 0, rest @ ..] => (Cow::Owned(utf_32(rest, u32::from_le_bytes)?), "UTF-32"),
-        [0, 0, 0xfe, 0xff, rest @ ..] => (Cow::Owned(utf_32(rest, u32::from_be_bytes)?), "UTF-32"),
-        [0xff, 0xfe, rest @ ..] => (Cow::Owned(utf_16(rest, u16::from_le_bytes)?), "UTF-16"),
-        [0xfe, 0xff, rest @ ..] => (Cow::Owned(utf_16(rest, u16::from_be_bytes)?), "UTF-16"),
-        [0xef, 0xbb, 0xbf, rest @ ..] => (Cow::Borrowed(utf_8(rest)?), "UTF-8"),
-        [1..=0x7f, 0, ..] => (Cow::Owned(utf_16(bytes, u16::from_le_bytes)?), "UTF-16"),
-        [0, 1..=0x7f, ..] => (Cow::Owned(utf_16(bytes, u16::from_be_bytes)?), "UTF-16"),
-        _ => (Cow::Borrowed(utf_8(bytes)?), "UTF-8"),
-    };
-    Ok((with_line_feeds(text), encoding))
+    let (encoding, rest) = Encoding::detect(bytes);
+    Ok((with_line_feeds(encoding.decode(rest)?), encoding.name()))
+}
+
+/// An encoding of Unicode, with the function that reads a code unit in its byte order.
+#[derive(Clone, Copy)]
+pub(super) enum Encoding {
+    Utf8,
+    Utf16(fn([u8; 2]) -> u16),
+    Utf32(fn([u8; 4]) -> u32),
+}
+
+impl Encoding {
+    /// Returns the encoding of a text that starts with these bytes, and the bytes behind its mark.
+    pub(super) fn detect(bytes: &[u8]) -> (Self, &[u8]) {
+        match bytes {
+            // UTF-32 comes first, because its mark starts with that of UTF-16.
+            [0xff, 0xfe, 0, 0, rest @ ..] => (Self::Utf32(u32::from_le_bytes), rest),
+            [0, 0, 0xfe, 0xff, rest @ ..] => (Self::Utf32(u32::from_be_bytes), rest),
+            [0xff, 0xfe, rest @ ..] => (Self::Utf16(u16::from_le_bytes), rest),
+            [0xfe, 0xff, rest @ ..] => (Self::Utf16(u16::from_be_bytes), rest),
+            [0xef, 0xbb, 0xbf, rest @ ..] => (Self::Utf8, rest),
+            [1..=0x7f, 0, ..] => (Self::Utf16(u16::from_le_bytes), bytes),
+            [0, 1..=0x7f, ..] => (Self::Utf16(u16::from_be_bytes), bytes),
+            _ => (Self::Utf8, bytes),
+        }
+    }
+
+    pub(super) fn decode(self, bytes: &[u8]) -> Result<Cow<'_, str>, Error> {
+        match self {
+            Self::Utf8 => utf_8(bytes).map(Cow::Borrowed),
+            Self::Utf16(unit) => utf_16(bytes, unit).map(Cow::Owned),
+            Self::Utf32(unit) => utf_32(bytes, unit).map(Cow::Owned),
+        }
+    }
+
+    /// Returns the number of bytes up to and including the first occurrence of an ASCII character.
+    pub(super) fn length_through(self, bytes: &[u8], ascii: u8) -> Option<usize> {
+        let units = match self {
+            Self::Utf8 => bytes.iter().position(|byte| *byte == ascii),
+            Self::Utf16(unit) => bytes
+                .as_chunks()
+                .0
+                .iter()
+                .position(|at| unit(*at) == u16::from(ascii)),
+            Self::Utf32(unit) => bytes
+                .as_chunks()
+                .0
+                .iter()
+                .position(|at| unit(*at) == u32::from(ascii)),
+        };
+        Some((units? + 1) * self.unit_bytes())
+    }
+
+    pub(super) fn unit_bytes(self) -> usize {
+        match self {
+            Self::Utf8 => 1,
+            Self::Utf16(_) => 2,
+            Self::Utf32(_) => 4,
+        }
+    }
+
+    fn name(self) -> &'static str {
+        match self {
+            Self::Utf8 => "UTF-8",
+            Self::Utf16(_) => "UTF-16",
+            Self::Utf32(_) => "UTF-32",
+        }
+    }
 }
 
 /// Replaces carriage returns by line feeds if the text has no line feeds, as in files of old spreadsheets.

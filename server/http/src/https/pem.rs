@@ -1,5 +1,6 @@
 //! Reads a certificate and its private key from PEM.
 
+use cleave_core::text::to_utf_8;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
@@ -20,14 +21,14 @@ pub(super) enum PemError {
 
 /// Parses the certificate of a server, followed by those of intermediate authorities, and its key.
 pub(super) fn parse(chain: &[u8], key: &[u8]) -> Result<CertifiedKey, PemError> {
-    let chain = CertificateDer::pem_slice_iter(chain).collect::<Result<Vec<_>, _>>();
+    let chain = CertificateDer::pem_slice_iter(&to_utf_8(chain)).collect::<Result<Vec<_>, _>>();
     let chain = chain.map_err(|error| PemError::Certificate(error.to_string()))?;
     if chain.is_empty() {
         return Err(PemError::Certificate(
             "it has no certificate in PEM format".to_owned(),
         ));
     }
-    let key = PrivateKeyDer::from_pem_slice(key)
+    let key = PrivateKeyDer::from_pem_slice(&to_utf_8(key))
         .map_err(|_| PemError::Key("it has no private key in PEM format without a password".to_owned()))?;
     let provider = rustls::crypto::ring::default_provider();
     CertifiedKey::from_der(chain, key, &provider).map_err(PemError::Mismatch)

@@ -4,7 +4,8 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use cleave_core::clock::Clock;
-use load::experiments::runs::{Store, read_report};
+use cleave_core::text;
+use load::experiments::runs::{REPORT_BYTES_MAX, Store};
 use load::reports::report::Report;
 
 use crate::cli::error::Error;
@@ -47,7 +48,11 @@ impl FolderArgs {
     /// Reads a stored run, or a report that `--json` wrote.
     pub(super) fn find(&self, selector: &str) -> Result<Report, Error> {
         if is_file(selector) {
-            return read_report(Path::new(selector))
+            let file = std::fs::File::open(selector).map_err(text::Error::Read);
+            return file
+                .and_then(|file| text::read(file, REPORT_BYTES_MAX))
+                .map_err(|error| error.to_string())
+                .and_then(|json| Report::from_json(json.as_bytes()))
                 .map_err(|reason| Error::Failed(format!("cannot read `{selector}`: {reason}")));
         }
         let store = self.store()?;

@@ -2,10 +2,11 @@
 //!
 //! Lines that have arrived are sent at once, so that they can come from a program that is still running.
 
-use std::io::{BufRead, IsTerminal, Read};
+use std::io::IsTerminal;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use cleave_core::text::{self, Lines};
 use messaging::BODY_BYTES_MAX;
 use protocol::api::endpoint::Endpoint;
 use protocol::api::queues::{SEND_MAX, SendRequest, SendResult};
@@ -46,16 +47,16 @@ struct Batch {
 impl LineSender<'_> {
     /// Sends all lines except empty ones. Returns their number.
     pub(super) async fn run(&self) -> Result<u64, Error> {
-        let mut reader = open(self.file)?;
+        let mut lines = Lines::new(open(self.file)?, BODY_BYTES_MAX);
         let mut batch = Batch::default();
         let mut sent = 0;
         let mut reported_at = Instant::now();
         for number in 1_u64.. {
-            let line = read_line(&mut reader);
+            let line = lines.read().map_err(describe);
             let is_end = matches!(line, Ok(None));
             let added = line.and_then(|line| self.add(&mut batch, number, line.unwrap_or_default()));
             // Without another complete line, the next one can take long.
-            let must_send = is_end || added.is_err() || !reader.buffer().contains(&b'\n');
+            let must_send = is_end || added.is_err() || !lines.has_line();
             if must_send || batch.messages.len() >= SEND_MAX || batch.bytes >= BATCH_BYTES {
                 sent += self.send(std::mem::take(&mut batch), sent).await?;
             }
@@ -74,7 +75,7 @@ impl LineSender<'_> {
     }
 
     /// Adds the message of a line, unless it is empty.
-    fn add(&self, batch: &mut Batch, number: u64, line: Vec<u8>) -> Result<(), String> {
+    fn add(&self, batch: &mut Batch, number: u64, line: String) -> Result<(), String> {
         if line.is_empty() {
             return Ok(());
         }
@@ -84,7 +85,7 @@ impl LineSender<'_> {
         }
         batch.bytes += line.len();
         batch.numbers.push(number);
-        batch.messages.push(with_content(message, line));
+        batch.messages.push(with_content(message, line.into_bytes()));
         Ok(())
     }
 
@@ -150,30 +151,18 @@ fn name_lines(numbers: &[u64]) -> String {
     format!("{noun} {}", ranges.join(", "))
 }
 
-/// Reads a line without its end. Returns `None` at the end of the file.
-fn read_line(reader: &mut impl BufRead) -> Result<Option<Vec<u8>>, String> {
-    let mut line = Vec::new();
-    // Two more bytes for the end of the line.
-    let read = reader
-        .take(BODY_BYTES_MAX as u64 + 2)
-        .read_until(b'\n', &mut line)
-        .map_err(|error| error.to_string())?;
-    if line.ends_with(b"\n") {
-        line.pop();
-        if line.ends_with(b"\r") {
-            line.pop();
-        }
-    }
-    if line.len() <= BODY_BYTES_MAX {
-        Ok((read > 0).then_some(line))
-    } else {
-        Err(format!("it has more than {BODY_BYTES_MAX} bytes, the maximum"))
+/// Returns the reason why a line cannot be read, without its number.
+fn describe(error: text::Error) -> String {
+    match error {
+        text::Error::Read(error) => error.to_string(),
+        text::Error::TooLong { bytes_max } => format!("it has more than {bytes_max} bytes, the maximum"),
+        text::Error::Encoding { reason, .. } => reason,
     }
 }
 
 /// Returns a field of a JSON object as an order key.
-fn order_key(line: &[u8], field: &str) -> Result<String, String> {
-    let json: Value = serde_json::from_slice(line).map_err(|error| format!("not JSON: {error}"))?;
+fn order_key(line: &str, field: &str) -> Result<String, String> {
+    let json: Value = serde_json::from_str(line).map_err(|error| format!("not JSON: {error}"))?;
     match json.get(field) {
         Some(Value::String(key)) => Ok(key.clone()),
         Some(Value::Number(key)) => Ok(key.to_string()),
@@ -192,25 +181,13 @@ mod tests {
     }
 
     #[test]
-    fn reads_lines_up_to_the_limit() {
-        let long = vec![b'x'; BODY_BYTES_MAX];
-        let text = [&b"a\r\n\n"[..], &long, b"\r\n", &long, b"x\n"].concat();
-        let mut reader = text.as_slice();
-        assert_eq!(read_line(&mut reader), Ok(Some(b"a".to_vec())));
-        assert_eq!(read_line(&mut reader), Ok(Some(Vec::new())));
-        assert_eq!(read_line(&mut reader), Ok(Some(long)));
-        assert!(read_line(&mut reader).is_err());
-        assert_eq!(read_line(&mut &b""[..]), Ok(None));
-    }
-
-    #[test]
     fn order_key_is_a_text_or_number() {
-        let line = br#"{"customer": "ann", "id": 7, "items": []}"#;
+        let line = r#"{"customer": "ann", "id": 7, "items": []}"#;
         assert_eq!(order_key(line, "customer").as_deref(), Ok("ann"));
         assert_eq!(order_key(line, "id").as_deref(), Ok("7"));
         for field in ["items", "none"] {
             assert!(order_key(line, field).is_err(), "{field}");
         }
-        assert!(order_key(b"ann", "customer").is_err());
+        assert!(order_key("ann", "customer").is_err());
     }
 }

@@ -1,7 +1,7 @@
 //! `cleave queue publish`: sends one message, or one for each line of a file. `cleave topic publish` shares it.
 
 use std::fs::File;
-use std::io::{BufReader, Read};
+use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -20,9 +20,6 @@ use crate::cli::Remote;
 use crate::cli::client::Client;
 use crate::cli::error::Error;
 use crate::cli::output::{eprint_line, print, print_json};
-
-/// Size of the parts in which files are read.
-const READ_BYTES: usize = 1 << 20;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -50,11 +47,11 @@ pub(in crate::cli) struct MessageArgs {
     #[arg(value_name = "TEXT", required_unless_present_any = ["file", "lines"])]
     text: Option<String>,
 
-    /// Read the content from a file
+    /// Read the content from a file, byte for byte
     #[arg(long, value_name = "FILE", conflicts_with = "text")]
     file: Option<PathBuf>,
 
-    /// Send each line of a file as a message; `-` reads standard input
+    /// Send each line of a text file as a message; `-` reads standard input
     #[arg(long, value_name = "FILE", conflicts_with_all = ["text", "file", "dedupe_key"])]
     lines: Option<PathBuf>,
 
@@ -169,14 +166,14 @@ fn read_content(args: &MessageArgs) -> Result<Vec<u8>, Error> {
 }
 
 /// Opens a file, or standard input for `-`.
-pub(super) fn open(file: &Path) -> Result<BufReader<Box<dyn Read>>, Error> {
-    let source: Box<dyn Read> = if file == Path::new("-") {
-        Box::new(std::io::stdin().lock())
-    } else {
-        let opened = File::open(file);
-        Box::new(opened.map_err(|error| Error::Usage(format!("cannot open `{}`: {error}", file.display())))?)
-    };
-    Ok(BufReader::with_capacity(READ_BYTES, source))
+pub(super) fn open(file: &Path) -> Result<Box<dyn Read>, Error> {
+    if file == Path::new("-") {
+        return Ok(Box::new(std::io::stdin().lock()));
+    }
+    let opened = File::open(file);
+    let opened =
+        opened.map_err(|error| Error::Usage(format!("cannot open `{}`: {error}", file.display())))?;
+    Ok(Box::new(opened))
 }
 
 /// Adds the content of a message, as Base64 if it is not text.
