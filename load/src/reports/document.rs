@@ -103,12 +103,12 @@ impl Document {
 
     /// Renders the document as a single HTML page without scripts, fonts or links, in a light and a dark theme.
     pub fn to_html(&self) -> String {
-        html::render(self)
+        without_controls(&html::render(self))
     }
 
     /// Renders the document as GitHub-flavoured Markdown.
     pub fn to_markdown(&self) -> String {
-        markdown::render(self)
+        without_controls(&markdown::render(self))
     }
 }
 
@@ -185,6 +185,14 @@ impl From<&str> for Cell {
     fn from(text: &str) -> Self {
         Self::new(text, Tone::Plain)
     }
+}
+
+/// Replaces the characters of foreign text that could change a terminal or the order of other characters.
+fn without_controls(text: &str) -> String {
+    text.replace(
+        |char| common::characters::is_unsafe(char) && !matches!(char, '\n' | '\t'),
+        "\u{fffd}",
+    )
 }
 
 #[cfg(test)]

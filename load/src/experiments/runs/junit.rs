@@ -154,7 +154,9 @@ fn escape(text: &str) -> String {
             '<' => out.push_str("&lt;"),
             '>' => out.push_str("&gt;"),
             '"' => out.push_str("&quot;"),
-            char if char.is_control() || matches!(char, '\u{fffe}' | '\u{ffff}') => out.push('\u{fffd}'),
+            char if common::characters::is_unsafe(char) || matches!(char, '\u{fffe}' | '\u{ffff}') => {
+                out.push('\u{fffd}')
+            }
             char => out.push(char),
         }
     }

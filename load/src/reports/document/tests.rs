@@ -100,3 +100,19 @@ fn details_are_only_in_formats_with_room() {
         "{markdown}"
     );
 }
+
+#[test]
+fn no_format_keeps_control_characters() {
+    let hostile = "a\x1b[2J\x07\u{9b}\u{202e}b";
+    let document = Document {
+        title: hostile.to_owned(),
+        sections: vec![Section {
+            is_detail: true,
+            ..Section::with_paragraphs(hostile, vec![hostile.to_owned()])
+        }],
+        ..Document::default()
+    };
+    for text in [document.to_text(), document.to_html(), document.to_markdown()] {
+        assert!(!text.contains(['\x1b', '\x07', '\u{9b}', '\u{202e}']), "{text:?}");
+    }
+}

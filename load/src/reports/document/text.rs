@@ -50,7 +50,7 @@ fn line(text: &str, out: &mut String) {
     out.extend(
         text.trim_end()
             .chars()
-            .map(|char| if char.is_control() { '\u{fffd}' } else { char }),
+            .map(|char| if common::characters::is_unsafe(char) { '\u{fffd}' } else { char }),
     );
     out.push('\n');
 }

@@ -75,6 +75,9 @@ fn slower_than(value: &str) -> Result<Option<SlowThreshold>, String> {
 pub(super) fn read(file: &str) -> Result<Config, Vec<Problem>> {
     read_document(file, |root| {
         let mut config = Config::default();
+        if root.items().next().is_none() {
+            root.report("the file has no placement; write `[placement]` with a `mode`".to_owned());
+        }
         placement(root, &mut config);
         handlers(root, &mut config);
         edges(root, &mut config);

@@ -175,6 +175,7 @@ fn example_documents_every_key() {
 #[test]
 fn containers_in_kubernetes_accept_requests_of_others() {
     let config = Config::parse(KUBERNETES).unwrap();
+    assert!(config.ui.listen.ip().is_unspecified(), "for the readiness probe");
     assert!(config.ingress.listen.ip().is_unspecified());
 }
 
@@ -695,4 +696,10 @@ fn parses_replicas_and_affinity() {
         problems("[handler.cart]\naffinity = \"user id\"\n"),
         "line 2: `handler.cart.affinity` = \"user id\": not a parameter name; write it as in the WIT file, e.g. \"user-id\"\n"
     );
+}
+
+#[test]
+fn empty_placement_file_is_refused() {
+    let problems = sections::read_placement("# nothing yet\n").unwrap_err();
+    assert!(problems[0].reason.contains("no placement"), "{problems:?}");
 }

@@ -161,7 +161,15 @@ impl Parser {
     }
 
     fn unary_condition(&mut self) -> Result<Condition, ParseError> {
-        self.enter_nested()?;
+        let outer = self.depth;
+        let sign = |ahead: usize| match self.tokens.get(self.next + ahead) {
+            Some((_, Token::Sign(sign))) => *sign,
+            _ => "",
+        };
+        // A chain of `!` needs the stack as brackets do.
+        if matches!((sign(0), sign(1)), ("(", _) | ("!", "!")) {
+            self.enter_nested()?;
+        }
         let condition = if self.consume_sign("!") {
             Condition::Not(Box::new(self.unary_condition()?))
         } else if self.consume_sign("(") {
@@ -174,7 +182,7 @@ impl Parser {
         } else {
             self.comparison()?
         };
-        self.depth -= 1;
+        self.depth = outer;
         Ok(condition)
     }
 

@@ -105,8 +105,16 @@ fn parse_error_names_position_found_and_expected() {
     ] {
         assert_eq!(Query::parse(text).unwrap_err().to_string(), expected, "{text}");
     }
-    let deep = format!("{}name = a{}", "(".repeat(100), ")".repeat(100));
-    assert!(Query::parse(&deep).unwrap_err().expected.contains("brackets"));
+    for (open, inner, close, most) in [
+        ("(", "name = a", ")", 32),
+        ("!(", "!name = a", ")", 32),
+        ("(", "{ name = a }", ")", 31),
+        ("!", "!name = a", "", 32),
+    ] {
+        let nested = |depth| Query::parse(&format!("{}{inner}{}", open.repeat(depth), close.repeat(depth)));
+        assert!(nested(most).is_ok(), "{open}{inner}");
+        assert!(nested(most + 1).unwrap_err().expected.contains("brackets"));
+    }
     let long = "name = a && ".repeat(1_000);
     assert!(Query::parse(&long).unwrap_err().found.contains("bytes"));
 }
