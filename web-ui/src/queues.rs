@@ -119,6 +119,10 @@ pub fn headline(list: &[Queue]) -> String {
     if dead > 0 {
         return format!("{} dead", format::plural(dead, "message is", "messages are"));
     }
+    let unknown = list.iter().filter(|queue| queue.uncounted).count() as u64;
+    if unknown > 0 {
+        return format!("No numbers for {}", format::plural(unknown, "queue", "queues"));
+    }
     let long = list.iter().filter(|queue| is_waiting_long(queue)).count() as u64;
     if long > 0 {
         return format!("Long waits in {}", format::plural(long, "queue", "queues"));
@@ -203,6 +207,7 @@ mod tests {
             topic: None,
             lag: 0,
             messages_max: 10,
+            uncounted: false,
         }
     }
 
@@ -258,6 +263,8 @@ mod tests {
         assert_eq!(headline(&list), "4 messages waiting");
         list[0].oldest_ready_ms += 1;
         assert_eq!(headline(&list), "Long waits in 1 queue");
+        list[1].uncounted = true;
+        assert_eq!(headline(&list), "No numbers for 1 queue");
         list[1].dead = 1;
         assert_eq!(headline(&list), "1 message is dead");
         assert_eq!(expected_wait_ms(&list[0]), None);

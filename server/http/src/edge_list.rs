@@ -1,13 +1,12 @@
 //! The list of all edges, for the API and its event stream.
 
-use cleave_storage::queue;
 use protocol::Transport;
 use protocol::api::edges::{Edge, EdgeQueue};
 
 use super::Context;
 
 /// Returns all edges with their transport settings and the depth of their queues. The queue of an edge is named `CALLER.CALLEE`.
-pub(super) async fn edge_list(context: &Context) -> Result<Vec<Edge>, queue::Error> {
+pub(super) async fn edge_list(context: &Context) -> Vec<Edge> {
     let mut edges = context.edges.snapshot();
     let current = context.placement.status().actual;
     for edge in &mut edges {
@@ -15,14 +14,15 @@ pub(super) async fn edge_list(context: &Context) -> Result<Vec<Edge>, queue::Err
         edge.configured_transport = (!options.is_empty()).then_some(options);
     }
     if edges.iter().all(|edge| edge.transport != Transport::Queue) {
-        return Ok(edges);
+        return edges;
     }
-    let queues = context.queues.list().await?;
+    let listing = context.queues.sample().await;
     for edge in edges.iter_mut().filter(|edge| edge.transport == Transport::Queue) {
         let name = format!("{}.{}", edge.caller, edge.callee);
-        let queue = queues.iter().find(|queue| queue.name.as_str() == name);
+        let queue = listing.queues.iter().find(|queue| queue.name.as_str() == name);
+        let is_unknown = queue.map_or(listing.is_partial, |queue| queue.uncounted);
         let depth = queue.map_or(0, |queue| queue.ready + queue.delayed + queue.leased);
-        edge.queue = Some(EdgeQueue { name, depth });
+        edge.queue = (!is_unknown).then_some(EdgeQueue { name, depth });
     }
-    Ok(edges)
+    edges
 }

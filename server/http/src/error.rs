@@ -180,6 +180,13 @@ impl Failure {
         Self::new(status, "too-many-headers", "Too many headers", detail)
     }
 
+    /// Returns 501 for a request with a transfer coding besides `chunked`.
+    pub(super) fn unsupported_transfer_coding() -> Self {
+        let detail =
+            "the only supported `Transfer-Encoding` is `chunked`; name a compression in `Content-Encoding`";
+        Self::new(StatusCode::NOT_IMPLEMENTED, "invalid", "Not implemented", detail)
+    }
+
     /// Returns 408 for a body that did not arrive in time.
     pub(super) fn request_timeout() -> Self {
         let detail = "the body did not arrive in time; send it faster, or send a smaller one";
@@ -263,7 +270,13 @@ impl Failure {
     pub(super) fn store_unhealthy(faults: &[StoreFault]) -> Self {
         let faults: Vec<String> = faults
             .iter()
-            .map(|fault| format!("`{}.db` cannot be written: {}", fault.store, fault.reason))
+            .map(|fault| match &fault.location {
+                Some(server) => format!(
+                    "the database of [store], {server}, cannot be used: {}",
+                    fault.reason
+                ),
+                None => format!("`{}.db` cannot be written: {}", fault.store, fault.reason),
+            })
             .collect();
         let detail = format!("{}; Cleave retries every second", faults.join("; "));
         let title = "Database not writable";

@@ -1,4 +1,4 @@
-//! `/metrics`: all metrics in OpenMetrics 1.0, for Prometheus and compatible collectors.
+//! `/metrics`: all metrics in OpenMetrics 1.0, or in the text format of Prometheus if the client prefers that.
 //!
 //! All calls are counted, including unsampled ones. Latency histograms range from 1 µs to 100 s, because calls within a
 //! process take microseconds. Their sums are computed from buckets and can be off by 1.6 %. Each latency bucket has the
@@ -12,15 +12,12 @@ use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use cleave_router::edges::Latencies;
 use cleave_traces::Exemplar;
-use http::HeaderValue;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE};
+use http::{HeaderMap, HeaderValue};
 use protocol::api::nodes::NodeState;
 
 use super::state::AppState;
-use openmetrics::{MetricKind, MetricsWriter};
-
-/// Media type of OpenMetrics.
-const OPENMETRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
+use openmetrics::{Format, MetricKind, MetricsWriter};
 
 /// Upper bounds of the latency buckets, in nanoseconds and as text in seconds: 1, 2.5 and 5 of each power of ten.
 const BUCKET_BOUNDS_NS: [(u64, &str); 25] = [
@@ -51,8 +48,9 @@ const BUCKET_BOUNDS_NS: [(u64, &str); 25] = [
     (100_000_000_000, "100.0"),
 ];
 
-pub(super) async fn show(State(shared): State<AppState>) -> Response {
-    let mut text = MetricsWriter::default();
+pub(super) async fn show(State(shared): State<AppState>, headers: HeaderMap) -> Response {
+    let format = Format::negotiate(&headers);
+    let mut text = MetricsWriter::new(format);
     node(&mut text, &shared);
     nodes(&mut text, &shared);
     machines::write(&mut text, &shared);
@@ -62,7 +60,7 @@ pub(super) async fn show(State(shared): State<AppState>) -> Response {
     handlers(&mut text, &shared);
     let mut response = text.finish().into_response();
     let headers = response.headers_mut();
-    headers.insert(CONTENT_TYPE, HeaderValue::from_static(OPENMETRICS));
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static(format.media_type()));
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
     response
 }

@@ -292,6 +292,7 @@ async fn faulty_database_makes_the_node_unready_and_a_missing_server_does_not() 
         store: "queue (Redis at queues.example)".into(),
         reason: "connection refused".into(),
         is_server: true,
+        location: None,
     };
     *harness.home.store_faults.lock() = vec![server.clone()];
     let degraded = harness.get("/readyz").await;
@@ -303,7 +304,7 @@ async fn faulty_database_makes_the_node_unready_and_a_missing_server_does_not() 
     let database = StoreFault {
         store: "queue".into(),
         reason: "the disk is full".into(),
-        is_server: false,
+        ..StoreFault::default()
     };
     *harness.home.store_faults.lock() = vec![database, server];
     let unready = harness.get("/readyz").await;

@@ -240,7 +240,11 @@ impl Engine for NatsEngine {
 
     fn status(&self) -> BoxFuture<'_, Result<HashMap<QueueName, QueueStatus>>> {
         let queues = Arc::clone(&self.queues);
-        self.run(async move { queues.status().await })
+        self.run(async move {
+            // The numbers come from this machine's index, which is only current while the server answers.
+            queues.store.newest(&queues.names.unused()).await?;
+            queues.status().await
+        })
     }
 
     fn messages<'a>(

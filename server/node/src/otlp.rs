@@ -106,12 +106,14 @@ impl OtlpEndpoints {
             store: store.to_owned(),
             reason,
             is_server: false,
+            location: self.queues.state_location().filter(|_| store == "queue"),
         });
         let servers = self.queues.server_problems().into_iter();
         let servers = servers.map(|(store, reason)| StoreFault {
             store,
             reason,
             is_server: true,
+            location: None,
         });
         databases.chain(servers).collect()
     }

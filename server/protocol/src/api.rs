@@ -101,6 +101,9 @@ pub struct StoreFault {
     /// True for a server that stores queues. Only they are degraded, and the node stays ready.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_server: bool,
+    /// Server of `[store]`, such as `Postgres at host:5432`, if the database is there and not in a file.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub location: Option<String>,
 }
 
 /// State of OTLP ingestion and export.

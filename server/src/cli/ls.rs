@@ -182,9 +182,11 @@ fn edges(edges: &[Edge]) -> String {
             duration(latency.p99),
             duration(latency.p99_9),
             duration(latency.max),
-            edge.queue
-                .as_ref()
-                .map_or_else(|| "-".to_owned(), |queue| queue.depth.to_string()),
+            match &edge.queue {
+                Some(queue) => queue.depth.to_string(),
+                None if edge.transport == Transport::Queue => "?".to_owned(),
+                None => "-".to_owned(),
+            },
         ]);
     }
     table.render()
@@ -242,16 +244,16 @@ pub(super) fn queues(queues: &[Queue]) -> String {
     for (queue, engine) in queues.iter().zip(&engines) {
         let cells = [
             queue.name.to_string(),
-            queue.ready.to_string(),
-            queue.delayed.to_string(),
-            queue.leased.to_string(),
-            queue.dead.to_string(),
+            queue.figure(queue.ready.to_string()),
+            queue.figure(queue.delayed.to_string()),
+            queue.figure(queue.leased.to_string()),
+            queue.figure(queue.dead.to_string()),
             queue.done.to_string(),
             queue.failed_attempts.to_string(),
-            match queue.ready {
+            queue.figure(match queue.ready {
                 0 => "-".to_owned(),
                 _ => age(queue.oldest_ready_ms),
-            },
+            }),
             format!("{:.1}", queue.enqueue_rate_per_s),
             format!("{:.1}", queue.done_rate_per_s),
             engine.clone(),

@@ -2,6 +2,7 @@
 
 use clap::{Args, Subcommand};
 use cleave_core::clock::Clock;
+use cleave_core::text::escape;
 use protocol::QueueName;
 use protocol::api::endpoints;
 use protocol::api::queues::Topic;
@@ -81,6 +82,7 @@ fn table(topics: &[Topic], now_ms: i64) -> String {
     }
     let heading = &["TOPIC", "MESSAGES", "NEWEST", "OLDEST", "QUEUES"];
     let mut table = Table::new(heading, &[1, 2, 3]);
+    let mut notes = String::new();
     for topic in topics {
         let queues = topic.queues.iter().map(|subscriber| match subscriber.lag {
             0 => subscriber.queue.to_string(),
@@ -91,11 +93,14 @@ fn table(topics: &[Topic], now_ms: i64) -> String {
             .map(|ms| age(now_ms.saturating_sub(ms).max(0).unsigned_abs()));
         table.row([
             topic.name.to_string(),
-            topic.messages.to_string(),
-            topic.last_offset.to_string(),
-            oldest.unwrap_or_else(|| "-".to_owned()),
+            topic.figure(topic.messages.to_string()),
+            topic.figure(topic.last_offset.to_string()),
+            topic.figure(oldest.unwrap_or_else(|| "-".to_owned())),
             list(queues),
         ]);
+        if let Some(problem) = &topic.problem {
+            notes.push_str(&format!("{}: {}\n", topic.name, escape(problem)));
+        }
     }
-    table.render()
+    table.render_with_notes(&notes)
 }

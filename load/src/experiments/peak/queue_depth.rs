@@ -52,6 +52,12 @@ impl QueueReader {
         let now = Instant::now();
         self.next = now + self.interval;
         let queues = self.api.fetch(&endpoints::QUEUES).await?;
+        if let Some(queue) = queues.items.iter().find(|queue| queue.uncounted) {
+            anyhow::bail!(
+                "the engine of `{}` does not answer; see `cleave queue ls`",
+                queue.name
+            );
+        }
         let depth = QueueDepth::from_queues(&queues.items);
         self.depths.push((now, depth));
         Ok(depth)

@@ -52,7 +52,7 @@ async fn compute(context: &Context) -> Result<EdgeCosts, Failure> {
     // Read first, so that the report is older than a change of the placement that it may have missed.
     let now_unix_ms = context.recorder.clock().now_ms();
     let since_unix_ns = context.edges.placed_since_unix_ns();
-    let listed = edge_list(context).await?;
+    let listed = edge_list(context).await;
     let requests = context.traces.request_samples(search_keys(&listed)).await?;
     let costs = run_blocking(move || costs::cost_report(listed, &stored(requests), since_unix_ns)).await?;
     Ok(EdgeCosts { now_unix_ms, ..costs })
@@ -75,7 +75,7 @@ fn search_keys(edges: &[Edge]) -> Vec<(String, Option<HandlerName>)> {
 }
 
 async fn compute_for_period(context: &Context, query: EdgeCostsQuery) -> Result<EdgeCosts, Failure> {
-    let listed = edge_list(context).await?;
+    let listed = edge_list(context).await;
     let requests = context
         .traces
         .requests_of_period(query.since, query.until)

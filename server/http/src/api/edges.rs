@@ -11,8 +11,8 @@ use super::{AppState, single_page};
 use crate::edge_list::edge_list;
 use crate::error::Failure;
 
-pub(super) async fn list(State(shared): State<AppState>) -> Result<Json<Page<Edge>>, Failure> {
-    Ok(single_page(edge_list(&shared.context).await?))
+pub(super) async fn list(State(shared): State<AppState>) -> Json<Page<Edge>> {
+    single_page(edge_list(&shared.context).await)
 }
 
 pub(super) async fn set_delivery(

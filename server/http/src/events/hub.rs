@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cleave_core::shutdown::Tasks;
+use futures_util::future::{join, join_all};
 use protocol::api::events::Event;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::MissedTickBehavior;
@@ -40,6 +41,16 @@ impl SnapshotKind {
         Self::Placement,
         Self::Queues,
         Self::Edges,
+        Self::Faults,
+    ];
+    /// Kinds that wait for the engines of the queues. They have a loop of their own, so that a silent server does not
+    /// delay the others.
+    const FROM_ENGINES: [Self; 2] = [Self::Queues, Self::Edges];
+    const FROM_MEMORY: [Self; 5] = [
+        Self::Status,
+        Self::Handlers,
+        Self::Nodes,
+        Self::Placement,
         Self::Faults,
     ];
 }
@@ -86,7 +97,7 @@ impl Hub {
             tokio::select! {
                 biased;
                 () = task.token.cancelled() => {}
-                () = task.run() => {}
+                _ = join(task.follow_node(), task.follow_engines()) => {}
             }
         });
         hub
@@ -95,7 +106,8 @@ impl Hub {
     /// Subscribes to the snapshots, after bringing them up to date.
     pub(super) async fn subscribe(&self) -> watch::Receiver<Snapshots> {
         let reader = self.snapshots.subscribe();
-        self.refresh(&SnapshotKind::ALL).await;
+        self.refresh(&SnapshotKind::FROM_ENGINES).await;
+        self.refresh(&SnapshotKind::FROM_MEMORY).await;
         reader
     }
 
@@ -103,7 +115,18 @@ impl Hub {
         &self.context
     }
 
-    async fn run(&self) {
+    async fn follow_engines(&self) {
+        let mut second = tokio::time::interval(SNAPSHOT_EVERY);
+        second.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            second.tick().await;
+            if self.snapshots.receiver_count() > 0 {
+                self.refresh(&SnapshotKind::FROM_ENGINES).await;
+            }
+        }
+    }
+
+    async fn follow_node(&self) {
         let mut second = tokio::time::interval(SNAPSHOT_EVERY);
         second.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut home = self.context.home.changes();
@@ -115,7 +138,7 @@ impl Hub {
                     // Recorded even without subscribers, so that the history is complete.
                     let context = &self.context;
                     context.edges.record_topology(&context.home.nodes(), &context.placement.status());
-                    &SnapshotKind::ALL
+                    &SnapshotKind::FROM_MEMORY
                 }
                 changed = home.changed(), if is_home_open => {
                     is_home_open = changed.is_ok();
@@ -130,17 +153,15 @@ impl Hub {
                 continue;
             }
             self.refresh(kinds).await;
-            if kinds.len() < SnapshotKind::ALL.len() {
+            if kinds != SnapshotKind::FROM_MEMORY {
                 tokio::time::sleep(CHANGE_DEBOUNCE).await;
             }
         }
     }
 
     async fn refresh(&self, kinds: &[SnapshotKind]) {
-        for kind in kinds {
-            let Some(event) = self.sample(*kind).await else {
-                continue;
-            };
+        let events = join_all(kinds.iter().map(|kind| self.sample(*kind))).await;
+        for (kind, event) in kinds.iter().zip(events) {
             let (name, data) = (event.name(), to_json(&event));
             self.snapshots.send_if_modified(|snapshots| {
                 let snapshot = &mut snapshots[*kind as usize];
@@ -157,18 +178,17 @@ impl Hub {
         }
     }
 
-    async fn sample(&self, kind: SnapshotKind) -> Option<Event> {
+    async fn sample(&self, kind: SnapshotKind) -> Event {
         let context = &self.context;
-        let event = match kind {
+        match kind {
             SnapshotKind::Status => Event::Status(Box::new(context.home.status())),
             SnapshotKind::Handlers => Event::Handlers(context.home.handlers()),
             SnapshotKind::Nodes => Event::Nodes(context.home.nodes()),
             SnapshotKind::Placement => Event::Placement(Box::new(context.placement.status())),
-            SnapshotKind::Queues => Event::Queues(context.queues.list().await.ok()?),
-            SnapshotKind::Edges => Event::Edges(edge_list(context).await.ok()?),
+            SnapshotKind::Queues => Event::Queues(context.queues.sample().await.queues),
+            SnapshotKind::Edges => Event::Edges(edge_list(context).await),
             SnapshotKind::Faults => Event::Faults(context.home.faults()),
-        };
-        Some(event)
+        }
     }
 }
 

@@ -1,23 +1,60 @@
-//! Metrics of queues.
+//! Metrics of queues and their engines. A number that is unknown has no sample, because 0 would end alerts.
 
-use cleave_storage::queue::{QueueTotals, WAIT_BOUNDS_MS};
+use std::collections::BTreeMap;
+
+use cleave_storage::queue::{QueueListing, QueueTotals, WAIT_BOUNDS_MS};
+use messaging::EngineKind;
 use protocol::QueueName;
+use protocol::api::queues::Queue;
 
 use super::openmetrics::{MetricKind, MetricsWriter};
 use crate::state::AppState;
 
-/// Writes the metrics of all queues. Without any engine that answers, there are none: that must not hide other metrics.
 pub(super) async fn write(text: &mut MetricsWriter, shared: &AppState) {
-    let Ok(queues) = shared.context.queues.list().await else {
-        return;
-    };
+    let queues = &shared.context.queues;
+    let (listing, outbox) = tokio::join!(queues.sample(), queues.sample_outbox());
+    write_engines(text, &listing);
+    let help = "Messages of successful attempts that other engines have not accepted yet.";
+    text.family("cleave_queue_outbox_messages", MetricKind::Gauge, "", help);
+    if let Some(length) = outbox {
+        text.sample("", &[], length as f64);
+    }
+    let counted: Vec<_> = listing.queues.iter().filter(|queue| !queue.uncounted).collect();
+    write_counts(text, &counted);
+    let names = listing.queues.iter().map(|queue| &queue.name);
+    let totals: Vec<_> = names.map(|name| (name, queues.totals(name))).collect();
+    write_totals(text, &totals);
+}
+
+fn write_engines(text: &mut MetricsWriter, listing: &QueueListing) {
+    let help = "1 if the engine answers and can store messages, otherwise 0.";
+    text.family("cleave_queue_engine_up", MetricKind::Gauge, "", help);
+    // URLs that differ only in their user or their parameters have the same address, and a series must be unique.
+    let mut engines = BTreeMap::new();
+    for (kind, engine) in &listing.engines {
+        let kind = match kind {
+            EngineKind::Sqlite => "sqlite",
+            EngineKind::Redis => "redis",
+            EngineKind::Postgres => "postgres",
+            EngineKind::Nats => "nats",
+        };
+        *engines.entry((kind, &engine.address)).or_insert(true) &= engine.problem.is_none();
+    }
+    for ((kind, address), is_up) in engines {
+        let labels = [("engine", kind), ("address", address.as_str())];
+        text.sample("", &labels, f64::from(u8::from(is_up)));
+    }
+}
+
+/// Writes what the engines have answered.
+fn write_counts(text: &mut MetricsWriter, queues: &[&Queue]) {
     text.family(
         "cleave_queue_messages",
         MetricKind::Gauge,
         "",
         "Messages in a queue, by state.",
     );
-    for queue in &queues {
+    for queue in queues {
         for (state, count) in [
             ("ready", queue.ready),
             ("delayed", queue.delayed),
@@ -33,7 +70,7 @@ pub(super) async fn write(text: &mut MetricsWriter, shared: &AppState) {
     }
     let help = "Age of the oldest ready message.";
     text.family("cleave_queue_oldest_seconds", MetricKind::Gauge, "seconds", help);
-    for queue in &queues {
+    for queue in queues {
         text.sample(
             "",
             &[("queue", queue.name.as_str())],
@@ -46,7 +83,7 @@ pub(super) async fn write(text: &mut MetricsWriter, shared: &AppState) {
         "",
         "1 if the queue is paused, otherwise 0.",
     );
-    for queue in &queues {
+    for queue in queues {
         text.sample(
             "",
             &[("queue", queue.name.as_str())],
@@ -62,11 +99,6 @@ pub(super) async fn write(text: &mut MetricsWriter, shared: &AppState) {
     for queue in queues.iter().filter(|queue| queue.topic.is_some()) {
         text.sample("", &[("queue", queue.name.as_str())], queue.lag as f64);
     }
-    let names = queues.iter().map(|queue| &queue.name);
-    let totals: Vec<_> = names
-        .map(|name| (name, shared.context.queues.totals(name)))
-        .collect();
-    write_totals(text, &totals);
 }
 
 /// Writes what this node counted since its start.

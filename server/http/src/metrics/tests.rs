@@ -190,6 +190,11 @@ async fn metrics_of_queues_parse_strictly() {
     let metrics = parse_openmetrics(response.text());
     for (name, value) in [
         ("cleave_queue_messages{queue=\"cart.till\",state=\"ready\"}", 1.0),
+        (
+            "cleave_queue_engine_up{engine=\"sqlite\",address=\"queue.db\"}",
+            1.0,
+        ),
+        ("cleave_queue_outbox_messages", 0.0),
         ("cleave_queue_dead_letters_total{queue=\"cart.till\"}", 0.0),
         ("cleave_queue_late_answers_total{queue=\"cart.till\"}", 0.0),
         (
@@ -204,6 +209,47 @@ async fn metrics_of_queues_parse_strictly() {
             "{name} in {}",
             response.text()
         );
+    }
+}
+
+#[tokio::test]
+async fn format_follows_the_accept_header() {
+    let harness = Harness::open().await;
+    let failing = format!("{}/fail/4", harness.ingress);
+    harness.send(request("GET", &failing, &[], "")).await;
+    harness.context.traces.flush().await.unwrap();
+    let address = format!("{}/metrics", harness.ui);
+    let get = async |accept: &str| {
+        harness
+            .send(request("GET", &address, &[("accept", accept)], ""))
+            .await
+    };
+    for accept in [
+        "*/*",
+        "application/openmetrics-text;version=1.0.0;q=0.5,text/plain;version=0.0.4;q=0.3,*/*;q=0.2",
+        "text/plain;q=0",
+    ] {
+        parse_openmetrics(get(accept).await.text());
+    }
+    for accept in [
+        "text/plain;version=0.0.4",
+        "application/openmetrics-text; Q=0.1, Text/Plain",
+    ] {
+        let response = get(accept).await;
+        assert_eq!(
+            response.headers["content-type"],
+            "text/plain; version=0.0.4; charset=utf-8"
+        );
+        let text = response.text();
+        for part in [
+            "# TYPE cleave_build_info gauge\n",
+            "# TYPE cleave_edge_calls_total counter\n",
+        ] {
+            assert!(text.contains(part), "{part} in {text}");
+        }
+        for part in ["# EOF", "# UNIT", "trace_id"] {
+            assert!(!text.contains(part), "{part} in {text}");
+        }
     }
 }
 

@@ -69,6 +69,11 @@ impl Names {
         format!("{}.topic.{}", self.prefix, to_token(topic))
     }
 
+    /// Returns a subject among those of the queues that never has a record.
+    pub(super) fn unused(&self) -> String {
+        format!("{}.queue._.unused", self.prefix)
+    }
+
     /// Returns the subject of a message.
     pub(super) fn message(&self, queue: &QueueName, token: Token<'_>) -> String {
         let token = match token {

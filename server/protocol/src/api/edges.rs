@@ -78,7 +78,7 @@ pub struct Edge {
     pub bytes_out: u64,
     /// Latency as measured by the caller, of all calls since the start and so of all placements.
     pub latency_ns: Latency,
-    /// Queue of a queued edge.
+    /// Queue of a queued edge. Missing while its engine does not answer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub queue: Option<EdgeQueue>,
 }

@@ -80,6 +80,10 @@ pub struct Queue {
     /// Maximum number of messages. A full queue rejects new ones.
     #[serde(default)]
     pub messages_max: u64,
+    /// True if the engine did not answer; its `problem` has the reason. Then `ready`, `delayed`, `leased`, `dead`,
+    /// `oldest_ready_ms` and `lag` are unknown, and their value 0 has no meaning.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub uncounted: bool,
 }
 
 /// Engine of a queue with its promise.
@@ -128,6 +132,11 @@ pub struct QueueMinute {
 }
 
 impl Queue {
+    /// Returns the text of a figure that comes from the engine, or `?` if it is unknown.
+    pub fn figure(&self, text: String) -> String {
+        if self.uncounted { "?".to_owned() } else { text }
+    }
+
     /// Returns the reason why messages are not processed, if there is one.
     pub fn obstacle(&self) -> Option<&'static str> {
         match (self.paused, self.without_consumer) {
@@ -409,6 +418,17 @@ pub struct Topic {
     pub oldest_unix_ms: Option<i64>,
     /// Queues that receive the messages.
     pub queues: Vec<Subscriber>,
+    /// Reason why the engine did not answer. Then all numbers of the topic and its queues are unknown, and their value 0
+    /// has no meaning.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub problem: Option<String>,
+}
+
+impl Topic {
+    /// Returns the text of a figure, or `?` if it is unknown.
+    pub fn figure(&self, text: String) -> String {
+        if self.problem.is_some() { "?".to_owned() } else { text }
+    }
 }
 
 /// Queue that receives the messages of a topic.

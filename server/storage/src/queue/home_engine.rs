@@ -118,6 +118,14 @@ impl HomeEngine {
         Ok(destinations.collect())
     }
 
+    /// Returns the number of messages that wait for other engines.
+    pub(super) async fn outbox_length(&self) -> Result<u64> {
+        match self {
+            Self::Sqlite(engine) => engine.outbox_length().await,
+            Self::Postgres(database) => database.outbox_length().await,
+        }
+    }
+
     /// Returns the oldest messages that wait for a destination, with their numbers.
     pub(super) async fn outgoing(
         &self,

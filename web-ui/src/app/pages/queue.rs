@@ -145,7 +145,7 @@ fn topic_text(queue: &Queue) -> String {
     format!(
         "{}, {} behind",
         topic.unwrap_or_default(),
-        format::count(queue.lag)
+        queue.figure(format::count(queue.lag))
     )
 }
 

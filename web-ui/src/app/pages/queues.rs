@@ -149,10 +149,10 @@ fn row(live: Live, name: QueueName) -> AnyView {
                 <span class="state warn" data-warning="wait" hidden=move || !long_wait()>"long wait"</span>
                 <p class="small faint wide">{text(origin)}</p>
             </td>
-            <td class="num">{text(|queue| format::count(queue.ready))}</td>
-            <td class="num wide">{text(|queue| format::count(queue.delayed))}</td>
-            <td class="num wide">{text(|queue| format::count(queue.leased))}</td>
-            <td class="num" class:bad=is(|queue| queue.dead > 0)>{text(|queue| format::count(queue.dead))}</td>
+            <td class="num">{text(|queue| queue.figure(format::count(queue.ready)))}</td>
+            <td class="num wide">{text(|queue| queue.figure(format::count(queue.delayed)))}</td>
+            <td class="num wide">{text(|queue| queue.figure(format::count(queue.leased)))}</td>
+            <td class="num" class:bad=is(|queue| queue.dead > 0)>{text(|queue| queue.figure(format::count(queue.dead)))}</td>
             <td class="num">{text(|queue| format::rate(queue.enqueue_rate_per_s))}</td>
             <td class="num">{text(|queue| format::rate(queue.done_rate_per_s))}</td>
             <td class="num wide">{text(|queue| format::count(queue.done))}</td>
@@ -178,10 +178,10 @@ fn origin(queue: &Queue) -> String {
 
 /// Returns the time that the oldest message has waited.
 pub fn oldest(queue: &Queue) -> String {
-    match queue.ready {
+    queue.figure(match queue.ready {
         0 => "–".to_owned(),
         _ => format::age(queue.oldest_ready_ms),
-    }
+    })
 }
 
 /// Returns the estimated wait of a new message.

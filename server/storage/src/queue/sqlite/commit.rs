@@ -52,6 +52,12 @@ impl SqliteEngine {
         destinations.map_err(|error| self.read_error(error))
     }
 
+    /// Returns the number of messages that wait for other engines.
+    pub async fn outbox_length(&self) -> Result<u64> {
+        let length = async { store::outbox_length(&mut *self.db.readers().acquire().await?).await };
+        length.await.map_err(|error| self.read_error(error))
+    }
+
     /// Returns the oldest messages that wait for a destination, with their numbers.
     pub async fn outgoing(&self, destination: &Destination, limit: u32) -> Result<Vec<(i64, NewMessage)>> {
         let now_ms = self.shared.clock.unix_ms();

@@ -82,6 +82,10 @@ fn tabs(messages: MessagesState, queue: Memo<Option<Queue>>) -> AnyView {
             queue.with(|queue| queue.as_ref().map_or(0, |queue| count_in_state(queue, state)))
         });
         let is_bad = move || state == MessageState::Dead && count.get() > 0;
+        let shown = move || {
+            let text = format::count(count.get());
+            queue.with(|queue| queue.as_ref().map(|queue| queue.figure(text)))
+        };
         view! {
             <button
                 role="tab"
@@ -89,7 +93,7 @@ fn tabs(messages: MessagesState, queue: Memo<Option<Queue>>) -> AnyView {
                 aria-selected=move || (messages.state() == state).to_string()
                 on:click=move |_| messages.change_search(|search| search.state = Some(state))
             >
-                {label} " " <span class="num" class:bad=is_bad class:faint=move || !is_bad()>{move || format::count(count.get())}</span>
+                {label} " " <span class="num" class:bad=is_bad class:faint=move || !is_bad()>{shown}</span>
             </button>
         }
     };

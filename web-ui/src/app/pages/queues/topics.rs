@@ -95,8 +95,8 @@ fn row(topics: Topics, name: QueueName) -> AnyView {
         <tbody data-topic=name.to_string()>
             <tr>
                 <td><span class="strong" data-row="" tabindex="0">{name.to_string()}</span></td>
-                <td class="num">{text(|topic| format::count(topic.messages))}</td>
-                <td class="num wide">{text(|topic| topic.last_offset.to_string())}</td>
+                <td class="num">{text(|topic| topic.figure(format::count(topic.messages)))}</td>
+                <td class="num wide">{text(|topic| topic.figure(topic.last_offset.to_string()))}</td>
                 <td class="num wide">{text(kept_since)}</td>
                 <td><ul class="subscribers"><For each=queues key=Clone::clone children=move |queue| subscriber(topic, queue) /></ul></td>
                 <td class="num">
@@ -121,8 +121,9 @@ fn subscriber(topic: Memo<Option<Topic>>, name: QueueName) -> AnyView {
     let label = name.to_string();
     let lag = move || {
         topic.with(|topic| {
-            let mut queues = topic.iter().flat_map(|topic| &topic.queues);
-            queues.find(|queue| queue.queue == name).map(lag_text)
+            let topic = topic.as_ref()?;
+            let queue = topic.queues.iter().find(|queue| queue.queue == name)?;
+            Some(topic.figure(lag_text(queue)))
         })
     };
     view! { <li><a href=href>{label}</a> " " <span class="small soft">{lag}</span></li> }.into_any()

@@ -249,4 +249,5 @@ async fn message_that_waits_for_long_does_not_fill_the_outbox() {
     writer.close().await.unwrap();
     let harness = Harness::in_dir(dir, EngineOptions::default(), clock).await;
     assert_eq!(send_out(&harness, "last").await, CommitOutcome::Stored);
+    assert_eq!(harness.engine.outbox_length().await.unwrap(), 3);
 }
