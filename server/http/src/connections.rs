@@ -28,6 +28,7 @@ use hyper::body::Incoming;
 use hyper::server::conn::{http1, http2};
 use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
+use protocol::http_call::HEADERS_MAX;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -298,6 +299,7 @@ pub(super) async fn serve_requests<S, B>(
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(HEADERS_TIMEOUT)
+        .max_headers(HEADERS_MAX)
         .max_header_size(HEADERS_BYTES_MAX)
         .max_buf_size(READ_BYTES_MAX)
         .half_close(true)

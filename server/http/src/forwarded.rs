@@ -52,10 +52,14 @@ pub(super) fn is_forwarded(headers: &HeaderMap) -> bool {
     headers.keys().any(is_trace)
 }
 
-/// Returns the scheme by which the client sent a request whose headers are set.
+/// Returns the scheme by which the client sent a request whose headers are set. Each proxy of a chain can append its
+/// own, so that is the first one.
 pub(super) fn scheme(headers: &HeaderMap) -> &'static str {
-    match headers.get(X_FORWARDED_PROTO) {
-        Some(scheme) if scheme.as_bytes().eq_ignore_ascii_case(b"https") => "https",
+    let schemes = headers
+        .get(X_FORWARDED_PROTO)
+        .and_then(|value| value.to_str().ok());
+    match schemes.and_then(|schemes| schemes.split(',').next()) {
+        Some(scheme) if scheme.trim().eq_ignore_ascii_case("https") => "https",
         _ => "http",
     }
 }
@@ -203,7 +207,13 @@ mod tests {
     fn scheme_is_that_of_the_client() {
         let mut headers = HeaderMap::new();
         assert_eq!(scheme(&headers), "http");
-        headers.insert(X_FORWARDED_PROTO, HeaderValue::from_static("HTTPS"));
-        assert_eq!(scheme(&headers), "https");
+        for (sent, expected) in [
+            ("HTTPS", "https"),
+            ("https , http", "https"),
+            ("http,https", "http"),
+        ] {
+            headers.insert(X_FORWARDED_PROTO, HeaderValue::from_static(sent));
+            assert_eq!(scheme(&headers), expected, "{sent}");
+        }
     }
 }

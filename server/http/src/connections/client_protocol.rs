@@ -147,6 +147,7 @@ impl Https {
             service_fn(|request| async move { Ok::<_, Infallible>(redirect_to_https::<Incoming>(&request)) });
         let redirecting = http1::Builder::new()
             .keep_alive(false)
+            .max_headers(super::HEADERS_MAX)
             .serve_connection(TokioIo::new(stream), service);
         // The client sees the same error.
         let _ = redirecting.await;

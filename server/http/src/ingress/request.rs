@@ -13,8 +13,9 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use cleave_core::dispatch::{BodyError, BodyStream, Progress};
 use cleave_core::shutdown::Tasks;
-use http::header::{CONNECTION, COOKIE, EXPECT, HOST, TE};
-use http::{HeaderMap, HeaderName, HeaderValue, Uri};
+use http::header::{CONNECTION, COOKIE, EXPECT, HOST, TE, TRANSFER_ENCODING};
+use http::uri::Authority;
+use http::{HeaderMap, HeaderName, HeaderValue, Request, Version};
 use http_body::{Body, Frame};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
@@ -205,14 +206,49 @@ impl Drop for ClientBody {
     }
 }
 
-/// Returns the requested host, or `localhost` if it is missing or invalid.
-pub(super) fn request_authority(uri: &Uri, headers: &HeaderMap) -> String {
-    let given = match uri.authority() {
-        Some(authority) => Some(authority.as_str()),
-        None => headers.get(HOST).and_then(|host| host.to_str().ok()),
+/// Returns the requested host with its port. Only a request of HTTP/1.0 may have none (RFC 9112, section 3.2).
+pub(super) fn request_authority<B>(request: &Request<B>) -> Result<Option<&str>, Failure> {
+    let invalid = |reason| Failure::invalid(format!("{reason}; send one header such as `Host: example.org`"));
+    let mut hosts = request.headers().get_all(HOST).iter();
+    let host = hosts.next().map(|host| host.to_str().unwrap_or_default());
+    let target = request.uri().authority().map(Authority::as_str);
+    if hosts.next().is_some() {
+        return Err(invalid("the request names several hosts"));
+    }
+    if !target.into_iter().chain(host).all(is_host_and_port) {
+        return Err(invalid("the host of the request is not valid"));
+    }
+    let is_missing = match request.version() {
+        Version::HTTP_10 => false,
+        Version::HTTP_11 => host.is_none(),
+        _ => target.or(host).is_none(),
     };
-    let given = given.filter(|given| given.parse::<http::uri::Authority>().is_ok());
-    given.unwrap_or("localhost").to_owned()
+    if is_missing {
+        return Err(invalid("the request names no host"));
+    }
+    Ok(target.or(host))
+}
+
+/// Returns true for a host with an optional port. [`Authority`] also accepts a user, and any text as the port.
+fn is_host_and_port(text: &str) -> bool {
+    let parsed = text
+        .parse::<Authority>()
+        .ok()
+        .filter(|parsed| !parsed.host().is_empty());
+    let is_port = |port: &str| port.bytes().all(|byte| byte.is_ascii_digit());
+    let rest = parsed.and_then(|parsed| text.strip_prefix(parsed.host()));
+    rest.is_some_and(|rest| rest.is_empty() || rest.strip_prefix(':').is_some_and(is_port))
+}
+
+/// Fails for a transfer coding besides `chunked`. The handler would get the encoded body without being told.
+pub(super) fn check_transfer_coding(headers: &HeaderMap) -> Result<(), Failure> {
+    let values = headers.get_all(TRANSFER_ENCODING).iter();
+    let codings = values.flat_map(|value| value.as_bytes().split(|byte| *byte == b','));
+    // hyper has checked that the last one is `chunked`.
+    match codings.filter(|coding| !coding.trim_ascii().is_empty()).count() {
+        0 | 1 => Ok(()),
+        _ => Err(Failure::unsupported_transfer_coding()),
+    }
 }
 
 /// Returns the headers that a handler gets: all except those of the connection, those that the ingress sets itself, and

@@ -3,8 +3,10 @@
 //! `/~NAME/` always leads to the handler with that name. Then come the routes of `[ingress] routes`: those with a host
 //! before those without one, and the longest path first. The root handler gets all other requests.
 //!
-//! A handler below a prefix sees its path without that prefix, unless it keeps it.
+//! A handler below a prefix sees its path without that prefix, unless it keeps it. Prefixes are compared in
+//! their normal form; the rest of the path stays as it was sent.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::str::FromStr;
 
@@ -31,7 +33,7 @@ impl FromStr for RoutePattern {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let (host, path) = text.split_at(text.find('/').unwrap_or(text.len()));
-        let path = path.trim_end_matches('/');
+        let path = normalize(path.trim_end_matches('/'));
         if host.is_empty() && path.is_empty() {
             return Err("a route needs a host or a path; `root` serves all other requests".to_owned());
         }
@@ -52,7 +54,7 @@ impl FromStr for RoutePattern {
         }
         Ok(Self {
             host: (!host.is_empty()).then(|| host.to_ascii_lowercase()),
-            path: path.to_owned(),
+            path: path.into_owned(),
         })
     }
 }
@@ -64,10 +66,35 @@ impl RoutePattern {
             .host
             .as_ref()
             .is_none_or(|own| host.eq_ignore_ascii_case(own));
-        let rest = path.strip_prefix(self.path.as_str()).filter(|_| is_host)?;
-        // `/api` does not match `/apis`.
-        (rest.is_empty() || rest.starts_with(['/', '?'])).then_some(rest)
+        let (prefix, rest) = split_segments(path, self.path.matches('/').count());
+        (is_host && normalize(prefix) == self.path).then_some(rest)
     }
+}
+
+/// Splits a path with its query behind `count` segments.
+fn split_segments(path: &str, count: usize) -> (&str, &str) {
+    let query = path.find('?').unwrap_or(path.len());
+    let slash = path[..query].match_indices('/').nth(count);
+    path.split_at(slash.map_or(query, |(at, _)| at))
+}
+
+/// Returns the normal form of a path (RFC 3986, section 6.2.2): `%7E` becomes `~`, and `%2f` becomes `%2F`.
+fn normalize(path: &str) -> Cow<'_, str> {
+    let Some((plain, escaped)) = path.split_once('%') else {
+        return Cow::Borrowed(path);
+    };
+    let mut normal = plain.to_owned();
+    for part in escaped.split('%') {
+        let digits = part.get(..2).filter(|digits| !digits.starts_with('+'));
+        match digits.and_then(|digits| u8::from_str_radix(digits, 16).ok()) {
+            Some(byte) if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) => {
+                normal.push_str(&format!("{}{}", char::from(byte), &part[2..]));
+            }
+            Some(byte) => normal.push_str(&format!("%{byte:02X}{}", &part[2..])),
+            None => normal.push_str(&format!("%{part}")),
+        }
+    }
+    Cow::Owned(normal)
 }
 
 /// The handlers that serve the requests of the ingress.
@@ -113,8 +140,9 @@ impl IngressRoutes {
     /// Returns the destination of a request to `authority`. `outer_prefix` is that of a proxy in front of Cleave.
     pub(super) fn resolve(&self, uri: &Uri, authority: &str, outer_prefix: &str) -> Result<Target, Failure> {
         let path = uri.path_and_query().map_or("/", |path| path.as_str());
-        if let Some(rest) = path.strip_prefix("/~") {
-            return self.resolve_name(rest, outer_prefix);
+        let (first, rest) = split_segments(path, 1);
+        if let Some(name) = normalize(first).strip_prefix("/~") {
+            return self.resolve_name(name, rest, outer_prefix);
         }
         // `OPTIONS *` concerns the server as a whole, so the root handler gets it.
         let path = if path.starts_with('/') { path } else { "/" };
@@ -137,10 +165,8 @@ impl IngressRoutes {
         matching.next().unwrap_or((&self.root, "", path))
     }
 
-    /// Resolves a path that begins with `/~`; `rest` follows these characters.
-    fn resolve_name(&self, rest: &str, outer_prefix: &str) -> Result<Target, Failure> {
-        let end = rest.find(['/', '?']).unwrap_or(rest.len());
-        let (name, rest) = rest.split_at(end);
+    /// Resolves a path that begins with `/~NAME`; `rest` follows the name.
+    fn resolve_name(&self, name: &str, rest: &str, outer_prefix: &str) -> Result<Target, Failure> {
         if name == HandlerName::ingress().as_str()
             && let Some(id) = rest.strip_prefix("/traces/").and_then(|id| id.parse().ok())
         {
@@ -241,6 +267,23 @@ mod tests {
             ("/~state/", "404"),
             ("/~queue/x", "404"),
             ("/~a.b/", "404"),
+        ] {
+            assert_eq!(resolve(&routes, url), expected, "{url}");
+        }
+    }
+
+    #[test]
+    fn prefixes_match_in_every_spelling() {
+        let routes = routes(&[("/my-api", "api"), ("/caf%c3%a9/%6Denu", "menu")], &[]);
+        for (url, expected) in [
+            ("/%7Ehello/%7E?%7E", "hello /%7E?%7E /~hello"),
+            ("/%7eh%65llo", "-> /~hello/"),
+            ("/my%2Dapi/a%2Db", "api /a%2Db /my-api"),
+            ("/caf%C3%A9/menu/", "menu / /caf%C3%A9/menu"),
+            ("/caf%C3%A9?/menu/", "frontend /caf%C3%A9?/menu/ "),
+            ("/my-api%2Fx", "frontend /my-api%2Fx "),
+            ("/%257Ehello/", "frontend /%257Ehello/ "),
+            ("/%7/%", "frontend /%7/% "),
         ] {
             assert_eq!(resolve(&routes, url), expected, "{url}");
         }
