@@ -72,7 +72,11 @@ impl ApiBackend {
             .into_iter()
             .chain(self.nodes.instance_stats())
             .collect();
+        let created = self.nodes.count_instances();
         for handler in &mut listed {
+            let created = created.get(&handler.name).copied().unwrap_or_default();
+            handler.stats.instances_created = created.all;
+            handler.stats.instances_cold = created.cold;
             let place = status.handlers.get(&handler.name);
             handler.nodes = place.map(|place| place.nodes.clone()).unwrap_or_default();
             let own: Vec<&Node> = nodes
@@ -93,8 +97,6 @@ impl ApiBackend {
             for (_, metrics) in instances.iter().filter(|(name, _)| *name == handler.name) {
                 handler.stats.instances_idle += metrics.idle;
                 handler.stats.instances_busy += metrics.busy;
-                handler.stats.instances_created += metrics.created;
-                handler.stats.instances_cold += metrics.cold_starts;
                 let slowest = handler.stats.instance_start_p50_us.max(metrics.start_p50_us);
                 handler.stats.instance_start_p50_us = slowest;
                 handler.stats.instances_ended += metrics.ended;

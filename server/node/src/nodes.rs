@@ -3,6 +3,7 @@
 mod certificates;
 mod encoded_routes;
 mod faults;
+mod instance_totals;
 mod replies;
 mod usage;
 
@@ -28,6 +29,7 @@ use protocol::{HandlerName, NodeName};
 use tokio::sync::{Notify, mpsc, watch};
 
 use self::encoded_routes::EncodedRoutes;
+use self::instance_totals::{CreatedInstances, InstanceTotals};
 use self::replies::{ExpectedReply, FailedHandlers, PendingReplies};
 use super::event_log::EventLog;
 use super::local_node::LocalNode;
@@ -74,6 +76,7 @@ pub(super) struct NodeRegistry {
     /// Notified when a fault may be the next one to expire.
     faults_changed: Notify,
     child_states: Mutex<BTreeMap<NodeName, ChildState>>,
+    instance_totals: Mutex<InstanceTotals>,
     pending_replies: PendingReplies,
     encoded_routes: EncodedRoutes,
     events: mpsc::Sender<NodeEvent>,
@@ -118,6 +121,7 @@ impl NodeRegistry {
             started_unix_ms,
             faults_changed: Notify::new(),
             child_states: Mutex::default(),
+            instance_totals: Mutex::default(),
             pending_replies: PendingReplies::default(),
             encoded_routes: EncodedRoutes::default(),
             events,
@@ -150,6 +154,7 @@ impl NodeRegistry {
     pub(super) fn handle_control(&self, node: &NodeName, control: Control) {
         match control {
             Control::Metrics(metrics) => self.update_children(|children| {
+                self.instance_totals.lock().add(node, &metrics.instances);
                 if let Some(entry) = children.get_mut(node) {
                     entry.stats = *metrics;
                 }
@@ -174,6 +179,7 @@ impl NodeRegistry {
                 };
                 self.event_log
                     .record_node(&node, EventKind::NodeStarted, format!("{text} as process {pid}"));
+                self.instance_totals.lock().add(&node, &[]);
                 let first = self.update_children(|children| {
                     let entry = children.get_mut(&node)?;
                     entry.state = NodeState::Ready;
@@ -346,6 +352,14 @@ impl NodeRegistry {
             .collect()
     }
 
+    /// Adds home's new instances to the totals, and returns those.
+    pub(super) fn count_instances(&self) -> BTreeMap<HandlerName, CreatedInstances> {
+        // Locked first, because an older report after a newer one would look like a new start.
+        let mut totals = self.instance_totals.lock();
+        totals.add(&NodeName::home(), &self.local_node.runtime.instance_stats());
+        totals.totals.clone()
+    }
+
     /// Returns the number of a child's current process, counted from 1. Zero if there is no child.
     pub(super) fn incarnation(&self, node: &NodeName) -> u64 {
         let children = self.child_states.lock();
@@ -457,7 +471,10 @@ impl NodeManager for NodeRegistry {
     async fn publish(&self, routes: Arc<Routes>) {
         // After an aborted change, home may have other versions loaded than these routes name.
         self.local_node.prepare(&routes);
+        // The counts of the handlers that leave home are added before, and forgotten afterwards.
+        self.count_instances();
         self.local_node.apply(&routes);
+        self.count_instances();
         let message = match self.encoded_routes.current(&routes) {
             Ok(message) => message,
             Err(error) => {
