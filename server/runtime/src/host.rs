@@ -54,6 +54,11 @@ pub(super) trait Capability: Sync {
         Ok(())
     }
 
+    /// Redefines functions whose type in this component differs from that of [`Self::link`].
+    fn adapt(&self, _linker: &mut Linker<StoreState>, _artifact: &Artifact) -> wasmtime::Result<()> {
+        Ok(())
+    }
+
     /// Rejects a component that cannot work without a grant that its handler lacks.
     fn check(&self, _artifact: &Artifact, _handler: &HandlerName, _grants: &Grants) -> Result<(), Rejection> {
         Ok(())
@@ -96,6 +101,20 @@ pub(super) fn linker(
     for capability in CAPABILITIES {
         capability.link(&mut linker, kind)?;
     }
+    Ok(linker)
+}
+
+/// Returns a copy of a linker with all capabilities, in the forms that a component imports.
+pub(super) fn linker_for(
+    base: &Linker<StoreState>,
+    artifact: &Artifact,
+) -> wasmtime::Result<Linker<StoreState>> {
+    let mut linker = base.clone();
+    linker.allow_shadowing(true);
+    for capability in CAPABILITIES {
+        capability.adapt(&mut linker, artifact)?;
+    }
+    linker.allow_shadowing(false);
     Ok(linker)
 }
 

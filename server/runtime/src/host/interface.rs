@@ -90,6 +90,7 @@ impl<'l> Interface<'l> {
 pub(super) mod tests {
     use wasmtime::component::Component;
 
+    use crate::artifact::Artifact;
     use crate::engine::{EngineKind, Executor};
     use crate::host;
 
@@ -101,7 +102,9 @@ pub(super) mod tests {
             let engine = executor.engine();
             let linker = host::linker(engine, kind, host::wasi::link_all);
             let component = Component::new(engine, &component).unwrap();
-            linker.unwrap().instantiate_pre(&component).unwrap();
+            let artifact = Artifact::from_component(engine, kind, component, String::new());
+            let linker = host::linker_for(&linker.unwrap(), &artifact).unwrap();
+            linker.instantiate_pre(&artifact.component).unwrap();
         }
     }
 }

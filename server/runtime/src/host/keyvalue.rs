@@ -12,6 +12,7 @@ mod draft;
 use std::future::ready;
 
 use cleave_core::dispatch::Reply;
+use cleave_core::wit_type::WitType;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use protocol::builtin::state::{self, Entry, Function, Operation, Request, Response};
@@ -27,6 +28,7 @@ use crate::store_state::StoreState;
 const PACKAGE: &str = "wasi:keyvalue/";
 /// The interfaces of the package that this module implements.
 const INTERFACES: [&str; 3] = ["store", "atomics", "batch"];
+const BATCH: &str = "wasi:keyvalue/batch@0.2.0-draft2";
 
 /// The name of the store that a guest opens with an empty identifier.
 const DEFAULT_BUCKET: &str = "default";
@@ -96,10 +98,29 @@ impl Capability for KeyValue {
             "wasi:keyvalue/atomics@0.2.0-draft2",
             enter,
         )?)?;
-        let mut batch = Interface::new(linker, "wasi:keyvalue/batch@0.2.0-draft2", enter)?;
+        let mut batch = Interface::new(linker, BATCH, enter)?;
         batch::define_changes(&mut batch)?;
         batch.function("get-many", |guest, args| batch::get_many(guest, args).boxed())?;
         draft::add_to_linker(linker, enter)
+    }
+
+    /// Early copies of `0.2.0-draft2` have the `get-many` of the older version, with a list of options.
+    fn adapt(&self, linker: &mut Linker<StoreState>, artifact: &Artifact) -> wasmtime::Result<()> {
+        let imports = artifact
+            .imports
+            .iter()
+            .filter(|import| import.name.as_str() == BATCH);
+        let mut functions = imports.flat_map(|import| &import.functions);
+        let is_early = functions.any(|function| match &function.ty.result {
+            Some(WitType::Result(Some(ok), _)) => {
+                matches!(&**ok, WitType::List(entry) if matches!(**entry, WitType::Option(_)))
+            }
+            _ => false,
+        });
+        if is_early {
+            draft::define_batch(Interface::new(linker, BATCH, host_call_hook(artifact.engine))?)?;
+        }
+        Ok(())
     }
 
     fn calls(&self, artifact: &Artifact, _: &Grants) -> Vec<FunctionPath> {

@@ -49,15 +49,36 @@ impl Capability for Logging {
 
     fn link(&self, linker: &mut Linker<StoreState>, engine: EngineKind) -> wasmtime::Result<()> {
         let enter = host_call_hook(engine);
-        linker.instance("wasi:logging/logging@0.1.0-draft")?.func_wrap(
-            "log",
-            move |mut store: StoreContextMut<'_, StoreState>,
-                  (level, context, message): (Level, String, String)| {
-                let line = if context.is_empty() { message } else { format!("{context}: {message}") };
-                enter(&mut store)?;
-                store.data_mut().log(Severity::from(level).as_str(), &line);
-                Ok(())
-            },
-        )
+        // The package had no version at first, with the same function.
+        for name in ["wasi:logging/logging@0.1.0-draft", "wasi:logging/logging"] {
+            linker.instance(name)?.func_wrap(
+                "log",
+                move |mut store: StoreContextMut<'_, StoreState>,
+                      (level, context, message): (Level, String, String)| {
+                    let line = if context.is_empty() { message } else { format!("{context}: {message}") };
+                    enter(&mut store)?;
+                    store.data_mut().log(Severity::from(level).as_str(), &line);
+                    Ok(())
+                },
+            )?;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::host::interface::tests::assert_both_engines_define;
+
+    #[test]
+    fn version_is_optional() {
+        for version in ["", "@0.1.0-draft"] {
+            assert_both_engines_define(&format!(
+                r#"(component (import "wasi:logging/logging{version}" (instance
+                    (type $levels (enum "trace" "debug" "info" "warn" "error" "critical"))
+                    (export "level" (type $level (eq $levels)))
+                    (export "log" (func (param "level" $level) (param "context" string) (param "message" string))))))"#
+            ));
+        }
     }
 }

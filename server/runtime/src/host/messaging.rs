@@ -301,6 +301,12 @@ fn remove_metadata(
     })
 }
 
+/// Converts a topic of the standard, which can be any text, to the characters that names of queues have.
+fn to_queue_name(topic: &str) -> String {
+    let name = topic.to_ascii_lowercase().replace(['_', ' '], "-");
+    name.trim_start_matches('/').replace(['/', ':'], ".")
+}
+
 /// Sends a message as a call through the router.
 async fn send(
     guest: &mut StoreState,
@@ -311,7 +317,7 @@ async fn send(
         let reason = "the client is disconnected; connect a new one".to_owned();
         return Ok(Err(MessagingError::Connection(reason)));
     }
-    let args = message.into_request(destination).encode();
+    let args = message.into_request(to_queue_name(&destination)).encode();
     let called = guest.call_built_in(queue::INTERFACE, Function::Send.as_str(), args, decode_reply);
     let reply = match called.await {
         Ok(reply) => reply,
@@ -437,5 +443,18 @@ mod tests {
     #[test]
     fn both_engines_define_every_function() {
         assert_both_engines_define(IMPORTS);
+    }
+
+    #[test]
+    fn topics_of_other_brokers_become_names_of_queues() {
+        for (topic, name) in [
+            ("orders.new-2", "orders.new-2"),
+            ("user_events", "user-events"),
+            ("Orders.New", "orders.new"),
+            ("/orders/created", "orders.created"),
+            ("shop:new orders", "shop.new-orders"),
+        ] {
+            assert_eq!(super::to_queue_name(topic), name);
+        }
     }
 }

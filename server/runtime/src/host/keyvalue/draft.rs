@@ -35,7 +35,10 @@ pub(super) fn add_to_linker(linker: &mut Linker<StoreState>, enter: HostCallHook
     })?;
     let mut atomics = Interface::new(linker, "wasi:keyvalue/atomics@0.2.0-draft", enter)?;
     atomics.function("increment", |guest, args| increment(guest, args).boxed())?;
-    let mut batch = Interface::new(linker, "wasi:keyvalue/batch@0.2.0-draft", enter)?;
+    define_batch(Interface::new(linker, "wasi:keyvalue/batch@0.2.0-draft", enter)?)
+}
+
+pub(super) fn define_batch(mut batch: Interface<'_>) -> wasmtime::Result<()> {
     batch::define_changes(&mut batch)?;
     batch.function("get-many", |guest, args| get_many(guest, args).boxed())
 }

@@ -89,7 +89,11 @@ fn imports(types: &Types) -> String {
 
 #[test]
 fn both_engines_define_every_function() {
-    for types in [DRAFT, DRAFT_2] {
+    let early = Types {
+        entry: DRAFT.entry,
+        ..DRAFT_2
+    };
+    for types in [DRAFT, early, DRAFT_2] {
         assert_both_engines_define(&imports(&types));
     }
 }

@@ -7,6 +7,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::Poll;
+use std::time::Duration;
 
 use futures_util::future::{BoxFuture, FusedFuture as _};
 use futures_util::stream::FuturesUnordered;
@@ -23,6 +24,9 @@ use wasmtime_wasi_http::{Error, WasiBody};
 
 use super::RequestError;
 use super::tls::{HTTP_2, TlsClient};
+
+/// Time after which the next address is tried beside one that has not answered yet (RFC 8305, section 5).
+const NEXT_ADDRESS_DELAY: Duration = Duration::from_millis(250);
 
 /// A connection that is ready for its request.
 pub(super) struct Connection {
@@ -102,19 +106,43 @@ async fn connect_tcp(grant: &HostGrant, (host, port): (&str, u16)) -> Result<Tcp
         info_code: None,
     };
     let found = tokio::net::lookup_host((host, port)).await.map_err(unknown)?;
-    let found: Vec<SocketAddr> = found.collect();
-    let may_reach = |address: &&SocketAddr| grant.allows_private_addresses() || is_public(address.ip());
+    let may_reach = |address: &SocketAddr| grant.allows_private_addresses() || is_public(address.ip());
+    connect_to_any(alternate_families(found.filter(may_reach))).await
+}
+
+/// Orders addresses so that IPv4 and IPv6 alternate. Usually all addresses of a family fail together.
+fn alternate_families(addresses: impl Iterator<Item = SocketAddr>) -> Vec<SocketAddr> {
+    let mut counts = [0, 0];
+    let rank = |address: SocketAddr| {
+        let count = &mut counts[usize::from(address.is_ipv6())];
+        *count += 1;
+        (*count, address)
+    };
+    let mut ranked: Vec<_> = addresses.map(rank).collect();
+    ranked.sort_by_key(|(rank, _)| *rank);
+    ranked.into_iter().map(|(_, address)| address).collect()
+}
+
+/// Returns the first connection that succeeds. Each attempt starts when an earlier one fails, or after a delay.
+async fn connect_to_any(addresses: Vec<SocketAddr>) -> Result<TcpStream, Error> {
+    let mut waiting = addresses.into_iter();
+    let mut attempts = FuturesUnordered::new();
     let mut last = Error::DestinationIpProhibited;
-    for address in found.iter().filter(may_reach) {
-        match TcpStream::connect(address).await {
-            Ok(stream) => return Ok(stream),
-            Err(error) if error.kind() == std::io::ErrorKind::ConnectionRefused => {
-                last = Error::ConnectionRefused;
+    loop {
+        attempts.extend(waiting.next().map(TcpStream::connect));
+        let ended = tokio::select! {
+            ended = attempts.next() => ended,
+            () = tokio::time::sleep(NEXT_ADDRESS_DELAY), if waiting.len() > 0 => continue,
+        };
+        last = match ended {
+            Some(Ok(stream)) => return Ok(stream),
+            Some(Err(error)) if error.kind() == std::io::ErrorKind::ConnectionRefused => {
+                Error::ConnectionRefused
             }
-            Err(error) => last = Error::Connect(error),
-        }
+            Some(Err(error)) => Error::Connect(error),
+            None => return Err(last),
+        };
     }
-    Err(last)
 }
 
 /// Returns true for public addresses, and false for those of this machine or a local network.
@@ -188,6 +216,32 @@ impl BackgroundTasks {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn families_of_addresses_alternate() {
+        let parse = |texts: [&str; 4]| texts.map(|text| text.parse::<SocketAddr>().unwrap());
+        let found = parse(["[::1]:1", "[::1]:2", "[::1]:3", "127.0.0.1:4"]);
+        let expected = parse(["[::1]:1", "127.0.0.1:4", "[::1]:2", "[::1]:3"]);
+        assert_eq!(alternate_families(found.into_iter()), expected);
+    }
+
+    #[tokio::test]
+    async fn silent_address_does_not_hold_up_the_next_one() {
+        let bind = || {
+            let socket = tokio::net::TcpSocket::new_v4().unwrap();
+            socket.bind((Ipv4Addr::LOCALHOST, 0).into()).unwrap();
+            (socket.local_addr().unwrap(), socket)
+        };
+        let ((silent, full), (refusing, _closed), (working, open)) = (bind(), bind(), bind());
+        let _listeners = (full.listen(0).unwrap(), open.listen(8).unwrap());
+        // The kernel ignores further attempts while the backlog is full.
+        let _waiting = TcpStream::connect(silent).await.unwrap();
+        let connecting = connect_to_any(vec![silent, refusing, working]);
+        let connected = tokio::time::timeout(Duration::from_secs(60), connecting).await;
+        assert_eq!(connected.unwrap().unwrap().peer_addr().unwrap(), working);
+        let refused = connect_to_any(vec![refusing, refusing]).await;
+        assert!(matches!(refused, Err(Error::ConnectionRefused)));
+    }
 
     #[test]
     fn private_addresses_are_not_public() {
