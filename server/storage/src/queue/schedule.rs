@@ -59,7 +59,10 @@ pub fn parse_cron(text: &str) -> Result<Cron, String> {
         let reason = "write minute, hour, day, month and weekday, such as `30 9 * * MON-FRI`";
         return Err(reason.to_owned());
     }
+    // In cron, day and weekday are alternatives only if neither begins with `*`. croner also takes `*/2` as one.
+    let mut day_fields = text.split_whitespace().rev().step_by(2).take(2);
     let parser = CronParser::builder()
+        .dom_and_dow(day_fields.any(|field| field.starts_with('*')))
         .year(Year::Disallowed)
         .fixed_time_rule(FixedTimeRule::NoWildcard)
         .build();

@@ -185,3 +185,26 @@ async fn changed_schedule_begins_at_the_current_time() {
         Some(at("2026-05-05T09:00:00Z"))
     );
 }
+
+#[test]
+fn day_and_weekday_combine_as_in_cron() {
+    for (cron, days) in [
+        ("0 0 */2 * MON", &[7][..]),
+        ("0 0 0 */2 * MON", &[7]),
+        ("0 0 1-4 * */2", &[1, 3]),
+        ("0 0 1-31/7 * MON", &[1, 7, 8, 14]),
+        ("0 0 * * MON", &[7, 14]),
+        ("0 0 */7 * ?", &[1, 8]),
+    ] {
+        let found = times(
+            &schedule(cron, "UTC"),
+            "2026-11-30T12:00:00Z",
+            "2026-12-14T12:00:00Z",
+        );
+        let expected: Vec<_> = days
+            .iter()
+            .map(|day| format!("2026-12-{day:02}T00:00:00Z"))
+            .collect();
+        assert_eq!(found, expected, "{cron}");
+    }
+}
