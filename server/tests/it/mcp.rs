@@ -113,6 +113,18 @@ fn agents_read_and_write_only_with_permission() {
     crate::traces::wait_trace(&home, trace);
     let (text, failed) = reader.call("show_trace", &json!({ "trace": trace }));
     assert!(!failed && text.contains("list-products"), "{text}");
+    // Everything that satisfies the schema is accepted.
+    for (tool, arguments) in [
+        (
+            "search_traces",
+            json!({ "limit": 1.0, "min_ms": 0.001, "since_minutes": 30.5 }),
+        ),
+        ("search_traces", json!({ "limit": 500, "min_ms": 1e30 })),
+        ("search_logs", json!({ "limit": 500.0, "since_minutes": 1e30 })),
+    ] {
+        let (text, failed) = reader.call(tool, &arguments);
+        assert!(!failed, "{arguments}: {text}");
+    }
     let (text, failed) = writer.call("place", &json!({ "placement": "apart" }));
     assert!(!failed && text.contains("apart"), "{text}");
     assert_eq!(home.nodes().len(), 11);

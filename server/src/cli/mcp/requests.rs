@@ -22,7 +22,7 @@ use crate::cli::predict::predict_stored;
 use crate::cli::wait_for_placement::apply_and_wait;
 
 /// Default number of traces and lines.
-const LIMIT_DEFAULT: u64 = 20;
+const LIMIT_DEFAULT: f64 = 20.0;
 /// Default age of the requests behind a prediction.
 const REQUEST_AGE_DEFAULT: Duration = Duration::from_secs(10 * 60);
 /// Maximum time until a change of the placement is applied.
@@ -62,11 +62,12 @@ impl Requests {
                     ("q", "query"),
                     ("handler", "handler"),
                     ("status", "status"),
-                    ("min_ms", "min_ms"),
                     ("sort", "sort"),
                 ];
-                self.get(&endpoints::TRACES.with_all(&arguments.filters(&keys)?))
-                    .await
+                let mut filters = arguments.filters(&keys)?;
+                let min_ms = arguments.number("min_ms")?;
+                filters.extend(min_ms.map(|ms| ("min_us", ((ms * 1e3).round() as u64).to_string())));
+                self.get(&endpoints::TRACES.with_all(&filters)).await
             }
             "show_trace" => {
                 let id: TraceId = arguments.parsed("trace")?;
@@ -111,10 +112,9 @@ impl Requests {
         if split.is_empty() && placement.is_none() {
             return Ok(result);
         }
-        let minutes: Option<u64> = arguments.optional("since_minutes")?;
-        let since = minutes.map_or(REQUEST_AGE_DEFAULT, |minutes| {
-            Duration::from_secs(minutes.saturating_mul(60))
-        });
+        let since = arguments
+            .age_ms()?
+            .map_or(REQUEST_AGE_DEFAULT, Duration::from_millis);
         let server = self.remote.server.clone();
         // The replay computes for a while, and must not delay the other tools.
         let predicted = tokio::task::spawn_blocking(move || {
@@ -181,6 +181,21 @@ impl Arguments {
         value.ok_or_else(|| Error::Usage(format!("`{name}` is missing")))
     }
 
+    /// Returns a number from 0 on. In JSON Schema, `1.0` is an integer too, so integers are read in the same way.
+    fn number(&self, name: &str) -> Result<Option<f64>, Error> {
+        match self.optional::<f64>(name)? {
+            Some(number) if number < 0.0 => Err(Error::Usage(format!("`{name}` is invalid: it is negative"))),
+            number => Ok(number),
+        }
+    }
+
+    /// Returns the argument `since_minutes` in milliseconds.
+    fn age_ms(&self) -> Result<Option<u64>, Error> {
+        Ok(self
+            .number("since_minutes")?
+            .map(|minutes| (minutes * 60e3) as u64))
+    }
+
     /// Parses an argument that is a name or an id.
     fn parsed<T: FromStr<Err: Display>>(&self, name: &str) -> Result<T, Error> {
         let text: String = self.required(name)?;
@@ -190,7 +205,7 @@ impl Arguments {
 
     /// Returns the query of a list. `keys` has pairs of a query parameter and its argument.
     fn filters(&self, keys: &[(&'static str, &str)]) -> Result<Vec<(&'static str, String)>, Error> {
-        let limit: Option<u64> = self.optional("limit")?;
+        let limit = self.number("limit")?;
         let mut filters = vec![("limit", limit.unwrap_or(LIMIT_DEFAULT).to_string())];
         filters.extend(self.since("from")?);
         for (key, name) in keys {
@@ -205,9 +220,8 @@ impl Arguments {
 
     /// Returns the query parameter for the argument `since_minutes`, or nothing.
     fn since(&self, key: &'static str) -> Result<Option<(&'static str, String)>, Error> {
-        let minutes: Option<u64> = self.optional("since_minutes")?;
         let now_ms = Clock::system().now_ms();
-        let since = minutes.map(|minutes| now_ms.saturating_sub(minutes.saturating_mul(60_000)));
+        let since = self.age_ms()?.map(|age_ms| now_ms.saturating_sub(age_ms));
         Ok(since.map(|since| (key, since.to_string())))
     }
 }

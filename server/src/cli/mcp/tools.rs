@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use protocol::api::logs::LINES_MAX;
 use rmcp::model::ToolAnnotations;
 use serde_json::{Map, Value, json};
 
@@ -28,7 +29,10 @@ pub(super) struct Parameter {
 #[derive(Debug, Clone, Copy)]
 enum Kind {
     Text,
+    /// Any number from 0 on.
     Number,
+    /// Length of a page of traces or log lines.
+    Limit,
     /// One of these words.
     Choice(&'static [&'static str]),
     /// List of names.
@@ -60,7 +64,7 @@ const fn optional(name: &'static str, kind: Kind, description: &'static str) -> 
 const HANDLER: Parameter = required("handler", Kind::Text, "Name of the handler, such as `cart`");
 const ONLY_HANDLER: Parameter = optional("handler", Kind::Text, "Only those of this handler");
 const SINCE: Parameter = optional("since_minutes", Kind::Number, "Only those of the last minutes");
-const LIMIT: Parameter = optional("limit", Kind::Number, "Maximum number of results, by default 20");
+const LIMIT: Parameter = optional("limit", Kind::Limit, "Maximum number of results, by default 20");
 
 /// All tools. `requests.rs` runs them by their names.
 pub(super) static ALL: [Tool; 11] = [
@@ -221,7 +225,8 @@ impl Tool {
         let annotations = ToolAnnotations::new()
             .read_only(!self.writes)
             .destructive(self.writes)
-            .open_world(false);
+            // A function can send requests to other hosts.
+            .open_world(self.name == "call_function");
         rmcp::model::Tool::new(self.name, self.description, Arc::new(self.schema()))
             .with_annotations(annotations)
     }
@@ -270,7 +275,8 @@ impl Kind {
         let names = || json!({ "type": "array", "items": { "type": "string" } });
         match self {
             Self::Text => json!({ "type": "string" }),
-            Self::Number => json!({ "type": "integer", "minimum": 0 }),
+            Self::Number => json!({ "type": "number", "minimum": 0 }),
+            Self::Limit => json!({ "type": "integer", "minimum": 1, "maximum": LINES_MAX }),
             Self::Choice(words) => json!({ "type": "string", "enum": words }),
             Self::Names => names(),
             Self::Groups => json!({ "type": "array", "items": names() }),
