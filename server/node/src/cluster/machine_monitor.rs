@@ -1,5 +1,9 @@
 //! `MachineMonitor`: load, memory and version of the machine on which this process runs.
+//!
+//! In a container or a service with a memory limit, `/proc/meminfo` describes the host. The limit of the cgroup counts.
 
+use std::fs;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use cleave_core::clock::Clock;
@@ -43,6 +47,9 @@ impl MachineMonitor {
     /// Returns the current state, without problems and processes.
     pub(crate) fn status(&self) -> MachineStatus {
         let memory = |field| procfs::field_bytes("/proc/meminfo", field).unwrap_or_default();
+        let cgroups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+        let host = (memory("MemTotal"), memory("MemAvailable"));
+        let (memory_bytes, memory_free_bytes) = limit_memory(host, &cgroups, Path::new("/sys/fs/cgroup"));
         let cpus = std::thread::available_parallelism().map_or(1, std::num::NonZeroUsize::get);
         MachineStatus {
             release: env!("CARGO_PKG_VERSION").to_owned(),
@@ -51,13 +58,50 @@ impl MachineMonitor {
             unix_ns: self.clock.unix_ns(),
             cpus: cpus as u32,
             cpu: self.cpu.lock().sample(),
-            memory_bytes: memory("MemTotal"),
-            memory_free_bytes: memory("MemAvailable"),
+            memory_bytes,
+            memory_free_bytes,
             leaving: false,
             problem: None,
             processes: Vec::new(),
         }
     }
+}
+
+/// Reduces the total and the free memory to what the cgroups of a process and their parents allow. `cgroups` is the
+/// content of `/proc/PID/cgroup`, and `mount` the folder of the hierarchies.
+fn limit_memory((mut total, mut free): (u64, u64), cgroups: &str, mount: &Path) -> (u64, u64) {
+    for line in cgroups.lines() {
+        let fields: Vec<&str> = line.splitn(3, ':').collect();
+        // The files of version 2, then those of version 1.
+        let (root, path, [limit, usage, cache]) = match fields[..] {
+            [_, "", path] => ("", path, ["memory.max", "memory.current", "inactive_file "]),
+            [_, "memory", path] => (
+                "memory",
+                path,
+                [
+                    "memory.limit_in_bytes",
+                    "memory.usage_in_bytes",
+                    "total_inactive_file ",
+                ],
+            ),
+            _ => continue,
+        };
+        // A container can have its own cgroup mounted as the root, and then lacks the folders of the path.
+        for group in Path::new(path.trim_start_matches('/')).ancestors() {
+            let number = |file: &str, label: &str| {
+                let text = fs::read_to_string(mount.join(root).join(group).join(file)).ok()?;
+                text.lines()
+                    .find_map(|line| line.strip_prefix(label)?.parse::<u64>().ok())
+            };
+            if let (Some(limit), Some(usage)) = (number(limit, ""), number(usage, "")) {
+                // The kernel drops unused cached files before it enforces the limit.
+                let used = usage.saturating_sub(number("memory.stat", cache).unwrap_or_default());
+                total = total.min(limit);
+                free = free.min(limit.saturating_sub(used));
+            }
+        }
+    }
+    (total, free)
 }
 
 impl CpuUsage {
@@ -74,5 +118,37 @@ impl CpuUsage {
             };
         }
         self.cores
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn memory_is_limited_by_cgroups_of_both_versions() {
+        let mount = tempfile::tempdir().unwrap();
+        for (file, content) in [
+            ("pod/memory.max", "1000\n"),
+            ("pod/memory.current", "700\n"),
+            ("pod/memory.stat", "active_file 9\ninactive_file 200\n"),
+            ("pod/container/memory.max", "max\n"),
+            ("pod/container/memory.current", "600\n"),
+            ("memory/memory.limit_in_bytes", "2000\n"),
+            ("memory/memory.usage_in_bytes", "1900\n"),
+            ("memory/memory.stat", "inactive_file 1\ntotal_inactive_file 50\n"),
+        ] {
+            let file = mount.path().join(file);
+            fs::create_dir_all(file.parent().unwrap()).unwrap();
+            fs::write(file, content).unwrap();
+        }
+        let limit = |host, cgroups| limit_memory(host, cgroups, mount.path());
+        assert_eq!(limit((8_000, 4_000), "0::/pod/container\n"), (1_000, 500));
+        assert_eq!(limit((8_000, 100), "0::/pod/container\n"), (1_000, 100));
+        assert_eq!(
+            limit((8_000, 4_000), "4:memory:/docker/a\n1:cpu:/pod\n0::/\n"),
+            (2_000, 150)
+        );
+        assert_eq!(limit((8_000, 4_000), "0::/\n"), (8_000, 4_000));
     }
 }
