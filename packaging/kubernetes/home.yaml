@@ -67,9 +67,15 @@ spec:
           ports:
             - name: http
               containerPort: 8080
+            - name: api
+              containerPort: 7070
+          # The ports are open before the handlers serve. The probe does not check the certificate, and needs no token.
           readinessProbe:
-            tcpSocket:
-              port: http
+            httpGet:
+              scheme: HTTPS
+              port: api
+              path: /readyz
+            periodSeconds: 5
           resources:
             requests:
               cpu: "1"

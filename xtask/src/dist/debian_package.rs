@@ -65,7 +65,7 @@ fn control_file(version: &str, requirements: &Requirements, kibibytes: u64) -> S
     depends.extend(requirements.packages.iter().map(|package| (*package).to_owned()));
     format!(
         "Package: cleave\nVersion: {version}\nArchitecture: {}\nMaintainer: {MAINTAINER}\nInstalled-Size: {kibibytes}\n\
-         Depends: {}\nSection: devel\nPriority: optional\n{DESCRIPTION}\n",
+         Depends: {}\nRecommends: ca-certificates\nSection: devel\nPriority: optional\n{DESCRIPTION}\n",
         requirements.debian_architecture,
         depends.join(", ")
     )
