@@ -7,17 +7,22 @@
 //! - Locks are taken in one order: subscription, keys, messages by id, counters. So transactions never wait in a
 //!   circle. `migrations/postgres` has the details.
 //! - There is no NOTIFY, because it serializes commits. `wakeups.rs` describes how consumers learn of messages.
-//! - An operation ends after at most [`OPERATION_TIMEOUT`]. Changes of many messages take place in steps of 1,000.
+//! - An operation ends after at most [`OPERATION_TIMEOUT`]. It ends earlier if `monitor.rs` finds the server silent.
+//!   Changes of many messages take place in steps of 1,000.
 
+mod address;
 mod batcher;
 mod batches;
 mod catalog;
 mod connections;
+mod connector;
 mod failure;
 pub mod home;
+mod monitor;
 mod operations;
 mod preflight;
 mod store;
+mod tls;
 mod upkeep;
 mod wakeups;
 
@@ -29,10 +34,8 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use protocol::QueueName;
-use sqlx::Connection;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tokio::time::timeout;
 
 use crate::{
     Durability, Edit, Engine, EngineOptions, Error, Fence, Guarantee, Lease, MessageId, NewMessage,
@@ -44,29 +47,25 @@ use batcher::Batcher;
 use batches::{Enqueues, Extensions, Publications, Settlements};
 use catalog::Catalog;
 use connections::Connections;
-use failure::{Failure, FailureKind};
+use failure::Failure;
 use operations::{CachedStatus, Change};
 use wakeups::Wakeups;
 
 /// Time after which an operation fails, wherever it waits. The server ends single statements after 10 s.
 const OPERATION_TIMEOUT: Duration = Duration::from_secs(30);
-
-fn timed_out() -> Failure {
-    let seconds = OPERATION_TIMEOUT.as_secs();
-    Failure::new(FailureKind::Server, format!("no answer within {seconds} s"))
-}
+/// Time for a batch or a poll, after which its connection counts as lost even if others answer.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// Parts that operations and background tasks share.
 struct Shared {
     connections: Arc<Connections>,
-    catalog: Catalog,
+    catalog: Arc<Catalog>,
     wakeups: Arc<Wakeups>,
     cached_status: Mutex<CachedStatus>,
 }
 
 /// Engine that stores queues and topics in Postgres.
 struct PostgresEngine {
-    guarantee: Guarantee,
     shared: Arc<Shared>,
     enqueues: Batcher<Enqueues>,
     publications: Batcher<Publications>,
@@ -83,39 +82,19 @@ struct PostgresEngine {
 /// Connects to the database of a URL such as `postgres://user:password@host/database`, and creates or updates the
 /// schema `cleave`.
 ///
-/// Fails if the server promises less than `required`, and names the setting to change. Waits a few seconds for a server
+/// Fails if the server promises less than `required`, and names the setting to change. Waits 15 s for a server
 /// that is not reachable yet.
 pub async fn open(url: &str, options: EngineOptions, required: Durability) -> Result<Arc<dyn Engine>> {
     let engine = PostgresEngine::open(Connections::new(url, required)?, options).await?;
     Ok(engine)
 }
 
-/// Creates or updates the schema.
-async fn migrate(connections: &Arc<Connections>) -> std::result::Result<(), Failure> {
-    let mut session = connections.acquire().await?;
-    let migrated = store::migrate(session.connection()).await;
-    if let Some(version) = session.finish(migrated)? {
-        let reason = format!(
-            "the schema `cleave` has the version {version}, which is newer than this program; update Cleave, or use \
-             another database"
-        );
-        return Err(Failure::new(FailureKind::Operation, reason));
-    }
-    Ok(())
-}
-
 impl Shared {
     /// Updates the schema, and stores the settings of queues and topics.
     async fn prepare_database(&self) -> std::result::Result<(), Failure> {
-        migrate(&self.connections).await?;
         let mut session = self.connections.acquire().await?;
-        let loaded = async {
-            let mut transaction = session.connection().begin().await?;
-            self.catalog.load(&mut transaction).await?;
-            transaction.commit().await
-        };
-        let loaded = loaded.await;
-        session.finish(loaded)
+        let stored = self.catalog.store(session.connection()).await;
+        session.finish(stored)
     }
 }
 
@@ -132,15 +111,6 @@ fn run<T: Send + 'static>(
         // The task ends without a result only if the runtime stops.
         running.await.map_err(|_| Error::Closed)?.map_err(Error::from)
     })
-}
-
-/// Limits the time of an operation.
-async fn limited<T>(
-    operation: impl Future<Output = std::result::Result<T, Failure>>,
-) -> std::result::Result<T, Failure> {
-    timeout(OPERATION_TIMEOUT, operation)
-        .await
-        .unwrap_or_else(|_| Err(timed_out()))
 }
 
 /// Returns the error of a message that the database cannot store.
@@ -161,19 +131,19 @@ impl PostgresEngine {
     /// Makes the first connection, prepares the database and starts the tasks of the engine.
     async fn open(connections: Connections, options: EngineOptions) -> Result<Arc<Self>> {
         let connections = Arc::new(connections);
-        let guarantee = connections.open().await?;
+        connections.open().await?;
         let shared = Arc::new(Shared {
             connections: Arc::clone(&connections),
-            catalog: Catalog::new(options),
+            catalog: Arc::new(Catalog::new(options)),
             wakeups: Arc::default(),
             cached_status: Mutex::default(),
         });
-        limited(shared.prepare_database()).await?;
+        connections.limited(shared.prepare_database()).await?;
+        connections.maintain(&shared.catalog);
         let closing = watch::Sender::new(false);
         let mut batchers = JoinSet::new();
         let tasks = &mut batchers;
         let engine = Self {
-            guarantee,
             enqueues: Batcher::start(Enqueues(Arc::clone(&shared)), &connections, &closing, tasks),
             publications: Batcher::start(Publications(Arc::clone(&shared)), &connections, &closing, tasks),
             settlements: Batcher::start(Settlements(Arc::clone(&shared)), &connections, &closing, tasks),
@@ -187,6 +157,7 @@ impl PostgresEngine {
         let mut background = JoinSet::new();
         background.spawn(Arc::clone(&shared.wakeups).run(connections));
         background.spawn(upkeep::run(Arc::clone(shared)));
+        background.spawn(monitor::run(Arc::clone(shared)));
         *engine.background.lock() = background;
         Ok(Arc::new(engine))
     }
@@ -201,7 +172,10 @@ impl PostgresEngine {
                 return Ok(total);
             };
             loop {
-                let (count, next) = limited(shared.change(change, &selection, before)).await?;
+                let (count, next) = shared
+                    .connections
+                    .limited(shared.change(change, &selection, before))
+                    .await?;
                 total += count;
                 if next.is_none() {
                     return Ok(total);
@@ -214,7 +188,7 @@ impl PostgresEngine {
 
 impl Engine for PostgresEngine {
     fn guarantee(&self) -> Guarantee {
-        self.guarantee.clone()
+        self.shared.connections.guarantee()
     }
 
     fn problem(&self) -> Option<String> {
@@ -229,9 +203,18 @@ impl Engine for PostgresEngine {
         Box::pin(async move {
             check(&message)?;
             let queue = message.queue.clone();
-            let outcome = self.enqueues.submit(message).await?;
+            let outcome = self
+                .shared
+                .connections
+                .durably(self.enqueues.submit(message))
+                .await?;
             outcome.map_err(|reason| Error::Refused { queue, reason })
         })
+    }
+
+    fn raise_ids(&self, id: MessageId) -> BoxFuture<'_, Result<()>> {
+        let shared = Arc::clone(&self.shared);
+        run(async move { shared.connections.limited(shared.raise_ids(id)).await })
     }
 
     fn lease<'a>(
@@ -241,7 +224,12 @@ impl Engine for PostgresEngine {
         length: Duration,
     ) -> BoxFuture<'a, Result<Vec<Lease>>> {
         let (shared, queue) = (Arc::clone(&self.shared), queue.clone());
-        run(async move { limited(shared.lease(&queue, count, length)).await })
+        run(async move {
+            shared
+                .connections
+                .limited(shared.lease(&queue, count, length))
+                .await
+        })
     }
 
     fn ready<'a>(&'a self, queue: &'a QueueName) -> BoxFuture<'a, ()> {
@@ -258,7 +246,7 @@ impl Engine for PostgresEngine {
 
     fn status(&self) -> BoxFuture<'_, Result<HashMap<QueueName, QueueStatus>>> {
         let shared = Arc::clone(&self.shared);
-        run(async move { limited(shared.status()).await })
+        run(async move { shared.connections.limited(shared.status()).await })
     }
 
     fn messages<'a>(
@@ -268,7 +256,12 @@ impl Engine for PostgresEngine {
         limit: u32,
     ) -> BoxFuture<'a, Result<Vec<StoredMessage>>> {
         let (shared, selection) = (Arc::clone(&self.shared), selection.clone());
-        run(async move { limited(shared.messages(&selection, before, limit)).await })
+        run(async move {
+            shared
+                .connections
+                .limited(shared.messages(&selection, before, limit))
+                .await
+        })
     }
 
     fn message<'a>(
@@ -277,7 +270,7 @@ impl Engine for PostgresEngine {
         id: MessageId,
     ) -> BoxFuture<'a, Result<Option<StoredMessage>>> {
         let (shared, queue) = (Arc::clone(&self.shared), queue.clone());
-        run(async move { limited(shared.message(&queue, id)).await })
+        run(async move { shared.connections.limited(shared.message(&queue, id)).await })
     }
 
     fn ids_after<'a>(
@@ -287,12 +280,17 @@ impl Engine for PostgresEngine {
         limit: u32,
     ) -> BoxFuture<'a, Result<Vec<MessageId>>> {
         let (shared, queue) = (Arc::clone(&self.shared), queue.clone());
-        run(async move { limited(shared.ids_after(&queue, after, limit)).await })
+        run(async move {
+            shared
+                .connections
+                .limited(shared.ids_after(&queue, after, limit))
+                .await
+        })
     }
 
     fn count<'a>(&'a self, selection: &'a Selection) -> BoxFuture<'a, Result<u64>> {
         let (shared, selection) = (Arc::clone(&self.shared), selection.clone());
-        run(async move { limited(shared.count(&selection)).await })
+        run(async move { shared.connections.limited(shared.count(&selection)).await })
     }
 
     fn retry<'a>(&'a self, selection: &'a Selection) -> BoxFuture<'a, Result<u64>> {
@@ -308,20 +306,20 @@ impl Engine for PostgresEngine {
             return Box::pin(std::future::ready(Err(error)));
         }
         let (shared, queue) = (Arc::clone(&self.shared), queue.clone());
-        run(async move { limited(shared.edit(&queue, id, &edit)).await })
+        run(async move { shared.connections.limited(shared.edit(&queue, id, &edit)).await })
     }
 
     fn create(&self, first: NewMessage) -> BoxFuture<'_, Result<()>> {
         let (shared, queue) = (Arc::clone(&self.shared), first.queue.clone());
         Box::pin(async move {
-            let reason = run(async move { limited(shared.create(&first)).await }).await?;
+            let reason = run(async move { shared.connections.limited(shared.create(&first)).await }).await?;
             reason.map_or(Ok(()), |reason| Err(Error::Refused { queue, reason }))
         })
     }
 
     fn pause<'a>(&'a self, queue: &'a QueueName, paused: bool) -> BoxFuture<'a, Result<bool>> {
         let (shared, queue) = (Arc::clone(&self.shared), queue.clone());
-        run(async move { limited(shared.pause(&queue, paused)).await })
+        run(async move { shared.connections.limited(shared.pause(&queue, paused)).await })
     }
 
     fn publish(&self, message: NewMessage) -> BoxFuture<'_, Result<i64>> {
@@ -332,19 +330,23 @@ impl Engine for PostgresEngine {
                 let reason = RejectReason::NoSuchTopic;
                 return Err(Error::Refused { queue, reason });
             }
-            let outcome = self.publications.submit(message).await?;
+            let outcome = self
+                .shared
+                .connections
+                .durably(self.publications.submit(message))
+                .await?;
             outcome.map_err(|reason| Error::Refused { queue, reason })
         })
     }
 
     fn topics(&self) -> BoxFuture<'_, Result<Vec<TopicStatus>>> {
         let shared = Arc::clone(&self.shared);
-        run(async move { limited(shared.topics()).await })
+        run(async move { shared.connections.limited(shared.topics()).await })
     }
 
     fn replay<'a>(&'a self, queue: &'a QueueName, from: ReplayFrom) -> BoxFuture<'a, Result<Option<u64>>> {
         let (shared, queue) = (Arc::clone(&self.shared), queue.clone());
-        run(async move { limited(shared.replay(&queue, from)).await })
+        run(async move { shared.connections.limited(shared.replay(&queue, from)).await })
     }
 
     fn close(&self) -> BoxFuture<'_, ()> {
@@ -362,7 +364,7 @@ impl Engine for PostgresEngine {
 impl fmt::Debug for PostgresEngine {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("PostgresEngine")
-            .field("address", &self.guarantee.address)
+            .field("address", &self.shared.connections.address())
             .finish_non_exhaustive()
     }
 }

@@ -238,6 +238,30 @@ async fn files_and_document_stay_for_the_next_home_node() {
     assert_eq!(second.files().list().await.unwrap(), []);
 }
 
+#[tokio::test]
+#[ignore = "needs postgres"]
+async fn node_that_could_not_take_over_is_refused() {
+    let server = servers::postgres(&[]);
+    let mut operator = PgConnection::connect(&server.url()).await.unwrap();
+    let mut execute = async |sql: &'static str| sqlx::raw_sql(sql).execute(&mut operator).await.unwrap();
+    execute(
+        "CREATE ROLE a LOGIN; CREATE ROLE b LOGIN; CREATE SCHEMA cleave AUTHORIZATION a; \
+         GRANT pg_read_all_data, pg_write_all_data TO b",
+    )
+    .await;
+    let url = |user: &str| format!("{}?user={user}", server.url());
+    let first = open(&url("a")).await.stand_by("a").await;
+    assert_eq!(first.document().await.unwrap(), None);
+    let error = HomeStore::open(&url("b"), Durability::Disk, MINUTE)
+        .await
+        .unwrap_err();
+    assert!(error.to_string().contains("pg_signal_backend"), "{error}");
+    execute("GRANT pg_signal_backend TO b").await;
+    let second = open(&url("b")).await;
+    first.release().await;
+    timeout(MINUTE, second.stand_by("b")).await.unwrap();
+}
+
 /// An acknowledged change.
 #[derive(Debug)]
 struct Acknowledged {

@@ -1,4 +1,13 @@
-//! Tests of the Postgres engine with real servers: the contract, a failover, unsafe settings and the schema.
+//! Tests of the Postgres engine with real servers: the contract, unsafe settings, rights and the schema.
+
+#[path = "postgres/failovers.rs"]
+mod failovers;
+#[path = "support/network.rs"]
+mod network;
+#[path = "postgres/poolers.rs"]
+mod poolers;
+#[path = "postgres/tls.rs"]
+mod tls;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,6 +40,10 @@ async fn open(server: &Server, required: Durability) -> Result<Arc<dyn Engine>> 
     messaging::postgres::open(&server.url(), EngineOptions::default(), required).await
 }
 
+async fn open_url(url: &str) -> Result<Arc<dyn Engine>> {
+    messaging::postgres::open(url, EngineOptions::default(), Durability::Disk).await
+}
+
 async fn execute(server: &Server, sql: &'static str) {
     let mut connection = PgConnection::connect(&server.url())
         .await
@@ -47,9 +60,21 @@ async fn execute(server: &Server, sql: &'static str) {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs postgres"]
-async fn postgres_keeps_the_contract() {
+async fn postgres_keeps_the_contract_with_the_documented_rights() {
     let server = servers::postgres(&[]);
-    let url = server.url();
+    let page = include_str!("../../../docs/operate/queue-engines.md");
+    let (_, rights) = page.split_once("```sql\n").unwrap();
+    execute(
+        &server,
+        "CREATE DATABASE shop; REVOKE ALL ON DATABASE shop FROM PUBLIC",
+    )
+    .await;
+    let url = format!("postgres://cleave@127.0.0.1:{}/shop", server.port());
+    let mut operator = PgConnection::connect(&format!("{url}?user=postgres"))
+        .await
+        .unwrap();
+    let (rights, _) = rights.split_once("```").unwrap();
+    sqlx::raw_sql(rights).execute(&mut operator).await.unwrap();
     conformance::run(|options| {
         let url = url.clone();
         Box::pin(async move {
@@ -83,7 +108,7 @@ async fn read_only_server_is_reported_until_it_accepts_messages() {
     )
     .await;
     eventually(|| async { engine.enqueue(message()).await.ok() }).await;
-    assert_eq!(engine.problem(), None);
+    eventually(|| async { engine.problem().is_none() }).await;
 }
 
 #[tokio::test]
@@ -105,6 +130,31 @@ async fn unsafe_settings_are_corrected_or_refused() {
         "{guarantee:?}"
     );
     engine.close().await;
+}
+
+#[tokio::test]
+#[ignore = "needs postgres"]
+async fn weakened_server_stops_only_the_sending() {
+    let server = servers::postgres(&[]);
+    let engine = open(&server, Durability::Disk).await.unwrap();
+    // Records the setting with which each message is committed.
+    execute(
+        &server,
+        "ALTER TABLE cleave.messages ADD commit text CHECK (commit = 'on') DEFAULT current_setting('synchronous_commit'); \
+         ALTER SYSTEM SET synchronous_commit = off; SELECT pg_reload_conf()",
+    )
+    .await;
+    engine.enqueue(message()).await.unwrap();
+    execute(&server, "ALTER SYSTEM SET fsync = off; SELECT pg_reload_conf()").await;
+    let problem = eventually(|| async { engine.problem() }).await;
+    assert!(problem.contains("fsync = on"), "{problem}");
+    assert_eq!(engine.guarantee().durability, Durability::Process);
+    let error = engine.enqueue(message()).await.unwrap_err();
+    assert!(error.to_string().contains("fsync = on"), "{error}");
+    assert_eq!(engine.lease(&queue(), 2, MINUTE).await.unwrap().len(), 1);
+    execute(&server, "ALTER SYSTEM RESET fsync; SELECT pg_reload_conf()").await;
+    eventually(|| async { engine.problem().is_none() }).await;
+    engine.enqueue(message()).await.unwrap();
 }
 
 #[tokio::test]

@@ -5,9 +5,7 @@
 //! - After a lost connection it is unknown whether the batch took effect. All its operations fail, and none is
 //!   repeated.
 
-use std::io;
 use std::sync::Arc;
-use std::time::Duration;
 
 use sqlx::postgres::PgConnection;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -16,7 +14,7 @@ use tokio::time::timeout;
 
 use super::connections::Connections;
 use super::failure::{Failure, FailureKind};
-use super::{OPERATION_TIMEOUT, timed_out};
+use super::{ANSWER_TIMEOUT, OPERATION_TIMEOUT};
 use crate::{Error, Result};
 
 /// Maximum number of operations in a batch.
@@ -27,8 +25,6 @@ const BATCH_BYTES_MAX: usize = 4 << 20;
 const OPS_QUEUED_MAX: usize = 4_096;
 /// Maximum number of attempts of a batch that other transactions roll back.
 const ATTEMPTS_MAX: u32 = 5;
-/// Time after which the connection counts as lost. The server ends its statements earlier.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// A kind of operations that can share a transaction.
 pub(super) trait Batch: Send + Sync + 'static {
@@ -86,7 +82,7 @@ impl<B: Batch> Batcher<B> {
         };
         timeout(OPERATION_TIMEOUT, answer)
             .await
-            .unwrap_or_else(|_| Err(timed_out().into()))
+            .unwrap_or_else(|_| Err(Failure::timed_out(OPERATION_TIMEOUT).into()))
     }
 }
 
@@ -172,10 +168,12 @@ async fn attempt<B: Batch>(
 ) -> std::result::Result<Vec<B::Output>, Failure> {
     let mut attempts = 1;
     loop {
-        let mut session = connections.acquire().await?;
-        let answer = timeout(ANSWER_TIMEOUT, batch.execute(session.connection(), inputs)).await;
-        let result = answer.unwrap_or_else(|_| Err(sqlx::Error::Io(io::ErrorKind::TimedOut.into())));
-        match session.finish(result) {
+        let mut session = connections.limited(connections.acquire()).await?;
+        let executing = async {
+            let result = batch.execute(session.connection(), inputs).await;
+            session.finish(result)
+        };
+        match connections.within(ANSWER_TIMEOUT, executing).await {
             Err(failure) if failure.kind == FailureKind::Conflict && attempts < ATTEMPTS_MAX => attempts += 1,
             result => return result,
         }

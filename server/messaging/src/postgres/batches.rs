@@ -132,7 +132,7 @@ impl Batch for Enqueues {
         let stored = if sent.is_empty() {
             Vec::new()
         } else {
-            store::enqueue(connection, &sent).await?
+            store::enqueue(connection, &shared.catalog.highest_id, &sent).await?
         };
         shared.announce_messages(&sent);
         let mut places = places.into_iter();

@@ -1,16 +1,18 @@
 //! `Catalog`: the queues that this machine knows, and the settings of its configuration.
 //!
 //! Queues are never deleted, and their kind never changes. So a known queue needs no question to the server.
+//! If the database is emptied or set back, the catalog stores everything again and raises the ids.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use protocol::QueueName;
+use sqlx::Connection;
 use sqlx::postgres::PgConnection;
 use tokio::sync::watch;
 
-use super::store;
-use crate::{EngineOptions, NewMessage, RejectReason, WatchedQueue, WatchedQueues};
+use super::store::{self, HighestId};
+use crate::{EngineOptions, NewMessage, RejectReason, ReplayFrom, WatchedQueue, WatchedQueues};
 
 /// Maximum number of queues with messages. In total there can be ten times as many.
 const QUEUES_MAX: usize = 1_000;
@@ -19,14 +21,19 @@ const QUEUES_MAX: usize = 1_000;
 #[derive(Debug)]
 pub(super) struct Catalog {
     pub options: EngineOptions,
+    pub highest_id: HighestId,
     queues: watch::Sender<WatchedQueues>,
+    /// Time at which the subscriptions were first stored, in ms since the Unix epoch.
+    subscribed_ms: OnceLock<i64>,
 }
 
 impl Catalog {
     pub fn new(options: EngineOptions) -> Self {
         Self {
             options,
+            highest_id: HighestId::default(),
             queues: watch::Sender::new(Arc::default()),
+            subscribed_ms: OnceLock::new(),
         }
     }
 
@@ -48,14 +55,52 @@ impl Catalog {
         });
     }
 
-    /// Stores the settings, creates the subscribed queues, and reads all others.
-    pub async fn load(&self, connection: &mut PgConnection) -> sqlx::Result<()> {
+    /// Creates or updates the schema, raises the ids, and stores the catalog.
+    pub async fn store(&self, connection: &mut PgConnection) -> sqlx::Result<()> {
+        store::migrate(connection).await?;
+        store::raise_ids(connection, &self.highest_id, 0).await?;
+        let now_ms = store::now_ms(connection).await?;
+        let mut transaction = connection.begin().await?;
+        let stored = self.load(&mut transaction).await?;
+        transaction.commit().await?;
+        self.subscribed_ms.get_or_init(|| now_ms);
+        self.update(stored);
+        Ok(())
+    }
+
+    /// Returns false if the database has lost something that this machine knows.
+    pub async fn is_stored(&self, connection: &mut PgConnection) -> sqlx::Result<bool> {
+        let known = Arc::clone(&self.queues.borrow());
+        let subscribed = self
+            .options
+            .queues
+            .iter()
+            .filter(|(_, options)| options.subscription.is_some());
+        let names = [
+            known.keys().map(QueueName::as_str).collect(),
+            self.options.topics.keys().map(QueueName::as_str).collect(),
+            subscribed.map(|(name, _)| name.as_str()).collect(),
+        ];
+        store::has_all(connection, &self.highest_id, names).await
+    }
+
+    /// Prepares the database behind a new connection, which can be empty or older than that of the last one.
+    pub async fn reconnect(&self, connection: &mut PgConnection) -> sqlx::Result<()> {
+        if self.is_stored(connection).await? {
+            return store::raise_ids(connection, &self.highest_id, 0).await;
+        }
+        tracing::warn!("the database in Postgres has lost data; creating its queues and topics again");
+        self.store(connection).await
+    }
+
+    /// Stores the settings, and creates the known and the subscribed queues. Returns all queues.
+    async fn load(&self, connection: &mut PgConnection) -> sqlx::Result<HashMap<QueueName, WatchedQueue>> {
         for (topic, options) in &self.options.topics {
             store::put_topic(connection, topic, options).await?;
         }
         // Sorted, so that machines that start at the same time change the rows in the same order.
-        let mut queues: BTreeMap<QueueName, WatchedQueue> =
-            store::all_queues(connection).await?.into_iter().collect();
+        let mut queues = BTreeMap::from_iter(HashMap::clone(&self.queues.borrow()));
+        queues.extend(store::all_queues(connection).await?);
         for (name, options) in &self.options.queues {
             if options.subscription.is_some() {
                 queues.entry(name.clone()).or_insert(WatchedQueue {
@@ -71,12 +116,17 @@ impl Catalog {
             if let Some(queue) = store::put_queue(connection, name, queue, options, QUEUES_MAX).await? {
                 stored.insert(name.clone(), queue);
             }
-            if let Some(subscription) = &options.subscription {
-                store::subscribe(connection, name, subscription).await?;
+            if let Some(mut subscription) = options.subscription.clone() {
+                // A lost subscription must get what other machines have published before this one noticed the loss.
+                if let Some(subscribed_ms) = self.subscribed_ms.get()
+                    && matches!(subscription.start, ReplayFrom::Latest | ReplayFrom::Offset(_))
+                {
+                    subscription.start = ReplayFrom::Time(*subscribed_ms);
+                }
+                store::subscribe(connection, name, &subscription).await?;
             }
         }
-        self.update(stored);
-        Ok(())
+        Ok(stored)
     }
 
     /// Creates the queues of new messages if necessary. Returns for each message the reason why it is rejected, if

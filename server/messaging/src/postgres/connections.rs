@@ -1,161 +1,179 @@
 //! `Connections`: up to eight connections to one server, and what is known about its health.
 //!
-//! - While the server is unreachable, operations wait for it for [`RECONNECT_TIMEOUT`]. After that they fail at once,
-//!   and only [`Connections::reconnect`] tries again.
-//! - Each new connection checks the settings of the server, because it can lead to another one after a failover.
+//! - While the server is unreachable, operations wait for it for [`RECONNECT_TIMEOUT`]. After that, those of an engine
+//!   fail at once, and only its monitor tries again.
+//! - Each new connection checks the settings and the data, because it can lead to another server after a failover.
 //! - A connection is reused only after a complete answer. Dropping a [`Session`] closes it.
 //! - Connections of a home node end when another node becomes home ([`Connections::of_home`]).
 
 use std::fmt;
-use std::str::FromStr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use common::backoff::Backoff;
 use parking_lot::Mutex;
-use sqlx::postgres::{PgConnectOptions, PgConnection};
-use sqlx::{ConnectOptions, Connection};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::{Instant, sleep, timeout};
+use sqlx::Connection;
+use sqlx::postgres::PgConnection;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
+use super::address::Address;
+use super::catalog::Catalog;
+use super::connector::Connector;
 use super::failure::{Failure, FailureKind};
-use super::preflight::{self, Obstacle};
-use super::store;
+use super::preflight::{self, Obstacle, Settings};
+use super::{OPERATION_TIMEOUT, store};
 use crate::{Durability, Guarantee};
 
-/// Maximum number of connections of one machine.
-const CONNECTIONS_MAX: u32 = 8;
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Maximum number of connections for operations. The monitor has another one.
+const CONNECTIONS_MAX: u32 = 7;
+/// Time that the start waits for the server.
+const START_TIMEOUT: Duration = Duration::from_secs(15);
 /// Time that operations wait for a lost server.
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Pauses between attempts to connect.
-const PAUSES: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
+pub(super) const PAUSES: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
+/// Interval at which an operation that waits for a new connection looks for one that has become free.
+const FREE_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// Time after which an unused connection is tested before it is used again.
 const TRUSTED_TIME: Duration = Duration::from_secs(1);
+const PING_TIMEOUT: Duration = Duration::from_secs(4);
 /// Time that a fault is reported after it last occurred.
 const FAULT_REPORT_TIME: Duration = Duration::from_secs(10);
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
+const SILENT: &str = "the server does not answer";
 
 /// Connections to one server.
 pub(super) struct Connections {
-    options: PgConnectOptions,
-    /// Address without user and password.
-    address: String,
+    connector: Arc<Connector>,
     required: Durability,
     /// Epoch of the home node that uses the connections, see [`store::home::hold_epoch`].
     epoch: Option<u32>,
+    /// What the database must contain. Only the connections of a running engine have it, and a monitor.
+    catalog: OnceLock<Arc<Catalog>>,
     permits: Arc<Semaphore>,
     /// Unused connections with the time since which they are unused.
     idle: Mutex<Vec<(PgConnection, Instant)>>,
     health: Mutex<Health>,
+    /// Shared by all connections of a home node.
+    cutoff: watch::Sender<Option<Cutoff>>,
 }
 
 #[derive(Debug, Default)]
 struct Health {
-    /// True if there ever was a connection. Before, the caller of [`Connections::open`] reports the failure.
-    was_connected: bool,
+    settings: Settings,
+    /// Why the settings promise less than required.
+    weakness: Option<String>,
     /// Time of the first failed attempt to connect, and the reason of the last one.
     lost: Option<(Instant, String)>,
     /// Last fault of a connected server.
     fault: Option<(Instant, String)>,
 }
 
-/// Why no connection could be made.
-#[derive(Debug)]
-pub(super) enum ConnectError {
-    /// Another attempt can succeed.
-    Temporary(String),
-    /// A setting must be changed first.
-    Permanent(String),
-    /// The server promises less than required.
-    TooWeak(Box<Guarantee>),
-}
-
-impl ConnectError {
-    fn reason(&self) -> String {
-        match self {
-            Self::Temporary(reason) | Self::Permanent(reason) => reason.clone(),
-            Self::TooWeak(guarantee) => format!(
-                "the server promises only `{}` now; {}",
-                guarantee.durability.as_str(),
-                guarantee.advice.as_deref().unwrap_or_default()
-            ),
-        }
-    }
-}
-
-impl From<sqlx::Error> for ConnectError {
-    fn from(error: sqlx::Error) -> Self {
-        let reason = Failure::from(&error).reason;
-        let code = error.as_database_error().and_then(|error| error.code());
-        // A wrong password, or a database that does not exist.
-        let is_refusal = code.is_some_and(|code| code.starts_with("28") || code.starts_with("3D"));
-        if is_refusal || matches!(error, sqlx::Error::Configuration(_)) {
-            Self::Permanent(reason)
-        } else {
-            Self::Temporary(reason)
-        }
-    }
+/// Ends operations that may wait for a connection which will never answer.
+#[derive(Debug, Clone, Copy)]
+struct Cutoff {
+    begun_before: Instant,
+    end_at: Instant,
 }
 
 impl Connections {
     /// Reads the URL. Does not connect yet.
     pub fn new(url: &str, required: Durability) -> crate::Result<Self> {
-        let options = PgConnectOptions::from_str(url).map_err(|error| Failure::from(&error))?;
-        let address = address(&options);
-        // The parser keeps the brackets of IPv6 addresses, and the resolver does not accept them.
-        let host = options.get_host().trim_matches(['[', ']']).to_owned();
-        let options = options
-            .host(&host)
-            .application_name("cleave")
-            .disable_statement_logging();
-        Ok(Self::with_options(options, address, required, None))
+        let address = Address::parse(url).map_err(|reason| Failure::new(FailureKind::Operation, reason))?;
+        Ok(Self::with_connector(Arc::new(Connector::new(address)), required))
     }
 
     /// Returns new connections to the same server for the home node of an epoch. The server ends them when another node
     /// becomes home.
     pub fn of_home(&self, epoch: u32) -> Self {
-        Self::with_options(
-            self.options.clone(),
-            self.address.clone(),
-            self.required,
-            Some(epoch),
-        )
+        Self {
+            epoch: Some(epoch),
+            cutoff: self.cutoff.clone(),
+            ..Self::with_connector(Arc::clone(&self.connector), self.required)
+        }
     }
 
-    fn with_options(
-        options: PgConnectOptions,
-        address: String,
-        required: Durability,
-        epoch: Option<u32>,
-    ) -> Self {
+    fn with_connector(connector: Arc<Connector>, required: Durability) -> Self {
         Self {
-            options,
-            address,
+            connector,
             required,
-            epoch,
+            epoch: None,
+            catalog: OnceLock::new(),
             permits: Arc::new(Semaphore::new(CONNECTIONS_MAX as usize)),
             idle: Mutex::default(),
             health: Mutex::default(),
+            cutoff: watch::Sender::new(None),
         }
     }
 
     /// Returns the address without user and password.
     pub fn address(&self) -> &str {
-        &self.address
+        &self.connector.address.shown
     }
 
-    /// Makes the first connection and returns the promise of the server.
-    pub async fn open(&self) -> crate::Result<Guarantee> {
-        match self.connect_patiently().await {
-            Ok((connection, guarantee)) => {
-                self.keep(connection);
-                Ok(guarantee)
-            }
-            // This is always an error.
-            Err(ConnectError::TooWeak(guarantee)) => guarantee.require(self.required),
-            Err(error) => Err(Failure::new(FailureKind::Connection, error.reason()).into()),
+    /// Returns the promise of the server, as last read.
+    pub fn guarantee(&self) -> Guarantee {
+        preflight::guarantee(self.address(), &self.health.lock().settings)
+    }
+
+    /// Makes the first connection. Fails if the server promises less than required.
+    pub async fn open(&self) -> crate::Result<()> {
+        let connected = self.connect_until(Instant::now() + START_TIMEOUT).await;
+        self.keep(connected.map_err(|reason| Failure::new(FailureKind::Connection, reason))?);
+        self.guarantee().require(self.required).map(drop)
+    }
+
+    /// Makes each further connection repair the database if it lacks something of the catalog.
+    pub fn maintain(&self, catalog: &Arc<Catalog>) {
+        self.catalog.get_or_init(|| Arc::clone(catalog));
+    }
+
+    /// Runs an operation for at most [`OPERATION_TIMEOUT`], and not longer than the server answers.
+    pub fn limited<T>(
+        &self,
+        operation: impl Future<Output = Result<T, Failure>>,
+    ) -> impl Future<Output = Result<T, Failure>> {
+        self.within(OPERATION_TIMEOUT, operation)
+    }
+
+    /// Runs an operation for at most `limit`, and not longer than the server answers.
+    pub async fn within<T>(
+        &self,
+        limit: Duration,
+        operation: impl Future<Output = Result<T, Failure>>,
+    ) -> Result<T, Failure> {
+        let begun = Instant::now();
+        let cut_off = async {
+            let mut cutoffs = self.cutoff.subscribe();
+            let applies = |cutoff: &Option<Cutoff>| cutoff.is_some_and(|cutoff| begun <= cutoff.begun_before);
+            let cutoff = cutoffs.wait_for(applies).await.ok().and_then(|cutoff| *cutoff);
+            sleep_until(cutoff.map_or(begun, |cutoff| cutoff.end_at)).await;
+        };
+        tokio::select! {
+            biased;
+            result = timeout(limit, operation) => result.unwrap_or_else(|_| {
+                let failure = Failure::timed_out(limit);
+                self.health.lock().fault = Some((Instant::now(), failure.reason.clone()));
+                self.idle.lock().clear();
+                self.connector.skip_host(begun);
+                Err(failure)
+            }),
+            () = cut_off => Err(Failure::new(FailureKind::Connection, SILENT)),
         }
+    }
+
+    /// Confirms a change only while the server promises what is required.
+    pub async fn durably<T>(&self, change: impl Future<Output = crate::Result<T>>) -> crate::Result<T> {
+        let check = || match &self.health.lock().weakness {
+            Some(reason) => Err(Failure::new(FailureKind::Server, reason)),
+            None => Ok(()),
+        };
+        check()?;
+        let outcome = change.await?;
+        // The change can have made the first connection to another server.
+        check()?;
+        Ok(outcome)
     }
 
     /// Waits for a free connection, or makes a new one.
@@ -164,7 +182,10 @@ impl Connections {
         let permit = permit.map_err(|_| Failure::closed())?;
         let connection = match self.reuse().await {
             Some(connection) => connection,
-            None => self.connect_unless_lost().await?,
+            None => {
+                let connected = self.connect_unless_lost().await;
+                connected.map_err(|reason| Failure::new(FailureKind::Connection, reason))?
+            }
         };
         Ok(Session {
             connection,
@@ -173,135 +194,158 @@ impl Connections {
         })
     }
 
+    /// Returns a connection for the monitor, which does not give it back. Tries only once to connect.
+    pub async fn take(&self) -> Result<PgConnection, Obstacle> {
+        match self.reuse().await {
+            Some(connection) => Ok(connection),
+            None => self.connect().await,
+        }
+    }
+
     async fn reuse(&self) -> Option<PgConnection> {
-        loop {
-            let (mut connection, since) = self.idle.lock().pop()?;
-            if since.elapsed() < TRUSTED_TIME {
-                return Some(connection);
-            }
-            if let Ok(Ok(())) = timeout(CONNECT_TIMEOUT, connection.ping()).await {
-                return Some(connection);
-            }
-            // The others are probably lost too, and testing each of them could take long.
-            self.idle.lock().clear();
-        }
-    }
-
-    /// Connects, but fails at once if the server has been lost for [`RECONNECT_TIMEOUT`].
-    async fn connect_unless_lost(&self) -> Result<PgConnection, Failure> {
-        let lost = self.health.lock().lost.clone();
-        if let Some((since, reason)) = lost
-            && since.elapsed() >= RECONNECT_TIMEOUT
+        let (mut connection, since) = self.idle.lock().pop()?;
+        if since.elapsed() < TRUSTED_TIME
+            || matches!(timeout(PING_TIMEOUT, connection.ping()).await, Ok(Ok(())))
         {
-            return Err(Failure::new(FailureKind::Connection, reason));
+            return Some(connection);
         }
-        match self.connect_patiently().await {
-            Ok((connection, _)) => Ok(connection),
-            Err(error) => Err(Failure::new(FailureKind::Connection, error.reason())),
+        // The others are probably lost too, and testing each of them could take long.
+        self.discard_idle();
+        None
+    }
+
+    /// Connects, but fails at once if a monitor has been trying for [`RECONNECT_TIMEOUT`].
+    async fn connect_unless_lost(&self) -> Result<PgConnection, String> {
+        let begun = Instant::now();
+        let lost = self.catalog.get().and_then(|_| self.health.lock().lost.clone());
+        let since = match lost {
+            Some((since, reason)) if since.elapsed() >= RECONNECT_TIMEOUT => return Err(reason),
+            Some((since, _)) => since,
+            None => begun,
+        };
+        // The server or a pooler can allow fewer connections than the engine would use.
+        let freed = async {
+            loop {
+                sleep(FREE_CHECK_INTERVAL).await;
+                if let Some(connection) = self.reuse().await {
+                    return connection;
+                }
+            }
+        };
+        tokio::select! {
+            connected = self.connect_until(since + RECONNECT_TIMEOUT) => {
+                connected.inspect_err(|reason| self.report_loss(begun, reason))
+            }
+            connection = freed => Ok(connection),
         }
     }
 
-    /// Connects. Repeats failed attempts until the server has been lost for [`RECONNECT_TIMEOUT`].
-    async fn connect_patiently(&self) -> Result<(PgConnection, Guarantee), ConnectError> {
-        let mut pauses = PAUSES;
-        loop {
-            let error = match self.connect().await {
-                Ok(connected) => return Ok(connected),
-                Err(error) => error,
-            };
-            let lost_for = self.report_loss(&error);
-            if !matches!(error, ConnectError::Temporary(_)) || lost_for >= RECONNECT_TIMEOUT {
-                return Err(error);
+    /// Connects. Repeats failed attempts until the deadline, unless waiting cannot help.
+    async fn connect_until(&self, deadline: Instant) -> Result<PgConnection, String> {
+        let (mut pauses, mut reason) = (PAUSES, SILENT.to_owned());
+        while Instant::now() < deadline {
+            let begun = Instant::now();
+            match timeout_at(deadline, self.connect()).await {
+                Ok(Ok(connection)) => return Ok(connection),
+                Ok(Err(Obstacle::Permanent(reason))) => return Err(reason),
+                Ok(Err(Obstacle::Temporary(last))) => reason = last,
+                Err(_) => self.connector.skip_host(begun),
             }
-            sleep(pauses.next_pause()).await;
+            sleep_until(deadline.min(Instant::now() + pauses.next_pause())).await;
         }
+        Err(reason)
     }
 
-    /// Connects, reads the settings of the server and changes those of the connection.
-    async fn connect(&self) -> Result<(PgConnection, Guarantee), ConnectError> {
-        let connecting = async {
-            let mut connection = PgConnection::connect_with(&self.options).await?;
-            let settings = store::settings(&mut connection).await?;
-            match preflight::obstacle(&settings) {
-                Some(Obstacle::Temporary(reason)) => return Err(ConnectError::Temporary(reason)),
-                Some(Obstacle::Permanent(reason)) => return Err(ConnectError::Permanent(reason)),
-                None => {}
-            }
-            store::prepare_connection(&mut connection).await?;
-            let commit =
-                store::commit_setting(&mut connection, preflight::has_weak_commit(&settings)).await?;
+    async fn connect(&self) -> Result<PgConnection, Obstacle> {
+        let (mut connection, settings) = self.connector.connect().await?;
+        let preparing = async {
             if let Some(epoch) = self.epoch
                 && !store::home::hold_epoch(&mut connection, epoch).await?
             {
-                return Err(ConnectError::Permanent("another node is home now".to_owned()));
+                return Err(Obstacle::Permanent("another node is home now".to_owned()));
             }
-            Ok((
-                connection,
-                preflight::guarantee(&self.address, &settings, &commit),
-            ))
+            if let Some(catalog) = self.catalog.get() {
+                catalog.reconnect(&mut connection).await?;
+            }
+            Ok(())
         };
-        let (connection, guarantee) = timeout(CONNECT_TIMEOUT, connecting).await.unwrap_or_else(|_| {
-            let seconds = CONNECT_TIMEOUT.as_secs();
-            Err(ConnectError::Temporary(format!(
-                "{} did not answer within {seconds} s",
-                self.address
-            )))
-        })?;
-        if guarantee.durability < self.required {
-            return Err(ConnectError::TooWeak(Box::new(guarantee)));
-        }
+        let prepared = timeout(OPERATION_TIMEOUT, Box::pin(preparing)).await;
+        prepared.map_err(|_| Obstacle::Temporary(SILENT.to_owned()))??;
+        self.update_health(settings);
+        Ok(connection)
+    }
+
+    /// Notes the settings that a connection has read again.
+    pub fn report_answer(&self, mut settings: Settings) {
+        // The engine has replaced this one, so only a new connection shows the value of the server.
+        let commit = self.health.lock().settings.get(preflight::COMMIT).cloned();
+        settings.extend(commit.map(|commit| (preflight::COMMIT.to_owned(), commit)));
+        self.update_health(settings);
+    }
+
+    fn update_health(&self, settings: Settings) {
+        let required = preflight::guarantee(self.address(), &settings).require(self.required);
+        let weakness = required.err().map(|error| error.to_string());
         let mut health = self.health.lock();
-        let was_connected = std::mem::replace(&mut health.was_connected, true);
-        if health.lost.take().is_some() && was_connected {
-            tracing::info!(server.address = %self.address, "connected to Postgres again");
+        if health.lost.take().is_some() {
+            tracing::info!(server.address = %self.address(), "connected to Postgres again");
         }
-        Ok((connection, guarantee))
+        if let Some(reason) = &weakness
+            && health.weakness.is_none()
+            && self.catalog.get().is_some()
+        {
+            tracing::warn!("sending fails: {reason}");
+        }
+        health.weakness = weakness;
+        health.settings = settings;
     }
 
-    /// Remembers a failed attempt to connect. Returns for how long the server has been lost.
-    fn report_loss(&self, error: &ConnectError) -> Duration {
-        let reason = error.reason();
+    /// Notes that no connection could be made since `begun`.
+    pub fn report_loss(&self, begun: Instant, reason: &str) {
         let mut health = self.health.lock();
-        let since = match &health.lost {
-            Some((since, _)) => *since,
-            None => {
-                if health.was_connected {
-                    tracing::warn!(server.address = %self.address, %reason, "cannot connect to Postgres; trying again");
-                }
-                Instant::now()
-            }
-        };
-        health.lost = Some((since, reason));
-        since.elapsed()
-    }
-
-    /// Returns true if the last attempt to connect failed.
-    pub fn is_lost(&self) -> bool {
-        self.health.lock().lost.is_some()
-    }
-
-    /// Tries once to connect again. Returns true if that succeeded.
-    pub async fn reconnect(&self) -> bool {
-        match self.connect().await {
-            Ok((connection, _)) => {
-                self.keep(connection);
-                true
-            }
-            Err(error) => {
-                self.report_loss(&error);
-                false
-            }
+        if health.lost.is_none() {
+            tracing::warn!(server.address = %self.address(), %reason, "cannot connect to Postgres; trying again");
         }
+        let since = health.lost.as_ref().map_or(begun, |(since, _)| *since);
+        health.lost = Some((since, reason.to_owned()));
     }
 
-    /// Returns the reason why operations fail at the moment, if they do.
+    /// Notes that the server has not answered since `begun`, and ends all running operations.
+    pub fn report_silence(&self, begun: Instant) {
+        self.report_loss(begun, SILENT);
+        self.connector.skip_host(begun);
+        self.cut_off(Duration::ZERO);
+    }
+
+    /// Notes that a connection broke. Running operations get the time to notice that about their own.
+    pub fn report_break(&self) {
+        self.cut_off(RECONNECT_TIMEOUT);
+    }
+
+    fn cut_off(&self, delay: Duration) {
+        self.discard_idle();
+        let now = Instant::now();
+        self.cutoff.send_replace(Some(Cutoff {
+            begun_before: now,
+            end_at: now + delay,
+        }));
+    }
+
+    /// Closes the unused connections, so that the next operation makes a new one with all checks.
+    pub fn discard_idle(&self) {
+        self.idle.lock().clear();
+        self.connector.distrust();
+    }
+
+    /// Returns the reason why sending fails at the moment, if it does.
     pub fn problem(&self) -> Option<String> {
         let health = self.health.lock();
         let fault = health
             .fault
             .as_ref()
             .filter(|(at, _)| at.elapsed() < FAULT_REPORT_TIME);
-        health.lost.as_ref().or(fault).map(|(_, reason)| reason.clone())
+        let reason = health.lost.as_ref().or(fault).map(|(_, reason)| reason);
+        reason.or(health.weakness.as_ref()).cloned()
     }
 
     fn keep(&self, connection: PgConnection) {
@@ -325,7 +369,7 @@ impl fmt::Debug for Connections {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         // The options contain the password.
         f.debug_struct("Connections")
-            .field("address", &self.address)
+            .field("address", &self.address())
             .finish_non_exhaustive()
     }
 }
@@ -353,7 +397,7 @@ impl Session {
         match &result {
             Err(failure) if failure.kind == FailureKind::Connection => {
                 // The others are probably lost too.
-                connections.idle.lock().clear();
+                connections.discard_idle();
             }
             Err(failure) if failure.kind == FailureKind::Server => {
                 connections.health.lock().fault = Some((Instant::now(), failure.reason.clone()));
@@ -362,40 +406,5 @@ impl Session {
         }
         drop(permit);
         result
-    }
-}
-
-/// Returns the address of a server and database without user and password.
-fn address(options: &PgConnectOptions) -> String {
-    let host = match options.get_socket() {
-        Some(socket) => socket.display().to_string(),
-        None => options.get_host().to_owned(),
-    };
-    let database = options.get_database().map(|database| format!("/{database}"));
-    format!("{host}:{}{}", options.get_port(), database.unwrap_or_default())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn address_has_no_secrets() {
-        for (url, expected) in [
-            (
-                "postgres://me:hunter2@db.example:6543/shop?sslmode=disable",
-                "db.example:6543/shop",
-            ),
-            (
-                "postgresql://db.example:6543/shop?user=me&password=hunter2",
-                "db.example:6543/shop",
-            ),
-            ("postgres://me:hunter2@[::1]:6543/shop", "[::1]:6543/shop"),
-        ] {
-            let connections = Connections::new(url, Durability::Disk).unwrap();
-            assert_eq!(connections.address, expected);
-            let shown = format!("{connections:?}");
-            assert!(!shown.contains("hunter2") && !shown.contains("me:"), "{shown}");
-        }
     }
 }

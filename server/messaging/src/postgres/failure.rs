@@ -1,5 +1,7 @@
 //! `FailureKind`: what an error of the server means for the operation that caused it, and for others. Pure.
 
+use std::time::Duration;
+
 use crate::{EngineKind, Error};
 
 /// Kind of an error.
@@ -18,7 +20,7 @@ pub(super) enum FailureKind {
 }
 
 /// Classes and codes of SQLSTATE, each with its kind of failure. The first that fits decides.
-const CODES: [(&str, FailureKind); 13] = [
+const CODES: [(&str, FailureKind); 16] = [
     ("40001", FailureKind::Conflict),
     ("40P01", FailureKind::Conflict),
     ("25006", FailureKind::Connection),
@@ -27,8 +29,12 @@ const CODES: [(&str, FailureKind); 13] = [
     ("57P", FailureKind::Connection),
     ("57", FailureKind::Server),
     ("53", FailureKind::Server),
-    // The schema is missing or damaged, or the user lacks a permission.
-    ("3F", FailureKind::Server),
+    // The schema is gone, or a pooler has begun to share connections. A new connection repairs or reports that.
+    ("3F000", FailureKind::Connection),
+    ("42P01", FailureKind::Connection),
+    ("26000", FailureKind::Connection),
+    ("42P05", FailureKind::Connection),
+    // The schema is damaged, or the user lacks a permission.
     ("42", FailureKind::Server),
     ("55P03", FailureKind::Server),
     ("58", FailureKind::Server),
@@ -36,8 +42,39 @@ const CODES: [(&str, FailureKind); 13] = [
     ("XX", FailureKind::Server),
 ];
 
+/// Codes of a missing schema and of a missing table.
+pub(super) const SCHEMA_MISSING: [&str; 2] = ["3F000", "42P01"];
+const SCHEMA_LOST: &str =
+    "the database has lost the schema `cleave`; with `[store]`, restore it or restart the node";
+
+/// Parts of errors of TLS, with their explanations.
+const TLS_EXPLANATIONS: [(&str, &str); 5] = [
+    (
+        "does not support TLS",
+        "the URL demands encryption; set `ssl = on` for the server",
+    ),
+    (
+        "UnsupportedCertVersion",
+        "a certificate has X.509 version 1; issue it again with a `subjectAltName`, which makes it version 3",
+    ),
+    (
+        "CaUsedAsEndEntity",
+        "the certificate of the server is self-signed; name it as `sslrootcert`",
+    ),
+    (
+        "UnknownIssuer",
+        "the authority of the server's certificate is not trusted; name it as `sslrootcert`",
+    ),
+    (
+        "not valid for name",
+        "the host of the URL must be a `subjectAltName` of the server's certificate",
+    ),
+];
+
 /// Explanations of errors whose text is hard to understand.
-const EXPLANATIONS: [(&str, &str); 6] = [
+const EXPLANATIONS: [(&str, &str); 8] = [
+    (SCHEMA_MISSING[0], SCHEMA_LOST),
+    (SCHEMA_MISSING[1], SCHEMA_LOST),
     ("25006", "the server is read-only, as a standby is"),
     ("53100", "the disk of the server is full"),
     (
@@ -87,6 +124,13 @@ impl Failure {
         }
     }
 
+    pub fn timed_out(limit: Duration) -> Self {
+        Self::new(
+            FailureKind::Server,
+            format!("no answer within {} s", limit.as_secs_f32()),
+        )
+    }
+
     pub fn closed() -> Self {
         Self::new(FailureKind::Closed, "the engine is closed")
     }
@@ -98,6 +142,14 @@ impl From<&sqlx::Error> for Failure {
             sqlx::Error::Database(error) => {
                 explain(error.code().as_deref().unwrap_or_default(), error.message())
             }
+            error if is_tls_error(error) => {
+                let text = error.to_string();
+                let found = TLS_EXPLANATIONS.iter().find(|(part, _)| text.contains(part));
+                let explanation = found.map_or("the TLS handshake failed", |(_, explanation)| explanation);
+                format!("{explanation} ({text})")
+            }
+            sqlx::Error::Configuration(reason) => reason.to_string(),
+            sqlx::Error::Protocol(reason) => reason.clone(),
             sqlx::Error::Io(error) => format!("the connection failed: {error}"),
             other => other.to_string(),
         };
@@ -114,6 +166,20 @@ impl From<Failure> for Error {
                 source: failure.reason.into(),
             },
         }
+    }
+}
+
+/// Returns true if the server has sent one of these classes or codes of SQLSTATE.
+pub(super) fn has_code(error: &sqlx::Error, prefixes: &[&str]) -> bool {
+    let code = error.as_database_error().and_then(|error| error.code());
+    code.is_some_and(|code| prefixes.iter().any(|prefix| code.starts_with(prefix)))
+}
+
+/// Returns true if TLS has failed, and not the network below it.
+pub(super) fn is_tls_error(error: &sqlx::Error) -> bool {
+    match error {
+        sqlx::Error::Io(error) => error.get_ref().is_some_and(|cause| cause.is::<rustls::Error>()),
+        other => matches!(other, sqlx::Error::Tls(_)),
     }
 }
 

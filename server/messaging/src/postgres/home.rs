@@ -21,11 +21,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use protocol::HandlerName;
 use protocol::builtin::state::WriteKind;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 use super::connections::Connections;
 use super::failure::{Failure, FailureKind};
-use super::{limited, migrate, store};
+use super::store;
 use crate::{Durability, Fence, NewMessage, Result};
 
 pub use database::HomeDatabase;
@@ -126,13 +126,15 @@ impl HomeStore {
     /// schema `cleave`.
     ///
     /// Another node takes over if the home node has not confirmed for `takeover_after` that it is home. Fails if the
-    /// server promises less than `required`, or if a pooler shares its connections.
+    /// server promises less than `required`, if a pooler shares its connections, or if this node could not take over.
     pub async fn open(url: &str, required: Durability, takeover_after: Duration) -> Result<Self> {
         let connections = Arc::new(Connections::new(url, required)?);
         connections.open().await?;
-        let prepared = limited(async {
-            check_pooler(&connections).await?;
-            migrate(&connections).await
+        let prepared = connections.limited(async {
+            check_permission(&connections).await?;
+            let mut session = connections.acquire().await?;
+            let migrated = store::migrate(session.connection()).await;
+            session.finish(migrated)
         });
         prepared.await?;
         Ok(Self {
@@ -192,11 +194,10 @@ impl HomeStore {
         address: &str,
         watched: &mut Option<(CurrentHome, Instant)>,
     ) -> std::result::Result<Option<HomeLease>, Failure> {
-        let current = timeout(self.takeover_after, self.current_home()).await;
-        let current = current.unwrap_or_else(|_| {
-            let reason = "the server does not answer";
-            Err(Failure::new(FailureKind::Connection, reason))
-        })?;
+        let current = self
+            .connections
+            .within(self.takeover_after, self.current_home())
+            .await?;
         if let Some(home) = current.filter(|home| home.confirmed_at != RELEASED) {
             let since = match watched {
                 Some((known, since)) if *known == home => *since,
@@ -209,13 +210,10 @@ impl HomeStore {
                 return Ok(None);
             }
         }
-        limited(self.take_over(address)).await
+        self.connections.limited(self.take_over(address)).await
     }
 
     async fn current_home(&self) -> std::result::Result<Option<CurrentHome>, Failure> {
-        if self.connections.is_lost() {
-            self.connections.reconnect().await;
-        }
         let mut session = self.connections.acquire().await?;
         let current = store::home::current_home(session.connection()).await;
         session.finish(current)
@@ -223,6 +221,7 @@ impl HomeStore {
 
     /// Begins a new epoch, and ends the connections of all former home nodes. Returns `None` if another node was faster.
     async fn take_over(&self, address: &str) -> std::result::Result<Option<HomeLease>, Failure> {
+        check_permission(&self.connections).await?;
         let mut session = self.connections.acquire().await?;
         let (connection, former) = (session.connection(), self.former_epoch);
         let epoch = store::home::become_home(connection, address, self.takeover_after, former).await;
@@ -251,7 +250,7 @@ pub struct HomeFiles(Arc<Connections>);
 impl HomeFiles {
     /// Returns all files, sorted by name.
     pub async fn list(&self) -> Result<Vec<StoredFile>> {
-        let read = limited(async {
+        let read = self.0.limited(async {
             let mut session = self.0.acquire().await?;
             let files = store::home::files(session.connection()).await;
             session.finish(files)
@@ -261,7 +260,7 @@ impl HomeFiles {
 
     /// Returns the content of a file, or `None` if there is no such file.
     pub async fn read(&self, name: &str) -> Result<Option<Vec<u8>>> {
-        let read = limited(async {
+        let read = self.0.limited(async {
             let mut session = self.0.acquire().await?;
             let content = store::home::file(session.connection(), name).await;
             session.finish(content)
@@ -270,23 +269,16 @@ impl HomeFiles {
     }
 }
 
-/// Fails if clients do not have a connection of the server for themselves.
-async fn check_pooler(connections: &Arc<Connections>) -> std::result::Result<(), Failure> {
-    let mut first = connections.acquire().await?;
-    let mut second = connections.acquire().await?;
-    let processes = async {
-        let one = store::home::backend_process(first.connection()).await?;
-        let other = store::home::backend_process(second.connection()).await?;
-        let one_again = store::home::backend_process(first.connection()).await?;
-        Ok::<_, sqlx::Error>([one, other, one_again])
-    };
-    let processes = processes.await;
-    let [one, other, one_again] = first.finish(processes)?;
-    second.finish(Ok(()))?;
-    if one != other && one == one_again {
+/// Fails if this node cannot end the connections of the home node, and so could not replace one that hangs.
+async fn check_permission(connections: &Arc<Connections>) -> std::result::Result<(), Failure> {
+    let mut session = connections.acquire().await?;
+    let user = store::home::protected_home_user(session.connection()).await;
+    let Some(user) = session.finish(user)? else {
         return Ok(());
-    }
-    let reason = "a pooler shares the connections to the server among its clients; connect directly, or set \
-                  `pool_mode = session`";
+    };
+    let reason = format!(
+        "this user may not end the connections of `{user}`, the user of the home node; give all home nodes the same \
+         user, or ordinary users with the role `pg_signal_backend`"
+    );
     Err(Failure::new(FailureKind::Operation, reason))
 }

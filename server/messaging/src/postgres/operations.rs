@@ -75,6 +75,8 @@ impl Shared {
         for _ in 0..REFILLS_MAX {
             let missing = count.saturating_sub(u32::try_from(leases.len()).unwrap_or(u32::MAX));
             let next = store::lease(connection, queue, missing, length).await?;
+            next.iter()
+                .for_each(|lease| self.catalog.highest_id.note(lease.id));
             if options.key_rate.is_some() && options.key_concurrency > 1 {
                 let keys: Vec<String> = next.iter().filter_map(|lease| lease.order_key.clone()).collect();
                 leases.extend(next);
@@ -89,7 +91,7 @@ impl Shared {
             }
             let ended = store::end_expired_leases(connection, queue).await?;
             let fed = match &options.subscription {
-                Some(_) => store::feed(connection, queue).await?,
+                Some(_) => store::feed(connection, &self.catalog.highest_id, queue).await?,
                 None => 0,
             };
             if ended + fed == 0 {
@@ -97,6 +99,12 @@ impl Shared {
             }
         }
         Ok(())
+    }
+
+    pub async fn raise_ids(&self, id: MessageId) -> Result<(), Failure> {
+        let mut session = self.connections.acquire().await?;
+        let result = store::raise_ids(session.connection(), &self.catalog.highest_id, id).await;
+        session.finish(result)
     }
 
     pub async fn status(&self) -> Result<HashMap<QueueName, QueueStatus>, Failure> {

@@ -1,14 +1,37 @@
 //! What the settings of a server promise, and whether it can be used at all. Pure.
 //!
-//! The engine sets `synchronous_commit = on` on its own connections if the server, the database or the role has a
-//! weaker value. The other settings belong to the server, so a weak one lowers the promise.
+//! The engine sets `synchronous_commit` on its own connections, so that neither the server, the database nor the role
+//! can weaken it. The other settings belong to the server, so a weak one lowers the promise.
 
 use std::collections::HashMap;
 
+use super::failure::{Failure, has_code, is_tls_error};
 use crate::{Durability, EngineKind, Guarantee};
 
 /// Oldest supported version: older ones get no updates from their makers.
 const VERSION_MIN: u32 = 14;
+
+/// Products that call themselves PostgreSQL, but lack its locks or its transactions. Each with a part of `version()`.
+const FORKS: [(&str, &str); 8] = [
+    ("-YB-", "YugabyteDB"),
+    ("Redshift", "Redshift"),
+    ("Greenplum", "Greenplum"),
+    ("Cloudberry", "Cloudberry"),
+    ("openGauss", "openGauss"),
+    ("Materialize", "Materialize"),
+    ("RisingWave", "RisingWave"),
+    ("QuestDB", "QuestDB"),
+];
+
+/// Parts of the messages with which PgBouncer refuses a login. It has only one code for all its errors.
+const POOLER_REFUSALS: [&str; 4] = [
+    "authentication failed",
+    "no such",
+    "unsupported startup",
+    "SSL required",
+];
+
+pub(super) const COMMIT: &str = "synchronous_commit";
 
 /// Settings that the engine reads from each connection.
 pub(super) const SETTINGS: [&str; 8] = [
@@ -17,7 +40,7 @@ pub(super) const SETTINGS: [&str; 8] = [
     "server_encoding",
     "server_version",
     "server_version_num",
-    "synchronous_commit",
+    COMMIT,
     "synchronous_standby_names",
     "transaction_read_only",
 ];
@@ -38,6 +61,39 @@ pub(super) enum Obstacle {
     /// It can disappear without a change of the configuration.
     Temporary(String),
     Permanent(String),
+}
+
+impl Obstacle {
+    pub fn reason(&self) -> &str {
+        let (Self::Temporary(reason) | Self::Permanent(reason)) = self;
+        reason
+    }
+}
+
+impl From<sqlx::Error> for Obstacle {
+    fn from(error: sqlx::Error) -> Self {
+        let reason = Failure::from(&error).reason;
+        // A wrong password, a database that does not exist, a missing permission, or wrong `options`.
+        let is_refusal = has_code(&error, &["28", "3D", "42", "22"])
+            || has_code(&error, &["08P01"]) && POOLER_REFUSALS.iter().any(|part| reason.contains(part));
+        if is_refusal || is_tls_error(&error) || matches!(error, sqlx::Error::Configuration(_)) {
+            Self::Permanent(reason)
+        } else {
+            Self::Temporary(reason)
+        }
+    }
+}
+
+/// Refuses other databases that speak the protocol of Postgres. `version` is the result of `version()`.
+pub(super) fn check_product(version: &str) -> Result<(), Obstacle> {
+    let product = match FORKS.iter().find(|(part, _)| version.contains(part)) {
+        Some((_, product)) => product,
+        None if version.starts_with("PostgreSQL") => return Ok(()),
+        None => version.split(' ').next().unwrap_or_default(),
+    };
+    Err(Obstacle::Permanent(format!(
+        "the server is {product}, but Cleave needs the locks and transactions of PostgreSQL; use that"
+    )))
 }
 
 fn value<'a>(settings: &'a Settings, name: &str) -> &'a str {
@@ -64,20 +120,17 @@ pub(super) fn obstacle(settings: &Settings) -> Option<Obstacle> {
     })
 }
 
-/// Returns true if the engine must set `synchronous_commit` itself.
-pub(super) fn has_weak_commit(settings: &Settings) -> bool {
-    !matches!(value(settings, "synchronous_commit"), "on" | "remote_apply")
+/// Returns the value of `synchronous_commit` on the connections of the engine: `on`, unless the server's is stronger.
+pub(super) fn commit(settings: &Settings) -> &'static str {
+    match value(settings, COMMIT) {
+        "remote_apply" => "remote_apply",
+        _ => "on",
+    }
 }
 
-/// Returns the promise of a server. `commit` is the value of `synchronous_commit` on the connections of the engine.
-pub(super) fn guarantee(address: &str, settings: &Settings, commit: &str) -> Guarantee {
+/// Returns the promise of a server.
+pub(super) fn guarantee(address: &str, settings: &Settings) -> Guarantee {
     let weaknesses = [
-        // The server answers before the message is written anywhere, so even its own crash loses messages.
-        (
-            commit == "off",
-            Durability::Memory,
-            "set `synchronous_commit = on` for the server, the database and the role",
-        ),
         (
             value(settings, "fsync") == "off",
             Durability::Process,
@@ -99,7 +152,7 @@ pub(super) fn guarantee(address: &str, settings: &Settings, commit: &str) -> Gua
         durability: weakest.map_or(Durability::Disk, |(_, durability, _)| *durability),
         settings: vec![
             ("fsync".into(), value(settings, "fsync").into()),
-            ("synchronous_commit".into(), describe_commit(settings, commit)),
+            (COMMIT.into(), describe_commit(settings)),
             (
                 "full_page_writes".into(),
                 value(settings, "full_page_writes").into(),
@@ -115,8 +168,9 @@ pub(super) fn guarantee(address: &str, settings: &Settings, commit: &str) -> Gua
 }
 
 /// Returns the value of `synchronous_commit`, and what it would be without the engine.
-fn describe_commit(settings: &Settings, commit: &str) -> String {
-    let Some(original) = settings.get("synchronous_commit") else {
+fn describe_commit(settings: &Settings) -> String {
+    let commit = commit(settings);
+    let Some(original) = settings.get(COMMIT) else {
         return commit.to_owned();
     };
     if original.value == commit {
@@ -158,23 +212,16 @@ mod tests {
 
     #[test]
     fn weak_setting_lowers_the_promise_and_is_named() {
-        for (changes, commit, durability, named) in [
-            (vec![], "on", Durability::Disk, None),
-            (vec![("fsync", "off")], "on", Durability::Process, Some("fsync")),
+        for (changes, durability, named) in [
+            (vec![], Durability::Disk, None),
+            (vec![("fsync", "off")], Durability::Process, Some("fsync")),
             (
                 vec![("full_page_writes", "off")],
-                "on",
                 Durability::Process,
                 Some("full_page_writes"),
             ),
-            (
-                vec![("synchronous_commit", "off"), ("fsync", "off")],
-                "off",
-                Durability::Memory,
-                Some("synchronous_commit"),
-            ),
         ] {
-            let guarantee = guarantee("db:5432/shop", &settings(&changes), commit);
+            let guarantee = guarantee("db:5432/shop", &settings(&changes));
             assert_eq!(guarantee.durability, durability, "{changes:?}");
             assert_eq!(guarantee.advice.is_some(), named.is_some(), "{changes:?}");
             assert!(
@@ -187,12 +234,23 @@ mod tests {
     #[test]
     fn strengthened_commit_is_reported() {
         let settings = settings(&[("synchronous_commit", "off")]);
-        assert!(has_weak_commit(&settings));
-        let guarantee = guarantee("db:5432/shop", &settings, "on");
+        let guarantee = guarantee("db:5432/shop", &settings);
         assert_eq!(guarantee.durability, Durability::Disk);
         assert_eq!(guarantee.version, "17.2");
         let (_, commit) = &guarantee.settings[1];
         assert_eq!(commit, "on (set by Cleave; the role has off)");
+    }
+
+    #[test]
+    fn other_products_are_named() {
+        assert_eq!(check_product("PostgreSQL 15.8 (Debian 15.8-1) on x86_64"), Ok(()));
+        for (version, product) in [
+            ("CockroachDB CCL v24.1.0 (x86_64-pc-linux-gnu)", "CockroachDB"),
+            ("PostgreSQL 15.2-YB-2.25.0.0-b0 on x86_64", "YugabyteDB"),
+        ] {
+            let refusal = check_product(version).unwrap_err();
+            assert!(matches!(&refusal, Obstacle::Permanent(reason) if reason.contains(product)));
+        }
     }
 
     #[test]

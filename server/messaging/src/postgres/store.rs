@@ -1,10 +1,11 @@
-//! SQL statements, one function each. `store/` has those for lists, queues, topics and the schema, and for the home
+//! SQL statements, one function each. `store/` has those for ids, lists, queues, topics and the schema, and for the home
 //! node of a cluster with its state and its outbox.
 //!
 //! Changes that need more than one statement are functions of the database. `migrations/postgres` has them and the
 //! rules for locks. Statements reach a message by its id, or by an index that is the only usable one, because the
 //! statistics of a queue are always outdated. `state + 0` keeps other indexes out.
 
+mod counter;
 pub(super) mod entries;
 pub(super) mod home;
 mod list;
@@ -24,9 +25,10 @@ use sqlx::postgres::{PgBindIterExt, PgConnection, PgRow};
 
 use crate::{Envelope, Fence, Growth, Lease, MessageId, NewMessage, Settled, Settlement, lease_expired};
 
+pub(super) use counter::{HighestId, has_all, now_ms, raise_ids};
 pub(super) use list::{count, edit, ids, ids_after, message, page, status, stored_states};
 pub(super) use queues::{all_queues, put_queue, set_paused, set_tries};
-pub(super) use schema::{commit_setting, migrate, prepare_connection, settings};
+pub(super) use schema::{backend_process, fixed_settings, migrate, prepare_connection, product, settings};
 pub(super) use topics::{feed, keep_subscription, publish, put_topic, replay, subscribe, topics, trim_topic};
 
 type Result<T> = sqlx::Result<T>;
@@ -57,31 +59,62 @@ pub(super) struct Ended {
 }
 
 /// Stores messages. Their queues must exist, and each dedupe key may occur only once.
-pub(super) async fn enqueue(connection: &mut PgConnection, messages: &[&NewMessage]) -> Result<Vec<Stored>> {
+pub(super) async fn enqueue(
+    connection: &mut PgConnection,
+    highest: &HighestId,
+    messages: &[&NewMessage],
+) -> Result<Vec<Stored>> {
     let grows = |message: &&NewMessage| message.backoff.growth == Growth::Exponential;
     let rows = sqlx::query(
-        "SELECT _id, _accepted FROM cleave.enqueue($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11) ORDER BY _place",
+        "SELECT _id, _accepted FROM cleave.enqueue($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11) \
+         WHERE (SELECT last_value FROM cleave.message_ids) >= $12 ORDER BY _place",
     )
     .bind(messages.iter().map(|message| message.queue.as_str()).bind_iter())
     .bind(messages.iter().map(|message| message.priority).bind_iter())
     .bind(messages.iter().map(|message| to_i32(message.tries)).bind_iter())
-    .bind(messages.iter().map(|message| to_ms(message.backoff.first)).bind_iter())
+    .bind(
+        messages
+            .iter()
+            .map(|message| to_ms(message.backoff.first))
+            .bind_iter(),
+    )
     .bind(messages.iter().map(grows).bind_iter())
     .bind(messages.iter().map(|message| to_ms(message.timeout)).bind_iter())
     .bind(messages.iter().map(|message| to_ms(message.delay)).bind_iter())
-    .bind(messages.iter().map(|message| message.dedupe_key.as_deref()).bind_iter())
-    .bind(messages.iter().map(|message| message.order_key.as_deref()).bind_iter())
-    .bind(messages.iter().map(|message| Envelope::from_message(message).to_json()).bind_iter())
+    .bind(
+        messages
+            .iter()
+            .map(|message| message.dedupe_key.as_deref())
+            .bind_iter(),
+    )
+    .bind(
+        messages
+            .iter()
+            .map(|message| message.order_key.as_deref())
+            .bind_iter(),
+    )
+    .bind(
+        messages
+            .iter()
+            .map(|message| Envelope::from_message(message).to_json())
+            .bind_iter(),
+    )
     .bind(messages.iter().map(|message| &message.body[..]).bind_iter())
+    .bind(highest.get())
     .fetch_all(connection)
     .await?;
-    stored_from_rows(&rows, messages.len())
+    let stored = stored_from_rows(&rows, messages.len())?;
+    stored.iter().for_each(|stored| highest.note(stored.id));
+    Ok(stored)
 }
 
 /// Reads one [`Stored`] for each sent message.
 fn stored_from_rows(rows: &[PgRow], expected: usize) -> Result<Vec<Stored>> {
     if rows.len() != expected {
-        return Err(sqlx::Error::RowNotFound);
+        // An error of this kind closes the connections, and the next one repairs the database.
+        return Err(sqlx::Error::Protocol(
+            "the database has lost data; send again".to_owned(),
+        ));
     }
     rows.iter()
         .map(|row| {

@@ -7,7 +7,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::backoff::Backoff;
 use rand::Rng;
 use sqlx::postgres::PgConnection;
 use tokio::time::{Instant, sleep};
@@ -22,24 +21,16 @@ const INTERVAL: Duration = Duration::from_secs(2);
 const PURGE_INTERVAL: Duration = Duration::from_secs(10);
 /// Maximum number of purges without a pause.
 const PURGES_MAX: usize = 100;
-/// Pauses between attempts to connect to a lost server.
-const RECONNECT_PAUSES: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(5));
 
 /// Works until the task is cancelled.
 pub(super) async fn run(shared: Arc<Shared>) {
-    let mut reconnect_pauses = RECONNECT_PAUSES;
     let mut purged: Option<Instant> = None;
     loop {
-        if shared.connections.is_lost() {
-            sleep(reconnect_pauses.next_pause()).await;
-            shared.connections.reconnect().await;
-            continue;
-        }
-        reconnect_pauses.reset();
         let factor = rand::rng().random_range(0.75..1.25);
         sleep(INTERVAL.mul_f64(factor)).await;
         let is_purge_due = purged.is_none_or(|at| at.elapsed() >= PURGE_INTERVAL);
-        match work(&shared, is_purge_due).await {
+        // If the time ends, the finished steps stay, and the next work continues.
+        match shared.connections.limited(work(&shared, is_purge_due)).await {
             Ok(true) => purged = Some(Instant::now()),
             Ok(false) => {}
             Err(failure) => {
@@ -62,7 +53,7 @@ async fn work_on(connection: &mut PgConnection, shared: &Shared, is_purge_due: b
         loop {
             let ended = store::end_expired_leases(connection, &queue).await?;
             let ready = store::end_delays(connection, &queue).await?;
-            let fed = store::feed(connection, &queue).await?;
+            let fed = store::feed(connection, &shared.catalog.highest_id, &queue).await?;
             shared.wakeups.arrived(&queue);
             if ended.max(ready).max(fed) < u64::from(store::ROWS_MAX) {
                 break;

@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::connections::Connections;
 use super::failure::Failure;
-use super::store;
+use super::{ANSWER_TIMEOUT, store};
 
 /// First and longest pause between two questions.
 const PAUSE_MIN: Duration = Duration::from_millis(25);
@@ -122,7 +122,10 @@ impl Wakeups {
                 pauses.reset();
                 continue;
             }
-            let pause = match self.poll(&connections, &waiting).await {
+            let pause = match connections
+                .within(ANSWER_TIMEOUT, self.poll(&connections, &waiting))
+                .await
+            {
                 Ok(true) => {
                     pauses.reset();
                     PAUSE_MIN

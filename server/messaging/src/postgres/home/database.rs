@@ -16,7 +16,7 @@ use super::writer::{HomeWrite, HomeWriter, HomeWritten};
 use super::{Attempt, EntryName, StateWrite};
 use crate::postgres::batcher::Batcher;
 use crate::postgres::connections::Connections;
-use crate::postgres::{PostgresEngine, check, limited, run, store};
+use crate::postgres::{PostgresEngine, check, run, store};
 use crate::{CommitOutcome, Engine, EngineOptions, NewMessage, Result};
 
 /// Everything that the handlers of a cluster store.
@@ -35,7 +35,7 @@ impl HomeDatabase {
     ) -> Result<Self> {
         let engine = PostgresEngine::open(connections, options).await?;
         let connections = &engine.shared.connections;
-        let prepared = limited(async {
+        let prepared = connections.limited(async {
             let mut session = connections.acquire().await?;
             let waiting = store::outbox::retry_refused(session.connection()).await;
             session.finish(waiting)
@@ -70,11 +70,14 @@ impl HomeDatabase {
     /// Returns an entry of the state.
     pub fn entry(&self, name: EntryName) -> BoxFuture<'static, Result<Option<Entry>>> {
         let connections = Arc::clone(&self.engine.shared.connections);
-        run(limited(async move {
-            let mut session = connections.acquire().await?;
-            let entry = store::entries::entry(session.connection(), &name).await;
-            session.finish(entry)
-        }))
+        run(async move {
+            let reading = async {
+                let mut session = connections.acquire().await?;
+                let entry = store::entries::entry(session.connection(), &name).await;
+                session.finish(entry)
+            };
+            connections.limited(reading).await
+        })
     }
 
     /// Returns up to `limit` keys of a bucket behind `after`, in byte order.
@@ -87,16 +90,20 @@ impl HomeDatabase {
     ) -> BoxFuture<'static, Result<Vec<String>>> {
         let connections = Arc::clone(&self.engine.shared.connections);
         let limit = i64::try_from(limit).unwrap_or(i64::MAX);
-        run(limited(async move {
-            let mut session = connections.acquire().await?;
-            let keys = store::entries::keys(session.connection(), &handler, &bucket, &after, limit).await;
-            session.finish(keys)
-        }))
+        run(async move {
+            let reading = async {
+                let mut session = connections.acquire().await?;
+                let keys = store::entries::keys(session.connection(), &handler, &bucket, &after, limit).await;
+                session.finish(keys)
+            };
+            connections.limited(reading).await
+        })
     }
 
     /// Changes an entry of the state, and returns the outcome after the commit.
     pub async fn write(&self, write: StateWrite) -> Result<WriteOutcome> {
-        match self.writer.submit(HomeWrite::State(write)).await? {
+        let writing = self.writer.submit(HomeWrite::State(write));
+        match self.engine.shared.connections.durably(writing).await? {
             HomeWritten::State(outcome) => Ok(outcome),
             HomeWritten::Attempt(_) => unreachable!("a write to the state is no attempt"),
         }
@@ -108,7 +115,15 @@ impl HomeDatabase {
         if let Some(error) = invalid {
             return Ok(CommitOutcome::Refused(error.to_string()));
         }
-        match self.writer.submit(HomeWrite::Attempt(attempt)).await? {
+        // If the server loses the end of one of its own messages, the attempt is repeated. So consuming can go on.
+        let is_repeatable = attempt.fence.is_some();
+        let writing = self.writer.submit(HomeWrite::Attempt(attempt));
+        let written = if is_repeatable {
+            writing.await?
+        } else {
+            self.engine.shared.connections.durably(writing).await?
+        };
+        match written {
             HomeWritten::Attempt(outcome) => Ok(outcome),
             HomeWritten::State(_) => unreachable!("an attempt is no write to the state"),
         }
@@ -116,7 +131,7 @@ impl HomeDatabase {
 
     /// Returns the destinations in other engines for which messages wait. True means a topic.
     pub async fn outbox_destinations(&self) -> Result<Vec<(bool, QueueName)>> {
-        let read = limited(async {
+        let read = self.engine.shared.connections.limited(async {
             let mut session = self.engine.shared.connections.acquire().await?;
             let destinations = store::outbox::destinations(session.connection()).await;
             session.finish(destinations)
@@ -126,7 +141,7 @@ impl HomeDatabase {
 
     /// Returns the number of messages that wait for other engines.
     pub async fn outbox_length(&self) -> Result<u64> {
-        let read = limited(async {
+        let read = self.engine.shared.connections.limited(async {
             let mut session = self.engine.shared.connections.acquire().await?;
             let length = store::outbox::length(session.connection()).await;
             session.finish(length)
@@ -141,7 +156,7 @@ impl HomeDatabase {
         destination: &QueueName,
         limit: u32,
     ) -> Result<Vec<(i64, NewMessage)>> {
-        let read = limited(async {
+        let read = self.engine.shared.connections.limited(async {
             let mut session = self.engine.shared.connections.acquire().await?;
             let messages = store::outbox::messages(session.connection(), is_topic, destination, limit).await;
             session.finish(messages)
@@ -151,7 +166,7 @@ impl HomeDatabase {
 
     /// Removes messages that were sent. Refused ones are tried again by the next home node.
     pub async fn remove_outgoing(&self, sent: &[i64], refused: &[i64]) -> Result<()> {
-        let removed = limited(async {
+        let removed = self.engine.shared.connections.limited(async {
             let mut session = self.engine.shared.connections.acquire().await?;
             let removed = store::outbox::remove(session.connection(), sent, refused).await;
             session.finish(removed)

@@ -14,8 +14,8 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::{CurrentHome, HomeDatabase, HomeFiles, HomeStore, StoredFile};
 use crate::postgres::connections::Connections;
-use crate::postgres::failure::{Failure, FailureKind};
-use crate::postgres::{limited, store};
+use crate::postgres::failure::Failure;
+use crate::postgres::store;
 use crate::{EngineOptions, Result};
 
 /// Number of confirmations within the time after which another node takes over.
@@ -126,7 +126,7 @@ impl HomeLease {
 
     /// Creates or replaces a file.
     pub async fn put_file(&self, file: &StoredFile, content: &[u8]) -> Result<()> {
-        let written = limited(async {
+        let written = self.own.limited(async {
             let mut session = self.own.acquire().await?;
             let written = store::home::put_file(session.connection(), file, content).await;
             session.finish(written)
@@ -136,7 +136,7 @@ impl HomeLease {
 
     /// Deletes a file if it exists.
     pub async fn delete_file(&self, name: &str) -> Result<()> {
-        let deleted = limited(async {
+        let deleted = self.own.limited(async {
             let mut session = self.own.acquire().await?;
             let deleted = store::home::delete_file(session.connection(), name).await;
             session.finish(deleted)
@@ -146,7 +146,7 @@ impl HomeLease {
 
     /// Returns the document of the cluster with its revision, or `None` if there is none yet.
     pub async fn document(&self) -> Result<Option<(u64, String)>> {
-        let read = limited(async {
+        let read = self.own.limited(async {
             let mut session = self.own.acquire().await?;
             let document = store::home::document(session.connection()).await;
             session.finish(document)
@@ -156,7 +156,7 @@ impl HomeLease {
 
     /// Replaces the document. The first revision is 1. Returns false if the stored revision is not the one before.
     pub async fn replace_document(&self, revision: u64, content: &str) -> Result<bool> {
-        let replaced = limited(async {
+        let replaced = self.own.limited(async {
             let mut session = self.own.acquire().await?;
             let replaced = store::home::replace_document(session.connection(), revision, content).await;
             session.finish(replaced)
@@ -191,33 +191,34 @@ async fn keep_confirming(store: HomeStore, epoch: u32, status: watch::Sender<Sta
     loop {
         sleep(interval).await;
         let begun = Instant::now();
-        let confirmed = timeout(interval * 2, confirm(&store, epoch)).await;
+        let confirmed = store
+            .connections
+            .within(interval * 2, confirm(&store, epoch))
+            .await;
         match confirmed {
-            Ok(Ok(None)) => {
+            Ok(None) => {
                 status.send_modify(|status| {
                     // The server had the confirmation later than this.
                     status.confirmed_at = begun;
                     status.problem = None;
                 });
             }
-            Ok(Ok(Some(successor))) => {
+            Ok(Some(mut successor)) => {
+                if successor.epoch < epoch {
+                    successor.address =
+                        "the node of an older state, to which the database was set back,".to_owned();
+                }
                 status.send_modify(|status| status.successor = Some(successor.address));
                 return;
             }
-            Ok(Err(failure)) => status.send_modify(|status| status.problem = Some(failure.reason)),
-            Err(_) => status.send_modify(|status| status.problem = None),
+            Err(failure) => status.send_modify(|status| status.problem = Some(failure.reason)),
         }
     }
 }
 
 /// Confirms the lease once. Returns the node that is home instead, if there is one.
 async fn confirm(store: &HomeStore, epoch: u32) -> std::result::Result<Option<CurrentHome>, Failure> {
-    let connections = &store.connections;
-    if connections.is_lost() && !connections.reconnect().await {
-        let reason = connections.problem().unwrap_or_default();
-        return Err(Failure::new(FailureKind::Connection, reason));
-    }
-    let mut session = connections.acquire().await?;
+    let mut session = store.connections.acquire().await?;
     let confirmed = async {
         let connection = session.connection();
         if store::home::stay_home(connection, epoch).await? {

@@ -305,7 +305,7 @@ impl<'a> Accepted<'a> {
             let stored = match is_topic {
                 _ if sent.is_empty() => continue,
                 true => store::publish(connection, &sent).await?,
-                false => store::enqueue(connection, &sent).await?,
+                false => store::enqueue(connection, &shared.catalog.highest_id, &sent).await?,
             };
             for ((index, message), place) in indexed.iter().zip(places) {
                 let messages_max = if is_topic {

@@ -13,13 +13,6 @@ const HOME_LOCK_CLASS: i32 = 1_129_071_938;
 /// Start of the numbers of epochs (2026-01-01), in seconds since the Unix epoch.
 const EPOCHS_BEGIN_S: i64 = 1_767_225_600;
 
-/// Returns the process of the server that serves this connection.
-pub(in crate::postgres) async fn backend_process(connection: &mut PgConnection) -> Result<i32> {
-    sqlx::query_scalar("SELECT pg_backend_pid()")
-        .fetch_one(connection)
-        .await
-}
-
 /// Marks the connection as one of the home node of an epoch, until it ends. Returns false if another node is home.
 pub(in crate::postgres) async fn hold_epoch(connection: &mut PgConnection, epoch: u32) -> Result<bool> {
     sqlx::query("SELECT pg_advisory_lock_shared($1, $2)")
@@ -93,6 +86,23 @@ pub(in crate::postgres) async fn leave_home(connection: &mut PgConnection, epoch
         .execute(connection)
         .await
         .map(drop)
+}
+
+/// Returns the user of another home node if this one has no permission to end its connections.
+pub(in crate::postgres) async fn protected_home_user(
+    connection: &mut PgConnection,
+) -> Result<Option<String>> {
+    sqlx::query_scalar(
+        "SELECT r.rolname::text FROM pg_locks l \
+         JOIN pg_stat_activity a ON a.pid = l.pid JOIN pg_roles r ON r.oid = a.usesysid \
+         WHERE l.locktype = 'advisory' AND l.objsubid = 2 AND l.classid::bigint = $1 \
+           AND a.datname = current_database() AND current_setting('is_superuser') = 'off' \
+           AND (r.rolsuper OR NOT (pg_has_role(r.oid, 'USAGE') OR pg_has_role('pg_signal_backend', 'USAGE'))) \
+         LIMIT 1",
+    )
+    .bind(i64::from(HOME_LOCK_CLASS))
+    .fetch_optional(connection)
+    .await
 }
 
 /// Ends the connections of home nodes of other epochs. Returns the number of those that have not ended yet.

@@ -38,7 +38,7 @@ fn watched_from_row(row: &PgRow, column: usize) -> Result<WatchedQueue> {
     })
 }
 
-/// Creates a queue, or updates the settings of an existing one. Its kind and its number of tries do not change then.
+/// Creates a queue, or updates the settings of an existing one. Its kind, pause and tries do not change then.
 ///
 /// Returns `None` if there are already `queues_max` others with messages, or ten times as many in total.
 pub(in crate::postgres) async fn put_queue(
@@ -50,8 +50,8 @@ pub(in crate::postgres) async fn put_queue(
 ) -> Result<Option<WatchedQueue>> {
     let row = sqlx::query(
         "INSERT INTO cleave.queues AS q (name, calls, tries, copy_tries, backoff_ms, backoff_grows, timeout_ms, \
-           messages_max, dedupe_ms, keep_done_ms, key_concurrency, interval_us, key_interval_us) \
-         SELECT $1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13 \
+           messages_max, dedupe_ms, keep_done_ms, key_concurrency, interval_us, key_interval_us, paused) \
+         SELECT $1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $15 \
          WHERE EXISTS (SELECT FROM cleave.queues e WHERE e.name = $1) \
            OR (SELECT count(*) FROM cleave.queues) < $14 \
            OR (SELECT count(*) FROM cleave.queues) < $14 * 10 AND (SELECT count(*) FROM ( \
@@ -77,6 +77,7 @@ pub(in crate::postgres) async fn put_queue(
     .bind(options.rate.map(interval_us))
     .bind(options.key_rate.map(interval_us))
     .bind(i64::try_from(queues_max).unwrap_or(i64::MAX))
+    .bind(new.paused)
     .fetch_optional(connection)
     .await?;
     row.map(|row| watched_from_row(&row, 0)).transpose()

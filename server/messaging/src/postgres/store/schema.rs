@@ -46,9 +46,7 @@ const CONNECTION_SETTINGS: &str = "\
     SET idle_in_transaction_session_timeout = '10s'";
 
 /// Creates or updates the schema. Machines that start at the same time wait for each other.
-///
-/// Returns the version of the schema if it is newer than this program.
-pub(in crate::postgres) async fn migrate(connection: &mut PgConnection) -> Result<Option<i64>> {
+pub(in crate::postgres) async fn migrate(connection: &mut PgConnection) -> Result<()> {
     let mut transaction = connection.begin().await?;
     sqlx::query("SELECT pg_advisory_xact_lock($1, $2)")
         .bind(MIGRATION_LOCK.0)
@@ -77,7 +75,11 @@ pub(in crate::postgres) async fn migrate(connection: &mut PgConnection) -> Resul
         .fetch_one(&mut *transaction)
         .await?;
     if MIGRATIONS.iter().all(|(version, _)| *version < current) {
-        return Ok(Some(current));
+        let reason = format!(
+            "the schema `cleave` has the version {current}, which is newer than this program; update Cleave, or use \
+             another database"
+        );
+        return Err(sqlx::Error::Configuration(reason.into()));
     }
     for (version, sql) in MIGRATIONS.into_iter().filter(|(version, _)| *version > current) {
         sqlx::raw_sql(sql).execute(&mut *transaction).await?;
@@ -86,8 +88,23 @@ pub(in crate::postgres) async fn migrate(connection: &mut PgConnection) -> Resul
             .execute(&mut *transaction)
             .await?;
     }
-    transaction.commit().await?;
-    Ok(None)
+    transaction.commit().await
+}
+
+/// Returns the name and the version of the server. Leaves nothing behind on the connection.
+pub(in crate::postgres) async fn product(connection: &mut PgConnection) -> Result<String> {
+    sqlx::raw_sql("SELECT version()")
+        .fetch_one(connection)
+        .await?
+        .try_get(0)
+}
+
+/// Returns the process of the server that has answered. Leaves nothing behind on the connection.
+pub(in crate::postgres) async fn backend_process(connection: &mut PgConnection) -> Result<i32> {
+    sqlx::raw_sql("SELECT pg_backend_pid()")
+        .fetch_one(connection)
+        .await?
+        .try_get(0)
 }
 
 /// Reads the settings that decide about the durability, and whether the server can be used.
@@ -107,29 +124,23 @@ fn setting_from_row(row: &PgRow) -> Result<(String, Setting)> {
     Ok((row.try_get(0)?, setting))
 }
 
-/// Changes the settings of a new connection.
-pub(in crate::postgres) async fn prepare_connection(connection: &mut PgConnection) -> Result<()> {
+/// Returns the names of the settings that each connection changes.
+pub(in crate::postgres) fn fixed_settings() -> impl Iterator<Item = &'static str> {
+    let statements = CONNECTION_SETTINGS.split(';');
+    statements.filter_map(|statement| statement.split_whitespace().nth(1))
+}
+
+/// Changes the settings of a new connection. A reload of the server's configuration does not change them afterwards.
+pub(in crate::postgres) async fn prepare_connection(
+    connection: &mut PgConnection,
+    commit: &str,
+) -> Result<()> {
     sqlx::raw_sql(CONNECTION_SETTINGS)
+        .execute(&mut *connection)
+        .await?;
+    sqlx::query("SELECT set_config('synchronous_commit', $1, false)")
+        .bind(commit)
         .execute(connection)
         .await
         .map(drop)
-}
-
-/// Returns the value of `synchronous_commit` on this connection. Sets it to `on` before if it is weak and may be
-/// changed.
-pub(in crate::postgres) async fn commit_setting(
-    connection: &mut PgConnection,
-    is_weak: bool,
-) -> Result<String> {
-    if is_weak {
-        let changed = sqlx::raw_sql("SET synchronous_commit = on")
-            .execute(&mut *connection)
-            .await;
-        if let Err(error) = changed {
-            tracing::warn!(%error, "cannot set `synchronous_commit`");
-        }
-    }
-    sqlx::query_scalar("SELECT current_setting('synchronous_commit')")
-        .fetch_one(connection)
-        .await
 }

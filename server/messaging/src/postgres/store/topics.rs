@@ -6,7 +6,7 @@ use protocol::QueueName;
 use sqlx::Row;
 use sqlx::postgres::{PgBindIterExt, PgConnection};
 
-use super::{Result, Stored, parse, stored_from_rows, to_ms};
+use super::{HighestId, Result, Stored, parse, stored_from_rows, to_ms};
 use crate::{Envelope, NewMessage, ReplayFrom, Subscription, TopicOptions, TopicStatus};
 
 /// Creates a topic or updates its settings.
@@ -99,11 +99,18 @@ pub(in crate::postgres) async fn publish(
 }
 
 /// Copies the next messages of its topic into a queue. Returns their number.
-pub(in crate::postgres) async fn feed(connection: &mut PgConnection, queue: &QueueName) -> Result<u64> {
-    let count: i64 = sqlx::query_scalar("SELECT cleave.feed($1)")
-        .bind(queue.as_str())
-        .fetch_one(connection)
-        .await?;
+pub(in crate::postgres) async fn feed(
+    connection: &mut PgConnection,
+    highest: &HighestId,
+    queue: &QueueName,
+) -> Result<u64> {
+    let count: i64 = sqlx::query_scalar(
+        "SELECT CASE WHEN last_value >= $2 THEN cleave.feed($1) ELSE 0 END FROM cleave.message_ids",
+    )
+    .bind(queue.as_str())
+    .bind(highest.get())
+    .fetch_one(connection)
+    .await?;
     Ok(count.unsigned_abs())
 }
 
