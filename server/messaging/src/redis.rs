@@ -6,19 +6,24 @@
 //! which the server executes as a whole or not at all, with its own clock. So machines need no locks, and a lost machine
 //! leaves nothing half done.
 //!
-//! - An operation on single messages ends within 20 seconds, also while the server does not answer.
-//! - An answer comes after the server has written the change to its log, as [`Guarantee`] says. A failover to a replica
-//!   can lose the newest changes.
+//! - A silent server is noticed within 10 seconds, and then ends all operations. While a server is only slow, an
+//!   operation on single messages ends within 20 seconds.
+//! - An answer comes after the server has written the change to its log, as [`Guarantee`] says. With Sentinels, new
+//!   messages and changes by administrators also wait for the replicas. A failover can undo leases and settlements, which
+//!   only repeats attempts.
 //! - Scripts can free space and settle messages while the memory of the server is full. New messages are refused.
 
+mod address;
 mod admin;
 mod batch;
 mod events;
 mod failure;
+mod ids;
 mod keys;
 mod link;
 mod message;
 mod registry;
+mod replicas;
 mod script;
 mod sentinel;
 mod server;
@@ -48,10 +53,12 @@ use crate::{
 };
 use batch::{Batches, Kind};
 use events::Events;
-use failure::{Failure, decode, failed};
+use failure::{Failure, SILENT, decode, failed};
 use link::ServerLink;
+use script::Call;
 use shared::Shared;
 use target::Target;
+use topics::Subscribing;
 
 /// Maximum duration of an operation on single messages.
 const OPERATION_TIMEOUT: Duration = Duration::from_secs(20);
@@ -59,9 +66,9 @@ const OPERATION_TIMEOUT: Duration = Duration::from_secs(20);
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Connects to the server at `url`, such as `redis://user:password@host:6379/0`. `rediss://` uses TLS, and
-/// `redis://host:26379?sentinel=NAME` asks a Sentinel for the master with this name.
+/// `redis://one:26379,two:26379?sentinel=NAME` asks Sentinels for the master with this name.
 ///
-/// Waits up to ten seconds for a server that is starting. Refuses a server that promises less than `required`, or that
+/// Waits up to 15 seconds for a server that is starting. Refuses a server that promises less than `required`, or that
 /// may delete messages.
 pub async fn open(url: &str, options: EngineOptions, required: Durability) -> Result<Arc<dyn Engine>> {
     let target = Target::parse(url, required)?;
@@ -74,19 +81,17 @@ pub async fn open(url: &str, options: EngineOptions, required: Durability) -> Re
             .map(|subscription| subscription.topic.clone())
             .collect(),
     ));
-    let (link, guarantee) = ServerLink::open(target, Arc::clone(&events)).await?;
-    let link = Arc::new(link);
-    let shared = Arc::new(Shared::new(Arc::clone(&link), events, options));
-    shared.subscribe_all().await?;
+    let link = Arc::new(ServerLink::open(target, Arc::clone(&events)).await?);
+    let mut background = JoinSet::new();
+    background.spawn(Arc::clone(&link).maintain());
+    let shared = Arc::new(Shared::new(link, events, options));
+    shared.subscribe_all(Subscribing::First).await?;
     shared.refresh().await?;
     let (batches, waiting) = Batches::new();
     let mut operations = JoinSet::new();
     operations.spawn(batch::run(Arc::clone(&shared), waiting));
-    let mut background = JoinSet::new();
-    background.spawn(link.maintain());
     background.spawn(upkeep::run(Arc::clone(&shared)));
     Ok(Arc::new(RedisEngine {
-        guarantee,
         shared,
         batches: Mutex::new(Some(batches)),
         operations: Mutex::new(operations),
@@ -97,7 +102,6 @@ pub async fn open(url: &str, options: EngineOptions, required: Durability) -> Re
 /// Queues and topics on a Redis server.
 #[derive(Debug)]
 struct RedisEngine {
-    guarantee: Guarantee,
     shared: Arc<Shared>,
     /// `None` after [`Engine::close`].
     batches: Mutex<Option<Batches>>,
@@ -140,6 +144,7 @@ impl RedisEngine {
         let arguments = message::to_enqueue(message);
         let answer = self.execute(Kind::Enqueue, queue.clone(), arguments).await?;
         let id = accepted(&queue, answer, self.shared.options.queue(&queue).messages_max)?;
+        self.shared.link.ids.lock().see(id);
         if !self.shared.registry.queues().contains_key(&queue) {
             // The message is stored, and an event announces the new queue too. So an error changes nothing.
             let _ = self.shared.refresh().await;
@@ -170,7 +175,7 @@ impl RedisEngine {
 async fn limited<T>(operation: impl Future<Output = Result<T>>) -> Result<T> {
     timeout(OPERATION_TIMEOUT, operation)
         .await
-        .unwrap_or_else(|_| Err(failed("it does not answer")))
+        .unwrap_or_else(|_| Err(failed(SILENT)))
 }
 
 /// Returns the id of a stored message, or the reason why it was rejected.
@@ -190,7 +195,7 @@ fn accepted(queue: &QueueName, answer: Value, messages_max: u64) -> Result<i64> 
 
 impl Engine for RedisEngine {
     fn guarantee(&self) -> Guarantee {
-        self.guarantee.clone()
+        self.shared.link.guarantee()
     }
 
     fn problem(&self) -> Option<String> {
@@ -203,6 +208,13 @@ impl Engine for RedisEngine {
 
     fn enqueue(&self, message: NewMessage) -> BoxFuture<'_, Result<MessageId>> {
         Box::pin(limited(self.store(message)))
+    }
+
+    fn raise_ids(&self, id: MessageId) -> BoxFuture<'_, Result<()>> {
+        let link = Arc::clone(&self.shared.link);
+        link.ids.lock().see(id);
+        let call = Call::new(&script::RAISE, &[link.keys().floor()]).arg(keys::split_id(id).0);
+        Box::pin(self.finish(async move { link.commit(call).await.map(drop) }))
     }
 
     fn lease<'a>(

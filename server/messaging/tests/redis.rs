@@ -1,10 +1,14 @@
-//! Tests of the Redis engine with real servers: the contract, a lost server, a failover, full memory and unsafe
+//! Tests of the Redis engine with real servers: the contract, a lost, silent or empty server, full memory and unsafe
 //! settings.
 
 #![expect(clippy::unwrap_used, reason = "a failed step fails the test")]
 
+#[path = "redis/addresses.rs"]
+mod addresses;
+#[path = "redis/sentinels.rs"]
+mod sentinels;
+
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -13,14 +17,12 @@ use futures_util::future::join_all;
 use messaging::conformance;
 use messaging::conformance::servers::{self, Server};
 use messaging::{
-    Durability, Engine, EngineOptions, Error, NewMessage, QueueOptions, Result, Selection, Settled,
-    Settlement,
+    Durability, Engine, EngineOptions, Error, NewMessage, QueueOptions, ReplayFrom, Result, Selection,
+    Settled, Settlement, Subscription,
 };
 use protocol::{HandlerName, QueueName};
 use redis::aio::MultiplexedConnection;
 use redis::{AsyncConnectionConfig, RedisResult};
-use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
-use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{sleep, timeout};
 
 const MINUTE: Duration = Duration::from_secs(60);
@@ -59,6 +61,45 @@ async fn command(connection: &mut MultiplexedConnection, text: &str) -> RedisRes
     command.query_async(connection).await
 }
 
+async fn run(server: &Server, text: &str) -> String {
+    command(&mut connect(server).await, text).await.unwrap()
+}
+
+/// Returns the command of the manual that creates a user with the least rights.
+fn documented_rights(user: &str) -> &'static str {
+    let start = format!("ACL SETUSER {user} ");
+    let mut lines = include_str!("../../../docs/operate/queue-engines.md").lines();
+    lines.find(|line| line.starts_with(&start)).unwrap()
+}
+
+async fn assert_refused(url: &str, remedy: &str) {
+    let error = open(url, Durability::Disk).await.unwrap_err().to_string();
+    assert!(error.contains(remedy), "{url}: {error}");
+}
+
+fn topic() -> QueueName {
+    QueueName::parse("news").unwrap()
+}
+
+fn news(body: impl Into<Bytes>) -> NewMessage {
+    NewMessage {
+        queue: topic(),
+        ..message(body)
+    }
+}
+
+/// Opens the engine of a machine that has the topic, and perhaps the queue that receives it.
+async fn open_with_topic(server: &Server, is_subscriber: bool) -> Arc<dyn Engine> {
+    let mut options = EngineOptions::default();
+    options.topics.entry(topic()).or_default();
+    options.queues.entry(queue()).or_default().subscription = is_subscriber.then(|| Subscription {
+        topic: topic(),
+        start: ReplayFrom::Latest,
+    });
+    let engine = messaging::redis::open(&server.url(), options, Durability::Memory).await;
+    engine.unwrap()
+}
+
 /// Waits for a message, processes it and returns its body.
 async fn process(engine: &dyn Engine) -> Bytes {
     let next = || async {
@@ -76,9 +117,10 @@ async fn process(engine: &dyn Engine) -> Bytes {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs redis"]
-async fn redis_keeps_the_contract() {
+async fn redis_keeps_the_contract_with_the_documented_rights() {
     let server = servers::redis(&[]);
-    let url = server.url();
+    run(&server, documented_rights("cleave")).await;
+    let url = server.url().replace("//", "//cleave:PASSWORD@");
     conformance::run(|options| {
         let url = url.clone();
         Box::pin(async move {
@@ -174,6 +216,8 @@ async fn unsafe_settings_are_refused_with_the_remedy() {
         error.to_string().contains("CONFIG SET appendfsync always"),
         "{error}"
     );
+    open(&url, Durability::Process).await.unwrap_err();
+    run(&server, "CONFIG SET appendfsync no").await;
     let engine = open(&url, Durability::Process).await.unwrap();
     assert_eq!(engine.guarantee().durability, Durability::Process);
     engine.close().await;
@@ -187,7 +231,9 @@ async fn unsafe_settings_are_refused_with_the_remedy() {
     let tenant = url.replace("redis://", "redis://tenant:secret@");
     let error = open(&tenant, Durability::Process).await.unwrap_err();
     assert!(error.to_string().contains("CONFIG GET"), "{error}");
-    let engine = open(&tenant, Durability::Memory).await.unwrap();
+    let engine = open(&format!("{tenant}?durability=process"), Durability::Process)
+        .await
+        .unwrap();
     assert!(!format!("{:?}", engine.guarantee()).contains("secret"));
     engine.close().await;
     for (change, reason) in [
@@ -205,67 +251,98 @@ async fn unsafe_settings_are_refused_with_the_remedy() {
 
 #[tokio::test]
 #[ignore = "needs redis"]
-async fn failover_continues_on_the_new_master() {
-    let (old, new) = (servers::redis(&[]), servers::redis(&[]));
-    let (mut at_old, mut at_new) = (connect(&old).await, connect(&new).await);
-    command(&mut at_new, &replicate(&old)).await.unwrap();
-    let master = AtomicU16::new(old.port());
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let sentinel = listener.local_addr().unwrap();
-    let failover = async {
-        let url = format!("redis://{sentinel}?sentinel=main");
-        let engine = open(&url, Durability::Disk).await.unwrap();
+async fn weakened_settings_stop_sending_but_not_consuming() {
+    let server = servers::redis(&[("maxmemory-policy", "volatile-lru")]);
+    let engine = open(&server.url(), Durability::Disk).await.unwrap();
+    for (setting, weak, strong) in [
+        ("appendfsync", "everysec", "always"),
+        ("maxmemory-policy", "allkeys-lru", "noeviction"),
+    ] {
         engine.enqueue(message("before")).await.unwrap();
-        // The replica answers with an error while it loads the data.
-        let length = "XLEN cleave:queue:mail:messages";
-        eventually(async || command(&mut at_new, length).await == Ok("1".into())).await;
-        command(&mut at_new, "REPLICAOF NO ONE").await.unwrap();
-        master.store(new.port(), Ordering::Relaxed);
-        command(&mut at_old, &replicate(&new)).await.unwrap();
-        eventually(|| async { engine.enqueue(message("after")).await.ok() }).await;
+        run(&server, &format!("CONFIG SET {setting} {weak}")).await;
+        eventually(|| async { engine.problem().is_some_and(|problem| problem.contains(setting)) }).await;
+        assert_eq!(engine.guarantee().durability, Durability::Memory);
+        let error = engine.enqueue(message("refused")).await.unwrap_err();
+        assert!(error.to_string().contains(strong), "{error}");
+        run(&server, "CLIENT KILL TYPE pubsub").await;
+        eventually(|| async { run(&server, "CLIENT LIST TYPE pubsub").await.contains("sub=1") }).await;
+        eventually(|| async { engine.problem().is_some_and(|problem| problem.contains(setting)) }).await;
         assert_eq!(process(&*engine).await, "before");
-        assert_eq!(process(&*engine).await, "after");
-        engine.close().await;
-    };
-    tokio::select! {
-        () = failover => {}
-        () = run_sentinel(&listener, &master) => {}
+        run(&server, &format!("CONFIG SET {setting} {strong}")).await;
+        eventually(|| async { engine.problem().is_none() }).await;
     }
 }
 
-/// Returns the command that makes a server a replica of `master`.
-fn replicate(master: &Server) -> String {
-    format!("REPLICAOF 127.0.0.1 {}", master.port())
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs redis"]
+async fn silent_server_is_reported_and_ends_waiting_operations() {
+    let server = servers::redis(&[]);
+    let idle = open(&server.url(), Durability::Disk).await.unwrap();
+    let busy = open(&server.url(), Durability::Disk).await.unwrap();
+    server.freeze();
+    busy.status().await.unwrap_err();
+    assert!(busy.problem().is_some(), "the operation ends with its connection");
+    eventually(|| async { idle.problem() }).await;
+    server.resume();
+    eventually(|| async { idle.enqueue(message("later")).await.ok() }).await;
+    assert_eq!(process(&*busy).await, "later");
 }
 
-/// Answers like a Sentinel whose master listens on the port `master`.
-async fn run_sentinel(listener: &TcpListener, master: &AtomicU16) {
-    loop {
-        let (connection, _) = listener.accept().await.unwrap();
-        // The client may close the connection at any time.
-        let _ = answer_as_sentinel(connection, master).await;
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs redis"]
+async fn ids_never_repeat_after_lost_or_undone_changes() {
+    let mut server = servers::redis(&[("appendonly", "no")]);
+    let engine = open(&server.url(), Durability::Memory).await.unwrap();
+    let send = || eventually(|| async { engine.enqueue(message("sent")).await.ok() });
+    let mut ids = vec![send().await];
+    server.restart();
+    ids.push(send().await);
+    run(&server, "FLUSHALL").await;
+    ids.push(send().await);
+    // Ahead of the clock, as after a burst.
+    engine.raise_ids(ids[2] + 1_000_000_000).await.unwrap();
+    ids.push(send().await);
+    run(&server, "SAVE").await;
+    ids.push(send().await);
+    server.restart();
+    ids.push(send().await);
+    run(&server, "FLUSHALL").await;
+    ids.push(send().await);
+    assert!(ids.is_sorted_by(|one, next| one < next), "{ids:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs redis"]
+async fn subscriptions_outlast_a_server_that_returns_empty() {
+    let mut server = servers::redis(&[("appendonly", "no")]);
+    let subscriber = open_with_topic(&server, true).await;
+    let publisher = open_with_topic(&server, false).await;
+    server.restart();
+    eventually(|| async { publisher.publish(news("restarted")).await.ok() }).await;
+    assert_eq!(process(&*subscriber).await, "restarted");
+    run(&server, "FLUSHALL").await;
+    let newcomer = open_with_topic(&server, false).await;
+    newcomer.publish(news("flushed")).await.unwrap();
+    assert_eq!(process(&*subscriber).await, "flushed");
+    subscriber.close().await;
+    run(&server, "FLUSHALL").await;
+    publisher.publish(news("away")).await.unwrap();
+    assert_eq!(process(&*open_with_topic(&server, true).await).await, "away");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs redis"]
+async fn topic_that_fills_the_memory_is_delivered() {
+    let server = servers::redis(&[("appendonly", "no")]);
+    open_with_topic(&server, true).await.close().await;
+    let publisher = open_with_topic(&server, false).await;
+    for _ in 0..40 {
+        publisher.publish(news(vec![7; 200_000])).await.unwrap();
     }
-}
-
-async fn answer_as_sentinel(connection: TcpStream, master: &AtomicU16) -> std::io::Result<()> {
-    let mut connection = BufReader::new(connection);
-    loop {
-        // A command is `*COUNT`, and for each word its length and the word, each in a line.
-        let mut line = String::new();
-        if connection.read_line(&mut line).await? == 0 {
-            return Ok(());
-        }
-        let count: usize = line.trim().trim_start_matches('*').parse().unwrap();
-        let mut words = String::new();
-        for _ in 0..count * 2 {
-            connection.read_line(&mut words).await?;
-        }
-        let answer = if words.contains("SENTINEL") {
-            let port = master.load(Ordering::Relaxed).to_string();
-            format!("*2\r\n$9\r\n127.0.0.1\r\n${}\r\n{port}\r\n", port.len())
-        } else {
-            "+OK\r\n".to_owned()
-        };
-        connection.get_mut().write_all(answer.as_bytes()).await?;
+    run(&server, "CONFIG SET maxmemory 4mb").await;
+    publisher.publish(news("refused")).await.unwrap_err();
+    let subscriber = open_with_topic(&server, true).await;
+    for _ in 0..40 {
+        process(&*subscriber).await;
     }
 }

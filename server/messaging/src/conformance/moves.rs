@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use protocol::api::queues::MessageState;
 
-use super::case::{Case, CaseResult, Context, HOUR, case, ensure, ensure_eq, error};
+use super::case::{Case, CaseResult, Context, HOUR, case, ensure, ensure_eq, error, message, queue};
 use crate::{Edit, FailedAttempt, History, Settled};
 
 pub fn cases() -> Vec<Case> {
@@ -12,6 +12,7 @@ pub fn cases() -> Vec<Case> {
         case!(unfinished_messages_are_read_in_their_order),
         case!(moved_message_keeps_its_attempts),
         case!(moved_dead_message_holds_up_no_others),
+        case!(raised_ids_exceed_those_of_the_former_engine),
     ]
 }
 
@@ -40,6 +41,32 @@ async fn unfinished_messages_are_read_in_their_order(context: &Context) -> CaseR
         expected,
         "all messages except done ones are read, oldest first"
     );
+    Ok(())
+}
+
+async fn raised_ids_exceed_those_of_the_former_engine(context: &Context) -> CaseResult {
+    let first = context.send(context.message()).await?;
+    let former = first + 10_000_000_000;
+    context.engine.raise_ids(former).await?;
+    context.engine.raise_ids(first).await?;
+    let second = context.other.enqueue(context.message()).await?;
+    ensure!(
+        second > former,
+        "ids are raised for all machines, and never lowered"
+    );
+    let third = context.send(context.message()).await?;
+    ensure!(third > second, "raised ids keep growing");
+    let new_queue = queue(&format!("{}-new", context.queue));
+    let id = context.send(message(&new_queue)).await?;
+    ensure!(id > former, "ids are raised for new queues too");
+    let leased: Vec<_> = context.lease_all().await?.iter().map(|lease| lease.id).collect();
+    ensure_eq!(
+        leased,
+        [first, second, third],
+        "messages keep their ids and their order"
+    );
+    let listed = context.engine.ids_after(&context.queue, first, 10).await?;
+    ensure_eq!(listed, [second, third], "messages are read across the gap");
     Ok(())
 }
 

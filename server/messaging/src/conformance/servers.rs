@@ -71,6 +71,11 @@ pub fn redis(settings: &[(&str, &str)]) -> Server {
     Server::start(Program::Redis, &durable, settings)
 }
 
+/// Starts a Sentinel. `settings` are names and values as in `sentinel.conf`, such as `sentinel monitor`.
+pub fn redis_sentinel(settings: &[(&str, &str)]) -> Server {
+    Server::start(Program::Redis, &[], settings)
+}
+
 /// Starts Postgres with an empty database and its default durability. `settings` are names and values as in
 /// `postgresql.conf`.
 pub fn postgres(settings: &[(&str, &str)]) -> Server {
@@ -224,6 +229,21 @@ impl Server {
         let mut command = self.new_command(&self.executable);
         let (port, directory) = (self.port.to_string(), self.directory.path());
         match self.program {
+            Program::Redis if self.settings.iter().any(|(name, _)| name == "sentinel monitor") => {
+                // A Sentinel needs a file, in which it keeps what it has learned.
+                let config = directory.join("sentinel.conf");
+                if !config.exists() {
+                    let lines = self
+                        .settings
+                        .iter()
+                        .map(|(name, value)| format!("{name} {value}"));
+                    let text = lines.collect::<Vec<_>>().join("\n");
+                    fs::write(&config, text).expect("the temporary directory is writable");
+                }
+                command
+                    .arg(config)
+                    .args(["--sentinel", "--bind", "127.0.0.1", "--port", &port]);
+            }
             Program::Redis => {
                 command.args(["--bind", "127.0.0.1", "--port", &port, "--dir"]);
                 command.arg(directory);

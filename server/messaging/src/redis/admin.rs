@@ -262,7 +262,10 @@ impl Shared {
                 })
                 .arg(top)
                 .arg((limit - total).min(PAGE_MAX.into()));
-            let (next, count, messages): ScanAnswer = decode(self.link.call(add_ids(call, ids)).await?)?;
+            let (next, count, messages): ScanAnswer = decode(match action {
+                Action::Delete => self.link.commit(add_ids(call, ids)).await?,
+                Action::List | Action::Count => self.link.call(add_ids(call, ids)).await?,
+            })?;
             total += count;
             all.extend(messages);
             if selection.ids.is_empty() {
@@ -287,7 +290,7 @@ impl Shared {
                 None => break,
             };
             let call = self.select_call(&script::RETRY, selection).arg(bottom);
-            let (next, count): (i64, u64) = decode(self.link.call(add_ids(call, ids)).await?)?;
+            let (next, count): (i64, u64) = decode(self.link.commit(add_ids(call, ids)).await?)?;
             total += count;
             if selection.ids.is_empty() {
                 bottom = next;
@@ -338,7 +341,7 @@ impl Shared {
             .arg(keys::to_field(number))
             .arg(to_json(&changes))
             .arg(edit.body.as_deref());
-        decode(self.link.call(call).await?)
+        decode(self.link.commit(call).await?)
     }
 
     /// Creates the queue of a message. Returns the answer of the script.
@@ -355,7 +358,7 @@ impl Shared {
     /// Pauses or resumes a queue. Returns false if it does not exist.
     pub(super) async fn pause(&self, queue: &QueueName, paused: bool) -> Result<bool, Failure> {
         let call = self.queue_call(&script::PAUSE, queue).arg(paused);
-        let exists = decode(self.link.call(call).await?)?;
+        let exists = decode(self.link.commit(call).await?)?;
         self.refresh().await?;
         Ok(exists)
     }

@@ -17,6 +17,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::failure::{Failure, decode};
 use super::script;
+use super::settings::to_json;
 use super::shared::Shared;
 
 /// Maximum number of operations in a call. The server does nothing else meanwhile.
@@ -125,13 +126,19 @@ async fn send(shared: &Shared, batch: Vec<Operation>) {
     let mut call = match first.kind {
         Kind::Enqueue => shared.queue_call(&script::ENQUEUE, &first.queue),
         Kind::Settle => shared.queue_call(&script::SETTLE, &first.queue).arg(random()),
-        Kind::Publish => shared.topic_call(&script::PUBLISH, &first.queue),
+        Kind::Publish => shared
+            .topic_call(&script::PUBLISH, &first.queue)
+            .arg(to_json(&shared.registry.subscribers(&first.queue))),
     };
     for argument in batch.iter().flat_map(|operation| &operation.arguments) {
         call = call.arg(&argument[..]);
     }
-    let answers = shared.link.call(call).await.and_then(decode::<Vec<Value>>);
-    match answers {
+    let answers = if call.is_sending() {
+        shared.link.commit(call).await
+    } else {
+        shared.link.call(call).await
+    };
+    match answers.and_then(decode::<Vec<Value>>) {
         Ok(answers) => {
             for (operation, answer) in batch.into_iter().zip(answers) {
                 // The caller may no longer wait.

@@ -1,8 +1,9 @@
 //! `Events`: what this machine has to do or can continue because of a change, no matter which machine made it.
 //!
 //! The scripts publish changes on a channel: `ready QUEUE` when a queue gets its first ready message, `due MS` when
-//! something is due earlier than before, `topic TOPIC` for a new message, and `queues` for new settings. Machines that
-//! were disconnected have missed some, so they check everything afterwards. That makes polling unnecessary.
+//! something is due earlier than before, `topic TOPIC` for a new message, and `queues` for new settings and
+//! subscriptions. Machines that were disconnected have missed some, so they check everything afterwards. That makes
+//! polling unnecessary.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -101,9 +102,12 @@ impl Events {
         self.add(|pending| pending.topics.insert(topic.clone()));
     }
 
-    /// Requests that done messages are deleted if the memory is full.
+    /// Requests that done messages are deleted if the memory is full, and that empty queues get further messages.
     pub(super) fn free_space(&self) {
-        self.add(|pending| std::mem::replace(&mut pending.space, true));
+        self.add(|pending| {
+            pending.space = true;
+            pending.topics.extend(self.subscribed.iter().cloned());
+        });
     }
 
     /// Requests a check of the timers after this time.

@@ -2,9 +2,11 @@
 
 use std::sync::Arc;
 
-use ::redis::{FromRedisValue, RedisError, Value};
+use ::redis::{ErrorKind, FromRedisValue, RedisError, Value};
 
 use crate::{EngineKind, Error};
+
+pub(super) const SILENT: &str = "it does not answer";
 
 /// Reason why an operation failed. It is cheap to clone, because a call of a script can have many operations.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -27,6 +29,89 @@ impl From<Failure> for Error {
         match failure {
             Failure::Closed => Self::Closed,
             Failure::Server(reason) => failed(&reason),
+        }
+    }
+}
+
+/// Reason why there is no connection.
+#[derive(Debug)]
+pub(super) enum Obstacle {
+    /// It can pass without help.
+    Temporary(String),
+    /// A setting must be changed.
+    Permanent(Error),
+}
+
+impl Obstacle {
+    pub(super) fn permanent(reason: &str) -> Self {
+        Self::Permanent(failed(reason))
+    }
+
+    /// Returns the reason without the name of the engine.
+    pub(super) fn reason(&self) -> String {
+        match self {
+            Self::Temporary(reason) => reason.clone(),
+            Self::Permanent(Error::Failed { source, .. }) => source.to_string(),
+            Self::Permanent(error) => error.to_string(),
+        }
+    }
+
+    /// Names the object that the reason is about.
+    pub(super) fn at(self, object: &str) -> Self {
+        let reason = format!("{object}: {}", self.reason());
+        match self {
+            Self::Temporary(_) => Self::Temporary(reason),
+            Self::Permanent(Error::Failed { .. }) => Self::permanent(&reason),
+            Self::Permanent(_) => self,
+        }
+    }
+}
+
+/// Parts of errors that waiting does not cure, with the remedy. The client passes on those of TLS only as text.
+const REMEDIES: [(&str, &str); 9] = [
+    (
+        "NOPERM",
+        "give the user the rights in docs/operate/queue-engines.md",
+    ),
+    ("DENIED", "set a password on the server"),
+    ("DB index", "correct the number of the database in the URL"),
+    ("in cluster mode", "use a server with `cluster-enabled no`"),
+    (
+        "unknown command",
+        "name a server of Redis or Valkey, or a Sentinel with `?sentinel=NAME`",
+    ),
+    (
+        "UnknownIssuer",
+        "name the authority of the server's certificate with `ca=FILE` in the URL",
+    ),
+    (
+        "invalid peer certificate",
+        "the server needs a valid X.509 version 3 certificate with this host as an alternative name, which is not \
+         itself an authority",
+    ),
+    (
+        "received fatal alert",
+        "name a certificate that the server accepts with `certificate=FILE&key=FILE` in the URL",
+    ),
+    (
+        "corrupt message",
+        "this port has no TLS; write redis://, or name the server's `tls-port`",
+    ),
+];
+
+impl From<RedisError> for Obstacle {
+    fn from(error: RedisError) -> Self {
+        let (_, reason) = explain(&error);
+        if error.kind() == ErrorKind::AuthenticationFailed || error.code() == Some("NOAUTH") {
+            return Self::permanent(&format!(
+                "it does not accept the user or the password; write `USER:PASSWORD@` before the host, and \
+                 `sentinel_password=` for Sentinels with their own: {error}"
+            ));
+        }
+        match REMEDIES.iter().find(|(part, _)| reason.contains(part)) {
+            Some((_, remedy)) => Self::permanent(&format!("{reason}; {remedy}")),
+            None if error.kind() == ErrorKind::InvalidClientConfig => Self::permanent(&reason),
+            None => Self::Temporary(reason),
         }
     }
 }
@@ -88,6 +173,9 @@ const SERVER_ERRORS: [(&str, Consequence, &str); 6] = [
 
 /// Explains an error.
 pub(super) fn explain(error: &RedisError) -> (Consequence, String) {
+    if error.is_timeout() {
+        return (Consequence::Reconnect, SILENT.to_owned());
+    }
     let Some(code) = error.code() else {
         return (Consequence::Reconnect, format!("the connection failed: {error}"));
     };

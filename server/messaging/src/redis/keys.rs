@@ -1,7 +1,7 @@
 //! Names of the keys, and the ids of messages. Both are part of the data format.
 //!
-//! All keys begin with `cleave:`. None of them ever expires, so the server deletes nothing by itself. `lua/queue.lua` and
-//! `lua/topic.lua` describe their content.
+//! All keys and channels begin with the `name` of the URL and `:`. No key ever expires, so the server deletes nothing by
+//! itself. `lua/queue.lua` and `lua/topic.lua` describe their content.
 
 use protocol::QueueName;
 
@@ -9,10 +9,8 @@ use crate::MessageId;
 
 /// Version of the data format. A later version is refused.
 pub(super) const FORMAT_VERSION: i64 = 1;
-pub(super) const FORMAT: &str = "cleave:format";
-pub(super) const QUEUES: &str = "cleave:queues";
-pub(super) const TIMERS: &str = "cleave:timers";
-pub(super) const SUBSCRIPTIONS: &str = "cleave:subscriptions";
+/// Prefix of an installation whose URL has no `name`.
+pub(super) const DEFAULT_NAME: &str = "cleave";
 
 /// Maximum number of queues. The id of a message is its number in the queue times this, plus the number of the queue. So
 /// an id alone tells the queue.
@@ -26,31 +24,65 @@ const QUEUE_PARTS: [&str; 15] = [
 /// Parts of a topic, in the order in which `lua/topic.lua` expects their keys.
 const TOPIC_PARTS: [&str; 4] = ["info", "log", "dedupe", "forget"];
 
-/// Returns the keys of the scripts about a queue.
-pub(super) fn of_queue(queue: &QueueName) -> Vec<String> {
-    let own = QUEUE_PARTS.map(|part| format!("cleave:queue:{queue}:{part}"));
-    [QUEUES.to_owned(), TIMERS.to_owned()]
-        .into_iter()
-        .chain(own)
-        .collect()
+/// Names of the keys of one installation.
+#[derive(Debug)]
+pub(super) struct Keys {
+    name: String,
+    channel: String,
 }
 
-/// Returns the keys of the scripts about a topic.
-pub(super) fn of_topic(topic: &QueueName) -> Vec<String> {
-    let own = TOPIC_PARTS.map(|part| format!("cleave:topic:{topic}:{part}"));
-    [SUBSCRIPTIONS.to_owned()].into_iter().chain(own).collect()
-}
+impl Keys {
+    pub(super) fn new(name: &str, database: i64) -> Self {
+        Self {
+            name: name.to_owned(),
+            channel: format!("{name}:events:{database}"),
+        }
+    }
 
-/// Returns the keys of the script that copies messages from a topic to a queue.
-pub(super) fn of_subscription(queue: &QueueName, topic: &QueueName) -> Vec<String> {
-    let mut keys = of_queue(queue);
-    keys.extend([SUBSCRIPTIONS.to_owned(), format!("cleave:topic:{topic}:log")]);
-    keys
-}
+    /// Returns the channel on which machines tell each other about changes. Other databases of the server have others.
+    pub(super) fn channel(&self) -> &str {
+        &self.channel
+    }
 
-/// Returns the channel on which machines tell each other about changes. Other databases of the server have others.
-pub(super) fn channel(database: i64) -> String {
-    format!("cleave:events:{database}")
+    pub(super) fn format(&self) -> String {
+        format!("{}:format", self.name)
+    }
+
+    pub(super) fn queues(&self) -> String {
+        format!("{}:queues", self.name)
+    }
+
+    pub(super) fn timers(&self) -> String {
+        format!("{}:timers", self.name)
+    }
+
+    pub(super) fn floor(&self) -> String {
+        format!("{}:floor", self.name)
+    }
+
+    pub(super) fn subscriptions(&self) -> String {
+        format!("{}:subscriptions", self.name)
+    }
+
+    /// Returns the keys of the scripts about a queue.
+    pub(super) fn of_queue(&self, queue: &QueueName) -> Vec<String> {
+        let own = QUEUE_PARTS.map(|part| format!("{}:queue:{queue}:{part}", self.name));
+        let common = [self.queues(), self.timers(), self.floor()];
+        common.into_iter().chain(own).collect()
+    }
+
+    /// Returns the keys of the scripts about a topic.
+    pub(super) fn of_topic(&self, topic: &QueueName) -> Vec<String> {
+        let own = TOPIC_PARTS.map(|part| format!("{}:topic:{topic}:{part}", self.name));
+        [self.subscriptions()].into_iter().chain(own).collect()
+    }
+
+    /// Returns the keys of the script that copies messages from a topic to a queue.
+    pub(super) fn of_subscription(&self, queue: &QueueName, topic: &QueueName) -> Vec<String> {
+        let mut keys = self.of_queue(queue);
+        keys.extend([self.subscriptions(), format!("{}:topic:{topic}:log", self.name)]);
+        keys
+    }
 }
 
 /// Returns the id of a message from its number in its queue, and the number of the queue.

@@ -1,4 +1,4 @@
-//! `Registry`: the queues that exist on the server, as this machine knows them.
+//! `Registry`: the queues and subscriptions that exist on the server, as this machine knows them.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -8,6 +8,7 @@ use protocol::QueueName;
 use tokio::sync::watch;
 
 use super::keys;
+use super::topics::StoredSubscription;
 use crate::engine::replace_watched;
 use crate::{MessageId, WatchedQueue, WatchedQueues};
 
@@ -15,8 +16,10 @@ use crate::{MessageId, WatchedQueue, WatchedQueues};
 #[derive(Debug, Default)]
 pub(super) struct Registry {
     watched: watch::Sender<WatchedQueues>,
-    /// Names by number. Numbers never change, and there are at most [`keys::QUEUES_MAX`].
+    /// Names by number. Numbers change only if the server loses its data, and there are at most [`keys::QUEUES_MAX`].
     names: Mutex<HashMap<i64, QueueName>>,
+    /// Subscriptions of all machines by queue, also those that the server has lost since.
+    subscriptions: Mutex<HashMap<QueueName, StoredSubscription>>,
 }
 
 impl Registry {
@@ -34,6 +37,7 @@ impl Registry {
     pub(super) fn update(&self, entries: HashMap<String, String>) {
         let mut queues = HashMap::with_capacity(entries.len());
         let mut names = self.names.lock();
+        names.clear();
         for (name, entry) in entries {
             // Other entries are of a later version.
             if let (Ok(name), Some((number, queue))) = (QueueName::parse(&name), parse(&entry)) {
@@ -47,8 +51,25 @@ impl Registry {
 
     /// Remembers the number of a queue.
     pub(super) fn learn(&self, number: i64, queue: &QueueName) {
-        let mut names = self.names.lock();
-        names.entry(number).or_insert_with(|| queue.clone());
+        self.names.lock().insert(number, queue.clone());
+    }
+
+    /// Remembers the subscriptions of the server, given as name of the queue and text.
+    pub(super) fn remember(&self, entries: &HashMap<String, String>) {
+        let parsed = entries
+            .iter()
+            .filter_map(|(queue, entry)| StoredSubscription::parse(queue, entry));
+        self.subscriptions.lock().extend(parsed);
+    }
+
+    /// Returns the queues that receive a topic, with the time at which a machine last had them in its settings.
+    pub(super) fn subscribers(&self, topic: &QueueName) -> HashMap<String, i64> {
+        let subscriptions = self.subscriptions.lock();
+        let own = subscriptions
+            .iter()
+            .filter(|(_, subscription)| subscription.topic == *topic);
+        own.map(|(queue, subscription)| (queue.to_string(), subscription.seen_ms))
+            .collect()
     }
 
     /// Returns the number of a queue, if it is known.

@@ -45,6 +45,7 @@ scripts! {
     CLEAN = [TOPIC], "lua/clean.lua";
     TOPIC_STATUS = [TOPIC], "lua/topic_status.lua";
     TIMERS = [], "lua/timers.lua";
+    RAISE = [], "lua/raise.lua";
     PROBE = [], "lua/probe.lua";
 }
 
@@ -78,6 +79,21 @@ impl Call {
     pub(super) fn arg(mut self, argument: impl ToRedisArgs) -> Self {
         self.command.arg(argument);
         self
+    }
+
+    /// Returns true if the call brings new messages.
+    pub(super) fn is_sending(&self) -> bool {
+        self.is_one_of(&[&ENQUEUE, &PUBLISH])
+    }
+
+    /// Returns true if the script has `lua/insert.lua`.
+    pub(super) fn assigns_ids(&self) -> bool {
+        self.is_one_of(&[&ENQUEUE, &FEED])
+    }
+
+    fn is_one_of(&self, scripts: &[&Script]) -> bool {
+        self.script
+            .is_some_and(|own| scripts.iter().any(|script| std::ptr::eq(own, *script)))
     }
 
     /// Sends the call and returns the answer. The server forgets scripts when it restarts, and then gets them again.

@@ -1,13 +1,14 @@
 //! `ServerSettings`: what a server is, and what its settings promise.
 //!
-//! `appendfsync always` survives a power cut, and `everysec` the end of the process. Everything else counts as memory
-//! only. Replication is asynchronous, so a failover can lose the newest messages whatever the settings are.
+//! `appendfsync always` survives a power cut, and `no` the end of the process. `everysec` promises neither: while the
+//! disk is slow, the server answers up to two seconds before it writes.
 
 use std::collections::HashMap;
 
 use ::redis::RedisResult;
 use ::redis::aio::MultiplexedConnection;
 
+use super::failure::Obstacle;
 use crate::{Durability, EngineKind, Guarantee};
 
 /// Settings that decide about the durability.
@@ -20,6 +21,13 @@ const NAMES: [&str; 5] = [
 ];
 /// Oldest supported version.
 const VERSION_MIN: (u32, u32) = (6, 2);
+/// Other implementations of the protocol, by their field in `INFO`. Their scripts and their durability differ.
+const IMITATIONS: [(&str, &str); 4] = [
+    ("dragonfly_version", "Dragonfly"),
+    ("garnet_version", "Garnet"),
+    ("kvrocks_version", "Kvrocks"),
+    ("pika_version", "Pika"),
+];
 
 /// Answers of `INFO` and `CONFIG GET`.
 #[derive(Debug, Default)]
@@ -27,14 +35,6 @@ pub(super) struct ServerSettings {
     info: HashMap<String, String>,
     /// `None` if the server forbids `CONFIG GET`, as managed ones do.
     config: Option<HashMap<String, String>>,
-}
-
-/// Reason why a server cannot be used.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) enum Unsuitable {
-    /// It can pass without help.
-    Now(String),
-    Always(String),
 }
 
 impl ServerSettings {
@@ -68,50 +68,80 @@ impl ServerSettings {
     }
 
     /// Returns an error with the reason if the server cannot be used.
-    pub(super) fn check(&self) -> Result<(), Unsuitable> {
+    pub(super) fn check(&self) -> Result<(), Obstacle> {
+        if let Some((_, name)) = IMITATIONS
+            .iter()
+            .find(|(field, _)| self.info.contains_key(*field))
+        {
+            return Err(Obstacle::permanent(&format!(
+                "it is {name}, on which Cleave cannot keep its guarantees; use Redis or Valkey"
+            )));
+        }
         let version = self.info("redis_version");
         if parse_version(version).is_some_and(|version| version < VERSION_MIN) {
             let (major, minor) = VERSION_MIN;
-            return Err(Unsuitable::Always(format!(
+            return Err(Obstacle::permanent(&format!(
                 "it has version {version}, and Cleave needs {major}.{minor} or later"
             )));
         }
-        match self.info("redis_mode") {
-            "cluster" => {
-                return Err(Unsuitable::Always(
-                    "it is part of a cluster, which spreads the keys of a queue over several servers; use a server \
-                     with `cluster-enabled no`"
-                        .into(),
-                ));
-            }
-            "sentinel" => {
-                return Err(Unsuitable::Always(
-                    "it is a Sentinel, which stores no messages; add the name of the master to the address: `?sentinel=NAME`".into(),
-                ));
-            }
-            _ => {}
-        }
-        if self.info("loading") == "1" {
-            return Err(Unsuitable::Now("it is still loading its data".into()));
-        }
-        if self.info("role") == "slave" {
-            return Err(Unsuitable::Now(
-                "it is a replica, which accepts no messages".into(),
+        // Valkey has its own name for the field.
+        let modes = [self.info("redis_mode"), self.info("server_mode")];
+        if modes.contains(&"cluster") || self.info("cluster_enabled") == "1" {
+            return Err(Obstacle::permanent(
+                "it is part of a cluster, which spreads the keys of a queue over several servers; use a server with \
+                 `cluster-enabled no`",
             ));
         }
-        match self.setting("maxmemory-policy") {
-            None | Some("noeviction") => Ok(()),
-            Some(policy) => Err(Unsuitable::Always(format!(
-                "`maxmemory-policy` is `{policy}`, so it can delete messages when its memory is full; {}",
-                set("maxmemory-policy", "noeviction")
+        if modes.contains(&"sentinel") {
+            return Err(Obstacle::permanent(
+                "it is a Sentinel, which stores no messages; add the name of the master to the address: `?sentinel=NAME`",
+            ));
+        }
+        if self.info("loading") == "1" {
+            return Err(Obstacle::Temporary("it is still loading its data".into()));
+        }
+        match self.info("role") {
+            "slave" | "replica" => Err(Obstacle::Temporary(format!(
+                "it is a replica of {}:{}, and accepts no messages",
+                self.info("master_host"),
+                self.info("master_port")
             ))),
+            "active-replica" => Err(Obstacle::permanent(
+                "it is KeyDB with several masters, which overwrite each other's messages; set `active-replica no`",
+            )),
+            _ => Ok(()),
         }
     }
 
-    /// Returns the promise of the server.
-    pub(super) fn guarantee(&self, address: String) -> Guarantee {
-        let (durability, advice) = self.durability();
+    /// Returns the reason and the remedy if the server may delete messages.
+    pub(super) fn eviction(&self) -> Option<String> {
+        let policy = self.setting("maxmemory-policy")?;
+        // These delete only keys that expire.
+        (policy != "noeviction" && !policy.starts_with("volatile-")).then(|| {
+            format!(
+                "`maxmemory-policy` is `{policy}`, so it can delete messages when its memory is full; {}",
+                set("maxmemory-policy", "noeviction")
+            )
+        })
+    }
+
+    /// Returns the promise of the server. `stated` is the durability in the URL.
+    pub(super) fn guarantee(&self, address: String, stated: Option<Durability>) -> Guarantee {
+        let (durability, advice) = match (self.durability(), stated) {
+            (Some((read, advice)), stated) if stated.is_none_or(|stated| stated >= read) => (read, advice),
+            (_, Some(Durability::Disk)) => (Durability::Disk, None),
+            (_, Some(stated)) => (stated, Some("change `durability` in the URL".into())),
+            (_, None) => (
+                Durability::Memory,
+                Some(
+                    "the server forbids `CONFIG GET`, so `appendfsync` is unknown; allow it, such as with \
+                     `ACL SETUSER NAME +config|get`, or state it with `?durability=disk` in the URL"
+                        .into(),
+                ),
+            ),
+        };
         let version = match self.info("valkey_version") {
+            "" if self.info.contains_key("mvcc_depth") => format!("{} (KeyDB)", self.info("redis_version")),
             "" => self.info("redis_version").to_owned(),
             version => format!("{version} (Valkey)"),
         };
@@ -130,32 +160,31 @@ impl ServerSettings {
         }
     }
 
-    /// Returns the durability, and the setting to change for a stronger one.
-    fn durability(&self) -> (Durability, Option<String>) {
-        if self.setting("appendonly") != Some("yes") {
+    /// Returns the durability and the setting to change for a stronger one, or `None` if they cannot be read.
+    fn durability(&self) -> Option<(Durability, Option<String>)> {
+        if let Some(reason) = self.eviction() {
+            return Some((Durability::Memory, Some(reason)));
+        }
+        let always = set("appendfsync", "always");
+        if self.setting("appendonly")? != "yes" {
             let advice = format!(
                 "{}, and the same with `appendfsync always`",
                 set("appendonly", "yes")
             );
-            return (Durability::Memory, Some(advice));
+            return Some((Durability::Memory, Some(advice)));
         }
         let is_postponed = self.setting("no-appendfsync-on-rewrite") == Some("yes");
-        match self.setting("appendfsync") {
-            Some("always") if is_postponed => {
-                (Durability::Process, Some(set("no-appendfsync-on-rewrite", "no")))
+        Some(match self.setting("appendfsync")? {
+            "always" if is_postponed => (Durability::Process, Some(set("no-appendfsync-on-rewrite", "no"))),
+            "always" => (Durability::Disk, None),
+            "no" => (Durability::Process, Some(always)),
+            other => {
+                let advice = format!(
+                    "with `appendfsync {other}` it can answer before it writes; {always}; `no` is enough for `process`"
+                );
+                (Durability::Memory, Some(advice))
             }
-            Some("always") => (Durability::Disk, None),
-            Some("everysec") => (Durability::Process, Some(set("appendfsync", "always"))),
-            Some(_) => (Durability::Memory, Some(set("appendfsync", "always"))),
-            None => (
-                Durability::Memory,
-                Some(
-                    "the server forbids `CONFIG GET`, so `appendfsync` is unknown; allow it, such as with \
-                     `ACL SETUSER NAME +config|get`, or require only `memory`"
-                        .into(),
-                ),
-            ),
-        }
+        })
     }
 }
 
@@ -174,7 +203,7 @@ async fn read_config(connection: &mut MultiplexedConnection) -> RedisResult<Opti
         let values: RedisResult<HashMap<String, String>> = command.query_async(connection).await;
         match values {
             Ok(values) => config.extend(values),
-            Err(error) if error.code().is_some() => return Ok(None),
+            Err(error) if matches!(error.code(), Some("NOPERM" | "ERR")) => return Ok(None),
             Err(error) => return Err(error),
         }
     }
@@ -218,8 +247,8 @@ mod tests {
         for (appendonly, appendfsync, postponed, expected) in [
             ("yes", "always", "no", Durability::Disk),
             ("yes", "always", "yes", Durability::Process),
-            ("yes", "everysec", "no", Durability::Process),
-            ("yes", "no", "no", Durability::Memory),
+            ("yes", "everysec", "no", Durability::Memory),
+            ("yes", "no", "no", Durability::Process),
             ("no", "always", "no", Durability::Memory),
         ] {
             let config = [
@@ -227,39 +256,53 @@ mod tests {
                 ("appendfsync", appendfsync),
                 ("no-appendfsync-on-rewrite", postponed),
             ];
-            let guarantee = settings("", &config).guarantee("host:6379".into());
+            let guarantee = settings("", &config).guarantee("host:6379".into(), None);
             assert_eq!(guarantee.durability, expected, "{config:?}");
             assert_eq!(guarantee.advice.is_none(), expected == Durability::Disk);
         }
     }
 
     #[test]
-    fn forbidden_settings_promise_nothing() {
-        let managed = ServerSettings {
-            config: None,
-            ..settings("aof_enabled:1\r\nmaxmemory_policy:allkeys-lru\r\n", &[])
-        };
-        let guarantee = managed.guarantee("host:6379".into());
-        assert_eq!(guarantee.durability, Durability::Memory);
-        assert!(guarantee.advice.unwrap().contains("CONFIG GET"));
-        assert!(matches!(managed.check(), Err(Unsuitable::Always(reason)) if reason.contains("noeviction")));
+    fn stated_durability_never_exceeds_what_is_known() {
+        for (info, stated, expected) in [
+            ("aof_enabled:1", None, Durability::Memory),
+            ("aof_enabled:1", Some(Durability::Process), Durability::Process),
+            (
+                "aof_enabled:1\nmaxmemory_policy:volatile-lru",
+                Some(Durability::Disk),
+                Durability::Disk,
+            ),
+            (
+                "aof_enabled:1\nmaxmemory_policy:allkeys-lru",
+                Some(Durability::Disk),
+                Durability::Memory,
+            ),
+            ("aof_enabled:0", Some(Durability::Disk), Durability::Memory),
+        ] {
+            let managed = ServerSettings {
+                config: None,
+                ..settings(info, &[])
+            };
+            let guarantee = managed.guarantee("host:6379".into(), stated);
+            assert_eq!(guarantee.durability, expected, "{info}");
+        }
     }
 
     #[test]
     fn unsuitable_servers_are_refused_with_the_reason() {
-        assert_eq!(
-            settings("", &[("maxmemory-policy", "noeviction")]).check(),
-            Ok(())
-        );
+        settings("", &[]).check().unwrap();
         for (info, expected) in [
             ("redis_version:6.0.16", "6.2"),
             ("redis_mode:cluster", "cluster-enabled"),
-            ("redis_mode:sentinel", "Sentinel"),
+            ("server_mode:cluster", "cluster-enabled"),
+            ("server_mode:sentinel", "Sentinel"),
             ("role:slave", "replica"),
+            ("role:active-replica", "KeyDB"),
+            ("dragonfly_version:df-v1.21.2", "Dragonfly"),
+            ("redis_version:4.0.0\nkvrocks_version:2.9.0", "Kvrocks"),
             ("loading:1", "loading"),
         ] {
-            let (Unsuitable::Now(reason) | Unsuitable::Always(reason)) =
-                settings(info, &[]).check().unwrap_err();
+            let reason = settings(info, &[]).check().unwrap_err().reason();
             assert!(reason.contains(expected), "{info}: {reason}");
         }
     }

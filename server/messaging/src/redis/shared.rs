@@ -57,22 +57,25 @@ impl Shared {
 
     /// Creates a call of a script about a queue.
     pub(super) fn queue_call(&self, script: &'static Script, queue: &QueueName) -> Call {
-        let settings = settings::of_queue(queue, self.options.queue(queue), self.link.channel());
-        Call::new(script, &keys::of_queue(queue)).arg(settings)
+        let settings = settings::of_queue(queue, self.options.queue(queue), self.link.keys().channel());
+        Call::new(script, &self.link.keys().of_queue(queue)).arg(settings)
     }
 
     /// Creates a call of a script about a topic.
     pub(super) fn topic_call(&self, script: &'static Script, topic: &QueueName) -> Call {
-        let settings = settings::of_topic(topic, self.options.topics.get(topic), self.link.channel());
-        Call::new(script, &keys::of_topic(topic)).arg(settings)
+        let settings = settings::of_topic(topic, self.options.topics.get(topic), self.link.keys().channel());
+        Call::new(script, &self.link.keys().of_topic(topic)).arg(settings)
     }
 
-    /// Reads the queues of the server.
+    /// Reads the queues and subscriptions of the server.
     pub(super) async fn refresh(&self) -> Result<(), Failure> {
         // One after the other, so that an older answer never replaces a newer one.
         let _guard = self.refreshing.lock().await;
-        let entries = self.link.call(Call::command("HGETALL").arg(keys::QUEUES)).await?;
-        self.registry.update(decode(entries)?);
+        let read = |key: String| self.link.call(Call::command("HGETALL").arg(key));
+        let keys = self.link.keys();
+        let (queues, subscriptions) = tokio::try_join!(read(keys.queues()), read(keys.subscriptions()))?;
+        self.registry.update(decode(queues)?);
+        self.registry.remember(&decode(subscriptions)?);
         Ok(())
     }
 
@@ -92,11 +95,6 @@ impl Shared {
         count: u32,
         length: Duration,
     ) -> Result<Vec<Lease>, Failure> {
-        if let Some(subscription) = &self.options.queue(queue).subscription
-            && self.lagging.lock().contains(queue)
-        {
-            self.events.feed(&subscription.topic);
-        }
         let call = self
             .queue_call(&script::LEASE, queue)
             .arg(count.min(LEASES_MAX))
@@ -104,8 +102,14 @@ impl Shared {
             .arg(LEASED_BYTES_MAX);
         let answer = decode(self.link.call(call).await?)?;
         let (number, until_ms, leases): (i64, i64, Vec<LeaseAnswer>) = answer;
-        if !leases.is_empty() {
+        if let Some(highest) = leases.iter().map(|lease| lease.0).max() {
             self.registry.learn(number, queue);
+            self.link.ids.lock().see(keys::message_id(highest, number));
+        }
+        if let Some(subscription) = &self.options.queue(queue).subscription
+            && self.lagging.lock().contains(queue)
+        {
+            self.events.feed(&subscription.topic);
         }
         let leases = leases.into_iter().filter_map(|lease| {
             message::to_lease(lease, number, until_ms)

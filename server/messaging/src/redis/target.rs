@@ -1,27 +1,31 @@
-//! `Target`: the address of a server, and how to connect to it.
+//! `Target`: a server as the URL names it, and how to connect to it.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use ::redis::aio::MultiplexedConnection;
 use ::redis::io::tcp::TcpSettings;
 use ::redis::{
-    AsyncConnectionConfig, Client, ConnectionInfo, ErrorKind, IntoConnectionInfo, ProtocolVersion, PushInfo,
-    PushKind, RedisError, ServerErrorKind,
+    AsyncConnectionConfig, Client, ClientTlsConfig, ConnectionAddr, IntoConnectionInfo, ProtocolVersion,
+    PushInfo, PushKind, RedisConnectionInfo, TlsCertificates,
 };
 use tokio::sync::Notify;
+use tokio::time::timeout;
 
+use super::address::{Address, Host};
 use super::events::Events;
-use super::failure::{explain, failed};
-use super::keys;
-use super::sentinel;
-use super::server::{ServerSettings, Unsuitable};
-use crate::{Durability, Error, Guarantee, Result};
+use super::failure::{Obstacle, SILENT, failed};
+use super::keys::{self, Keys};
+use super::replicas::Replicas;
+use super::sentinel::{FAILOVER, Sentinels, View};
+use super::server::ServerSettings;
+use crate::{Durability, Error, Guarantee};
 
 /// Time that the server may take to accept a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-/// Time that the server may take to answer.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time without any answer after which a connection is lost.
+pub(super) const SILENCE_MAX: Duration = Duration::from_secs(6);
 /// Maximum number of calls that wait to be sent. Further callers wait for a free place.
 const CALLS_QUEUED_MAX: usize = 1_024;
 
@@ -31,168 +35,179 @@ const CALLS_QUEUED_MAX: usize = 1_024;
 pub(super) struct Connection {
     /// Number of this connection, counted from the start.
     pub number: u64,
+    pub host: Arc<Host>,
+    /// Has no timeout, because a call can wait behind many others.
     pub calls: MultiplexedConnection,
     pub events: MultiplexedConnection,
     /// Notified when the server closes the connection for events.
     pub closed: Arc<Notify>,
+    /// `None` without Sentinels.
+    pub replicas: Option<Arc<Replicas>>,
 }
 
-/// Reason why there is no connection.
-#[derive(Debug)]
-pub(super) enum Obstacle {
-    /// It can pass without help.
-    Temporary(String),
-    /// A setting must be changed.
-    Permanent(Error),
-}
-
-impl Obstacle {
-    /// Returns the reason without the name of the engine.
-    pub(super) fn reason(&self) -> String {
-        match self {
-            Self::Temporary(reason) => reason.clone(),
-            Self::Permanent(Error::Failed { source, .. }) => source.to_string(),
-            Self::Permanent(error) => error.to_string(),
-        }
-    }
-}
-
-impl From<Obstacle> for Error {
-    fn from(obstacle: Obstacle) -> Self {
-        match obstacle {
-            Obstacle::Temporary(reason) => failed(&reason),
-            Obstacle::Permanent(error) => error,
-        }
-    }
-}
-
-impl From<RedisError> for Obstacle {
-    fn from(error: RedisError) -> Self {
-        let (_, reason) = explain(&error);
-        let is_forbidden = matches!(
-            error.kind(),
-            ErrorKind::AuthenticationFailed | ErrorKind::Server(ServerErrorKind::NoPerm)
-        );
-        if is_forbidden || error.code() == Some("NOAUTH") {
-            Self::Permanent(failed(&format!(
-                "it does not accept the user or the password, or the user lacks rights: {reason}"
-            )))
-        } else {
-            Self::Temporary(reason)
-        }
-    }
+/// A new connection, and what its server has told.
+pub(super) struct Connected {
+    pub connection: Connection,
+    pub settings: ServerSettings,
+    /// Time of the server, in ms since the Unix epoch.
+    pub now_ms: i64,
 }
 
 /// Address of a server with everything that a connection needs.
 #[derive(Debug)]
 pub(super) struct Target {
-    info: ConnectionInfo,
-    /// Name of the master if the address is that of a Sentinel.
-    master: Option<String>,
-    /// Address without user name and password.
-    address: String,
-    channel: String,
+    pub address: Address,
+    pub keys: Keys,
+    sentinels: Option<Sentinels>,
     required: Durability,
 }
 
 impl Target {
-    /// Parses an address such as `redis://user:password@host:6379/0`, or that of a Sentinel with the name of a master:
-    /// `redis://host:26379?sentinel=main`.
-    pub(super) fn parse(url: &str, required: Durability) -> Result<Self> {
-        let info = url.into_connection_info().map_err(|error| {
-            failed(&format!(
-                "its address is invalid; write `redis://HOST:PORT`, or `rediss://HOST:PORT` for TLS: {error}"
-            ))
-        })?;
-        // Calls are short and must not wait for each other.
-        let info = info.set_tcp_settings(TcpSettings::default().set_nodelay(true));
-        let database = info.redis_settings().db();
-        let mut address = info.addr().to_string();
-        if database != 0 {
-            address = format!("{address}/{database}");
-        }
-        let master = sentinel::master_in(url);
-        if let Some(master) = &master {
-            address = format!("{address}?sentinel={master}");
-        }
+    pub(super) fn parse(url: &str, required: Durability) -> Result<Self, Error> {
+        let address =
+            Address::parse(url).map_err(|reason| failed(&format!("its URL is invalid: {reason}")))?;
         Ok(Self {
-            info,
-            master,
+            keys: Keys::new(&address.name, address.login.db()),
+            sentinels: Sentinels::of(&address),
             address,
-            channel: keys::channel(database),
             required,
         })
     }
 
-    /// Returns the address without user name and password.
-    pub(super) fn address(&self) -> &str {
-        &self.address
+    /// Returns the promise of a server.
+    pub(super) fn guarantee(&self, settings: &ServerSettings) -> Guarantee {
+        settings.guarantee(self.address.shown(), self.address.stated)
     }
 
-    /// Returns the channel of the events.
-    pub(super) fn channel(&self) -> &str {
-        &self.channel
+    /// Returns an error with the setting to change if the server must not get new messages.
+    pub(super) fn require(&self, settings: &ServerSettings) -> Result<(), Obstacle> {
+        if let Some(reason) = settings.eviction() {
+            return Err(Obstacle::permanent(&reason));
+        }
+        let guarantee = self.guarantee(settings).require(self.required);
+        guarantee.map(drop).map_err(Obstacle::Permanent)
     }
 
-    /// Connects and checks the settings of the server.
-    pub(super) async fn connect(
+    /// Returns what the Sentinels know, or `None` if the URL names a server.
+    pub(super) async fn ask_sentinels(&self) -> Result<Option<View>, Obstacle> {
+        match &self.sentinels {
+            Some(sentinels) => sentinels.ask(&self.address).await.map(Some),
+            None => Ok(None),
+        }
+    }
+
+    /// Connects to the server, or to the master that its Sentinels name.
+    pub(super) async fn connect(&self, number: u64, events: &Arc<Events>) -> Result<Connected, Obstacle> {
+        let Some(view) = self.ask_sentinels().await? else {
+            let host = self.address.hosts.first().expect("an address has a host");
+            return self.connect_to(host, number, events).await;
+        };
+        let master = view.master.ok_or_else(|| Obstacle::Temporary(FAILOVER.into()))?;
+        let connected = self.connect_to(&master, number, events).await;
+        let mut connected = connected.map_err(|obstacle| obstacle.at(&format!("the master at {master}")))?;
+        connected.connection.replicas = Some(Arc::new(Replicas::new(view.replicas)));
+        Ok(connected)
+    }
+
+    async fn connect_to(
         &self,
+        host: &Host,
         number: u64,
         events: &Arc<Events>,
-    ) -> std::result::Result<(Connection, Guarantee), Obstacle> {
-        let config = AsyncConnectionConfig::new()
-            .set_connection_timeout(Some(CONNECT_TIMEOUT))
-            .set_response_timeout(Some(RESPONSE_TIMEOUT))
-            .set_pipeline_buffer_size(CALLS_QUEUED_MAX);
-        let info = match &self.master {
-            Some(master) => sentinel::find_master(&self.info, master, &config).await?,
-            None => self.info.clone(),
+    ) -> Result<Connected, Obstacle> {
+        let connecting = async {
+            let config = AsyncConnectionConfig::new()
+                .set_connection_timeout(Some(CONNECT_TIMEOUT))
+                .set_response_timeout(None)
+                .set_pipeline_buffer_size(CALLS_QUEUED_MAX);
+            let login = self.address.login.clone();
+            let mut calls = client(&self.address, host, login.clone())?
+                .get_multiplexed_async_connection_with_config(&config)
+                .await?;
+            let settings = ServerSettings::read(&mut calls).await?;
+            settings.check()?;
+            // Later connections accept weak settings, so that consumers can save what is there.
+            if number == 0 {
+                self.require(&settings)?;
+            }
+            check_format(&mut calls, &self.keys.format()).await?;
+            let (seconds, micros): (i64, i64) = ::redis::cmd("TIME").query_async(&mut calls).await?;
+            let closed = Arc::new(Notify::new());
+            let config = config
+                .set_response_timeout(Some(SILENCE_MAX))
+                .set_push_sender(receiver(Arc::clone(events), Arc::clone(&closed)));
+            let mut events = client(&self.address, host, login.set_protocol(ProtocolVersion::RESP3))?
+                .get_multiplexed_async_connection_with_config(&config)
+                .await?;
+            let channel = self.keys.channel();
+            let subscribed = events.subscribe(channel).await;
+            subscribed.map_err(|error| Obstacle::from(error).at(&format!("the channel `{channel}`")))?;
+            let connection = Connection {
+                number,
+                host: Arc::new(host.clone()),
+                calls,
+                events,
+                closed,
+                replicas: None,
+            };
+            Ok(Connected {
+                connection,
+                settings,
+                now_ms: seconds.saturating_mul(1_000).saturating_add(micros / 1_000),
+            })
         };
-        let mut calls = client(&info, ProtocolVersion::RESP2)?
-            .get_multiplexed_async_connection_with_config(&config)
-            .await?;
-        let guarantee = self.check(&mut calls).await?;
-        let closed = Arc::new(Notify::new());
-        let config = config.set_push_sender(receiver(Arc::clone(events), Arc::clone(&closed)));
-        let mut events = client(&info, ProtocolVersion::RESP3)?
-            .get_multiplexed_async_connection_with_config(&config)
-            .await?;
-        events.subscribe(self.channel.as_str()).await?;
-        let connection = Connection {
-            number,
-            calls,
-            events,
-            closed,
-        };
-        Ok((connection, guarantee))
-    }
-
-    async fn check(
-        &self,
-        connection: &mut MultiplexedConnection,
-    ) -> std::result::Result<Guarantee, Obstacle> {
-        let settings = ServerSettings::read(connection).await?;
-        settings.check().map_err(|unsuitable| match unsuitable {
-            Unsuitable::Now(reason) => Obstacle::Temporary(reason),
-            Unsuitable::Always(reason) => Obstacle::Permanent(failed(&reason)),
-        })?;
-        let guarantee = settings.guarantee(self.address.clone());
-        let guarantee = guarantee.require(self.required).map_err(Obstacle::Permanent)?;
-        check_format(connection).await?;
-        Ok(guarantee)
+        let connected = timeout(SILENCE_MAX, connecting).await;
+        connected.unwrap_or_else(|_| Err(Obstacle::Temporary(SILENT.into())))
     }
 }
 
-fn client(info: &ConnectionInfo, protocol: ProtocolVersion) -> std::result::Result<Client, RedisError> {
-    let settings = info.redis_settings().clone().set_protocol(protocol);
-    Client::open(info.clone().set_redis_settings(settings))
+/// Returns a client for a server or a Sentinel. Reads the certificates each time, so that they can be renewed.
+pub(super) fn client(address: &Address, host: &Host, login: RedisConnectionInfo) -> Result<Client, Obstacle> {
+    let info = (host.name.clone(), host.port)
+        .into_connection_info()?
+        .set_redis_settings(login)
+        // Calls are short and must not wait for each other.
+        .set_tcp_settings(TcpSettings::default().set_nodelay(true));
+    if !address.is_encrypted {
+        return Ok(Client::open(info)?);
+    }
+    let certificates = TlsCertificates {
+        root_cert: address.ca.as_deref().map(|ca| read_pem("ca", ca)).transpose()?,
+        client_tls: match &address.identity {
+            Some((certificate, key)) => Some(ClientTlsConfig {
+                client_cert: read_pem("certificate", certificate)?,
+                client_key: read_pem("key", key)?,
+            }),
+            None => None,
+        },
+    };
+    let info = info.set_addr(ConnectionAddr::TcpTls {
+        host: host.name.clone(),
+        port: host.port,
+        insecure: false,
+        tls_params: None,
+    });
+    Client::build_with_tls(info, certificates)
+        .map_err(|error| Obstacle::permanent(&format!("`ca`, `certificate` or `key` is invalid: {error}")))
+}
+
+/// Reads the file of a setting. The error lacks its name, because a key may have been written in its place.
+fn read_pem(setting: &str, path: &Path) -> Result<Vec<u8>, Obstacle> {
+    let reason = match std::fs::read(path) {
+        Ok(pem) if String::from_utf8_lossy(&pem).contains("-----BEGIN ") => return Ok(pem),
+        Ok(_) => "it is not in the format PEM".to_owned(),
+        Err(error) => error.to_string(),
+    };
+    Err(Obstacle::permanent(&format!(
+        "the file of `{setting}` in the URL cannot be read: {reason}"
+    )))
 }
 
 /// Returns a function that handles the messages of the server.
 fn receiver(
     events: Arc<Events>,
     closed: Arc<Notify>,
-) -> impl Fn(PushInfo) -> std::result::Result<(), ()> + Send + Sync + 'static {
+) -> impl Fn(PushInfo) -> Result<(), ()> + Send + Sync + 'static {
     move |push| {
         if push.kind == PushKind::Disconnection {
             closed.notify_one();
@@ -203,47 +218,18 @@ fn receiver(
     }
 }
 
-/// Refuses data that a later version has written.
-async fn check_format(connection: &mut MultiplexedConnection) -> std::result::Result<(), Obstacle> {
-    let format: Option<i64> = ::redis::cmd("GET")
-        .arg(keys::FORMAT)
-        .query_async(connection)
-        .await?;
-    match format {
-        None => {
-            let mut command = ::redis::cmd("SET");
-            command.arg(keys::FORMAT).arg(keys::FORMAT_VERSION).arg("NX");
-            command.exec_async(connection).await?;
-            Ok(())
-        }
-        Some(format) if format > keys::FORMAT_VERSION => Err(Obstacle::Permanent(failed(&format!(
+/// Refuses data that a later version has written. `lua/probe.lua` creates the key.
+async fn check_format(connection: &mut MultiplexedConnection, key: &str) -> Result<(), Obstacle> {
+    let format = ::redis::cmd("GET")
+        .arg(key)
+        .query_async::<Option<i64>>(connection)
+        .await;
+    match format.map_err(|error| Obstacle::from(error).at(&format!("the key `{key}`")))? {
+        Some(format) if format > keys::FORMAT_VERSION => Err(Obstacle::permanent(&format!(
             "its data have format {format} of a later version of Cleave, and this one knows only format {}; update \
              Cleave",
             keys::FORMAT_VERSION
-        )))),
-        Some(_) => Ok(()),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn address_has_no_credentials() {
-        for (url, address) in [
-            ("redis://me:secret@host", "host:6379"),
-            ("rediss://:secret@host:7000/2", "host:7000/2"),
-            (
-                "redis://:secret@host:7000?sentinel=main",
-                "host:7000?sentinel=main",
-            ),
-        ] {
-            let target = Target::parse(url, Durability::Disk).unwrap();
-            assert_eq!(target.address, address);
-            assert!(!format!("{target:?}").contains("secret"), "{target:?}");
-        }
-        let error = Target::parse("redis://me:secret@", Durability::Disk).unwrap_err();
-        assert!(!error.to_string().contains("secret"), "{error}");
+        ))),
+        _ => Ok(()),
     }
 }

@@ -7,21 +7,32 @@ use protocol::QueueName;
 use super::failure::{Failure, decode};
 use super::message::attempt_options;
 use super::script::{self, Call};
+use super::settings;
 use super::shared::Shared;
-use super::{keys, settings};
 use crate::{ReplayFrom, Subscription, TopicStatus};
 
 /// Answer of `lua/feed.lua`: there can be more messages.
 const FEED_AGAIN: i64 = 1;
 /// Answer of `lua/feed.lua`: there can be more messages, but the queue has enough for now.
 const FEED_LATER: i64 = 2;
+/// Answer of `lua/feed.lua`: the server has lost the subscription.
+const FEED_UNSUBSCRIBED: i64 = 3;
+
+/// Reason for a call of `lua/subscribe.lua`.
+#[derive(Clone, Copy)]
+pub(super) enum Subscribing {
+    First,
+    /// This machine has subscribed before.
+    Again,
+    Replay,
+}
 
 impl Shared {
     /// Creates the subscriptions of this machine, or reports that it still has them.
-    pub(super) async fn subscribe_all(&self) -> Result<(), Failure> {
+    pub(super) async fn subscribe_all(&self, reason: Subscribing) -> Result<(), Failure> {
         for (queue, options) in &self.options.queues {
             if let Some(subscription) = &options.subscription {
-                self.subscribe(queue, &subscription.topic, subscription.start, false)
+                self.subscribe(queue, &subscription.topic, subscription.start, reason)
                     .await?;
             }
         }
@@ -34,7 +45,9 @@ impl Shared {
         let Some(Subscription { topic, .. }) = subscription else {
             return Ok(None);
         };
-        self.subscribe(queue, &topic, from, true).await.map(Some)
+        self.subscribe(queue, &topic, from, Subscribing::Replay)
+            .await
+            .map(Some)
     }
 
     async fn subscribe(
@@ -42,7 +55,7 @@ impl Shared {
         queue: &QueueName,
         topic: &QueueName,
         from: ReplayFrom,
-        is_moved: bool,
+        reason: Subscribing,
     ) -> Result<u64, Failure> {
         let (position, value) = match from {
             ReplayFrom::Earliest => ("earliest", 0),
@@ -53,10 +66,17 @@ impl Shared {
         let call = self
             .topic_call(&script::SUBSCRIBE, topic)
             .arg(queue.as_str())
-            .arg(is_moved)
+            .arg(match reason {
+                Subscribing::First => "first",
+                Subscribing::Again => "again",
+                Subscribing::Replay => "replay",
+            })
             .arg(position)
             .arg(value);
-        decode(self.link.call(call).await?)
+        decode(match reason {
+            Subscribing::Replay => self.link.commit(call).await?,
+            _ => self.link.call(call).await?,
+        })
     }
 
     /// Copies the messages of a topic to the queues of this machine that subscribe to it.
@@ -69,14 +89,18 @@ impl Shared {
         for queue in queues {
             loop {
                 let options = self.options.queue(&queue);
-                let settings = settings::of_queue(&queue, options, self.link.channel());
-                let mut call = Call::new(&script::FEED, &keys::of_subscription(&queue, topic))
+                let settings = settings::of_queue(&queue, options, self.link.keys().channel());
+                let mut call = Call::new(&script::FEED, &self.link.keys().of_subscription(&queue, topic))
                     .arg(settings)
                     .arg(topic.as_str());
                 for option in attempt_options(options.tries, options.backoff, options.timeout) {
                     call = call.arg(&option[..]);
                 }
                 let answer: i64 = decode(self.link.call(call).await?)?;
+                if answer == FEED_UNSUBSCRIBED {
+                    self.subscribe_all(Subscribing::Again).await?;
+                    continue;
+                }
                 if answer == FEED_LATER {
                     self.lagging.lock().insert(queue.clone());
                 } else {
@@ -103,15 +127,15 @@ impl Shared {
 
     /// Returns the state of all topics.
     pub(super) async fn topics(&self) -> Result<Vec<TopicStatus>, Failure> {
-        let call = Call::command("HGETALL").arg(keys::SUBSCRIPTIONS);
+        let call = Call::command("HGETALL").arg(self.link.keys().subscriptions());
         let entries: HashMap<String, String> = decode(self.link.call(call).await?)?;
         let subscriptions: Vec<_> = entries
             .iter()
-            .filter_map(|(queue, entry)| parse_subscription(queue, entry))
+            .filter_map(|(queue, entry)| StoredSubscription::parse(queue, entry))
             .collect();
         let names: BTreeSet<&QueueName> = subscriptions
             .iter()
-            .map(|(_, _, topic)| topic)
+            .map(|(_, subscription)| &subscription.topic)
             .chain(self.options.topics.keys())
             .collect();
         let mut topics = Vec::with_capacity(names.len());
@@ -121,14 +145,16 @@ impl Shared {
                 .call(self.topic_call(&script::TOPIC_STATUS, name))
                 .await?;
             let (messages, last_offset, oldest_ms) = decode(answer)?;
-            let cursors = subscriptions.iter().filter(|(_, _, topic)| topic == name);
+            let cursors = subscriptions
+                .iter()
+                .filter(|(_, subscription)| subscription.topic == *name);
             topics.push(TopicStatus {
                 name: name.clone(),
                 messages,
                 last_offset,
                 oldest_ms,
                 cursors: cursors
-                    .map(|(queue, cursor, _)| (queue.clone(), *cursor))
+                    .map(|(queue, subscription)| (queue.clone(), subscription.cursor))
                     .collect(),
             });
         }
@@ -136,12 +162,26 @@ impl Shared {
     }
 }
 
-/// Parses a subscription: cursor, time at which it was last in the settings of a machine, and topic.
-fn parse_subscription(queue: &str, entry: &str) -> Option<(QueueName, i64, QueueName)> {
-    let mut fields = entry.split(' ');
-    let cursor = fields.next()?.parse().ok()?;
-    let topic = QueueName::parse(fields.nth(1)?).ok()?;
-    Some((QueueName::parse(queue).ok()?, cursor, topic))
+/// A subscription as the server stores it.
+#[derive(Debug)]
+pub(super) struct StoredSubscription {
+    cursor: i64,
+    /// Time at which it was last in the settings of a machine.
+    pub seen_ms: i64,
+    pub topic: QueueName,
+}
+
+impl StoredSubscription {
+    /// Returns the queue with its subscription.
+    pub(super) fn parse(queue: &str, entry: &str) -> Option<(QueueName, Self)> {
+        let mut fields = entry.split(' ');
+        let subscription = Self {
+            cursor: fields.next()?.parse().ok()?,
+            seen_ms: fields.next()?.parse().ok()?,
+            topic: QueueName::parse(fields.next()?).ok()?,
+        };
+        Some((QueueName::parse(queue).ok()?, subscription))
+    }
 }
 
 #[cfg(test)]
@@ -150,8 +190,9 @@ mod tests {
 
     #[test]
     fn subscription_has_cursor_and_topic() {
-        let (queue, cursor, topic) = parse_subscription("letters", "41 1766000000000 news").unwrap();
+        let (queue, StoredSubscription { cursor, topic, .. }) =
+            StoredSubscription::parse("letters", "41 1766000000000 news").unwrap();
         assert_eq!((queue.as_str(), cursor, topic.as_str()), ("letters", 41, "news"));
-        assert_eq!(parse_subscription("letters", "later"), None);
+        assert!(StoredSubscription::parse("letters", "later").is_none());
     }
 }

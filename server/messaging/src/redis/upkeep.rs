@@ -9,9 +9,9 @@ use tokio::time::{Instant, sleep};
 use super::batch::random;
 use super::events::Work;
 use super::failure::{Failure, decode};
-use super::keys;
 use super::script::{self, Call};
 use super::shared::Shared;
+use super::topics::Subscribing;
 
 /// Interval at which topics are cleaned and subscriptions are kept alive.
 const CLEAN_INTERVAL: Duration = Duration::from_secs(60);
@@ -27,7 +27,8 @@ pub(super) async fn run(shared: Arc<Shared>) {
         let outcome = async {
             shared.catch_up(work).await?;
             if !is_clean {
-                shared.subscribe_all().await?;
+                shared.subscribe_all(Subscribing::Again).await?;
+                shared.refresh().await?;
                 shared.clean_topics().await?;
             }
             Ok::<(), Failure>(())
@@ -51,7 +52,7 @@ impl Shared {
         }
         if work.space {
             for queue in self.registry.queues().keys() {
-                self.sweep(queue).await?;
+                self.sweep(queue, true).await?;
             }
         }
         if work.timers {
@@ -66,7 +67,7 @@ impl Shared {
     /// Maintains the queues whose timers have ended, and plans the next check.
     async fn check_timers(&self) -> Result<(), Failure> {
         loop {
-            let call = Call::new(&script::TIMERS, &[keys::TIMERS.to_owned()]);
+            let call = Call::new(&script::TIMERS, &[self.link.keys().timers()]);
             let (wait_ms, queues): (i64, Vec<String>) = decode(self.link.call(call).await?)?;
             if queues.is_empty() {
                 if let Ok(wait_ms) = u64::try_from(wait_ms) {
@@ -77,14 +78,17 @@ impl Shared {
             for queue in queues {
                 // Other names are of a later version.
                 if let Ok(queue) = QueueName::parse(&queue) {
-                    self.sweep(&queue).await?;
+                    self.sweep(&queue, false).await?;
                 }
             }
         }
     }
 
-    async fn sweep(&self, queue: &QueueName) -> Result<(), Failure> {
-        let call = self.queue_call(&script::SWEEP, queue).arg(random());
+    async fn sweep(&self, queue: &QueueName, needs_space: bool) -> Result<(), Failure> {
+        let call = self
+            .queue_call(&script::SWEEP, queue)
+            .arg(random())
+            .arg(needs_space);
         self.link.call(call).await.map(drop)
     }
 }

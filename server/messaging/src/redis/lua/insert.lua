@@ -1,5 +1,10 @@
 -- New messages, for `enqueue.lua` and `feed.lua`.
 
+-- The last two arguments. A counter that is not above `floor` may have been lost or set back, and continues after
+-- `highest`, which no used number exceeds.
+local highest = tonumber(table.remove(ARGV))
+local floor = math.max(tonumber(table.remove(ARGV)), tonumber(redis.call('GET', FLOOR)) or 1)
+
 -- Returns the number of the queue, which is created if necessary. Returns nil and a reply if the queue rejects the
 -- message.
 local function register(calls, tries)
@@ -25,6 +30,10 @@ end
 -- Stores a message and returns its number.
 local function insert(m, envelope, body)
   local number = redis.call('HINCRBY', INFO, 'last', 1)
+  if number <= floor then
+    number = math.max(floor, highest) + 1
+    redis.call('HSET', INFO, 'last', number)
+  end
   local id = to_id(number)
   m[BYTES] = #body
   if #body > settings.page_bytes_max then

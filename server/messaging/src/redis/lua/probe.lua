@@ -1,2 +1,2 @@
--- Fails if the server accepts no new messages. Changes nothing, because the key exists.
+-- Fails if the server accepts no new messages. Stores the version of the format if that is missing.
 return redis.call('SETNX', KEYS[1], ARGV[1])

@@ -1,9 +1,17 @@
--- Appends messages to a topic. Has the arguments of `append` below for each of them.
+-- Appends messages to a topic. Arguments: the subscribers that this machine knows, then those of `append` below for
+-- each message.
 --
 -- Returns their offsets, or -1 for a message that is rejected because the topic is full, or -4 if there is no such
 -- topic.
 
 local time = math.max(now, tonumber(redis.call('HGET', INFO, 'time')) or 0)
+
+-- The server may have lost its data, and the machines of the subscribers may not have noticed that yet.
+if last == 0 then
+  for queue, seen in pairs(cjson.decode(ARGV[2])) do
+    redis.call('HSETNX', SUBSCRIPTIONS, queue, string.format('0 %d %s', seen, settings.topic))
+  end
+end
 
 local function append(delay, priority, key, dedupe, envelope, body)
   if dedupe ~= '' then
@@ -26,7 +34,7 @@ local exists = settings.is_configured or lowest_cursor()
 local before = last
 local FIELDS = 6
 local replies = {}
-for first = 2, #ARGV, FIELDS do
+for first = 3, #ARGV, FIELDS do
   replies[#replies + 1] = exists and append(unpack(ARGV, first, first + FIELDS - 1)) or -4
 end
 if last > before then

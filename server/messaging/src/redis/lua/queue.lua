@@ -6,6 +6,7 @@
 
 -- QUEUES    hash of all queues: name -> number, whether the messages are calls, whether it is paused, tries
 -- TIMERS    sorted set of all queues by the time of their next maintenance
+-- FLOOR     number that those of all new messages exceed, if a queue has come from another engine
 -- INFO      hash: `last` is the number of the newest message, `start` the time at which the rate allows an attempt
 -- MESSAGES  stream: envelopes and bodies. The id of an entry is the number of the message
 -- STATES    hash: id -> state, with the fields below
@@ -21,8 +22,8 @@
 -- STARTS    sorted set of order keys by the time at which their rate allows an attempt
 -- DEDUPE    hash: dedupe key -> id
 -- FORGET    sorted set of the dedupe keys of finished messages by the time at which they are forgotten
-local QUEUES, TIMERS, INFO, MESSAGES, STATES, BODIES, ATTEMPTS, READY, DELAYED, LEASED, DEAD, DONE, BLOCKED, SLOTS,
-  STARTS, DEDUPE, FORGET = unpack(KEYS)
+local QUEUES, TIMERS, FLOOR, INFO, MESSAGES, STATES, BODIES, ATTEMPTS, READY, DELAYED, LEASED, DEAD, DONE, BLOCKED,
+  SLOTS, STARTS, DEDUPE, FORGET = unpack(KEYS)
 
 -- Fields of a state. DUE is the end of the lease for leased messages, and the time of the end for done and dead ones.
 local STATE, PRIORITY, DUE, LEASE, ATTEMPT, TRIES, BACKOFF, IS_FIXED, TIMEOUT, SENT, BYTES, KEY, DEDUPE_KEY, TOPIC,

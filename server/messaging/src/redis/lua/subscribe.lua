@@ -1,11 +1,13 @@
 -- Creates a subscription, keeps an existing one alive, or moves its cursor.
 --
--- Arguments: queue, 1 to move an existing cursor, and the position: `earliest`, `latest`, `offset` or `time`, and its
--- value. Returns the number of messages that the queue has not received yet.
+-- Arguments: queue, reason (`first`, `again` or `replay`), and the position: `earliest`, `latest`, `offset` or `time`,
+-- and its value. Returns the number of messages that the queue has not received yet.
 
-local queue, is_moved, position, value = ARGV[2], ARGV[3] == '1', ARGV[4], tonumber(ARGV[5])
+local queue, reason, position, value = ARGV[2], ARGV[3], ARGV[4], tonumber(ARGV[5])
 local cursor, topic = string.match(redis.call('HGET', SUBSCRIPTIONS, queue) or '', '^(%d+) %d+ (.+)$')
-if is_moved or topic ~= settings.topic then
+-- The server has lost its data. So all messages of the topic were published since, and are meant for the queue.
+if reason == 'again' and not topic then position = 'earliest' end
+if reason == 'replay' or topic ~= settings.topic then
   local first = oldest()
   if position == 'earliest' then
     cursor = first - 1
@@ -20,5 +22,6 @@ end
 -- After a deletion, Redis accepts the change also while the memory is full.
 redis.call('HDEL', SUBSCRIPTIONS, '')
 redis.call('HSET', SUBSCRIPTIONS, queue, string.format('%d %d %s', cursor, now, settings.topic))
+if topic ~= settings.topic then redis.pcall('PUBLISH', settings.channel, 'queues') end
 redis.pcall('PUBLISH', settings.channel, 'topic ' .. settings.topic)
 return last - cursor

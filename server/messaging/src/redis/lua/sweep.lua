@@ -1,8 +1,11 @@
 -- Does everything whose time has come: ends leases and delays, forgets dedupe keys, and deletes old done messages.
 --
--- Returns the number of leases that had expired.
+-- Arguments: a random number, and 1 if the server has refused a message. Returns the number of leases that had expired.
 
 local STEP = 200
+
+-- The memory can have room for this script, but not for a message.
+is_full = is_full or ARGV[3] == '1'
 
 local expired = redis.call('ZRANGEBYSCORE', LEASED, '-inf', now, 'LIMIT', 0, STEP)
 for _, id in ipairs(expired) do
