@@ -40,7 +40,11 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Debug, Clone)]
 enum State {
     Connected(Connection),
-    Interrupted { reason: Arc<str>, since: Instant },
+    /// Calls wait for a new connection up to `until`.
+    Interrupted {
+        reason: Arc<str>,
+        until: Instant,
+    },
     Closed,
 }
 
@@ -187,12 +191,12 @@ impl ServerLink {
     async fn connection(&self) -> Result<Connection, Failure> {
         let mut state = self.state.subscribe();
         loop {
-            let (reason, since) = match &*state.borrow_and_update() {
+            let (reason, until) = match &*state.borrow_and_update() {
                 State::Connected(connection) => return Ok(connection.clone()),
-                State::Interrupted { reason, since } => (Arc::clone(reason), *since),
+                State::Interrupted { reason, until } => (Arc::clone(reason), *until),
                 State::Closed => return Err(Failure::Closed),
             };
-            if timeout_at(since + GRACE, state.changed()).await.is_err() {
+            if timeout_at(until, state.changed()).await.is_err() {
                 return Err(Failure::Server(reason));
             }
         }
@@ -221,12 +225,14 @@ impl ServerLink {
 
     /// Gives up a connection, unless it was already replaced.
     fn interrupt(&self, number: u64, reason: &Arc<str>) {
+        // Calls have waited long enough for a silent server.
+        let grace = if **reason == *SILENT { Duration::ZERO } else { GRACE };
         let is_interrupted = self.state.send_if_modified(|state| {
             let is_current = state.has(number);
             if is_current {
                 *state = State::Interrupted {
                     reason: Arc::clone(reason),
-                    since: Instant::now(),
+                    until: Instant::now() + grace,
                 };
             }
             is_current
