@@ -155,7 +155,7 @@ impl ServerLink {
         {
             return Err(Failure::Server(reason));
         }
-        if call.assigns_ids() {
+        if call.needs_ids() {
             // Only now, because each connection raises them.
             let arguments = self.ids.lock().to_arguments();
             call = call.arg(&arguments[..]);

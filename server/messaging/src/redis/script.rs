@@ -87,8 +87,8 @@ impl Call {
     }
 
     /// Returns true if the script has `lua/insert.lua`.
-    pub(super) fn assigns_ids(&self) -> bool {
-        self.is_one_of(&[&ENQUEUE, &FEED])
+    pub(super) fn needs_ids(&self) -> bool {
+        self.is_one_of(&[&ENQUEUE, &CREATE, &FEED])
     }
 
     fn is_one_of(&self, scripts: &[&Script]) -> bool {

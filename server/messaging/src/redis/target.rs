@@ -193,7 +193,14 @@ pub(super) fn client(address: &Address, host: &Host, login: RedisConnectionInfo)
 
 /// Reads the file of a setting. The error lacks its name, because a key may have been written in its place.
 fn read_pem(setting: &str, path: &Path) -> Result<Vec<u8>, Obstacle> {
-    let reason = match std::fs::read(path) {
+    // PEM is ASCII. So this also converts the encodings of Windows, with their byte-order marks.
+    let to_ascii = |bytes: Vec<u8>| {
+        bytes
+            .into_iter()
+            .filter(|byte| (1..128).contains(byte))
+            .collect::<Vec<_>>()
+    };
+    let reason = match std::fs::read(path).map(to_ascii) {
         Ok(pem) if String::from_utf8_lossy(&pem).contains("-----BEGIN ") => return Ok(pem),
         Ok(_) => "it is not in the format PEM".to_owned(),
         Err(error) => error.to_string(),

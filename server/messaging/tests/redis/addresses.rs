@@ -64,6 +64,9 @@ async fn tls_uses_the_authority_and_the_certificate_of_the_url() {
         ("tls-cert-file", &certificate),
         ("tls-key-file", &key),
     ]);
+    let windows = format!("\u{feff}{}", std::fs::read_to_string(&ca).unwrap());
+    let utf_16: Vec<u8> = windows.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    std::fs::write(&ca, utf_16).unwrap();
     let url = format!("rediss://127.0.0.1:{port}");
     assert_refused(&url, "`ca=FILE`").await;
     assert_refused(&format!("{url}?ca={ca}.missing"), "file of `ca`").await;
