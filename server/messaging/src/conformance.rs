@@ -17,6 +17,7 @@ mod limits;
 mod machines;
 mod moves;
 mod order;
+mod reconfigured;
 mod restart;
 pub mod servers;
 mod topics;
@@ -69,6 +70,12 @@ pub async fn run(open: impl Fn(EngineOptions) -> BoxFuture<'static, Arc<dyn Engi
     let mut failures: Vec<String> = join_all(outcomes).await.into_iter().flatten().collect();
     let restarted = restart::check([engine, other], &open, options).await;
     failures.extend(describe_failure("restart", restarted));
+    let lowered = reconfigured::lowered_limit(&open).await;
+    failures.extend(describe_failure("lowered_limit", lowered));
+    if guarantee.engine != EngineKind::Sqlite {
+        let elsewhere = reconfigured::subscriber_elsewhere(&open).await;
+        failures.extend(describe_failure("subscriber_elsewhere", elsewhere));
+    }
     assert!(
         failures.is_empty(),
         "{} breaks its contract:\n{}",

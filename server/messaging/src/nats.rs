@@ -5,22 +5,27 @@
 //! - Every machine follows the heads of all records and keeps them in memory: see `index`. This gives priorities, order
 //!   keys, delays and searches, which JetStream lacks. It needs memory and a short start for each stored message.
 //! - Times are those of the server: see `clock`.
-//! - Without a server, operations fail after 10 to 30 seconds.
+//! - A full store rejects new messages, but still lets the queues drain: see `reserve`.
+//! - Without a server, operations fail within 10 seconds.
 
 mod address;
 mod admin;
 mod clock;
 mod connection;
 mod follower;
+mod ids;
 mod index;
 mod leases;
 mod names;
 mod preflight;
+mod promise;
 mod queue_index;
 mod queues;
 mod record;
+mod reserve;
 mod sending;
 mod store;
+mod stream;
 mod topics;
 
 use std::collections::HashMap;
@@ -38,6 +43,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use self::connection::Connection;
+use self::follower::Follower;
 use self::queues::Queues;
 use self::store::failed;
 use self::topics::Topics;
@@ -55,32 +61,25 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 const EXPIRY_INTERVAL: Duration = Duration::from_millis(50);
 /// Interval in which records of finished messages are removed.
 const REMOVAL_INTERVAL: Duration = Duration::from_secs(1);
+/// Interval in which the settings of servers and streams are read.
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// Interval in which old messages of topics are deleted.
 const RETENTION_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Connects to NATS, reads its durability, and creates the streams.
 ///
 /// The URL is `nats://USER:PASSWORD@HOST:PORT`, or `tls://…` for an encrypted connection. Several servers of a cluster
-/// are separated by commas. These settings can follow after a `?`:
-///
-/// | setting | meaning |
-/// |---|---|
-/// | `name=shop` | prefix of streams and subjects, for several installations on one server; by default `cleave` |
-/// | `replicas=3` | number of servers that store each message |
-/// | `monitor=HOST:8222` | monitoring endpoints of the servers, from which their durability is read |
-/// | `durability=disk` | states the durability if there is no monitoring endpoint |
-/// | `ca`, `certificate`, `key` | PEM files for TLS |
+/// are separated by commas. `docs/operate/queue-engines.md` lists the settings that can follow after a `?`.
 ///
 /// # Errors
 ///
-/// Fails after a few seconds if the server cannot be reached, and if it promises less than `required`.
+/// Fails after 15 seconds if the server cannot be reached, and at once if it promises less than `required`.
 pub async fn open(url: &str, options: EngineOptions, required: Durability) -> Result<Arc<dyn Engine>> {
     let engine = NatsEngine::open(url, options, required).await?;
     Ok(Arc::new(engine))
 }
 
 struct NatsEngine {
-    guarantee: Guarantee,
     connection: Connection,
     queues: Arc<Queues>,
     topics: Arc<Topics>,
@@ -98,11 +97,8 @@ impl NatsEngine {
             connection,
             queues,
             topics,
-            follower,
-            guarantee,
-        } = connection::open(url, options, required).await?;
+        } = connection::open(url, &options, required).await?;
         let engine = Self {
-            guarantee,
             connection,
             queues,
             topics,
@@ -110,11 +106,12 @@ impl NatsEngine {
             closing: CancellationToken::new(),
             background: Mutex::default(),
         };
-        engine.spawn(follower.run());
+        engine.spawn(Follower::new(Arc::clone(&engine.queues)).run());
         engine.queues.wait_for_start().await?;
         engine.topics.create_cursors().await?;
         engine.spawn(end_expired_leases(Arc::clone(&engine.queues)));
         engine.spawn(remove_finished(Arc::clone(&engine.queues)));
+        engine.spawn(check_server(Arc::clone(&engine.queues)));
         engine.spawn(delete_old(Arc::clone(&engine.topics)));
         for name in engine.queues.options.queues.keys() {
             let (topics, name) = (Arc::clone(&engine.topics), name.clone());
@@ -144,7 +141,7 @@ impl NatsEngine {
         })
     }
 
-    /// Starts an operation that lasts the longer, the more messages it concerns.
+    /// Starts an operation that lasts the longer, the more messages it concerns. Fails if the connection stays lost.
     fn run_for_long<T, F>(&self, operation: F) -> BoxFuture<'_, Result<T>>
     where
         T: Send + 'static,
@@ -154,7 +151,14 @@ impl NatsEngine {
             if self.closing.is_cancelled() {
                 return Err(Error::Closed);
             }
-            let task = self.operations.spawn(operation);
+            let (connection, operation) = (self.connection.clone(), Box::pin(operation));
+            let task = self.operations.spawn(async move {
+                tokio::select! {
+                    biased;
+                    error = connection.lost() => Err(error),
+                    result = operation => result,
+                }
+            });
             task.await.unwrap_or_else(|error| Err(failed(error)))
         })
     }
@@ -163,7 +167,7 @@ impl NatsEngine {
 impl fmt::Debug for NatsEngine {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("NatsEngine")
-            .field("guarantee", &self.guarantee)
+            .field("guarantee", &self.guarantee())
             .finish_non_exhaustive()
     }
 }
@@ -184,6 +188,32 @@ async fn remove_finished(queues: Arc<Queues>) {
     }
 }
 
+/// Notices weaker settings, a cluster without a majority, new space, and records that someone has removed.
+async fn check_server(queues: Arc<Queues>) {
+    loop {
+        sleep(CHECK_INTERVAL).await;
+        let missing = queues.missing.lock().take();
+        // A busy server can miss one answer.
+        let read = match queues.promise.read().await {
+            Ok(info) => Ok(info),
+            Err(_) => queues.promise.read().await,
+        };
+        queues.store.set_problem(read.as_ref().err());
+        let Ok(info) = read else { continue };
+        if queues.store.reserve.is_full() {
+            // It is full again after a failure.
+            let _ = timeout(CHECK_INTERVAL, queues.store.reserve.hold(&queues.store, 0)).await;
+        }
+        if let Some(missing) = missing {
+            let _ = timeout(
+                CHECK_INTERVAL,
+                queues.check_missing(missing, info.state.last_sequence),
+            )
+            .await;
+        }
+    }
+}
+
 async fn delete_old(topics: Arc<Topics>) {
     loop {
         sleep(RETENTION_INTERVAL).await;
@@ -195,11 +225,11 @@ async fn delete_old(topics: Arc<Topics>) {
 
 impl Engine for NatsEngine {
     fn guarantee(&self) -> Guarantee {
-        self.guarantee.clone()
+        self.queues.promise.guarantee()
     }
 
     fn problem(&self) -> Option<String> {
-        self.connection.problem(&self.queues)
+        self.connection.problem().or_else(|| self.queues.problem())
     }
 
     fn watch(&self) -> watch::Receiver<WatchedQueues> {
@@ -209,6 +239,11 @@ impl Engine for NatsEngine {
     fn enqueue(&self, message: NewMessage) -> BoxFuture<'_, Result<MessageId>> {
         let queues = Arc::clone(&self.queues);
         self.run(async move { queues.enqueue(message).await })
+    }
+
+    fn raise_ids(&self, id: MessageId) -> BoxFuture<'_, Result<()>> {
+        let queues = Arc::clone(&self.queues);
+        self.run(async move { queues.raise_ids(id).await })
     }
 
     fn lease<'a>(

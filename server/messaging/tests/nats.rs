@@ -1,17 +1,27 @@
-//! The NATS engine with real servers: the contract, durability, and a lost server.
+//! The NATS engine with real servers: the contract, durability, the start, and a lost server.
 
 #![expect(clippy::unwrap_used, reason = "a failed step fails the test")]
+
+#[path = "nats/cluster.rs"]
+mod cluster;
+#[path = "nats/limits.rs"]
+mod limits;
+#[path = "nats/losses.rs"]
+mod losses;
+#[path = "nats/start.rs"]
+mod start;
 
 use std::net::{Ipv4Addr, TcpListener};
 use std::sync::Arc;
 use std::time::Duration;
 
+use async_nats::jetstream::{self, stream::Config};
 use bytes::Bytes;
 use common::polling::eventually;
 use messaging::conformance::servers::{self, Server};
 use messaging::{
-    Durability, Engine, EngineOptions, Error, NewMessage, QueueOptions, Result, Selection, Settled,
-    Settlement, conformance, nats,
+    Durability, Engine, EngineOptions, Error, NewMessage, QueueOptions, ReplayFrom, Result, Selection,
+    Settled, Settlement, Subscription, conformance, nats,
 };
 use protocol::{HandlerName, QueueName};
 
@@ -35,9 +45,65 @@ fn message(queue: &str) -> NewMessage {
     )
 }
 
-/// Returns a free address for the monitoring endpoint of a server.
+fn with_body(queue: &str, body: impl Into<Bytes>) -> NewMessage {
+    NewMessage {
+        body: body.into(),
+        ..message(queue)
+    }
+}
+
+fn name(queue: &str) -> QueueName {
+    QueueName::parse(queue).unwrap()
+}
+
+/// Returns settings in which the queue `letters` receives the topic `news`.
+fn subscribed() -> EngineOptions {
+    let mut options = EngineOptions::default();
+    options.topics.entry(name("news")).or_default();
+    options.queues.entry(name("letters")).or_default().subscription = Some(Subscription {
+        topic: name("news"),
+        start: ReplayFrom::Latest,
+    });
+    options
+}
+
+async fn open_subscribed(url: &str) -> Arc<dyn Engine> {
+    nats::open(url, subscribed(), Durability::Process).await.unwrap()
+}
+
+/// Waits for a message, finishes it and returns its body.
+async fn process(engine: &dyn Engine, queue: &str) -> Bytes {
+    let lease = eventually(async || engine.lease(&name(queue), 1, TIMEOUT).await.ok()?.pop()).await;
+    let settled = engine.settle(lease.fence(), Settlement::Done).await.unwrap();
+    assert_eq!(settled, Settled::Done);
+    lease.body
+}
+
+/// Connects like an operator.
+async fn operator(server: &Server) -> jetstream::Context {
+    let options = async_nats::ConnectOptions::with_user_and_password("me".into(), "pw".into());
+    let mut context = jetstream::new(Box::pin(options.connect(server.url())).await.unwrap());
+    context.set_timeout(TIMEOUT);
+    context
+}
+
+async fn edit_stream(server: &Server, stream: &str, edit: impl FnOnce(&mut Config)) {
+    let operator = operator(server).await;
+    let mut config = operator
+        .get_stream(stream)
+        .await
+        .unwrap()
+        .cached_info()
+        .config
+        .clone();
+    edit(&mut config);
+    operator.update_stream(config).await.unwrap();
+}
+
+/// Returns a free address for a further port of a server. On 127.0.0.1, other tests could take the port first.
 fn free_address() -> String {
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+    let host = Ipv4Addr::new(127, rand::random_range(1..255), rand::random(), 1);
+    let listener = TcpListener::bind((host, 0)).unwrap();
     listener.local_addr().unwrap().to_string()
 }
 
@@ -70,18 +136,18 @@ async fn lost_server_is_reported_until_it_returns() {
     assert_eq!(engine.guarantee().address, server.url());
     let id = engine.enqueue(message("mail")).await.unwrap();
     let lease = engine
-        .lease(&message("mail").queue, 1, TIMEOUT)
+        .lease(&name("mail"), 1, 10 * TIMEOUT)
         .await
         .unwrap()
         .remove(0);
     assert_eq!(lease.id, id);
     server.kill();
     eventually(async || engine.problem().is_some()).await;
-    let error = open(&with_password, Durability::Process)
-        .await
-        .unwrap_err()
-        .to_string();
-    assert!(!error.contains("hunter2"), "{error}");
+    let error = engine.enqueue(message("mail")).await.unwrap_err().to_string();
+    assert!(
+        error.contains("no connection") && !error.contains("hunter2"),
+        "{error}"
+    );
     server = restart(server).await;
     eventually(async || engine.problem().is_none()).await;
     let settled = engine.settle(lease.fence(), Settlement::Done).await.unwrap();

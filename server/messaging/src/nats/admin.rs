@@ -127,14 +127,20 @@ impl Queues {
     /// Deletes selected messages. Returns their number.
     pub(super) async fn delete(&self, selection: &Selection) -> Result<u64> {
         let window = self.options.queue(&selection.queue).dedupe_window;
-        self.change_selected(selection, |message| {
-            // It can have changed since it was selected.
-            let phase = message.head.phase;
-            let is_selected = selection.state.is_none_or(|state| state == phase.state());
-            message.finish(self.clock.now_ms(), window);
-            Ok((phase != Phase::Finished && is_selected).then_some(()))
-        })
-        .await
+        let deleted = self
+            .change_selected(selection, |message| {
+                // It can have changed since it was selected.
+                let phase = message.head.phase;
+                let is_selected = selection.state.is_none_or(|state| state == phase.state());
+                message.finish(self.clock.now_ms(), window);
+                Ok((phase != Phase::Finished && is_selected).then_some(()))
+            })
+            .await;
+        let missing = self.missing.lock().take_if(|_| self.store.reserve.is_full());
+        if let Some(missing) = missing {
+            self.check_missing(missing, 0).await;
+        }
+        deleted
     }
 
     async fn change_selected(

@@ -7,12 +7,13 @@
 use std::convert::Infallible;
 use std::error::Error as StdError;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use async_nats::datetime::parse_rfc3339;
 use async_nats::jetstream::consumer::{AckPolicy, PullConsumer, pull};
 use async_nats::jetstream::response::Response;
-use async_nats::jetstream::{Message, stream};
+use async_nats::jetstream::{Message, stream::State};
 use futures_util::StreamExt;
 use protocol::QueueName;
 use serde::Deserialize;
@@ -22,11 +23,13 @@ use tokio::sync::watch;
 use tokio::time::{sleep, sleep_until};
 
 use super::clock::{to_ms, unix_ms};
-use super::index::{Progress, Versioned};
+use super::ids::Step;
+use super::index::{Cursor, Progress, Versioned};
 use super::names::Kind;
 use super::queues::Queues;
 use super::record::{FINISHED_KEPT, Head, Phase};
-use super::store::HEAD;
+use super::store::{HEAD, lacks_space};
+use crate::id_floor;
 
 /// Number of records per request, and the time after which the server ends a request without any.
 const BATCH: usize = 1_000;
@@ -35,6 +38,8 @@ const BATCH_TIMEOUT: Duration = Duration::from_secs(5);
 const CHECK_INTERVAL: Duration = Duration::from_secs(15);
 /// Interval in which the server is asked whether records are left, until all existing ones have arrived.
 const LOADING_INTERVAL: Duration = Duration::from_millis(100);
+/// Time without records after which the server is asked whether the consumer exists. Its server can have vanished.
+const IDLE_INTERVAL: Duration = Duration::from_secs(3);
 /// Time until the next try after a failure.
 const RESTART_DELAY: Duration = Duration::from_millis(200);
 /// Time after which the server removes the consumer of a machine that has vanished.
@@ -45,11 +50,14 @@ type BoxError = Box<dyn StdError + Send + Sync>;
 /// Keeps the index of this machine up to date.
 #[derive(Debug)]
 pub(super) struct Follower {
-    pub queues: Arc<Queues>,
-    /// Settings of the stream, which is created again if someone has deleted it.
-    pub stream: stream::Config,
-    /// Changes when the connection is lost.
-    pub disconnects: watch::Receiver<u64>,
+    queues: Arc<Queues>,
+    /// Changes when the connection is lost, or the index is known to be wrong.
+    reloads: watch::Receiver<()>,
+    /// Subject of the reserve, and beginning of the subjects of steps.
+    reserve: String,
+    steps: String,
+    /// Number of connections that had been made at the last start.
+    connects: u64,
 }
 
 /// Consumer as the server describes it.
@@ -79,10 +87,22 @@ struct Position {
 }
 
 impl Follower {
+    pub(super) fn new(queues: Arc<Queues>) -> Self {
+        Self {
+            reloads: queues.reloads.subscribe(),
+            reserve: queues.names.reserve(),
+            steps: queues.names.step(""),
+            connects: 1,
+            queues,
+        }
+    }
+
     /// Follows the stream for as long as it is polled.
     pub(super) async fn run(mut self) {
         loop {
             let Err(error) = self.follow().await;
+            // At once, so that nothing is sent to a server that may have lost data.
+            self.queues.index.clear();
             let problem = error.to_string();
             let last_problem = self.queues.reading_problem.lock().replace(problem.clone());
             // Logged once, because the server can be unreachable for long.
@@ -94,17 +114,22 @@ impl Follower {
     }
 
     async fn follow(&mut self) -> Result<Infallible, BoxError> {
-        self.disconnects.mark_unchanged();
+        self.reloads.mark_unchanged();
         let progress = self.queues.index.clear();
         self.queues.store.forget_all();
-        let context = self.queues.store.context();
-        let info = context.get_or_create_stream(self.stream.clone()).await?;
+        let info = self.queues.store.queues.create().await?;
+        let connects = self.queues.client.statistics().connects.load(Ordering::Relaxed);
+        if std::mem::replace(&mut self.connects, connects) != connects {
+            // The server can have other settings now, and lack the topics. The regular check reports a failure.
+            let _ = self.queues.promise.read().await;
+        }
         let mut position = Position {
             received: 0,
-            last_at_start: info.cached_info().state.last_sequence,
+            last_at_start: info.state.last_sequence,
             progress,
         };
         let consumer = self.create_consumer().await?;
+        self.raise_ids(&info.state).await?;
         if consumer.cached_info().num_pending == 0 {
             self.report(&mut position, 0, 0);
         }
@@ -113,10 +138,11 @@ impl Follower {
             let batch = consumer.batch().max_messages(BATCH).expires(BATCH_TIMEOUT);
             let mut records = batch.messages().await?;
             loop {
+                let interval = if position.progress.is_loaded { IDLE_INTERVAL } else { LOADING_INTERVAL };
                 let record = tokio::select! {
                     record = records.next() => record,
-                    _ = self.disconnects.changed() => return Err("the connection was lost".into()),
-                    () = sleep_until((asked + LOADING_INTERVAL).into()), if !position.progress.is_loaded => {
+                    _ = self.reloads.changed() => return Err("the connection was lost, or records were removed".into()),
+                    () = sleep_until((asked + interval).into()) => {
                         self.ask_for_end(&consumer, &mut position).await?;
                         asked = Instant::now();
                         continue;
@@ -124,12 +150,36 @@ impl Follower {
                 };
                 let Some(record) = record else { break };
                 self.apply(&record?, &mut position)?;
+                if position.progress.is_loaded {
+                    asked = Instant::now();
+                }
             }
             if checked.elapsed() >= CHECK_INTERVAL {
                 self.check(&consumer, &position).await?;
                 checked = Instant::now();
             }
         }
+    }
+
+    /// Raises the ids, because the stream can have lost records since they were last used.
+    async fn raise_ids(&self, state: &State) -> crate::Result<()> {
+        let queues = &self.queues;
+        let (seen_seq, seen_id) = queues.index.ids(|ids| ids.seen);
+        // Other machines of a version without steps would show other ids. While they follow the stream, it has lost nothing.
+        let is_shared = state.consumer_count > 0 && state.last_sequence >= seen_seq.max(1);
+        if is_shared && queues.store.newest(&queues.names.step("*")).await?.is_none() {
+            return Ok(());
+        }
+        let floor = id_floor(queues.clock.now_ms()).max(seen_id);
+        let step = Step {
+            offset: floor.saturating_sub_unsigned(state.last_sequence),
+        };
+        match queues.put_step(step).await {
+            // The queues must still be read, so that they can be purged.
+            Err(error) if lacks_space(&error) => *queues.pending_step.lock() = Some(step),
+            result => result?,
+        }
+        Ok(())
     }
 
     async fn create_consumer(&self) -> Result<PullConsumer, BoxError> {
@@ -143,7 +193,7 @@ impl Follower {
             ..pull::Config::default()
         };
         let sent = Instant::now();
-        let consumer = self.queues.store.queues().create_consumer(config).await?;
+        let consumer = self.queues.store.queues.handle.create_consumer(config).await?;
         let created_ms = unix_ms(consumer.cached_info().created);
         self.queues.clock.set(sent, created_ms);
         Ok(consumer)
@@ -163,6 +213,15 @@ impl Follower {
         let (seq, pending) = (info.stream_sequence, info.pending);
         if let Some((name, kind)) = self.queues.names.parse(&message.subject) {
             self.apply_record(&name, kind, seq, message, position.progress.is_loaded);
+        } else if message.subject.starts_with(&self.steps)
+            && let Some(step) = decode(message)
+        {
+            self.queues.index.ids(|ids| ids.apply(seq, step));
+        } else if message.subject.as_str() == self.reserve {
+            self.queues
+                .store
+                .reserve
+                .apply(decode(message).unwrap_or_default());
         }
         self.report(position, seq, pending);
         Ok(())
@@ -191,7 +250,9 @@ impl Follower {
                 index.apply(name, |queue| queue.settings = settings);
             }
             Kind::Cursor => {
-                let cursor = decode(message).map(|value| Versioned { seq, value });
+                let written_ms = message.info().map_or(0, |info| unix_ms(info.published));
+                let cursor = decode(message).map(|cursor| Cursor { written_ms, ..cursor });
+                let cursor = cursor.map(|value| Versioned { seq, value });
                 index.apply(name, |queue| queue.cursor = cursor);
             }
             Kind::Rate => {

@@ -14,6 +14,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::timeout;
 
 use super::clock::to_ms;
+use super::ids::Ids;
 use super::queue_index::{KeyLimits, QueueIndex, Selected};
 use super::record::{Head, Phase};
 use crate::engine::replace_watched;
@@ -47,6 +48,13 @@ pub(super) struct Cursor {
     /// Number of replays.
     #[serde(default)]
     pub epoch: u32,
+    /// Time at which the topic stored the message with the offset, or 0 if it had none. It shows whether the topic has
+    /// lost messages and used their offsets again. Older versions do not write it.
+    #[serde(default)]
+    pub stored_ms: Option<i64>,
+    /// Time of this record. Machines with the subscription renew it.
+    #[serde(skip)]
+    pub written_ms: i64,
 }
 
 /// Rate of a queue.
@@ -84,6 +92,7 @@ struct State {
     queues: HashMap<QueueName, Queue>,
     /// Queues of the leased messages, because a fence does not name its queue.
     leased: HashMap<MessageId, QueueName>,
+    ids: Ids,
 }
 
 /// How far the follower has read.
@@ -139,6 +148,22 @@ impl Index {
         }
     }
 
+    /// Calls a function with the steps of the ids.
+    pub(super) fn ids<T>(&self, function: impl FnOnce(&mut Ids) -> T) -> T {
+        function(&mut self.state.lock().ids)
+    }
+
+    /// Returns the cursors that any machine has stored for a topic.
+    pub(super) fn cursors(&self, topic: &QueueName) -> Vec<(QueueName, Cursor)> {
+        let state = self.state.lock();
+        let cursors =
+            (state.queues.iter()).filter_map(|(name, queue)| Some((name, &queue.cursor.as_ref()?.value)));
+        let of_topic = cursors.filter(|(_, cursor)| cursor.topic == *topic);
+        of_topic
+            .map(|(name, cursor)| (name.clone(), cursor.clone()))
+            .collect()
+    }
+
     /// Forgets everything, because the follower starts again. Returns its first progress.
     pub(super) fn clear(&self) -> Progress {
         // First of all, so that nobody takes the missing messages for deleted ones.
@@ -146,8 +171,9 @@ impl Index {
             epoch: self.progress().epoch + 1,
             ..Progress::default()
         };
-        self.progress.send_replace(progress);
+        let before = self.progress.send_replace(progress);
         let mut state = self.state.lock();
+        state.ids.clear(before.seq);
         state.leased.clear();
         for (name, queue) in &mut state.queues {
             queue.clear(self.options.queue(name));
@@ -157,8 +183,8 @@ impl Index {
 
     /// Applies the record of a message. Returns the sequence number of the record that it replaces.
     pub(super) fn apply_message(&self, name: &QueueName, seq: u64, head: &Head) -> Option<u64> {
-        let id = head.id_at(seq);
         let mut state = self.state.lock();
+        let id = state.ids.id(head.first_seq(seq));
         if head.phase == Phase::Leased {
             state.leased.insert(id, name.clone());
         } else {
@@ -197,8 +223,9 @@ impl Index {
         let before = self.progress.send_replace(progress);
         if progress.is_loaded && !before.is_loaded {
             self.publish_queues();
-            let state = self.state.lock();
-            for queue in state.queues.values() {
+            let State { queues, ids, .. } = &mut *self.state.lock();
+            ids.find_unused(|range| queues.values().any(|queue| queue.messages.has_any(range.clone())));
+            for queue in queues.values() {
                 queue.changed.notify_waiters();
             }
         }
@@ -219,6 +246,16 @@ impl Index {
     /// Waits until any record after `known` has arrived, for at most [`NEWS_TIMEOUT`].
     pub(super) async fn wait_for_news(&self, known: u64) {
         let _ = timeout(NEWS_TIMEOUT, self.wait_for(known + 1)).await;
+    }
+
+    /// Waits until the follower has started again, for at most [`RECORD_TIMEOUT`].
+    pub(super) async fn wait_for_restart(&self, epoch: u64) {
+        let mut progress = self.progress.subscribe();
+        let _ = timeout(
+            RECORD_TIMEOUT,
+            progress.wait_for(|progress| progress.epoch > epoch),
+        )
+        .await;
     }
 
     /// Waits until all existing records have been read. Returns false after the timeout.

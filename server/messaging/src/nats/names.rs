@@ -2,7 +2,7 @@
 //!
 //! All records of queues are in one stream. Subjects are `PREFIX.queue.QUEUE.KIND…`, with `_` for the dots in the name
 //! of a queue, which names cannot contain. Each message has its own subject, which depends on how duplicates are
-//! recognized: see [`Token`].
+//! recognized: see [`Token`]. Records that belong to no queue have `_` in the place of its name.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -57,6 +57,16 @@ impl Names {
     /// Returns the pattern of all subjects of queues.
     pub(super) fn all_queues(&self) -> String {
         format!("{}.queue.>", self.prefix)
+    }
+
+    /// Returns the subject of the padding that keeps space for a full store.
+    pub(super) fn reserve(&self) -> String {
+        format!("{}.queue._.reserve", self.prefix)
+    }
+
+    /// Returns the subject of a record that raises the ids.
+    pub(super) fn step(&self, token: &str) -> String {
+        format!("{}.queue._.ids.{token}", self.prefix)
     }
 
     /// Returns the stream of a topic.

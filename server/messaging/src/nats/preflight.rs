@@ -18,7 +18,7 @@ use super::store::failed;
 use crate::{Durability, EngineKind, Guarantee, Result};
 
 /// Time that a monitoring endpoint has for its answer.
-const MONITOR_TIMEOUT: Duration = Duration::from_secs(5);
+const MONITOR_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum size of the answer.
 const ANSWER_BYTES_MAX: u64 = 4 << 20;
 /// Name of the setting that decides about the durability.
@@ -36,6 +36,14 @@ pub(super) struct ServerSettings {
 #[serde(default)]
 struct JetStreamSettings {
     config: StorageSettings,
+    stats: Usage,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
+#[serde(default)]
+struct Usage {
+    /// In bytes.
+    storage: i64,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
@@ -44,33 +52,40 @@ struct StorageSettings {
     sync_always: bool,
     /// In ns.
     sync_interval: u64,
+    /// `max_file_store`, in bytes.
+    max_storage: i64,
 }
 
-/// What is known about the stream of the queues and its servers.
+impl ServerSettings {
+    /// Returns the space that the server has left for a stream of a cluster, or `None` if it does not store the stream.
+    pub(super) fn free_bytes(&self, stream: &Info) -> Option<i64> {
+        let (limit, used) = (self.jetstream.config.max_storage, self.jetstream.stats.storage);
+        let has_stream = is_in_cluster(stream) && server_names(stream).any(|name| *name == self.server_name);
+        // The rest is for machines that write at the same moment.
+        (has_stream && limit > 0).then(|| limit - limit / 20 - used)
+    }
+}
+
+/// What is known about a stream and its servers.
 pub(super) struct Preflight<'a> {
     pub address: &'a Address,
     pub version: String,
     pub max_payload: usize,
-    /// The stream of the queues. The streams of topics have the same settings.
     pub stream: &'a Info,
-    /// Settings of the servers whose monitoring endpoint is known.
-    pub servers: Vec<ServerSettings>,
+    /// Settings of the servers whose monitoring endpoint has answered.
+    pub servers: &'a [ServerSettings],
 }
 
-/// Reads the settings of all servers whose monitoring endpoint is known.
-pub(super) async fn read_settings(address: &Address) -> Result<Vec<ServerSettings>> {
-    let mut servers = Vec::new();
-    for monitor in &address.monitors {
-        let answer = timeout(MONITOR_TIMEOUT, read_monitor(monitor)).await;
-        let answer = answer.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
-        servers.push(answer.map_err(|error| {
-            failed(format!(
-                "cannot read the settings of the server from http://{monitor}/varz: {error}; correct `monitor` in the \
-                 URL"
-            ))
-        })?);
-    }
-    Ok(servers)
+/// Reads the settings of a server from its monitoring endpoint.
+pub(super) async fn read_settings(monitor: &str) -> Result<ServerSettings> {
+    let answer = timeout(MONITOR_TIMEOUT, read_monitor(monitor)).await;
+    let answer = answer.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
+    answer.map_err(|error| {
+        failed(format!(
+            "cannot read the settings of the server from http://{monitor}/varz: {error}; start the server, or correct \
+             `monitor` in the URL"
+        ))
+    })
 }
 
 async fn read_monitor(monitor: &str) -> io::Result<ServerSettings> {
@@ -94,11 +109,10 @@ fn parse_answer(answer: &[u8]) -> io::Result<ServerSettings> {
 }
 
 impl Preflight<'_> {
-    /// Returns the promise, or an error if it is weaker than required.
-    pub(super) fn check(&self, required: Durability) -> Result<Guarantee> {
+    pub(super) fn guarantee(&self) -> Guarantee {
         let (durability, interval, advice) = self.durability();
         let replicas = self.stream.config.num_replicas.max(1);
-        let guarantee = Guarantee {
+        Guarantee {
             engine: EngineKind::Nats,
             address: self.address.shown(),
             version: self.version.clone(),
@@ -110,8 +124,7 @@ impl Preflight<'_> {
             ],
             advice: advice.or_else(|| self.replicas_advice(replicas)),
             keeps_done: false,
-        };
-        guarantee.require(required)
+        }
     }
 
     /// Returns the durability, the value of `sync_interval`, and the setting to change for a stronger promise.
@@ -135,7 +148,7 @@ impl Preflight<'_> {
             let interval = format!("{} s", weak.sync_interval / 1_000_000_000);
             return (Durability::Process, interval, Some(always()));
         }
-        if self.has_read_all() {
+        if self.has_read_enough() {
             return (Durability::Disk, "always".to_owned(), None);
         }
         match self.address.stated {
@@ -163,15 +176,15 @@ impl Preflight<'_> {
         }
     }
 
-    /// Returns true if the settings of all servers that store the stream are known.
-    fn has_read_all(&self) -> bool {
-        let Some(cluster) = &self.stream.cluster else {
+    /// Returns true if the settings of all servers that store the stream are known, except for a minority that is down.
+    fn has_read_enough(&self) -> bool {
+        if self.stream.cluster.is_none() {
             return !self.servers.is_empty();
-        };
-        let replicas = cluster.replicas.iter().map(|peer| &peer.name);
-        let mut names = cluster.leader.iter().chain(replicas).peekable();
-        names.peek().is_some()
-            && names.all(|name| self.servers.iter().any(|server| server.server_name == *name))
+        }
+        let (read, unread): (Vec<_>, Vec<_>) = server_names(self.stream)
+            .partition(|name| self.servers.iter().any(|server| server.server_name == **name));
+        let silent = self.address.monitors.len().saturating_sub(self.servers.len());
+        unread.len() < read.len() && unread.len() <= silent
     }
 
     /// Returns the advice for a stream that depends on one server of a cluster.
@@ -180,6 +193,14 @@ impl Preflight<'_> {
             "add `?replicas=3` to the URL, so that the queues can be used while one server is down".to_owned()
         })
     }
+}
+
+/// Returns the names of the servers that store a stream.
+fn server_names(stream: &Info) -> impl Iterator<Item = &String> {
+    stream.cluster.iter().flat_map(|cluster| {
+        let replicas = cluster.replicas.iter().map(|peer| &peer.name);
+        cluster.leader.iter().chain(replicas)
+    })
 }
 
 /// Returns true if the servers of a stream form a cluster.

@@ -6,6 +6,7 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::ops::Range;
 use std::sync::Arc;
 
 use protocol::api::queues::MessageState;
@@ -225,6 +226,11 @@ impl QueueIndex {
     /// Returns the sequence number of a message's newest record.
     pub(super) fn record(&self, id: MessageId) -> Option<u64> {
         self.entries.get(&id).map(|entry| entry.seq)
+    }
+
+    /// Returns true if a message with such an id has a record.
+    pub(super) fn has_any(&self, ids: Range<MessageId>) -> bool {
+        self.entries.range(ids).next().is_some()
     }
 
     /// Returns the newest message with this dedupe key: its id, its phase, and when it was sent.

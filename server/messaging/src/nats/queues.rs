@@ -13,12 +13,15 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use protocol::QueueName;
+use tokio::sync::watch;
 
 use super::clock::Clock;
+use super::ids::Step;
 use super::index::Index;
 use super::names::Names;
+use super::promise::Promise;
 use super::record::{Content, Head, Phase};
-use super::store::{OPERATION_TIMEOUT, Record, Store, failed};
+use super::store::{OPERATION_TIMEOUT, Record, Store, at_once, failed, lacks_space, reason_of};
 use crate::{EngineOptions, Fence, MessageId, QueueStatus, Result, Settled, Settlement};
 
 /// Number of tries to change a record that other machines change too.
@@ -37,6 +40,21 @@ pub(super) struct Queues {
     pub clock: Clock,
     /// Why the state of the queues could not be read, until it is.
     pub reading_problem: Mutex<Option<String>>,
+    pub promise: Promise,
+    /// Makes the follower start again.
+    pub reloads: watch::Sender<()>,
+    /// The last record that the index had, but the stream did not.
+    pub missing: Mutex<Option<Missing>>,
+    /// A step that had no space. It must be stored before the next message.
+    pub pending_step: Mutex<Option<Step>>,
+}
+
+/// A record that was replaced by another machine, or removed without a trace.
+#[derive(Debug)]
+pub(super) struct Missing {
+    queue: QueueName,
+    id: MessageId,
+    seq: u64,
 }
 
 /// A message that is being changed.
@@ -91,14 +109,15 @@ impl Queues {
                     payload: record.payload.clone(),
                     record,
                 };
-                message.head.id = id;
+                message.head.id = message.head.first_seq(seq);
                 let Some(result) = change(&mut message)? else {
                     return Ok(None);
                 };
-                if self.replace(name, message).await? {
+                if self.replace(name, id, message).await? {
                     return Ok(Some(result));
                 }
             }
+            self.set_missing(name, id, seq);
             if tries > 1 {
                 self.index.wait_for_news(known).await;
             }
@@ -107,7 +126,7 @@ impl Queues {
     }
 
     /// Writes a changed message. Returns false if another machine has changed it.
-    async fn replace(&self, name: &QueueName, message: Change) -> Result<bool> {
+    async fn replace(&self, name: &QueueName, id: MessageId, message: Change) -> Result<bool> {
         let Change {
             head,
             payload,
@@ -116,7 +135,24 @@ impl Queues {
         let stored = self
             .store
             .put(&record.subject, record.seq, &head, payload.clone());
-        let Some(seq) = stored.await? else {
+        let stored = match stored.await {
+            // Without any space, only the removal of the record can end a message.
+            Err(error) if lacks_space(&error) && head.phase == Phase::Finished => {
+                if !self.store.remove(record.seq).await {
+                    return Err(error);
+                }
+                let stored = self
+                    .store
+                    .write(&record.subject, Some(0), &head, Bytes::new(), at_once);
+                let Ok(Some(seq)) = stored.await else {
+                    self.set_missing(name, id, record.seq);
+                    return Ok(true);
+                };
+                Some(seq)
+            }
+            stored => stored?,
+        };
+        let Some(seq) = stored else {
             return Ok(false);
         };
         match head.phase {
@@ -126,10 +162,34 @@ impl Queues {
         }
         self.index.wait_for(seq).await;
         // Another machine can have replaced the record before it was kept.
-        if self.index.queue(name, |queue| queue.messages.record(head.id)) != Some(seq) {
+        if self.index.queue(name, |queue| queue.messages.record(id)) != Some(seq) {
             self.store.forget(seq);
         }
         Ok(true)
+    }
+
+    fn set_missing(&self, name: &QueueName, id: MessageId, seq: u64) {
+        let queue = name.clone();
+        *self.missing.lock() = Some(Missing { queue, id, seq });
+    }
+
+    /// Reads everything again if no record up to `last_seq` replaces a missing one. The follower cannot see removals.
+    pub(super) async fn check_missing(&self, missing: Missing, last_seq: u64) {
+        self.index.wait_for(last_seq).await;
+        if self
+            .index
+            .queue(&missing.queue, |queue| queue.messages.record(missing.id))
+            == Some(missing.seq)
+        {
+            self.reload().await;
+        }
+    }
+
+    /// Makes the follower start again.
+    pub(super) async fn reload(&self) {
+        let epoch = self.index.progress().epoch;
+        self.reloads.send_replace(());
+        self.index.wait_for_restart(epoch).await;
     }
 
     /// Returns the numbers of messages of all queues.
@@ -181,8 +241,9 @@ impl Queues {
     /// Returns the reason why messages cannot be stored or delivered at the moment, except for a lost connection.
     pub(super) fn problem(&self) -> Option<String> {
         let is_loaded = self.index.progress().is_loaded;
-        self.store
-            .problem()
+        let weakness = self.promise.require().err();
+        (weakness.as_ref().map(reason_of))
+            .or_else(|| self.store.problem())
             .or_else(|| (!is_loaded).then(|| self.describe_reading()))
     }
 
@@ -195,13 +256,15 @@ impl Queues {
         format!("the state of the queues is still being read from the stream{reason}")
     }
 
-    /// Removes the records of finished messages that nobody needs any more.
+    /// Removes the records of finished messages and the steps that nobody needs any more. Failures are harmless: the
+    /// next start removes them.
     pub(super) async fn remove_finished(&self) {
         let now_ms = self.clock.now_ms();
         let mut records = Vec::new();
         self.index
             .for_each(|_, messages| records.extend(messages.drop_finished(now_ms)));
         records.retain(|seq| self.store.take_finished(*seq));
+        records.append(&mut self.index.ids(|ids| std::mem::take(&mut ids.unused)));
         for together in records.chunks(REMOVED_TOGETHER) {
             let removals: Vec<_> = together.iter().map(|seq| self.store.remove(*seq)).collect();
             join_all(removals).await;

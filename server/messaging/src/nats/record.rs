@@ -13,8 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::clock::to_ms;
 use crate::{
-    Envelope, FailedAttempt, Fence, History, MessageId, NewMessage, RetryDecision, Settled, Settlement,
-    after_failure,
+    Envelope, FailedAttempt, Fence, History, NewMessage, RetryDecision, Settled, Settlement, after_failure,
 };
 
 /// Time that the record of a finished message is kept, so that all machines see it, and so that a repeated copy of a
@@ -56,7 +55,7 @@ impl Phase {
 pub(super) struct Head {
     /// Sequence number of the message's first record. 0 in that record, which cannot know it.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub id: MessageId,
+    pub id: u64,
     pub phase: Phase,
     /// Time at which the message can be leased (ready), the lease ends (leased), the message died (dead), or the record
     /// is no longer needed (finished), in ms since the Unix epoch.
@@ -136,11 +135,11 @@ impl Head {
         self.phase == Phase::Leased && self.lease_number == fence.lease_number && now_ms < self.at_ms
     }
 
-    /// Returns the id of the message if this is the head of the record with the sequence number `seq`.
-    pub(super) fn id_at(&self, seq: u64) -> MessageId {
+    /// Returns the sequence number of the message's first record, if this is the head of the record `seq`.
+    pub(super) fn first_seq(&self, seq: u64) -> u64 {
         match self.id {
-            0 => MessageId::try_from(seq).unwrap_or(MessageId::MAX),
-            id => id,
+            0 => seq,
+            first => first,
         }
     }
 

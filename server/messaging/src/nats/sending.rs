@@ -1,19 +1,21 @@
-//! Sends messages to [`Queues`]: duplicates, limits, and new queues.
+//! Sends messages to [`Queues`]: duplicates, limits, ids, and new queues.
 
 use bytes::Bytes;
 use protocol::QueueName;
 
+use super::ids::Step;
 use super::index::Settings;
 use super::names::{Kind, Token};
 use super::queues::{CHANGES_MAX, Queues};
 use super::record::{Content, GROWTH_BYTES_MAX, Head, Phase, is_remembered};
-use super::store::failed;
+use super::store::{failed, random_text};
 use crate::{Error, MessageId, NewMessage, RejectReason, Result};
 
 impl Queues {
     /// Sends a message. Returns the id of the first one if it is a duplicate.
     pub(super) async fn enqueue(&self, message: NewMessage) -> Result<MessageId> {
         message.check()?;
+        self.promise.require()?;
         self.wait_until_loaded().await?;
         let now_ms = self.clock.now_ms();
         let Some(key) = &message.dedupe_key else {
@@ -49,17 +51,32 @@ impl Queues {
         let mut replaced = 0;
         for _ in 0..CHANGES_MAX {
             let subject = self.names.message(name, token);
-            if let Some(seq) = self.store.put(&subject, replaced, &head, payload.clone()).await? {
-                self.index.wait_for(seq).await;
-                return Ok(head.id_at(seq));
+            let known = self.index.progress();
+            let is_copy = matches!(token, Token::Copy { .. });
+            // A topic that fills the store can only drain through copies.
+            let stored = if is_copy && self.store.reserve.is_full() {
+                self.store.put(&subject, replaced, &head, payload.clone()).await?
+            } else {
+                let admit = || self.admit(payload.len(), is_copy);
+                self.store
+                    .write(&subject, Some(replaced), &head, payload.clone(), admit)
+                    .await?
+            };
+            if let Some(seq) = stored {
+                if seq <= known.seq && self.index.progress().epoch == known.epoch {
+                    // The stream is another one than the follower has read.
+                    self.reload().await;
+                }
+                return self.id_of(seq).await;
             }
             // Another message has the subject. This machine has not seen it yet, or has already forgotten it.
             let Some(record) = self.store.newest(&subject).await? else {
+                self.index.wait_for_news(known.seq).await;
                 replaced = 0;
                 continue;
             };
             let existing: Head = record.head()?;
-            let id = existing.id_at(record.seq);
+            let id = self.id_of(existing.first_seq(record.seq)).await?;
             let Token::Dedupe { key, .. } = token else {
                 return Ok(id);
             };
@@ -76,6 +93,41 @@ impl Queues {
         Err(failed(
             "other machines keep sending messages with the same dedupe key",
         ))
+    }
+
+    /// Waits until a new message can be stored. Copies go on with weak settings, because they are already accepted.
+    pub(super) async fn admit(&self, bytes: usize, is_copy: bool) -> Result<()> {
+        self.wait_until_loaded().await?;
+        if !is_copy {
+            self.promise.require()?;
+        }
+        self.store.reserve.hold(&self.store, bytes).await?;
+        let pending = *self.pending_step.lock();
+        if let Some(step) = pending {
+            self.put_step(step).await?;
+            *self.pending_step.lock() = None;
+        }
+        Ok(())
+    }
+
+    /// Returns the id of the message whose first record has this sequence number.
+    async fn id_of(&self, seq: u64) -> Result<MessageId> {
+        self.index.wait_for(seq).await;
+        let id = self.read(|index| (index.progress().seq >= seq).then(|| index.ids(|ids| ids.id(seq))));
+        id.await?
+            .ok_or_else(|| failed("the message was stored, but cannot be read from the stream"))
+    }
+
+    /// Makes the ids of all later messages greater than `id`.
+    pub(super) async fn raise_ids(&self, id: MessageId) -> Result<()> {
+        let seq = self.read(|index| index.progress().seq).await?;
+        let offset = id.saturating_sub_unsigned(seq);
+        self.put_step(Step { offset }).await
+    }
+
+    pub(super) async fn put_step(&self, step: Step) -> Result<()> {
+        let subject = self.names.step(&random_text());
+        self.store.put(&subject, 0, &step, Bytes::new()).await.map(drop)
     }
 
     /// Creates a queue unless it exists. Fails if it has the other kind of messages.
@@ -100,18 +152,21 @@ impl Queues {
     async fn create_settings(&self, name: &QueueName, calls: bool) -> Result<Settings> {
         let subject = self.names.record(name, Kind::Settings);
         let settings = Settings { calls, paused: false };
-        match self.store.put(&subject, 0, &settings, Bytes::new()).await? {
-            Some(seq) => {
+        for _ in 0..CHANGES_MAX {
+            let known = self.index.progress().seq;
+            if let Some(seq) = self.store.put(&subject, 0, &settings, Bytes::new()).await? {
                 self.index.wait_for(seq).await;
-                Ok(settings)
+                return Ok(settings);
             }
-            None => match self.store.newest(&subject).await? {
-                Some(record) => record.head(),
-                None => Err(failed(format!(
-                    "the settings of `{name}` were deleted from the stream"
-                ))),
-            },
+            if let Some(record) = self.store.newest(&subject).await? {
+                return record.head();
+            }
+            // A cluster also reports a conflict with a record that it has not stored yet.
+            self.index.wait_for_news(known).await;
         }
+        Err(failed(format!(
+            "the settings of `{name}` were deleted from the stream"
+        )))
     }
 
     /// Returns an error if a message with this content can outgrow the server's maximum.

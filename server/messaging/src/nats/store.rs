@@ -7,6 +7,8 @@
 use std::collections::{HashMap, HashSet};
 use std::error::Error as StdError;
 use std::fmt::Display;
+use std::future::{Ready, ready};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_nats::HeaderMap;
@@ -14,7 +16,7 @@ use async_nats::header::{NATS_EXPECTED_LAST_SUBJECT_SEQUENCE, NATS_MESSAGE_ID};
 use async_nats::jetstream::context::{PublishError, PublishErrorKind};
 use async_nats::jetstream::message::{PublishMessage, StreamMessage};
 use async_nats::jetstream::response::Response;
-use async_nats::jetstream::stream::{DeleteStatus, DirectGetErrorKind, RawMessageErrorKind, Stream};
+use async_nats::jetstream::stream::{DeleteStatus, DirectGetErrorKind, RawMessageErrorKind};
 use async_nats::jetstream::{self, Context, ErrorCode};
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -24,6 +26,8 @@ use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use super::clock::unix_ms;
+use super::reserve::{Padding, Reserve};
+use super::stream::Stream;
 use crate::{EngineKind, Error, Result};
 
 /// Time after which an operation fails instead of trying again.
@@ -31,15 +35,18 @@ pub(super) const OPERATION_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time that the server has for one answer.
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time between two tries.
-const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Header with the head of a record as JSON.
 pub(super) const HEAD: &str = "Cleave-Head";
 /// Header with a random number that identifies the write of a record.
 const WRITE: &str = "Cleave-Write";
 
-/// Text of the error with which a full stream rejects messages.
+/// Texts of the errors with which a full stream rejects messages.
 const STREAM_IS_FULL: &str = "maximum messages exceeded";
+const STREAM_HAS_NO_SPACE: &str = "maximum bytes exceeded";
+/// Size of a stored record without head and payload, at most, except for a long dedupe key.
+const RECORD_BYTES: usize = 512;
 
 type BoxError = Box<dyn StdError + Send + Sync>;
 
@@ -55,6 +62,14 @@ pub(super) struct Record {
     write: String,
 }
 
+/// The server, the account or the stream has reached its limit in bytes.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "the storage of JetStream is full; process or purge messages, or raise `max_file_store` of the server, the limit of \
+     the account or `max_bytes` of the stream"
+)]
+pub(super) struct NoSpace;
+
 /// Why a write failed.
 #[derive(Debug)]
 enum Failure {
@@ -62,6 +77,10 @@ enum Failure {
     Conflict,
     /// The stream holds as many messages as it may.
     Full,
+    /// The stream holds as many bytes as it may.
+    StreamSpace,
+    /// The server or the account holds as many bytes as it may.
+    SharedSpace,
     /// A repetition can succeed.
     Temporary(BoxError),
     Permanent(BoxError),
@@ -79,23 +98,23 @@ pub(super) enum Appended {
 #[derive(Debug)]
 pub(super) struct Store {
     context: Context,
-    /// Stream with the records of all queues, and its name.
-    queues: Stream<()>,
-    queues_name: String,
+    /// Stream with the records of all queues.
+    pub queues: Arc<Stream>,
+    pub reserve: Reserve,
     /// Own records of leased messages by sequence number, because settling needs them again.
     leased: Mutex<HashMap<u64, Record>>,
     /// Sequence numbers of finished messages whose records this machine removes.
     finished: Mutex<HashSet<u64>>,
-    /// Why the last record could not be written, until one is.
+    /// Why the last record could not be written or the last check failed, until one of them succeeds.
     problem: Mutex<Option<String>>,
 }
 
 impl Store {
-    pub(super) fn new(context: Context, queues: Stream<()>, queues_name: String) -> Self {
+    pub(super) fn new(context: Context, queues: Arc<Stream>, reserve_subject: String) -> Self {
         Self {
             context,
             queues,
-            queues_name,
+            reserve: Reserve::new(reserve_subject),
             leased: Mutex::default(),
             finished: Mutex::default(),
             problem: Mutex::default(),
@@ -104,36 +123,73 @@ impl Store {
 
     /// Returns the reason why records cannot be written at the moment.
     pub(super) fn problem(&self) -> Option<String> {
-        self.problem.lock().clone()
+        let full = self.reserve.is_full().then(|| NoSpace.to_string());
+        full.or_else(|| self.problem.lock().clone())
+    }
+
+    pub(super) fn set_problem(&self, error: Option<&Error>) {
+        *self.problem.lock() = error.map(reason_of);
     }
 
     pub(super) fn context(&self) -> &Context {
         &self.context
     }
 
-    pub(super) fn queues(&self) -> &Stream<()> {
-        &self.queues
-    }
-
     /// Writes a record if the newest one under its subject has the sequence number `replaced`, or if there is none and
-    /// `replaced` is 0. Returns the new sequence number, or `None` if there is another one.
+    /// `replaced` is 0. Returns the new sequence number, or `None` if there is another one. Uses the reserve if the
+    /// store is full.
     pub(super) async fn put(
         &self,
         subject: &str,
-        replaced: u64,
+        mut replaced: u64,
         head: &impl Serialize,
         payload: Bytes,
+    ) -> Result<Option<u64>> {
+        let deadline = Instant::now() + OPERATION_TIMEOUT;
+        loop {
+            let error = match self
+                .write(subject, Some(replaced), head, payload.clone(), at_once)
+                .await
+            {
+                Err(error) if lacks_space(&error) => error,
+                result => return result,
+            };
+            if Instant::now() >= deadline || !self.reserve.release(self).await? {
+                return Err(error);
+            }
+            // Old servers lose the replaced record if another program has just filled the account.
+            if !payload.is_empty() && self.newest(subject).await?.is_none() {
+                replaced = 0;
+            }
+        }
+    }
+
+    /// Writes a record like [`Store::put`], but leaves the reserve alone. Without `replaced`, it replaces any record.
+    /// `admit` is awaited before each try, because the server can have changed since the last one.
+    pub(super) async fn write<F: Future<Output = Result<()>>>(
+        &self,
+        subject: &str,
+        replaced: Option<u64>,
+        head: &impl Serialize,
+        payload: Bytes,
+        admit: impl Fn() -> F,
     ) -> Result<Option<u64>> {
         let head = to_json(head);
         let write = random_text();
         let mut headers = HeaderMap::new();
         headers.insert(HEAD, head.as_str());
         headers.insert(WRITE, write.as_str());
-        headers.insert(NATS_EXPECTED_LAST_SUBJECT_SEQUENCE, replaced.to_string());
+        if let Some(replaced) = replaced {
+            headers.insert(NATS_EXPECTED_LAST_SUBJECT_SEQUENCE, replaced.to_string());
+        }
         let deadline = Instant::now() + OPERATION_TIMEOUT;
         let mut is_repeated = false;
         loop {
-            match self.publish(subject, headers.clone(), payload.clone()).await {
+            admit().await?;
+            match self
+                .publish(&self.queues, subject, headers.clone(), payload.clone())
+                .await
+            {
                 Ok(seq) => return Ok(Some(seq)),
                 // The answer to an earlier try can be lost although its record was stored.
                 Err(Failure::Conflict) if is_repeated => {
@@ -144,8 +200,9 @@ impl Store {
                 Err(Failure::Conflict) => return Ok(None),
                 Err(Failure::Temporary(error)) => wait_before_retry(deadline, error).await?,
                 Err(Failure::Permanent(error)) => return Err(failed(error)),
-                Err(Failure::Full) => {
-                    return Err(failed("the stream of the queues is full; raise its limits"));
+                Err(Failure::Full | Failure::StreamSpace | Failure::SharedSpace) => {
+                    self.reserve.set_full();
+                    return Err(failed(NoSpace));
                 }
             }
             is_repeated = true;
@@ -153,12 +210,14 @@ impl Store {
     }
 
     /// Appends a message to the stream of a topic. A message with the same `message_id` is a duplicate.
-    pub(super) async fn append(
+    pub(super) async fn append<F: Future<Output = Result<()>>>(
         &self,
+        stream: &Stream,
         subject: &str,
         message_id: Option<&str>,
         head: &impl Serialize,
         payload: Bytes,
+        admit: impl Fn() -> F,
     ) -> Result<Appended> {
         let mut headers = HeaderMap::new();
         headers.insert(HEAD, to_json(head));
@@ -169,9 +228,18 @@ impl Store {
         );
         let deadline = Instant::now() + OPERATION_TIMEOUT;
         loop {
-            match self.publish(subject, headers.clone(), payload.clone()).await {
+            admit().await?;
+            match self
+                .publish(stream, subject, headers.clone(), payload.clone())
+                .await
+            {
                 Ok(seq) => return Ok(Appended::Stored(seq)),
                 Err(Failure::Full) => return Ok(Appended::Full),
+                Err(Failure::StreamSpace) => return Err(failed(NoSpace)),
+                Err(Failure::SharedSpace) => {
+                    self.reserve.set_full();
+                    return Err(failed(NoSpace));
+                }
                 Err(Failure::Temporary(error)) => wait_before_retry(deadline, error).await?,
                 Err(Failure::Permanent(error)) => return Err(failed(error)),
                 Err(Failure::Conflict) => {
@@ -184,10 +252,17 @@ impl Store {
     /// Writes a record once. Returns its sequence number.
     async fn publish(
         &self,
+        stream: &Stream,
         subject: &str,
         headers: HeaderMap,
         payload: Bytes,
     ) -> std::result::Result<u64, Failure> {
+        let bytes = RECORD_BYTES + headers.get(HEAD).map_or(0, |head| head.as_str().len()) + payload.len();
+        let _turn = match stream.take_space(bytes).await {
+            Ok(turn) => turn,
+            Err(error) if lacks_space(&error) => return Err(Failure::StreamSpace),
+            Err(error) => return Err(Failure::Temporary(reason_of(&error).into())),
+        };
         let message = PublishMessage::build().headers(headers).payload(payload);
         let answer = match self.context.send_publish(subject.to_owned(), message).await {
             Ok(answer) => answer.await,
@@ -211,7 +286,8 @@ impl Store {
     }
 
     /// Returns the record of a stream with this sequence number.
-    pub(super) async fn read_from(&self, stream: &Stream<()>, seq: u64) -> Result<Option<Record>> {
+    pub(super) async fn read_from(&self, stream: &Stream, seq: u64) -> Result<Option<Record>> {
+        let stream = &stream.handle;
         let deadline = Instant::now() + OPERATION_TIMEOUT;
         loop {
             let error: BoxError = match stream.direct_get(seq).await {
@@ -234,7 +310,7 @@ impl Store {
     pub(super) async fn newest(&self, subject: &str) -> Result<Option<Record>> {
         let deadline = Instant::now() + OPERATION_TIMEOUT;
         loop {
-            match self.queues.get_last_raw_message_by_subject(subject).await {
+            match self.queues.handle.get_last_raw_message_by_subject(subject).await {
                 Ok(message) => return Ok(Some(message.into())),
                 Err(error) if error.kind() == RawMessageErrorKind::NoMessageFound => return Ok(None),
                 Err(error) => wait_before_retry(deadline, error.into()).await?,
@@ -271,18 +347,20 @@ impl Store {
     pub(super) fn forget_all(&self) {
         self.leased.lock().clear();
         self.finished.lock().clear();
+        self.reserve.apply(Padding::default());
     }
 
-    /// Removes a record that nobody needs any more. Failures are harmless: the next start removes the record.
-    pub(super) async fn remove(&self, seq: u64) {
-        let subject = format!("STREAM.MSG.DELETE.{}", self.queues_name);
-        // Overwriting the old data would cost time and protects nothing, because it is only a head.
+    /// Removes a record, which also works in a full store. Returns false if it was replaced or could not be removed.
+    pub(super) async fn remove(&self, seq: u64) -> bool {
+        let subject = format!("STREAM.MSG.DELETE.{}", self.queues.wanted.name);
+        // Overwriting the old data would cost time and protects nothing, because replaced records are not overwritten either.
         let request = json!({ "seq": seq, "no_erase": true });
         let response: std::result::Result<Response<DeleteStatus>, _> =
             self.context.request(subject, &request).await;
-        if let Err(error) = response {
-            tracing::debug!(seq, %error, "cannot remove a finished message from the stream");
+        if let Err(error) = &response {
+            tracing::debug!(seq, %error, "cannot remove a record from the stream");
         }
+        matches!(response, Ok(Response::Ok(_)))
     }
 }
 
@@ -296,6 +374,16 @@ impl From<PublishError> for Failure {
             Self::Conflict
         } else if reported.is_some_and(|error| error.to_string().contains(STREAM_IS_FULL)) {
             Self::Full
+        } else if reported.is_some_and(|error| error.to_string().contains(STREAM_HAS_NO_SPACE)) {
+            Self::StreamSpace
+        } else if reported.is_some_and(|error| {
+            [
+                ErrorCode::INSUFFICIENT_RESOURCES,
+                ErrorCode::ACCOUNT_RESOURCES_EXCEEDED,
+            ]
+            .contains(&error.error_code())
+        }) {
+            Self::SharedSpace
         } else if error.kind() == PublishErrorKind::MaxPayloadExceeded
             // Codes are those of HTTP: from 500 on, the server or its leader is not ready.
             || reported.is_some_and(|error| error.code() < 500)
@@ -357,6 +445,24 @@ pub(super) fn failed(source: impl Into<BoxError>) -> Error {
     }
 }
 
+/// Returns true if the error is [`NoSpace`].
+pub(super) fn lacks_space(error: &Error) -> bool {
+    matches!(error, Error::Failed { source, .. } if source.is::<NoSpace>())
+}
+
+/// Returns the text of an error without the name of the engine.
+pub(super) fn reason_of(error: &Error) -> String {
+    match error {
+        Error::Failed { source, .. } => source.to_string(),
+        other => other.to_string(),
+    }
+}
+
+/// Admits every write.
+pub(super) fn at_once() -> Ready<Result<()>> {
+    ready(Ok(()))
+}
+
 /// Waits a moment, or returns the error after the deadline.
 async fn wait_before_retry(deadline: Instant, error: BoxError) -> Result<()> {
     if Instant::now() >= deadline {
@@ -379,7 +485,7 @@ fn reported_error<'a>(error: &'a (dyn StdError + 'static)) -> Option<&'a jetstre
     None
 }
 
-fn random_text() -> String {
+pub(super) fn random_text() -> String {
     format!("{:016x}", rand::random::<u64>())
 }
 

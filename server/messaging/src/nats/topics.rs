@@ -2,13 +2,13 @@
 //!
 //! Each topic is a stream, so an offset is a sequence number. Any machine can copy the next messages: the subject of a
 //! copy contains its offset, so a second copy is a duplicate. The cursor of a queue moves after its copies are stored,
-//! long before their records are removed. A topic never loses messages that a subscribed queue lacks.
+//! long before their records are removed. A topic never loses messages that a subscribed queue lacks, on whichever machine.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_nats::jetstream::stream::{State, Stream};
+use async_nats::jetstream::stream::State;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
@@ -23,7 +23,8 @@ use super::names::{Kind, Token};
 use super::queues::{CHANGES_MAX, Queues};
 use super::record::{Content, Head};
 use super::sending::refused;
-use super::store::{Appended, Record, failed};
+use super::store::{Appended, NoSpace, Record, failed, lacks_space};
+use super::stream::Stream;
 use crate::{Error, NewMessage, RejectReason, ReplayFrom, Result, Subscription, TOPIC_HEADER, TopicStatus};
 
 /// Number of messages that are copied before the cursor moves.
@@ -39,10 +40,14 @@ const COPY_GROWTH_BYTES_MAX: usize = 512;
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// Time until a failed copy is repeated.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// Time after which a cursor that no machine has renewed does not keep messages any more.
+const ABANDONED: Duration = Duration::from_secs(7 * 24 * 3600);
+/// Interval in which a cursor that does not move is renewed.
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(3600);
 
 #[derive(Debug)]
 struct Topic {
-    stream: Stream<()>,
+    stream: Arc<Stream>,
     /// Notified when this machine publishes a message.
     published: Notify,
 }
@@ -66,7 +71,7 @@ enum Next {
 }
 
 impl Topics {
-    pub(super) fn new(queues: Arc<Queues>, streams: HashMap<QueueName, Stream<()>>) -> Self {
+    pub(super) fn new(queues: Arc<Queues>, streams: HashMap<QueueName, Arc<Stream>>) -> Self {
         let topics = streams.into_iter().map(|(name, stream)| {
             let published = Notify::new();
             (name, Topic { stream, published })
@@ -90,35 +95,52 @@ impl Topics {
         let head = Head::new(&message, self.queues.clock.now_ms());
         let subject = self.queues.names.topic(name);
         let id = message.dedupe_key.as_ref().map(|key| URL_SAFE_NO_PAD.encode(key));
+        let messages_max = topic.stream.wanted.max_messages.unsigned_abs();
+        let admit = || self.queues.admit(payload.len(), false);
+        let full = || refused(name, RejectReason::Full(messages_max));
+        let mut refusal = full();
         for _ in 0..CHANGES_MAX {
-            let appended = self
-                .queues
-                .store
-                .append(&subject, id.as_deref(), &head, payload.clone());
-            if let Appended::Stored(seq) = appended.await? {
-                topic.published.notify_waiters();
-                return Ok(head.id_at(seq));
-            }
+            let appended = if topic.stream.has_higher_limit()
+                && state_of(&topic.stream).await?.messages >= messages_max
+            {
+                Ok(Appended::Full)
+            } else {
+                let store = &self.queues.store;
+                store
+                    .append(
+                        &topic.stream,
+                        &subject,
+                        id.as_deref(),
+                        &head,
+                        payload.clone(),
+                        admit,
+                    )
+                    .await
+            };
+            refusal = match appended {
+                Ok(Appended::Stored(seq)) => {
+                    topic.published.notify_waiters();
+                    return Ok(to_offset(seq));
+                }
+                Ok(Appended::Full) => full(),
+                Err(error) if lacks_space(&error) => failed(NoSpace),
+                Err(error) => return Err(error),
+            };
             if !self.make_space(name, topic).await? {
                 break;
             }
         }
-        let messages_max = self
-            .queues
-            .options
-            .topics
-            .get(name)
-            .map_or(0, |options| options.messages_max);
-        Err(refused(name, RejectReason::Full(messages_max)))
+        Err(refusal)
     }
 
     /// Deletes some of the oldest messages that all queues have received. Returns false if there are none.
     async fn make_space(&self, name: &QueueName, topic: &Topic) -> Result<bool> {
         let state = state_of(&topic.stream).await?;
-        let some = state.first_sequence + state.messages / 10 + 1;
-        let before = some.min(self.received_by_all(name).await?.saturating_add(1));
-        self.delete_before(topic, &state, before).await?;
-        Ok(before > state.first_sequence)
+        let surplus = state
+            .messages
+            .saturating_sub(topic.stream.wanted.max_messages.unsigned_abs());
+        let some = state.first_sequence + surplus + (state.messages - surplus) / 10 + 1;
+        self.delete_before(name, topic, &state, some).await
     }
 
     /// Deletes messages that are older than the retention and that all queues have received.
@@ -135,38 +157,75 @@ impl Topics {
             let state = state_of(&topic.stream).await?;
             if state.messages > 0 && unix_ms(state.first_timestamp) < oldest_kept_ms {
                 let too_old = self.first_since(topic, &state, oldest_kept_ms).await?;
-                let before = too_old.min(self.received_by_all(name).await?.saturating_add(1));
-                self.delete_before(topic, &state, before).await?;
+                self.delete_before(name, topic, &state, too_old).await?;
             }
         }
         Ok(())
     }
 
-    async fn delete_before(&self, topic: &Topic, state: &State, before: u64) -> Result<()> {
-        if before > state.first_sequence {
-            topic.stream.purge().sequence(before).await.map_err(failed)?;
-        }
-        Ok(())
-    }
-
-    /// Returns the offset up to which all subscribed queues have received the messages.
-    async fn received_by_all(&self, name: &QueueName) -> Result<u64> {
+    /// Deletes the messages before an offset that all queues have received. Returns false if there are none.
+    async fn delete_before(
+        &self,
+        name: &QueueName,
+        topic: &Topic,
+        state: &State,
+        before: u64,
+    ) -> Result<bool> {
+        // A higher offset would also delete what is published in the meantime.
+        let mut before = before.min(state.last_sequence + 1);
         let cursors = self.cursors(name).await?;
-        let oldest = cursors.into_iter().map(|(_, offset)| offset).min();
-        Ok(oldest.map_or(u64::MAX, i64::unsigned_abs))
+        let mut subscribers = self.queues.options.subscribers(name);
+        if subscribers.any(|(queue, _)| self.cursor(queue, name).is_none()) {
+            // The cursor was lost, and will be placed again in a moment.
+            return Ok(false);
+        }
+        for (_, cursor) in cursors {
+            before = before.min(self.received(topic, state, &cursor).await? + 1);
+        }
+        // The server takes 1 for all messages.
+        let has_any = before > state.first_sequence.max(1);
+        if has_any {
+            topic
+                .stream
+                .handle
+                .purge()
+                .sequence(before)
+                .await
+                .map_err(failed)?;
+        }
+        Ok(has_any)
     }
 
-    /// Returns the subscribed queues with the offsets up to which they have received the messages.
-    async fn cursors(&self, name: &QueueName) -> Result<Vec<(QueueName, i64)>> {
-        let offset = |queue: &QueueName| self.cursor(queue, name).map_or(0, |cursor| cursor.value.offset);
-        self.queues
-            .read(|_| {
-                let subscribers = self.queues.options.subscribers(name);
-                subscribers
-                    .map(|(queue, _)| (queue.clone(), offset(queue)))
-                    .collect()
-            })
-            .await
+    /// Returns the offset up to which a queue has received the messages. It is below the cursor if the topic has lost some.
+    async fn received(&self, topic: &Topic, state: &State, cursor: &Cursor) -> Result<u64> {
+        let offset = cursor.offset.unsigned_abs();
+        // The state can be older than the cursor, so the message itself decides.
+        let is_lost = match self.stored_ms(topic, offset).await? {
+            0 => offset > state.last_sequence,
+            stored_ms => cursor.stored_ms.is_some_and(|known_ms| known_ms != stored_ms),
+        };
+        if is_lost {
+            return Ok(self.first_from(topic, state, after(cursor)).await? - 1);
+        }
+        Ok(offset)
+    }
+
+    /// Returns the time at which a message was stored, or 0 if there is none.
+    async fn stored_ms(&self, topic: &Topic, offset: u64) -> Result<i64> {
+        if offset == 0 {
+            return Ok(0);
+        }
+        let record = self.queues.store.read_from(&topic.stream, offset).await?;
+        Ok(record.map_or(0, |record| record.stored_ms))
+    }
+
+    /// Returns the subscribed queues of all machines with their cursors.
+    async fn cursors(&self, name: &QueueName) -> Result<Vec<(QueueName, Cursor)>> {
+        let mut cursors = self.queues.read(|index| index.cursors(name)).await?;
+        let abandoned_ms = self.queues.clock.now_ms() - to_ms(ABANDONED);
+        cursors
+            .retain(|(queue, cursor)| cursor.written_ms > abandoned_ms || self.subscription(queue).is_some());
+        Ok(cursors)
     }
 
     /// Returns the cursor of a queue if it belongs to this topic.
@@ -177,6 +236,8 @@ impl Topics {
 
     /// Returns the state of all topics.
     pub(super) async fn status(&self) -> Result<Vec<TopicStatus>> {
+        // After a new connection, this also waits for the streams of the topics.
+        self.queues.wait_until_loaded().await?;
         let names: Vec<&QueueName> = self.topics.keys().collect();
         let states: Vec<_> = self
             .topics
@@ -186,21 +247,23 @@ impl Topics {
         let mut topics = Vec::new();
         for (name, state) in names.into_iter().zip(join_all(states).await) {
             let state = state?;
+            let cursors = self.cursors(name).await?.into_iter();
             topics.push(TopicStatus {
                 name: name.clone(),
                 messages: state.messages,
                 last_offset: to_offset(state.last_sequence),
                 oldest_ms: (state.messages > 0).then(|| unix_ms(state.first_timestamp)),
-                cursors: self.cursors(name).await?,
+                cursors: cursors.map(|(queue, cursor)| (queue, cursor.offset)).collect(),
             });
         }
+        topics.iter_mut().for_each(|topic| topic.cursors.sort());
         topics.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(topics)
     }
 
     /// Returns the sequence number of the first message that was published at or after this time.
     async fn first_since(&self, topic: &Topic, state: &State, time_ms: i64) -> Result<u64> {
-        let (mut low, mut high) = (state.first_sequence, state.last_sequence + 1);
+        let (mut low, mut high) = (state.first_sequence.max(1), state.last_sequence + 1);
         while low < high {
             let middle = low + (high - low) / 2;
             let record = self.queues.store.read_from(&topic.stream, middle).await?;
@@ -271,6 +334,8 @@ impl Topics {
             offset: to_offset(first - 1),
             // The copies get new subjects, or they would be duplicates of the earlier ones.
             epoch: current.as_ref().map_or(0, |cursor| cursor.value.epoch + 1),
+            stored_ms: Some(self.stored_ms(topic, first - 1).await?),
+            written_ms: 0,
         };
         let is_placed = self.move_cursor(name, current, &cursor).await?;
         topic.published.notify_waiters();
@@ -308,6 +373,8 @@ impl Topics {
             return;
         };
         let mut last_problem = None;
+        // Where the queue continues if its cursor is lost.
+        let mut resume = ReplayFrom::Earliest;
         loop {
             let published = topic.published.notified();
             tokio::pin!(published);
@@ -316,7 +383,10 @@ impl Topics {
             let has_space = changed.notified();
             tokio::pin!(has_space);
             has_space.as_mut().enable();
-            let copied = self.copy_batch(name, subscription, topic).await;
+            if let Some(cursor) = self.cursor(name, &subscription.topic) {
+                resume = after(&cursor.value);
+            }
+            let copied = self.copy_batch(name, subscription, topic, resume).await;
             let problem = copied.as_ref().err().map(ToString::to_string);
             if let Some(problem) = problem.as_ref().filter(|_| problem != last_problem) {
                 tracing::warn!(queue = %name, "cannot copy messages of a topic, trying again: {problem}");
@@ -335,17 +405,36 @@ impl Topics {
         }
     }
 
-    async fn copy_batch(&self, name: &QueueName, subscription: &Subscription, topic: &Topic) -> Result<Next> {
-        self.queues.wait_until_loaded().await?;
+    async fn copy_batch(
+        &self,
+        name: &QueueName,
+        subscription: &Subscription,
+        topic: &Topic,
+        resume: ReplayFrom,
+    ) -> Result<Next> {
+        let Some(current) = self
+            .queues
+            .read(|_| self.cursor(name, &subscription.topic))
+            .await?
+        else {
+            self.place_cursor(name, resume).await?;
+            return Ok(Next::Continue);
+        };
+        if self.queues.clock.now_ms() - current.value.written_ms > to_ms(RENEWAL_INTERVAL) {
+            self.move_cursor(name, Some(current.clone()), &current.value)
+                .await?;
+            return Ok(Next::Continue);
+        }
         if !self.has_space(name) {
             return Ok(Next::WaitForSpace);
         }
-        let Some(current) = self.cursor(name, &subscription.topic) else {
-            self.place_cursor(name, subscription.start).await?;
-            return Ok(Next::Continue);
-        };
         let state = state_of(&topic.stream).await?;
-        let received = current.value.offset.unsigned_abs();
+        let received = self.received(topic, &state, &current.value).await?;
+        if to_offset(received) != current.value.offset {
+            self.place_cursor(name, ReplayFrom::Offset(to_offset(received + 1)))
+                .await?;
+            return Ok(Next::Continue);
+        }
         if received >= state.last_sequence {
             return Ok(Next::WaitForMessages);
         }
@@ -355,23 +444,25 @@ impl Topics {
             .map(|seq| self.queues.store.read_from(&topic.stream, seq))
             .collect();
         let deadline = Instant::now() + BATCH_TIMEOUT;
-        let mut cursor = Cursor {
-            offset: to_offset(first - 1),
-            ..current.value.clone()
-        };
+        let mut cursor = current.value.clone();
+        if first > received + 1 {
+            (cursor.offset, cursor.stored_ms) = (to_offset(first - 1), Some(0));
+        }
         let mut next = Next::Continue;
         for (seq, record) in (first..end).zip(join_all(reads).await) {
             if !self.has_space(name) {
                 next = Next::WaitForSpace;
                 break;
             }
-            if let Some(record) = record?
-                && !self.copy(name, &cursor, &record).await?
+            let record = record?;
+            if let Some(record) = &record
+                && !self.copy(name, &cursor, record).await?
             {
                 next = Next::WaitForSpace;
                 break;
             }
             cursor.offset = to_offset(seq);
+            cursor.stored_ms = Some(record.map_or(0, |record| record.stored_ms));
             if Instant::now() >= deadline {
                 break;
             }
@@ -381,17 +472,25 @@ impl Topics {
             if !self.move_cursor(name, Some(current), &cursor).await? {
                 self.queues.index.wait_for_news(known).await;
             }
+            if self.queues.store.reserve.is_full() {
+                self.make_space(&subscription.topic, topic).await?;
+            }
         }
         Ok(next)
     }
 
-    /// Returns true if a queue should receive more messages.
+    /// Returns true if a queue should receive more messages. In a full store, it gets one at a time.
     fn has_space(&self, name: &QueueName) -> bool {
         let messages_max = self.queues.options.queue(name).messages_max;
         let now_ms = self.queues.clock.now_ms();
+        let is_full = self.queues.store.reserve.is_full();
         self.queues.index.queue(name, |queue| {
             queue.messages.advance(now_ms);
-            queue.messages.ready_count() < AHEAD_MAX && queue.messages.unfinished_count() < messages_max
+            let status = queue.messages.status();
+            let is_busy = status.ready + status.leased > 0;
+            !(is_full && is_busy)
+                && queue.messages.ready_count() < AHEAD_MAX
+                && queue.messages.unfinished_count() < messages_max
         })
     }
 
@@ -426,13 +525,19 @@ impl Topics {
                 reason: RejectReason::Full(_),
                 ..
             }) => Ok(false),
+            Err(error) if lacks_space(&error) => Ok(false),
             Err(error) => Err(error),
         }
     }
 }
 
-async fn state_of(stream: &Stream<()>) -> Result<State> {
-    Ok(stream.get_info().await.map_err(failed)?.state)
+/// Returns the position after a cursor in a form that stays valid if the topic uses its offsets again.
+fn after(cursor: &Cursor) -> ReplayFrom {
+    ReplayFrom::Time(cursor.stored_ms.unwrap_or(0) + 1)
+}
+
+async fn state_of(stream: &Stream) -> Result<State> {
+    Ok(stream.info().await?.state)
 }
 
 fn to_offset(seq: u64) -> i64 {
