@@ -33,8 +33,7 @@ fn start() -> (Vec<Server>, String) {
 /// Opens an engine that requires all that the servers can promise. An election can outlast one try.
 async fn open_strictly(servers: &[Server], url: &str) -> Arc<dyn Engine> {
     let required = if servers[0].is_durable() { Durability::Disk } else { Durability::Process };
-    let try_open = async || nats::open(url, subscribed(), required).await;
-    eventually(async || try_open().await.inspect_err(|error| println!("{error}")).ok()).await
+    eventually(async || nats::open(url, subscribed(), required).await.ok()).await
 }
 
 /// Sends and publishes a message, and receives both.
@@ -72,12 +71,7 @@ async fn node_goes_on_whichever_server_is_silent() {
     let engine = open_strictly(&servers, &url).await;
     for (number, server) in servers.iter().enumerate() {
         server.freeze();
-        let began = std::time::Instant::now();
         use_engine(&*engine, &format!("without {number}")).await;
-        println!(
-            "without server {number}, the queues work after {:?}",
-            began.elapsed()
-        );
         server.resume();
         use_engine(&*engine, &format!("with {number}")).await;
     }

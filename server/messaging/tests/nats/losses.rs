@@ -165,9 +165,7 @@ async fn silent_server_is_reported_and_ends_operations() {
     send(&*engine).await;
     server.freeze();
     let all = Selection::all(name("mail"));
-    let began = std::time::Instant::now();
     engine.delete(&all).await.unwrap_err();
-    println!("the operation has ended after {:?}", began.elapsed());
     assert!(engine.problem().unwrap().contains("no connection"));
     server.resume();
     eventually(async || engine.problem().is_none()).await;
