@@ -10,9 +10,11 @@ use messaging::EngineKind;
 use protocol::url;
 
 /// URL schemes with their engines.
-const SCHEMES: [(&str, EngineKind); 6] = [
+const SCHEMES: [(&str, EngineKind); 8] = [
     ("redis", EngineKind::Redis),
     ("rediss", EngineKind::Redis),
+    ("valkey", EngineKind::Redis),
+    ("valkeys", EngineKind::Redis),
     ("postgres", EngineKind::Postgres),
     ("postgresql", EngineKind::Postgres),
     ("nats", EngineKind::Nats),
@@ -176,12 +178,13 @@ impl EngineUrl {
     fn secrets(&self) -> Vec<String> {
         let (_, rest) = self.text.split_once("://").unwrap_or_default();
         let (authority, query) = rest.split_once('?').unwrap_or((rest, ""));
-        // The last `@`, because a password can contain an unescaped one.
-        let user = authority.rsplit_once('@').map(|(user, _)| user);
+        // The last `@`, because a password can contain an unescaped one, and also a `?`.
+        let user = authority.rsplit_once('@').or_else(|| rest.rsplit_once('@'));
+        let user = user.map(|(user, _)| user);
         let password = user.and_then(|user| match user.split_once(':') {
             Some((_, password)) => Some(password),
-            // Only NATS takes a user without a password for a token.
-            None => (self.kind == EngineKind::Nats).then_some(user),
+            // NATS takes it for a token, and Redis for the password.
+            None => (self.kind != EngineKind::Postgres).then_some(user),
         });
         let parameters = query.split('&').filter_map(|pair| {
             let (name, value) = pair.split_once('=')?;
@@ -195,7 +198,10 @@ impl EngineUrl {
             .chain(parameters)
             .filter(|secret| !secret.is_empty());
         written
-            .flat_map(|secret| [secret.to_owned(), url::decode(secret)])
+            .flat_map(|secret| {
+                let with_plus = url::decode(&secret.replace('+', "%2B"));
+                [secret.to_owned(), url::decode(secret), with_plus]
+            })
             .collect()
     }
 }
@@ -239,6 +245,8 @@ mod tests {
     fn shown_address_has_no_secrets() {
         let shown = |text: &str| EngineAddress::parse(text).unwrap().shown();
         assert_eq!(shown("redis://me:hunter2@host/1"), "redis://me:…@host/1");
+        assert_eq!(shown("valkey://hunter2@host"), "valkey://…@host");
+        assert_eq!(shown("redis://me:hun?ter2@host"), "redis://me:…@host");
         assert_eq!(shown("nats://t0ken@host"), "nats://…@host");
         for text in [
             "sqlite",
@@ -254,6 +262,7 @@ mod tests {
     fn texts_never_show_secrets() {
         for (text, secrets) in [
             ("redis://:p%40ss@host:1/0", vec!["p%40ss", "p@ss"]),
+            ("redis://host?sentinel_password=a+b%21", vec!["a+b!"]),
             ("nats://t0ken@host", vec!["t0ken"]),
             ("redis://me:p@ssw0rd@host", vec!["p@ssw0rd"]),
             (
