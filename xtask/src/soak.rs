@@ -62,6 +62,14 @@ const SERVERS: SoakTest = SoakTest {
     count: 50,
 };
 
+const NATS: SoakTest = SoakTest {
+    name: "nats",
+    binary: &["--package", "messaging", "--test", "nats"],
+    test: "cluster::",
+    variable: "CLEAVE_NATS_FREEZES",
+    count: 6,
+};
+
 const MACHINES: SoakTest = SoakTest {
     name: "machines",
     binary: INTEGRATION,
@@ -94,10 +102,11 @@ const UPGRADE: SoakTest = SoakTest {
     count: 2,
 };
 
-const TESTS: [&SoakTest; 7] = [
+const TESTS: [&SoakTest; 8] = [
     &POWER_CUTS,
     &KILLS,
     &SERVERS,
+    &NATS,
     &MACHINES,
     &FAILOVERS,
     &BACKUPS,
@@ -116,6 +125,7 @@ Names (default: all):
   kills       200 kills of the home node and of a handler's node
   servers     50 rounds with a lost connection, a restart and a frozen server, for each of Redis,
               Postgres and NATS
+  nats        6 frozen servers in a NATS cluster of three, a start without one, and a full store
   machines    50 failures of a machine in a cluster: lost power, a freeze, and cuts of the network.
               Prints how long the detection and the recovery took, and how many calls failed
               (about eight minutes; needs root)

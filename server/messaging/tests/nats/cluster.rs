@@ -1,4 +1,6 @@
-//! A cluster of three servers, of which one or two fail.
+//! A cluster of three servers, of which one or two fail, and a single server that is silent.
+//!
+//! `CLEAVE_NATS_FREEZES` sets how many times a server of the cluster is frozen.
 
 use super::*;
 
@@ -69,7 +71,8 @@ async fn node_starts_with_a_majority_and_reports_a_minority() {
 async fn node_goes_on_whichever_server_is_silent() {
     let (servers, url) = start();
     let engine = open_strictly(&servers, &url).await;
-    for (number, server) in servers.iter().enumerate() {
+    let freezes = std::env::var("CLEAVE_NATS_FREEZES").map_or(3, |freezes| freezes.parse().unwrap());
+    for (number, server) in servers.iter().cycle().take(freezes).enumerate() {
         server.freeze();
         use_engine(&*engine, &format!("without {number}")).await;
         server.resume();
@@ -98,4 +101,19 @@ async fn stream_that_loses_replicas_stops_sending() {
     })
     .await;
     engine.publish(message("news")).await.unwrap_err();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: waits until the server counts as silent"]
+async fn silent_server_is_reported_and_ends_operations() {
+    let server = servers::nats(&[]);
+    let engine = open(&server.url(), Durability::Process).await.unwrap();
+    eventually(async || engine.enqueue(message("mail")).await.is_ok()).await;
+    server.freeze();
+    let all = Selection::all(name("mail"));
+    engine.delete(&all).await.unwrap_err();
+    assert!(engine.problem().unwrap().contains("no connection"));
+    server.resume();
+    eventually(async || engine.problem().is_none()).await;
+    eventually(async || engine.enqueue(message("mail")).await.is_ok()).await;
 }

@@ -1,4 +1,4 @@
-//! Servers that lose all or some of their data, and a silent one.
+//! Servers that lose all or some of their data.
 
 use std::path::Path;
 use std::process::Command;
@@ -155,19 +155,4 @@ async fn messages_keep_their_ids_on_all_machines_when_ids_are_raised() {
         assert_eq!(engine.ids_after(&name("mail"), 0, 10).await.unwrap(), ids);
         engine.close().await;
     }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "soak: waits until the server counts as silent"]
-async fn silent_server_is_reported_and_ends_operations() {
-    let server = servers::nats(&[]);
-    let engine = open(&server.url(), Durability::Process).await.unwrap();
-    send(&*engine).await;
-    server.freeze();
-    let all = Selection::all(name("mail"));
-    engine.delete(&all).await.unwrap_err();
-    assert!(engine.problem().unwrap().contains("no connection"));
-    server.resume();
-    eventually(async || engine.problem().is_none()).await;
-    send(&*engine).await;
 }
