@@ -188,12 +188,12 @@ async fn metrics_of_queues_parse_strictly() {
     assert_eq!(sent.status.as_u16(), 200, "{}", sent.text());
     let response = harness.get("/metrics").await;
     let metrics = parse_openmetrics(response.text());
+    let engine = harness.context.queues.engine(&"cart.till".parse().unwrap());
+    let address = engine.guarantee().address;
+    let is_up = format!("cleave_queue_engine_up{{engine=\"sqlite\",address=\"{address}\"}}");
     for (name, value) in [
+        (is_up.as_str(), 1.0),
         ("cleave_queue_messages{queue=\"cart.till\",state=\"ready\"}", 1.0),
-        (
-            "cleave_queue_engine_up{engine=\"sqlite\",address=\"queue.db\"}",
-            1.0,
-        ),
         ("cleave_queue_outbox_messages", 0.0),
         ("cleave_queue_dead_letters_total{queue=\"cart.till\"}", 0.0),
         ("cleave_queue_late_answers_total{queue=\"cart.till\"}", 0.0),
