@@ -20,7 +20,7 @@ use cleave_core::shutdown::Tasks;
 use cleave_placement::cluster::Role;
 use cleave_placement::cluster::access::{Access, Credential, Denied, User};
 use http::header::{ACCEPT, AUTHORIZATION, CONTENT_LENGTH, HOST, RETRY_AFTER, WWW_AUTHENTICATE};
-use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
+use http::{HeaderMap, HeaderName, HeaderValue};
 
 use super::connections::Peer;
 use super::error::Failure;
@@ -121,7 +121,7 @@ pub(super) async fn guard(
             response
         }
         Err(refusal) => {
-            guard.record_forbidden(&request, &refusal);
+            guard.record_refusal(&request, &refusal);
             refusal.into_response(&request)
         }
     };
@@ -195,12 +195,12 @@ impl AccessGuard {
         })
     }
 
-    /// Records a request that gets the status 403. [`Access`] records invalid tokens itself.
-    fn record_forbidden(&self, request: &Request, refusal: &Refusal) {
+    /// Records a refused request, unless it only lacks a login. [`Access`] records invalid tokens itself.
+    fn record_refusal(&self, request: &Request, refusal: &Refusal) {
         let (user, failure) = match refusal {
             Refusal::Role(user, failure) => (Some(user), failure),
-            Refusal::Failed(failure) if failure.status() == StatusCode::FORBIDDEN => (None, failure),
-            _ => return,
+            Refusal::Failed(failure) => (None, failure),
+            Refusal::Denied(_) | Refusal::NotLoggedIn => return,
         };
         if let (Some(access), Some(peer)) = (&self.access, request.extensions().get::<Peer>()) {
             let (from, problem) = (self.client_address(*peer, request.headers()), failure.problem());
