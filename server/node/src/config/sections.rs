@@ -75,9 +75,6 @@ fn slower_than(value: &str) -> Result<Option<SlowThreshold>, String> {
 pub(super) fn read(file: &str) -> Result<Config, Vec<Problem>> {
     read_document(file, |root| {
         let mut config = Config::default();
-        if root.items().next().is_none() {
-            root.report("the file has no placement; write `[placement]` with a `mode`".to_owned());
-        }
         placement(root, &mut config);
         handlers(root, &mut config);
         edges(root, &mut config);
@@ -137,6 +134,9 @@ pub(super) fn read(file: &str) -> Result<Config, Vec<Problem>> {
 /// Parses a file that has only `[placement]` and the transport options of edges.
 pub(super) fn read_placement(file: &str) -> Result<Placement, Vec<Problem>> {
     read_document(file, |root| {
+        if root.items().next().is_none() {
+            root.report("the file has no placement; write `[placement]` with a `mode`".to_owned());
+        }
         let mut config = Config::default();
         placement(root, &mut config);
         for (name, mut section) in root.sections("edge") {

@@ -700,6 +700,7 @@ fn parses_replicas_and_affinity() {
 
 #[test]
 fn empty_placement_file_is_refused() {
+    assert!(Config::parse("").is_ok());
     let problems = sections::read_placement("# nothing yet\n").unwrap_err();
     assert!(problems[0].reason.contains("no placement"), "{problems:?}");
 }
