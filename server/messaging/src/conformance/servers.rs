@@ -5,7 +5,7 @@
 //! - A missing program is a panic. So tests declare it with `#[ignore = "needs redis"]`, `postgres` or `nats`.
 //! - The functions block the thread: starting Postgres takes one to two seconds, the others a few milliseconds.
 
-pub mod pgbouncer;
+pub mod pooler;
 
 use std::fs::{self, File};
 use std::io::{self, Read, Write};

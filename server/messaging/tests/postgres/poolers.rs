@@ -1,14 +1,14 @@
 //! PgBouncer between the engine and the server.
 
 use futures_util::future::join_all;
-use messaging::conformance::servers::pgbouncer::PgBouncer;
+use messaging::conformance::servers::pooler::Pooler;
 use messaging::postgres::home::HomeStore;
 use sqlx::Row;
 
 use super::*;
 
 /// Holds `count` connections of a pooler to the server at the same time. Returns what was set or prepared on them.
-async fn leftovers(pooler: &PgBouncer, count: usize) -> i64 {
+async fn leftovers(pooler: &Pooler, count: usize) -> i64 {
     let (mut clients, mut found) = (Vec::new(), 0);
     for _ in 0..count {
         let options: sqlx::postgres::PgConnectOptions = pooler.url().parse().expect("a valid URL");
@@ -39,7 +39,7 @@ async fn only_a_pooler_of_sessions_is_used() {
         ("pool_mode = transaction\nserver_round_robin = 1", 2),
         ("pool_mode = transaction\nserver_round_robin = 1", 3),
     ] {
-        let pooler = PgBouncer::start(&server, settings);
+        let pooler = Pooler::start(&server, settings);
         assert_eq!(leftovers(&pooler, connections).await, 0);
         let engine = open_url(&pooler.url()).await.unwrap_err();
         let store = HomeStore::open(&pooler.url(), Durability::Disk, MINUTE)
@@ -53,12 +53,12 @@ async fn only_a_pooler_of_sessions_is_used() {
         }
         assert_eq!(leftovers(&pooler, connections).await, 0, "{settings}");
     }
-    let pooler = PgBouncer::start(&server, "pool_mode = statement");
+    let pooler = Pooler::start(&server, "pool_mode = statement");
     let error = open_url(&pooler.url()).await.unwrap_err();
     assert!(error.to_string().contains("pool_mode = session"), "{error}");
 
     // Fewer connections than the engine would use.
-    let pooler = PgBouncer::start(&server, "pool_mode = session\ndefault_pool_size = 4");
+    let pooler = Pooler::start(&server, "pool_mode = session\ndefault_pool_size = 4");
     let (engine, queue) = (open_url(&pooler.url()).await.unwrap(), queue());
     let round_trips = (0..8).map(|_| async {
         engine.enqueue(message()).await.unwrap();

@@ -1,4 +1,4 @@
-//! `PgBouncer`: a real pooler in front of a Postgres server. Tests declare it with `#[ignore = "needs pgbouncer"]`.
+//! `Pooler`: a real PgBouncer in front of a Postgres server. Tests declare it with `#[ignore = "needs pgbouncer"]`.
 
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, chown};
@@ -10,7 +10,7 @@ use super::{PORTS_TRIED, START_TIMEOUT, Server, free_port, pause, postgres_user}
 
 /// A running pooler. Dropping it ends its process.
 #[derive(Debug)]
-pub struct PgBouncer {
+pub struct Pooler {
     process: Child,
     port: u16,
 }
@@ -28,7 +28,7 @@ impl Server {
     }
 }
 
-impl PgBouncer {
+impl Pooler {
     /// Starts the pooler. `settings` are lines of `pgbouncer.ini`.
     pub fn start(server: &Server, settings: &str) -> Self {
         let users = server.write_private("pooler-users", "\"postgres\" \"\"\n");
@@ -70,7 +70,7 @@ impl PgBouncer {
     }
 }
 
-impl Drop for PgBouncer {
+impl Drop for Pooler {
     fn drop(&mut self) {
         let _ = self.process.kill();
         let _ = self.process.wait();
