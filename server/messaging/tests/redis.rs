@@ -45,10 +45,14 @@ async fn connect(server: &Server) -> MultiplexedConnection {
         .set_connection_timeout(Some(WATCHDOG))
         .set_response_timeout(Some(WATCHDOG));
     let client = redis::Client::open(server.url()).unwrap();
-    client
-        .get_multiplexed_async_connection_with_config(&config)
-        .await
-        .unwrap()
+    // A failover closes all connections of a server, also new ones.
+    eventually(|| async {
+        client
+            .get_multiplexed_async_connection_with_config(&config)
+            .await
+            .ok()
+    })
+    .await
 }
 
 /// Sends a command such as `CONFIG SET appendfsync always`.

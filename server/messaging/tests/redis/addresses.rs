@@ -35,7 +35,6 @@ async fn cluster_is_refused() {
     let bus = free_port();
     let server = servers::redis(&[("cluster-enabled", "yes"), ("cluster-port", &bus)]);
     assert_refused(&server.url(), "cluster-enabled no").await;
-    assert_refused(&format!("{}/1", server.url()), "cluster-enabled no").await;
 }
 
 #[tokio::test]

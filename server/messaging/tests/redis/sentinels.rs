@@ -20,6 +20,7 @@ impl Group {
         let (master, replica) = (servers::redis(&at_once), servers::redis(&at_once));
         run(&replica, &format!("REPLICAOF 127.0.0.1 {}", master.port())).await;
         eventually(|| has(&replica, "INFO replication", "master_link_status:up")).await;
+        eventually(|| has(&master, "INFO replication", "state=online")).await;
         let monitor = format!("main 127.0.0.1 {} {}", master.port(), count / 2 + 1);
         let settings = [&[("sentinel monitor", monitor.as_str())], settings].concat();
         let sentinels: Vec<Server> = (0..count).map(|_| servers::redis_sentinel(&settings)).collect();
