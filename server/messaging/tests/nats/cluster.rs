@@ -88,7 +88,7 @@ async fn full_cluster_drains() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs nats"]
+#[ignore = "soak: waits for elections"]
 async fn stream_that_loses_replicas_stops_sending() {
     let (servers, url) = start();
     let engine = open_strictly(&servers, &url).await;
