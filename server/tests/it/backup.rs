@@ -24,7 +24,7 @@ const CHUNK_BYTES: u64 = 4_096;
 fn back_up(home: &Home, file: &Path, options: &[&str]) -> CommandOutput {
     cleave(
         &[
-            &["backup", file.to_str().unwrap(), "--server", &home.url()],
+            &["backup", file.to_str().expect("a text"), "--server", &home.url()],
             options,
         ]
         .concat(),
@@ -83,7 +83,7 @@ fn check(restored: &Home, acknowledged: u64) {
         .data()
         .join("blobs/gallery/b/a")
         .metadata()
-        .unwrap()
+        .expect("the object exists")
         .len()
         / CHUNK_BYTES;
     let is_of = |round: u64| chunks == round % 50 + 1;

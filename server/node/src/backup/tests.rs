@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt as _;
 
 use cleave_db::{Db, Migration, Synchronous};
 use rand::rngs::StdRng;
-use rand::{RngExt as _, SeedableRng as _};
+use rand::{Rng as _, SeedableRng as _};
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::{Error, Role, Token, TokenError, TokenRecord};
 
 /// Start of the epochs that follow the clock (2026-01-01), in seconds since the Unix epoch.
-const EPOCHS_BEGIN_S: u64 = 1_767_225_600;
+pub(super) const EPOCHS_BEGIN_S: u64 = 1_767_225_600;
 /// Maximum number of tokens, including those that are no longer valid.
 const TOKENS_MAX: usize = 1_000;
 /// Time for which a token that is no longer valid stays in the list, counted from its creation: 30 days.

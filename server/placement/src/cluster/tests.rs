@@ -10,7 +10,7 @@ use super::*;
 
 const HOUR_MS: u64 = 60 * 60 * 1_000;
 /// A moment after the start of the epochs that follow the clock.
-const NOW_MS: u64 = (EPOCHS_BEGIN_S + 1_000) * 1_000;
+const NOW_MS: u64 = (document::EPOCHS_BEGIN_S + 1_000) * 1_000;
 
 fn storage(directory: &tempfile::TempDir) -> Arc<dyn DocumentStorage> {
     Arc::new(FileStorage::new(&directory.path().join("cluster.json")))

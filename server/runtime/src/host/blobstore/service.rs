@@ -8,6 +8,7 @@
 
 mod folder;
 mod names;
+mod snapshot;
 mod temporary_file;
 #[cfg(test)]
 mod tests;
@@ -36,6 +37,7 @@ use tokio_util::io::ReaderStream;
 
 pub use super::messages::INTERFACE;
 use folder::{Folder, TRANSFERS_MAX};
+pub use snapshot::ObjectSnapshot;
 use temporary_file::TemporaryFile;
 
 /// Default maximum size of a handler's objects, in bytes.

@@ -165,7 +165,7 @@ impl Folder {
     /// Gives a file the name of an object, which replaces a former one.
     pub(super) fn add_object(&self, file: &Path, object: &ObjectId) -> Result<(), Error> {
         let path = self.object_path(object)?;
-        let changes = self.changes.lock();
+        let changes = self.begin_change()?;
         let replaced = existing(fs::metadata(&path))?.map_or(0, |metadata| metadata.len());
         snapshot::preserve(self.store(), file)?;
         snapshot::preserve(self.store(), &path)?;
@@ -322,7 +322,9 @@ fn existing<T>(found: io::Result<T>) -> io::Result<Option<T>> {
 fn created_at(metadata: &Metadata) -> io::Result<u64> {
     // Not every file system knows it, and a restored file has only its former time of modification.
     let modified = metadata.modified()?;
-    let time = metadata.created().map_or(modified, |created| created.min(modified));
+    let time = metadata
+        .created()
+        .map_or(modified, |created| created.min(modified));
     Ok(time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs())
 }
 
