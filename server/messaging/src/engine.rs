@@ -99,9 +99,7 @@ pub trait Engine: fmt::Debug + Send + Sync + 'static {
     fn enqueue(&self, message: NewMessage) -> BoxFuture<'_, Result<MessageId>>;
 
     /// Makes the ids of all later messages greater than `id`. A queue that comes from another engine needs this.
-    fn raise_ids(&self, _id: MessageId) -> BoxFuture<'_, Result<()>> {
-        Box::pin(async { Ok(()) })
-    }
+    fn raise_ids(&self, id: MessageId) -> BoxFuture<'_, Result<()>>;
 
     /// Leases up to `count` messages for `length`. Returns none while the queue is paused or its rate is used up.
     fn lease<'a>(

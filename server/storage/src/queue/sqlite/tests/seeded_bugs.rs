@@ -249,6 +249,10 @@ impl Engine for FaultyEngine {
         self.engine.edit(queue, id, edit)
     }
 
+    fn raise_ids(&self, id: MessageId) -> BoxFuture<'_, Result<()>> {
+        self.engine.raise_ids(id)
+    }
+
     fn create(&self, first: NewMessage) -> BoxFuture<'_, Result<()>> {
         self.engine.create(first)
     }
