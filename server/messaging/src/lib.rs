@@ -19,6 +19,7 @@ pub mod postgres;
 pub mod redis;
 mod selection;
 mod topic;
+mod url_settings;
 
 pub use backoff::{BACKOFF_MAX, Backoff, Growth, RetryDecision, after_failure};
 pub use commit::{CommitOutcome, OUTBOX_LENGTH_MAX};

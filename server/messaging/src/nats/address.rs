@@ -5,13 +5,23 @@
 
 use std::path::PathBuf;
 
-use protocol::url;
-
 use crate::Durability;
+use crate::url_settings::{UrlSettings, decode, is_word};
 
 /// Names of the settings in the query.
-const SETTINGS: &str =
-    "`name`, `replicas`, `max_bytes`, `domain`, `durability`, `monitor`, `ca`, `certificate` and `key`";
+const SETTINGS: [&str; 9] = [
+    "name",
+    "replicas",
+    "max_bytes",
+    "domain",
+    "durability",
+    "monitor",
+    "ca",
+    "certificate",
+    "key",
+];
+/// Settings of other clients for credentials files and NKeys.
+const UNSUPPORTED: [&str; 4] = ["creds", "credentials", "nkey", "jwt"];
 /// Advice for a URL that was split at the wrong place.
 const ESCAPES: &str = "in a password, write `?` as %3F and `@` as %40";
 /// Smallest `max_bytes` that has space for messages next to the reserve.
@@ -54,97 +64,38 @@ impl Address {
     pub(super) fn parse(text: &str) -> Result<Self, String> {
         let (address, query) = text.split_once('?').unwrap_or((text, ""));
         let (servers, credentials) = parse_servers(address)?;
-        let mut parsed = Self {
+        let mut names = query.split('&').filter_map(|pair| pair.split('=').next());
+        if let Some(name) = names.find(|name| UNSUPPORTED.contains(name)) {
+            return Err(format!(
+                "`{name}` is not supported: use a password, a token or a client certificate instead of a credentials \
+                 file or an NKey"
+            ));
+        }
+        let settings = UrlSettings::parse(query, &SETTINGS)?;
+        let domain = settings.get("domain");
+        if domain.is_some_and(|domain| !is_word(domain, "-_")) {
+            return Err("`domain` must have 1 to 32 letters, digits, `-` and `_`".to_owned());
+        }
+        let monitors: Vec<&str> = settings
+            .get("monitor")
+            .into_iter()
+            .flat_map(|hosts| hosts.split(','))
+            .collect();
+        if !monitors.iter().all(|host| is_host(host) && host.contains(':')) {
+            return Err("`monitor` must be HOST:PORT; separate several with commas".to_owned());
+        }
+        Ok(Self {
             servers,
             credentials,
-            name: "cleave".to_owned(),
-            replicas: None,
-            bytes_max: None,
-            domain: None,
-            stated: None,
-            monitors: Vec::new(),
-            ca: None,
-            identity: None,
-        };
-        let (mut certificate, mut key) = (None, None);
-        let mut names = Vec::new();
-        for pair in query.split('&').filter(|pair| !pair.is_empty()) {
-            let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-            let value = decode(value);
-            if query.contains('@') && !SETTINGS.contains(&format!("`{name}`")) {
-                // The name can be a part of a password.
-                return Err(format!(
-                    "the URL has an unknown setting; there are {SETTINGS}; {ESCAPES}"
-                ));
-            }
-            if name != "monitor" && names.contains(&name) {
-                return Err(format!("the URL has `{name}` twice; remove one"));
-            }
-            names.push(name);
-            match name {
-                "certificate" => certificate = Some(PathBuf::from(value)),
-                "key" => key = Some(PathBuf::from(value)),
-                name => parsed.set(name, value)?,
-            }
-        }
-        parsed.identity = match (certificate, key) {
-            (Some(certificate), Some(key)) => Some((certificate, key)),
-            (None, None) => None,
-            _ => return Err("`certificate` and `key` are needed together".to_owned()),
-        };
-        Ok(parsed)
-    }
-
-    fn set(&mut self, name: &str, value: String) -> Result<(), String> {
-        match name {
-            "name" | "domain" => {
-                let is_valid =
-                    |c: char| c.is_ascii_alphanumeric() || c == '-' || (c == '_' && name == "domain");
-                if value.is_empty() || value.len() > 32 || !value.chars().all(is_valid) {
-                    return Err(format!("`{name}` must have 1 to 32 letters, digits and `-`"));
-                }
-                match name {
-                    "name" => self.name = value,
-                    _ => self.domain = Some(value),
-                }
-            }
-            "max_bytes" => {
-                let bytes = parse_bytes(&value).filter(|bytes| *bytes >= BYTES_MAX_MIN);
-                self.bytes_max =
-                    Some(bytes.ok_or("`max_bytes` must be a size from 1MiB, such as 500MiB or 2GiB")?);
-            }
-            "replicas" => {
-                let replicas = value
-                    .parse::<usize>()
-                    .ok()
-                    .filter(|replicas| matches!(replicas, 1 | 3 | 5));
-                self.replicas = Some(replicas.ok_or("`replicas` must be 1, 3 or 5")?);
-            }
-            "durability" => {
-                let all = [Durability::Memory, Durability::Process, Durability::Disk];
-                let stated = all.into_iter().find(|durability| durability.as_str() == value);
-                self.stated = Some(stated.ok_or("`durability` must be `memory`, `process` or `disk`")?);
-            }
-            "monitor" => {
-                if !value.split(',').all(|host| is_host(host) && host.contains(':')) {
-                    return Err("`monitor` must be HOST:PORT; separate several with commas".to_owned());
-                }
-                self.monitors.extend(value.split(',').map(str::to_owned));
-            }
-            "creds" | "credentials" | "nkey" | "jwt" => {
-                return Err(format!(
-                    "`{name}` is not supported: use a password, a token or a client certificate instead of a credentials \
-                     file or an NKey"
-                ));
-            }
-            "ca" => self.ca = Some(PathBuf::from(value)),
-            _ => {
-                return Err(format!(
-                    "the URL has the unknown setting `{name}`; there are {SETTINGS}"
-                ));
-            }
-        }
-        Ok(())
+            name: settings.name()?,
+            replicas: settings.get("replicas").map(parse_replicas).transpose()?,
+            bytes_max: settings.get("max_bytes").map(parse_bytes).transpose()?,
+            domain: domain.map(str::to_owned),
+            stated: settings.durability()?,
+            monitors: monitors.into_iter().map(str::to_owned).collect(),
+            ca: settings.get("ca").map(PathBuf::from),
+            identity: settings.identity()?,
+        })
     }
 
     /// Returns the address without user name and password.
@@ -195,12 +146,18 @@ fn is_host(text: &str) -> bool {
     !text.contains(['/', '#', '@']) && server.is_ok_and(|server| !server.host().is_empty())
 }
 
-fn parse_bytes(text: &str) -> Option<i64> {
-    let units = [("MiB", 1 << 20), ("GiB", 1 << 30), ("", 1)];
-    let (number, unit) = units
+fn parse_replicas(text: &str) -> Result<usize, &'static str> {
+    let replicas = text.parse().ok().filter(|replicas| matches!(replicas, 1 | 3 | 5));
+    replicas.ok_or("`replicas` must be 1, 3 or 5")
+}
+
+fn parse_bytes(text: &str) -> Result<i64, &'static str> {
+    let in_unit = |(name, unit): (&str, i64)| text.strip_suffix(name)?.parse::<i64>().ok()?.checked_mul(unit);
+    let bytes = [("MiB", 1 << 20), ("GiB", 1 << 30), ("", 1)]
         .into_iter()
-        .find_map(|(name, unit)| Some((text.strip_suffix(name)?, unit)))?;
-    number.parse::<i64>().ok()?.checked_mul(unit)
+        .find_map(in_unit);
+    let bytes = bytes.filter(|bytes| *bytes >= BYTES_MAX_MIN);
+    bytes.ok_or("`max_bytes` must be a size from 1MiB, such as 500MiB or 2GiB")
 }
 
 fn parse_credentials(text: &str) -> Credentials {
@@ -211,11 +168,6 @@ fn parse_credentials(text: &str) -> Credentials {
         },
         None => Credentials::Token(decode(text)),
     }
-}
-
-/// Decodes percent-encoding. Unlike in forms, a plus sign stands for itself.
-fn decode(text: &str) -> String {
-    url::decode(&text.replace('+', "%2B"))
 }
 
 #[cfg(test)]
@@ -259,7 +211,10 @@ mod tests {
             ("nats://me:secret@", "needs a host"),
             ("nats://me:secret@host?replicas=2", "1, 3 or 5"),
             ("nats://me:secret@host?durability=paper", "`disk`"),
-            ("nats://host?tls_first=secret", "`tls_first`; there are `name`"),
+            (
+                "nats://host?tls_first=secret",
+                "`tls_first` is unknown; there are `name`",
+            ),
             ("nats://host?creds=secret", "credentials file"),
             ("nats://me:1?secret@host", "%3F"),
             ("nats://me:secret?x@host", "%3F"),
@@ -267,7 +222,7 @@ mod tests {
             ("nats://host/secret", "path"),
             ("nats://host#secret", "`#`"),
             ("nats://a:secret@one,nats://b:secret@two", "different users"),
-            ("nats://host?name=a&name=b", "twice"),
+            ("nats://host?name=a&name=b", "one value"),
             ("nats://host?monitor=http://host:8222", "HOST:PORT"),
             ("nats://host?max_bytes=1000", "1MiB"),
             ("nats://host?name=a.b", "`name`"),

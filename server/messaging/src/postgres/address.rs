@@ -12,6 +12,7 @@ use sqlx::postgres::PgConnectOptions;
 
 use super::store;
 use super::tls::Tls;
+use crate::url_settings;
 
 /// Time for one host, unless the URL has `connect_timeout`.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -179,9 +180,9 @@ fn split_port(host: &str) -> (&str, &str) {
     }
 }
 
-/// Decodes a part of a URL. Unlike in a form, `+` is no space.
+/// Decodes a part of a URL, which must be a text that Postgres accepts.
 fn decode(text: &str) -> Result<String, String> {
-    let text = url::decode(&text.replace('+', "%2B"));
+    let text = url_settings::decode(text);
     if text.contains(['\0', char::REPLACEMENT_CHARACTER]) {
         return Err("an escape sequence is not valid text; write `%25` for `%`".to_owned());
     }

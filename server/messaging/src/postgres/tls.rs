@@ -4,6 +4,7 @@
 //! caller. So with such a file, this module makes the handshake, and the driver uses it through a socket of this process.
 
 use std::io;
+use std::path::Path;
 use std::sync::{Arc, Once};
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -22,6 +23,7 @@ use tokio_rustls::client::TlsStream;
 
 use super::address::Parameters;
 use super::failure::{Failure, has_code, is_tls_error};
+use crate::url_settings::read_pem;
 
 /// Message of the Postgres protocol that asks for TLS: its length and its code.
 const SSL_REQUEST: [u32; 2] = [8, 80_877_103];
@@ -96,13 +98,11 @@ impl Tls {
 
     async fn encrypted(&self, host: &PgConnectOptions) -> sqlx::Result<PgConnection> {
         let identity = match &self.identity {
-            Some((certificate, key)) => {
-                Some((read("sslcert", certificate).await?, read("sslkey", key).await?))
-            }
+            Some((certificate, key)) => Some((read("sslcert", certificate)?, read("sslkey", key)?)),
             None => None,
         };
         if let Some(file) = &self.authorities {
-            let config = self.config(&read("sslrootcert", file).await?, identity);
+            let config = self.config(&read("sslrootcert", file)?, identity);
             let config = config.map_err(|error| {
                 let reason =
                     format!("`sslrootcert`, `sslcert` and `sslkey` must be PEM without a password: {error}");
@@ -156,14 +156,11 @@ impl Tls {
 }
 
 /// Reads the file of a parameter. The driver also accepts the content instead of the name.
-async fn read(parameter: &str, file: &str) -> sqlx::Result<Vec<u8>> {
+fn read(parameter: &str, file: &str) -> sqlx::Result<Vec<u8>> {
     if file.trim_start().starts_with("-----BEGIN") {
         return Ok(file.into());
     }
-    let content = tokio::fs::read(file).await;
-    content.map_err(|error| {
-        Error::Configuration(format!("the file of `{parameter}` cannot be read: {error}").into())
-    })
+    read_pem(parameter, Path::new(file)).map_err(|reason| Error::Configuration(reason.into()))
 }
 
 async fn handshake(host: &PgConnectOptions, config: ClientConfig) -> sqlx::Result<TlsStream<TcpStream>> {

@@ -3,15 +3,14 @@
 //! `redis://USER:PASSWORD@HOST:PORT/DATABASE?NAME=VALUE&…`. As for `redis-cli`, a text without `:` before the `@` is the
 //! password. With `rediss://`, connections are encrypted. Errors never contain a value of the URL.
 
-use std::collections::HashMap;
 use std::fmt;
 use std::path::PathBuf;
 
 use ::redis::RedisConnectionInfo;
 use protocol::url;
 
-use super::keys::DEFAULT_NAME;
 use crate::Durability;
+use crate::url_settings::{DEFAULT_NAME, UrlSettings, decode};
 
 /// Names of the settings in the query.
 const SETTINGS: [&str; 8] = [
@@ -111,30 +110,20 @@ impl Address {
             path => path.parse::<u32>(),
         };
         let database = database.map_err(|_| "the path must be the number of a database, such as `/1`")?;
-        let mut settings = parse_query(query)?;
+        let settings = UrlSettings::parse(query, &SETTINGS)?;
         let address = Self {
             hosts: hosts.split(',').map(Host::parse).collect::<Result<_, _>>()?,
             login: login(&decode(user), &decode(password)).set_db(database.into()),
-            name: settings.remove("name").unwrap_or_else(|| DEFAULT_NAME.to_owned()),
-            stated: settings
-                .get("durability")
-                .map(|text| parse_durability(text))
-                .transpose()?,
-            master: settings.remove("sentinel"),
-            sentinel_login: match (
-                settings.remove("sentinel_user"),
-                settings.remove("sentinel_password"),
-            ) {
+            name: settings.name()?,
+            stated: settings.durability()?,
+            master: settings.get("sentinel").map(str::to_owned),
+            sentinel_login: match (settings.get("sentinel_user"), settings.get("sentinel_password")) {
                 (None, None) => None,
-                (user, password) => Some(login(&user.unwrap_or_default(), &password.unwrap_or_default())),
+                (user, password) => Some(login(user.unwrap_or_default(), password.unwrap_or_default())),
             },
             is_encrypted,
-            ca: settings.remove("ca").map(PathBuf::from),
-            identity: match (settings.remove("certificate"), settings.remove("key")) {
-                (Some(certificate), Some(key)) => Some((certificate.into(), key.into())),
-                (None, None) => None,
-                _ => return Err("`certificate` and `key` are needed together".into()),
-            },
+            ca: settings.get("ca").map(PathBuf::from),
+            identity: settings.identity()?,
         };
         address.check()?;
         Ok(address)
@@ -142,10 +131,7 @@ impl Address {
 
     /// Refuses settings that would have no effect.
     fn check(&self) -> Result<(), &'static str> {
-        let is_valid = |c: char| c.is_ascii_alphanumeric() || c == '-';
-        if self.name.len() > 32 || !self.name.chars().all(is_valid) {
-            Err("`name` must have 1 to 32 letters, digits and `-`")
-        } else if self.master.is_none() && self.hosts.len() > 1 {
+        if self.master.is_none() && self.hosts.len() > 1 {
             Err("several hosts must be Sentinels, with `?sentinel=NAME`; Redis Cluster is not supported")
         } else if self.master.is_none() && self.sentinel_login.is_some() {
             Err("`sentinel_user` and `sentinel_password` need `sentinel=NAME`")
@@ -169,30 +155,6 @@ impl Address {
     }
 }
 
-fn parse_query(query: &str) -> Result<HashMap<&str, String>, String> {
-    let mut settings = HashMap::new();
-    for pair in query.split('&').filter(|pair| !pair.is_empty()) {
-        // A text without `=` can be the rest of a password.
-        let (name, value) = pair
-            .split_once('=')
-            .ok_or("a setting has no `=`; in a value, write `&` as %26")?;
-        if !SETTINGS.contains(&name) {
-            let known = SETTINGS.join("`, `");
-            return Err(format!("the setting `{name}` is unknown; there are `{known}`"));
-        }
-        if value.is_empty() || settings.insert(name, decode(value)).is_some() {
-            return Err(format!("the setting `{name}` needs exactly one value"));
-        }
-    }
-    Ok(settings)
-}
-
-fn parse_durability(text: &str) -> Result<Durability, &'static str> {
-    let all = [Durability::Memory, Durability::Process, Durability::Disk];
-    let stated = all.into_iter().find(|durability| durability.as_str() == text);
-    stated.ok_or("`durability` must be `memory`, `process` or `disk`")
-}
-
 fn login(user: &str, password: &str) -> RedisConnectionInfo {
     let anonymous = RedisConnectionInfo::default();
     match (user, password) {
@@ -200,11 +162,6 @@ fn login(user: &str, password: &str) -> RedisConnectionInfo {
         ("", _) => anonymous.set_password(password),
         _ => anonymous.set_username(user).set_password(password),
     }
-}
-
-/// Decodes percent-encoding. Unlike in forms, a plus sign stands for itself.
-fn decode(text: &str) -> String {
-    url::decode(&text.replace('+', "%2B"))
 }
 
 #[cfg(test)]

@@ -9,8 +9,6 @@ use crate::MessageId;
 
 /// Version of the data format. A later version is refused.
 pub(super) const FORMAT_VERSION: i64 = 1;
-/// Prefix of an installation whose URL has no `name`.
-pub(super) const DEFAULT_NAME: &str = "cleave";
 
 /// Maximum number of queues. The id of a message is its number in the queue times this, plus the number of the queue. So
 /// an id alone tells the queue.

@@ -20,6 +20,7 @@ use super::keys::{self, Keys};
 use super::replicas::Replicas;
 use super::sentinel::{FAILOVER, Sentinels, View};
 use super::server::ServerSettings;
+use crate::url_settings::read_pem;
 use crate::{Durability, Error, Guarantee};
 
 /// Time that the server may take to accept a connection.
@@ -171,6 +172,8 @@ pub(super) fn client(address: &Address, host: &Host, login: RedisConnectionInfo)
     if !address.is_encrypted {
         return Ok(Client::open(info)?);
     }
+    let read_pem =
+        |setting, path: &Path| read_pem(setting, path).map_err(|reason| Obstacle::permanent(&reason));
     let certificates = TlsCertificates {
         root_cert: address.ca.as_deref().map(|ca| read_pem("ca", ca)).transpose()?,
         client_tls: match &address.identity {
@@ -189,54 +192,4 @@ pub(super) fn client(address: &Address, host: &Host, login: RedisConnectionInfo)
     });
     Client::build_with_tls(info, certificates)
         .map_err(|error| Obstacle::permanent(&format!("`ca`, `certificate` or `key` is invalid: {error}")))
-}
-
-/// Reads the file of a setting. The error lacks its name, because a key may have been written in its place.
-fn read_pem(setting: &str, path: &Path) -> Result<Vec<u8>, Obstacle> {
-    // PEM is ASCII. So this also converts the encodings of Windows, with their byte-order marks.
-    let to_ascii = |bytes: Vec<u8>| {
-        bytes
-            .into_iter()
-            .filter(|byte| (1..128).contains(byte))
-            .collect::<Vec<_>>()
-    };
-    let reason = match std::fs::read(path).map(to_ascii) {
-        Ok(pem) if String::from_utf8_lossy(&pem).contains("-----BEGIN ") => return Ok(pem),
-        Ok(_) => "it is not in the format PEM".to_owned(),
-        Err(error) => error.to_string(),
-    };
-    Err(Obstacle::permanent(&format!(
-        "the file of `{setting}` in the URL cannot be read: {reason}"
-    )))
-}
-
-/// Returns a function that handles the messages of the server.
-fn receiver(
-    events: Arc<Events>,
-    closed: Arc<Notify>,
-) -> impl Fn(PushInfo) -> Result<(), ()> + Send + Sync + 'static {
-    move |push| {
-        if push.kind == PushKind::Disconnection {
-            closed.notify_one();
-        } else {
-            events.receive(&push);
-        }
-        Ok(())
-    }
-}
-
-/// Refuses data that a later version has written. `lua/probe.lua` creates the key.
-async fn check_format(connection: &mut MultiplexedConnection, key: &str) -> Result<(), Obstacle> {
-    let format = ::redis::cmd("GET")
-        .arg(key)
-        .query_async::<Option<i64>>(connection)
-        .await;
-    match format.map_err(|error| Obstacle::from(error).at(&format!("the key `{key}`")))? {
-        Some(format) if format > keys::FORMAT_VERSION => Err(Obstacle::permanent(&format!(
-            "its data have format {format} of a later version of Cleave, and this one knows only format {}; update \
-             Cleave",
-            keys::FORMAT_VERSION
-        ))),
-        _ => Ok(()),
-    }
 }
