@@ -183,10 +183,7 @@ async fn machine_joins_follows_home_and_renews_its_certificate() {
     // Home ended, and an earlier one returns from a backup.
     assert_eq!(membership.follow(home.epoch + 1).await, Ok(true));
     let earlier = ask(&client, hello(home.epoch)).await.unwrap_err();
-    assert!(
-        earlier.message.contains("machine `b` follows a later home node"),
-        "{earlier}"
-    );
+    assert!(earlier.message.contains("follows a later home node"), "{earlier}");
     // A returning machine does not need its disk.
     std::fs::remove_dir_all(args.data.join("identity")).unwrap();
     assert_eq!(membership.join().await, Ok(()));

@@ -217,7 +217,8 @@ fn use_join_token(
     let Some(token) = token else {
         return refused(if is_certified {
             format!(
-                "machine `{name}` was removed from the cluster, or home has a backup from before it joined, so it needs a new token"
+                "machine `{name}` was removed from the cluster and needs a new token, or home has a backup from before \
+                 it joined"
             )
         } else {
             format!("machine `{name}` needs a token to join")
@@ -400,7 +401,7 @@ mod tests {
             ),
             (
                 removed,
-                "machine `c` was removed from the cluster and needs a new token; create one",
+                "machine `c` was removed from the cluster and needs a new token, or home has a backup",
             ),
             (
                 attempt("c", Some("cleave1-x".to_owned()), ""),
