@@ -141,7 +141,7 @@ enum Command {
     Load(Box<load::LoadArgs>),
     /// Create, list and revoke the access tokens of users on other machines
     Token(token::TokenArgs),
-    /// Print what users have changed, and failed logins
+    /// Print what users have changed, logins, and refused requests
     Audit(audit::AuditArgs),
     /// Let coding agents use a node, over the Model Context Protocol
     Mcp(mcp::McpArgs),

@@ -70,7 +70,7 @@ pub struct AuditQuery {
     pub limit: Option<usize>,
 }
 
-/// `GET audit`, and a line of the audit log: a change, a login or a failed login.
+/// `GET audit`, and a line of the audit log: a change, a login or a refusal. Repeated ones are counted.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuditEntry {
     pub unix_ms: u64,
@@ -86,7 +86,7 @@ pub struct AuditEntry {
     pub action: String,
     /// HTTP status of the response; 499 if the client did not wait for it.
     pub status: u16,
-    /// Reason of a failed login.
+    /// Reason of a refusal, and the number of repetitions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
 }
