@@ -6,7 +6,7 @@ use protocol::api::traces::TraceDetail;
 use protocol::span::Value;
 use serde_json::json;
 
-use crate::support::{CommandOutput, Home, Req, cleave, send_signal, wait_for};
+use crate::support::{CommandOutput, Home, Req, Slot, cleave, send_signal, wait_for};
 use crate::traces::wait_trace;
 
 fn fault(home: &Home, arguments: &[&str]) -> CommandOutput {
@@ -267,6 +267,8 @@ fn api_refuses_invalid_faults() {
 /// Scenario: an architect wants to know what a crash of the cart or of the advertisements would break.
 #[test]
 fn load_shows_what_a_crash_breaks_together_and_apart() {
+    // The shop apart needs most of the machine at this rate, and an overloaded one fails everywhere.
+    let _alone = Slot::take();
     let home = Home::shop().start();
     let target = format!("http://{}", home.ingress.address());
     let before = home.placement().desired;

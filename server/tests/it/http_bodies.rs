@@ -52,7 +52,10 @@ fn bodies_pass_through_a_handler_in_every_placement() {
 fn client_sends_its_body_when_the_handler_reads() {
     for placement in ["together", "apart"] {
         let home = start("http-echo", placement);
-        for (path, first) in [("/", "HTTP/1.1 100 Continue"), ("/unread", "HTTP/1.1 200 OK")] {
+        for (path, first) in [
+            ("/length", "HTTP/1.1 100 Continue"),
+            ("/unread", "HTTP/1.1 200 OK"),
+        ] {
             let mut stream = TcpStream::connect(home.ingress.address()).unwrap();
             stream.set_read_timeout(Some(WATCHDOG)).unwrap();
             let head = format!(

@@ -12,7 +12,7 @@ static FREED: Condvar = Condvar::new();
 pub(crate) struct Slot(());
 
 impl Slot {
-    /// Waits for a free slot. A test must not take two slots, because it could wait for itself.
+    /// Waits for a free slot. Only one test may take two slots, because two such tests could wait for each other.
     pub(crate) fn take() -> Self {
         let mut taken = TAKEN.lock();
         while *taken == HOMES_MAX {

@@ -1,5 +1,5 @@
 //! Returns the body of each HTTP request while it arrives, with two cookies. `/status/N` has that status. `/length`
-//! returns only the number of bytes, and `/unread` does not read the body.
+//! reads it all before it answers with the number of bytes, and `/unread` does not read the body.
 
 /// Bindings, which exist only inside a component.
 #[cfg(target_arch = "wasm32")]
@@ -35,19 +35,22 @@ mod component {
                 response.set_status_code(status).expect("the status is valid");
             }
             let body = response.body().expect("the body is taken once");
+            let incoming = (path != "/unread").then(|| request.consume().expect("the request is read once"));
+            let input = incoming
+                .as_ref()
+                .map(|body| body.stream().expect("the request is read once"));
+            let length = input.as_ref().filter(|_| path == "/length").map(count);
             ResponseOutparam::set(out, Ok(response));
-            if path != "/unread" {
-                let incoming = request.consume().expect("the request is read once");
-                let input = incoming.stream().expect("the request is read once");
+            if let Some(input) = input {
                 let output = body.write().expect("the body is written once");
-                if path == "/length" {
-                    let length = count(&input).to_string();
-                    let written = output.blocking_write_and_flush(length.as_bytes());
+                if let Some(length) = length {
+                    let written = output.blocking_write_and_flush(length.to_string().as_bytes());
                     written.expect("the client reads the response");
                 } else {
                     pass_on(&input, &output);
                 }
             }
+            drop(incoming);
             OutgoingBody::finish(body, None).expect("the body is complete");
         }
     }
