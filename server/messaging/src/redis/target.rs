@@ -193,3 +193,34 @@ pub(super) fn client(address: &Address, host: &Host, login: RedisConnectionInfo)
     Client::build_with_tls(info, certificates)
         .map_err(|error| Obstacle::permanent(&format!("`ca`, `certificate` or `key` is invalid: {error}")))
 }
+
+/// Returns a function that handles the messages of the server.
+fn receiver(
+    events: Arc<Events>,
+    closed: Arc<Notify>,
+) -> impl Fn(PushInfo) -> Result<(), ()> + Send + Sync + 'static {
+    move |push| {
+        if push.kind == PushKind::Disconnection {
+            closed.notify_one();
+        } else {
+            events.receive(&push);
+        }
+        Ok(())
+    }
+}
+
+/// Refuses data that a later version has written. `lua/probe.lua` creates the key.
+async fn check_format(connection: &mut MultiplexedConnection, key: &str) -> Result<(), Obstacle> {
+    let format = ::redis::cmd("GET")
+        .arg(key)
+        .query_async::<Option<i64>>(connection)
+        .await;
+    match format.map_err(|error| Obstacle::from(error).at(&format!("the key `{key}`")))? {
+        Some(format) if format > keys::FORMAT_VERSION => Err(Obstacle::permanent(&format!(
+            "its data have format {format} of a later version of Cleave, and this one knows only format {}; update \
+             Cleave",
+            keys::FORMAT_VERSION
+        ))),
+        _ => Ok(()),
+    }
+}
