@@ -192,7 +192,8 @@ async fn run_until_interrupted<T: Send + 'static>(
     is_quiet: bool,
     work: impl FnOnce(&mut dyn Progress) -> anyhow::Result<T> + Send + 'static,
 ) -> Result<T, Error> {
-    let mut interrupts = ShutdownSignals::listen().map_err(|error| Error::Failed(error.to_string()))?;
+    let listening = ShutdownSignals::listen().and_then(ShutdownSignals::with_hangup);
+    let mut interrupts = listening.map_err(|error| Error::Failed(error.to_string()))?;
     let mut progress = ProgressLines {
         is_quiet,
         ..ProgressLines::default()
