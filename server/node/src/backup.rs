@@ -58,17 +58,15 @@ pub trait Progress {
 struct TemporaryFolder(PathBuf);
 
 impl TemporaryFolder {
-    /// Creates the folder, in the place of one that a killed process has left. Fails unless its disk has space for `bytes`.
-    fn create(path: PathBuf, bytes: u64) -> Result<Self> {
+    /// Creates the folder, in the place of one that a killed process has left.
+    fn create(path: PathBuf) -> Result<Self> {
         let _ = fs::remove_dir_all(&path);
         let parent = path.parent().unwrap_or(&path).display().to_string();
         create_private_folder(&path).with_context(|| format!("cannot write into `{parent}`"))?;
-        let folder = Self(path);
-        folder.check_space(bytes)?;
-        Ok(folder)
+        Ok(Self(path))
     }
 
-    /// Fails early, because a full disk would also stop a node that uses it.
+    /// Fails unless the disk has this much space. A full disk would also stop a node that uses it.
     fn check_space(&self, bytes: u64) -> Result<()> {
         let disk = rustix::fs::statvfs(&self.0)?;
         let free = disk.f_bavail.saturating_mul(disk.f_frsize);

@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use tar::{Archive, Builder, Entry, EntryType, Header};
 use walkdir::{DirEntry, WalkDir};
 
-use super::{OBJECTS, Progress, is_backed_up};
+use super::{OBJECTS, Progress, TemporaryFolder, is_backed_up};
 
 /// Version of the format.
 const FORMAT: u32 = 1;
@@ -152,10 +152,10 @@ fn header(bytes: Option<u64>, modified_s: u64) -> Header {
     header
 }
 
-/// Unpacks an archive, and fails unless it is complete. `prepare` gets its manifest, and returns an empty folder.
+/// Unpacks an archive into an empty folder. Fails unless the archive is complete.
 pub(super) fn unpack(
     input: &mut dyn Read,
-    prepare: &mut dyn FnMut(&Manifest) -> Result<PathBuf>,
+    folder: &TemporaryFolder,
     progress: &mut dyn Progress,
 ) -> Result<Manifest> {
     const DAMAGED: &str = "the backup is damaged or incomplete; use another one";
@@ -170,7 +170,7 @@ pub(super) fn unpack(
         manifest.format,
         manifest.release
     );
-    let folder = prepare(&manifest)?;
+    folder.check_space(manifest.content.bytes)?;
     progress.begin("unpacking", manifest.content.bytes);
     let mut content = Content::default();
     loop {
@@ -178,7 +178,7 @@ pub(super) fn unpack(
         let Some(entry) = entries.next() else { break };
         let mut entry = entry.context(DAMAGED)?;
         let name = checked_name(&entry).context(DAMAGED)?;
-        let path = folder.join(&name);
+        let path = folder.0.join(&name);
         if entry.header().entry_type().is_dir() {
             DirBuilder::new().recursive(true).mode(0o700).create(&path)?;
             continue;

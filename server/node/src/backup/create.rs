@@ -42,7 +42,7 @@ pub fn create(
     let begun = ObjectSnapshot::begin(&data.join(OBJECTS));
     let (objects, pause) =
         begun.with_context(|| format!("cannot read the objects in `{}`", data.display()))?;
-    let temporary = TemporaryFolder::create(temporary_path(data, destination)?, 0)?;
+    let temporary = TemporaryFolder::create(temporary_path(data, destination)?)?;
     let copies = temporary.0.join("data");
     create_private_folder(&copies)?;
     let created_unix_ms = Clock::system().now_ms();
@@ -118,7 +118,7 @@ fn begin_snapshots(data: &Path, names: &[&'static str]) -> Result<Vec<(&'static 
         .collect()
 }
 
-/// Copies a database, and checks the copy. So the snapshot is short, during which the node's write-ahead log grows.
+/// Copies a database, and checks the copy. The snapshot ends first, because it makes the node's write-ahead log grow.
 async fn copy_database(
     name: &str,
     mut snapshot: Snapshot,

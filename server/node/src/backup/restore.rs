@@ -79,12 +79,8 @@ fn restore_locked(
         data.display(),
         former.join(", ")
     );
-    let unpacked = TemporaryFolder::create(data.join(UNPACKING), 0)?;
-    let mut prepare = |manifest: &Manifest| {
-        unpacked.check_space(manifest.content.bytes)?;
-        Ok(unpacked.0.clone())
-    };
-    let manifest = archive::unpack(input, &mut prepare, progress)?;
+    let unpacked = TemporaryFolder::create(data.join(UNPACKING))?;
+    let manifest = archive::unpack(input, &unpacked, progress)?;
     for name in DATABASES.iter().chain(&TRACE_DATABASES) {
         let path = unpacked.0.join(name);
         if path.exists() {
