@@ -73,6 +73,12 @@ async fn assert_kept(server: &Server, confirmed: &[MessageId]) {
     assert_eq!(lost, 0, "of {} confirmed messages", confirmed.len());
 }
 
+/// Waits until the sending is under way.
+async fn wait_for_messages(engine: &dyn Engine) {
+    let all = Selection::all(queue());
+    eventually(|| async { engine.count(&all).await.is_ok_and(|count| count > 20) }).await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs redis"]
 async fn planned_failover_keeps_every_confirmed_message() {
@@ -80,13 +86,7 @@ async fn planned_failover_keeps_every_confirmed_message() {
     let engine = open(&group.url(), Durability::Disk).await.unwrap();
     let mut sentinel = connect(&group.sentinels[0]).await;
     let failover = async {
-        eventually(|| async {
-            engine
-                .count(&Selection::all(queue()))
-                .await
-                .is_ok_and(|count| count > 20)
-        })
-        .await;
+        wait_for_messages(&*engine).await;
         eventually(async || command(&mut sentinel, "SENTINEL FAILOVER main").await.ok()).await;
     };
     let (confirmed, ()) = tokio::join!(send_until_master(&*engine, &group.replica), failover);
@@ -103,13 +103,7 @@ async fn loss_of_the_master_and_the_named_sentinel_keeps_every_confirmed_message
     let mut group = Group::start(3, &settings).await;
     let engine = open(&group.url(), Durability::Disk).await.unwrap();
     let failure = async {
-        eventually(|| async {
-            engine
-                .count(&Selection::all(queue()))
-                .await
-                .is_ok_and(|count| count > 20)
-        })
-        .await;
+        wait_for_messages(&*engine).await;
         group.master.kill();
         group.sentinels[0].kill();
     };
