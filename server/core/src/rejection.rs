@@ -1,7 +1,7 @@
 //! `Rejection`: the reason why a file cannot be used as a handler.
 
-/// The maximum size of a file in bytes. Components built from Python have about 18 MB.
-pub const FILE_BYTES_MAX: u64 = 64 << 20;
+/// The maximum size of a file in bytes. A Python component has about 18 MB, and several times as much with packages.
+pub const FILE_BYTES_MAX: u64 = 256 << 20;
 
 /// The reason why a file cannot be used as a handler, with the remedy.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

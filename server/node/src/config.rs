@@ -9,6 +9,7 @@
 
 mod cluster;
 mod dev;
+mod folders;
 mod ingress;
 mod listeners;
 mod quantity;
@@ -27,6 +28,7 @@ use cleave_core::telemetry::Sampling;
 use cleave_core::text;
 use cleave_db::Synchronous;
 use cleave_http::IpNetwork;
+use cleave_runtime::files::FolderSources;
 use cleave_runtime::host::blobstore::service as blobs;
 use cleave_storage::queue::QueueSettings;
 use cleave_traces::Retention;
@@ -61,6 +63,8 @@ pub struct Config {
     pub grants: BTreeMap<HandlerName, Grants>,
     /// `settings` and `secrets` in `[handler.NAME]`, without the values of secrets.
     pub settings: BTreeMap<HandlerName, Vec<SettingSource>>,
+    /// `files` in `[handler.NAME]`. Use [`Config::folder_sources`], which resolves the paths.
+    files: BTreeMap<HandlerName, FolderSources>,
     /// `affinity` in `[handler.NAME]`: the parameter whose value selects the replica for a call.
     pub affinities: BTreeMap<HandlerName, Affinity>,
     /// `machines` in `[handler.NAME]`: the machines on which the handler may run. Others may run on all.

@@ -16,6 +16,7 @@ use wasmtime::component::{Component, ComponentExportIndex};
 
 use super::cache::InMemory;
 use super::engine::EngineKind;
+use super::files::unpacked::Unpacked;
 use super::{host, program};
 
 /// The interface that an HTTP handler exports.
@@ -35,6 +36,8 @@ pub struct Artifact {
     pub(super) component: Component,
     /// The compiled code for child processes, if it could not be written to disk.
     pub(super) in_memory: Option<InMemory>,
+    /// The read-only folders.
+    pub files: Unpacked,
     /// Interfaces that other handlers can call.
     pub exports: Vec<ExportedInterface>,
     pub imports: Vec<ImportedInterface>,
@@ -91,10 +94,11 @@ pub struct ImportedFunction {
 }
 
 impl Artifact {
-    /// Returns the functions that the component imports from interfaces whose names begin with `prefix`.
+    /// Returns the functions that the component imports from supported interfaces whose names begin with `prefix`.
     pub(super) fn imported<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a FunctionPath> {
         let imports = self.imports.iter();
         imports
+            .filter(|import| import.kind != ImportKind::Unsupported)
             .filter(move |import| import.name.as_str().starts_with(prefix))
             .flat_map(|import| import.functions.iter().map(|function| &*function.path))
     }
@@ -155,6 +159,7 @@ impl Artifact {
             engine: kind,
             component,
             in_memory: None,
+            files: Unpacked::default(),
             exports,
             imports,
             http,
@@ -245,6 +250,8 @@ fn imports(engine: &Engine, component: &Component) -> Vec<ImportedInterface> {
             if functions.is_empty() { ImportKind::Types } else { ImportKind::BuiltIn }
         } else if functions.is_empty() && !resources {
             ImportKind::Types
+        } else if host::unsupported::is_of_platform(name) {
+            ImportKind::Unsupported
         } else {
             ImportKind::Handler
         };

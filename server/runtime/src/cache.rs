@@ -189,6 +189,12 @@ impl CodeCache {
         Ok(atomic_file::write_private(&self.path(artifact), &bytes)?)
     }
 
+    /// Gives a component the compiled code of another one, if that has any.
+    pub(crate) fn share(&self, from: &str, to: &str) {
+        // Without the link, the component is compiled.
+        let _ = fs::hard_link(self.path(from), self.path(to));
+    }
+
     /// Writes a compiled component to an anonymous file, which child processes find through `/proc`.
     #[expect(unsafe_code, reason = "the standard library makes no anonymous files")]
     fn store_in_memory(&self, artifact: &str, component: &Component) -> wasmtime::Result<InMemory> {

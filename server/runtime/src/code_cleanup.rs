@@ -10,6 +10,7 @@ use std::time::{Duration, SystemTime};
 
 use super::cache::CodeCache;
 use super::component_store::COMPONENT_SUFFIX;
+use super::files::unpacked::{self, FILES_SUFFIX};
 use super::single_use::MARKER_EXTENSION;
 
 /// The age after which a temporary file is stale, because its writer was killed.
@@ -39,9 +40,10 @@ pub(super) fn remove_unused(
             continue;
         }
         let hash = name.split(['-', '.']).next().unwrap_or_default().to_owned();
-        // Markers and components do not depend on the engine.
+        // Markers, components and their folders do not depend on the engine.
         let is_current = name.ends_with(MARKER_EXTENSION)
             || name.ends_with(COMPONENT_SUFFIX)
+            || name.ends_with(FILES_SUFFIX)
             || cache.is_compatible(&name);
         if is_current && in_use.contains(&hash) {
             // If the time cannot be set, this code may be removed too early once it is unused.
@@ -52,19 +54,33 @@ pub(super) fn remove_unused(
     }
     former.sort_by_key(|(used, ..)| std::cmp::Reverse(*used));
     let mut last = HashSet::new();
-    for (_, hash, entry) in former {
-        if last.len() < keep || last.contains(&hash) {
-            last.insert(hash);
-        } else {
-            removed += usize::from(try_remove(&entry));
+    for (_, hash, _) in &former {
+        if last.len() < keep {
+            last.insert(hash.clone());
         }
+    }
+    // A child may still finish calls of a replaced version.
+    let running = former
+        .iter()
+        .filter(|(.., entry)| unpacked::is_in_use(&entry.path()));
+    last.extend(running.map(|(_, hash, _)| hash.clone()));
+    // Folders go last, because code without them would count as complete.
+    former.sort_by_key(|(.., entry)| entry.path().is_dir());
+    for (.., entry) in former.iter().filter(|(_, hash, _)| !last.contains(hash)) {
+        removed += usize::from(try_remove(entry));
     }
     Ok(removed)
 }
 
-/// Removes a file. Processes that have mapped it are not affected.
+/// Removes a file or directory. Processes that have mapped a file are not affected.
 fn try_remove(entry: &DirEntry) -> bool {
-    fs::remove_file(entry.path()).is_ok()
+    let path = entry.path();
+    if !path.is_dir() {
+        return fs::remove_file(path).is_ok();
+    }
+    // Renamed first, so that a part of a directory is never taken for the whole.
+    let hidden = path.with_file_name(format!(".{:08x}", rand::random::<u32>()));
+    fs::rename(path, &hidden).is_ok() && fs::remove_dir_all(hidden).is_ok()
 }
 
 #[cfg(test)]

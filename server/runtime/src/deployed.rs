@@ -1,5 +1,6 @@
 //! `Deployed`: one version of a handler, linked and callable, with its pool of instances.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
@@ -18,7 +19,8 @@ use wasmtime_wasi_http::p2::bindings::ProxyIndices;
 use super::artifact::{Artifact, ExportedFunction};
 use super::engine::{EngineKind, Executor};
 use super::grants::HandlerPolicy;
-use super::host::DeniedHosts;
+use super::host::Denials;
+use super::host::filesystem::FolderSource;
 use super::imports;
 use super::instance_stats::InstanceStats;
 use super::kill_switch::KillSwitch;
@@ -34,9 +36,10 @@ pub(super) struct Deployed {
     pub(super) name: HandlerName,
     pub(super) artifact: Arc<Artifact>,
     pub(super) policy: Arc<HandlerPolicy>,
-    /// The hosts that outgoing requests of the handler were denied.
-    pub(super) denials: Arc<DeniedHosts>,
+    /// What the handler was denied.
+    pub(super) denials: Arc<Denials>,
     pub(super) settings: Arc<SettingsSource>,
+    pub(super) folders: Arc<FolderSource>,
     pub(super) pre: InstancePre<StoreState>,
     pub(super) proxy: Option<ProxyIndices>,
     pub(super) pool: InstancePool,
@@ -64,11 +67,12 @@ pub(super) struct Deployed {
 pub(super) struct HandlerContext<'d> {
     pub(super) handler: &'d HandlerName,
     pub(super) policy: &'d Arc<HandlerPolicy>,
-    /// The denied hosts. Each is logged once.
-    pub(super) denials: &'d Arc<DeniedHosts>,
+    /// What the handler was denied. Each is logged once.
+    pub(super) denials: &'d Arc<Denials>,
     /// The counters of the handler's instances.
     pub(super) stats: &'d Arc<InstanceStats>,
     pub(super) kill_switch: &'d Arc<KillSwitch>,
+    pub(super) tasks: &'d Tasks,
 }
 
 /// The position of an exported function in its artifact.
@@ -88,6 +92,8 @@ pub(super) struct LinkContext<'r> {
     pub(super) prewarm_needed: &'r Arc<Notify>,
     pub(super) single_use: &'r Arc<SingleUse>,
     pub(super) faults: &'r Arc<Faults>,
+    /// The directory of compiled code.
+    pub(super) code: &'r Path,
 }
 
 impl LinkContext<'_> {
@@ -95,6 +101,7 @@ impl LinkContext<'_> {
         &self,
         handler_context: HandlerContext<'_>,
         settings: &Arc<SettingsSource>,
+        folders: &Arc<FolderSource>,
         pre: &InstancePre<StoreState>,
         http: Option<HttpExport>,
     ) -> InstanceSpec {
@@ -105,6 +112,7 @@ impl LinkContext<'_> {
             stats: Arc::clone(handler_context.stats),
             kill_switch: Arc::clone(handler_context.kill_switch),
             settings: Arc::clone(settings),
+            folders: Arc::clone(folders),
             pre: pre.clone(),
             http,
             executor: Arc::clone(self.executor),
@@ -131,6 +139,7 @@ impl Deployed {
             denials: &self.denials,
             stats: self.stats(),
             kill_switch: &self.kill_switch,
+            tasks: &self.tasks,
         }
     }
 
@@ -175,6 +184,7 @@ impl Deployed {
             link_context.recorder.secrets(),
         );
         let (policy, denials) = (Arc::new(policy), Arc::default());
+        let folders = FolderSource::new(&name, &artifact, &policy, link_context.code);
         let kill_switch = Arc::new(KillSwitch::new(link_context.tasks));
         let handler_context = HandlerContext {
             handler: &name,
@@ -182,10 +192,11 @@ impl Deployed {
             denials: &denials,
             stats: &stats,
             kill_switch: &kill_switch,
+            tasks: link_context.tasks,
         };
         let shared = if is_shared {
             let http = HttpExport::find(&artifact, &pre)?;
-            let spec = link_context.instance_spec(handler_context, &settings, &pre, http);
+            let spec = link_context.instance_spec(handler_context, &settings, &folders, &pre, http);
             Some(SharedPool::new(spec, Arc::clone(&stats)))
         } else {
             None
@@ -197,6 +208,7 @@ impl Deployed {
             policy,
             denials,
             settings,
+            folders,
             pre,
             proxy,
             pool,

@@ -5,6 +5,9 @@
 
 pub mod blobstore;
 mod client_span;
+pub(crate) mod denials;
+mod external;
+pub(crate) mod filesystem;
 mod interface;
 mod keyvalue;
 mod logging;
@@ -13,7 +16,9 @@ pub mod names;
 mod outgoing_http;
 mod queue;
 pub mod settings;
+mod sockets;
 mod stdio;
+pub(crate) mod unsupported;
 pub mod wasi;
 
 use cleave_core::rejection::Rejection;
@@ -22,7 +27,9 @@ use wasmtime::component::Linker;
 use wasmtime::{Engine, StoreContextMut};
 
 pub(super) use self::messaging::{Message, add_message};
-pub(super) use outgoing_http::{DeniedHosts, OutgoingHttp, TlsClient};
+pub(super) use denials::Denials;
+pub(super) use outgoing_http::{OutgoingHttp, TlsClient};
+pub(super) use sockets::Sockets;
 pub(super) use stdio::Stdio;
 
 use super::artifact::Artifact;
@@ -32,7 +39,9 @@ use super::store_state::StoreState;
 
 pub(super) const CAPABILITIES: &[&dyn Capability] = &[
     &wasi::Wasi,
+    &filesystem::Filesystem,
     &outgoing_http::Http,
+    &sockets::Tcp,
     &keyvalue::KeyValue,
     &blobstore::Blobstore,
     &settings::Config,
@@ -40,6 +49,7 @@ pub(super) const CAPABILITIES: &[&dyn Capability] = &[
     &messaging::Messaging,
     &logging::Logging,
     &names::Names,
+    &unsupported::Unsupported,
 ];
 
 /// Something that the host offers to handlers. Most implement only a part of the functions.
@@ -83,6 +93,13 @@ pub(super) trait Capability: Sync {
 /// Returns true if the host implements an interface in the process of the handler.
 pub(super) fn is_capability(interface: &str) -> bool {
     CAPABILITIES.iter().any(|capability| capability.serves(interface))
+}
+
+/// Returns true if the linker uses one of the `defined` interfaces for an import: one in the same semver range.
+fn is_one_of(interface: &str, defined: &[&str]) -> bool {
+    let range = |name| InterfaceName::parse(name).ok().map(|name| name.semver_range());
+    let wanted = range(interface);
+    defined.iter().any(|name| range(name) == wanted)
 }
 
 /// Returns all functions that home serves for capabilities.

@@ -44,8 +44,19 @@ pub(super) struct Instance {
 /// An instance that could not be created.
 pub(super) struct FailedStart {
     pub(super) error: CallError,
-    /// True if the cause may be outside of the component: its settings could not be loaded, or it has called something.
+    /// True if the cause may be outside of the component: its settings or folders are not available, or it has called
+    /// something.
     pub(super) may_be_external: bool,
+}
+
+impl From<CallError> for FailedStart {
+    /// Converts an error that has occurred before the guest ran.
+    fn from(error: CallError) -> Self {
+        Self {
+            error,
+            may_be_external: true,
+        }
+    }
 }
 
 /// The result of a successful call, with its stages.
@@ -104,13 +115,10 @@ impl Instance {
             recorder,
             ..
         } = deployed;
-        let settings = deployed.settings.load(deadline.time()).await;
-        let settings = settings.map_err(|error| FailedStart {
-            error,
-            may_be_external: true,
-        })?;
+        let settings = deployed.settings.load(deadline.time()).await?;
+        let folders = deployed.folders.open(&settings, deadline.time()).await?;
         let (router, recorder) = (Arc::clone(router), Arc::clone(recorder));
-        let guest = StoreState::new(deployed.context(), settings, router, recorder, call);
+        let guest = StoreState::new(deployed.context(), settings, folders, router, recorder, call);
         let (cpu_permit, cpu_permits) = (Arc::clone(&guest.cpu_permit), Arc::clone(&executor.cpu_permits));
         let (load_score, kill_switch) = (
             Arc::clone(&deployed.load_score),

@@ -25,6 +25,7 @@ pub mod describe;
 pub mod engine;
 mod failure;
 mod fault_injection;
+pub mod files;
 pub mod folder;
 pub mod grants;
 mod guest_body;
@@ -82,6 +83,8 @@ pub use codec::check_input;
 use component_store::ComponentStore;
 use deployed::{Deployed, LinkContext};
 use engine::{EngineKind, Executor};
+use files::Sections;
+use files::unpacked::{Unpacked, is_unpacked};
 pub use grants::HandlerPolicy;
 use instance_stats::InstanceStats;
 use single_use::SingleUse;
@@ -99,6 +102,9 @@ pub enum Error {
     /// The component does not compile.
     #[error("cannot compile the component: {0:#}")]
     Compile(wasmtime::Error),
+    /// The read-only folders of the component are invalid, or cannot be written.
+    #[error("cannot unpack the folders in the component: {0}")]
+    Folders(Box<dyn std::error::Error + Send + Sync>),
     /// The handler's instance policy does not match its component.
     #[error("`policy = \"shared\"` is set in [handler.{handler}], but the component has no async functions")]
     Policy { handler: HandlerName },
@@ -210,6 +216,14 @@ impl Runtime {
             return Ok((artifact, false));
         }
         let hash = blake3::hash(wasm).to_hex().to_string();
+        if let Some(sections) = Sections::parse(wasm).map_err(Error::Folders)? {
+            let unpacked = sections.unpack(&self.cache, &hash);
+            unpacked.map_err(|error| Error::Folders(error.into()))?;
+            if let Some(artifact) = self.cached(wasm) {
+                return Ok((artifact, false));
+            }
+        }
+        let files = Unpacked::open(&self.cache, &hash).map_err(|error| Error::Folders(error.into()))?;
         let (executor, cache) = match inspect::required_engine(wasm) {
             EngineKind::Sync => (&self.executor, self.cache.clone()),
             EngineKind::Concurrent => (&self.concurrent_engine()?.executor, self.cache.concurrent()),
@@ -221,6 +235,7 @@ impl Runtime {
         let component = cache.load(engine, &hash).unwrap_or(component);
         let mut artifact = Artifact::from_component(engine, executor.kind(), component, hash);
         artifact.in_memory = in_memory;
+        artifact.files = files;
         Ok((self.register_artifact(artifact), true))
     }
 
@@ -230,6 +245,9 @@ impl Runtime {
         // Other machines may need the component even if this one has its code.
         if let Some(store) = &self.component_store {
             store.insert(&hash, wasm);
+        }
+        if Sections::parse(wasm).ok()?.is_some() && !is_unpacked(&self.cache, &hash) {
+            return None;
         }
         let cached = self.cached_artifact(&hash);
         // An older version of Cleave may have compiled it for the other engine.
@@ -251,7 +269,9 @@ impl Runtime {
         };
         let component = cache.load(executor.engine(), hash)?;
         let (engine, kind) = (executor.engine(), executor.kind());
-        Some(self.register_artifact(Artifact::from_component(engine, kind, component, hash.to_owned())))
+        let mut artifact = Artifact::from_component(engine, kind, component, hash.to_owned());
+        artifact.files = Unpacked::open(&self.cache, hash).ok()?;
+        Some(self.register_artifact(artifact))
     }
 
     /// Makes an artifact available to [`cached_artifact`](Self::cached_artifact) while it is in use.
@@ -348,6 +368,7 @@ impl Runtime {
             prewarm_needed: &self.prewarm_needed,
             single_use: &self.single_use,
             faults: &self.faults,
+            code: self.cache.directory(),
         };
         Deployed::link(&context, name.clone(), Arc::clone(artifact), policy, stats).map_err(|source| {
             Error::Link {

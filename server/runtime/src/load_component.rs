@@ -17,6 +17,7 @@ use protocol::api::wit::Interface;
 use super::artifact::Artifact;
 use super::compile_queue::CompileProgress;
 use super::describe::Docs;
+use super::files::{FolderSources, add_folders};
 use super::grants::{self, HandlerPolicy};
 use super::inspect::{Inspected, check_servable, inspect, link_rejection};
 use super::{Error, Runtime};
@@ -51,8 +52,8 @@ pub struct ComponentFile {
 }
 
 impl ComponentFile {
-    /// Reads a file, and looks for its code in the cache.
-    pub fn read(runtime: &Runtime, path: &Path) -> Result<Self, Rejection> {
+    /// Reads a file, adds read-only folders to it, and looks for its code in the cache.
+    pub fn read(runtime: &Runtime, path: &Path, folders: &FolderSources) -> Result<Self, Rejection> {
         let unreadable = |error| {
             Rejection::new(
                 format!("the file cannot be read: {error}"),
@@ -74,7 +75,8 @@ impl ComponentFile {
             Cow::Borrowed(_) => None,
             Cow::Owned(component) => Some(component),
         };
-        let component = converted.unwrap_or(bytes);
+        let mut component = converted.unwrap_or(bytes);
+        add_folders(&mut component, folders, Path::new(""), path)?;
         let code = runtime.cached(&component);
         let progress = match &code {
             Some(_) => None,
@@ -109,7 +111,13 @@ impl ComponentFile {
             None => {
                 let compiled = runtime.compile(&self.component);
                 let (artifact, _) = compiled.map_err(|error| {
-                    Rejection::new(error.to_string(), "build it again with a current toolchain")
+                    let remedy = match error {
+                        Error::Folders(_) => {
+                            "free space on the disk if it is full, or build the component again"
+                        }
+                        _ => "build it again with a current toolchain",
+                    };
+                    Rejection::new(error.to_string(), remedy)
                 })?;
                 let elapsed_ms = began.elapsed().as_millis();
                 (artifact, u64::try_from(elapsed_ms).unwrap_or(u64::MAX))

@@ -39,7 +39,8 @@ use wasmtime::component::InstancePre;
 use super::deployed::HandlerContext;
 use super::engine::Executor;
 use super::grants::HandlerPolicy;
-use super::host::DeniedHosts;
+use super::host::Denials;
+use super::host::filesystem::FolderSource;
 use super::instance_stats::{InstanceStats, TerminationReason};
 use super::kill_switch::KillSwitch;
 use super::pool::{IDLE_FOR_MAX, USES_MAX, WaitingCall};
@@ -60,10 +61,11 @@ pub(super) const START_MAX: Duration = Duration::from_secs(10);
 pub(super) struct InstanceSpec {
     pub(super) handler: HandlerName,
     pub(super) policy: Arc<HandlerPolicy>,
-    pub(super) denials: Arc<DeniedHosts>,
+    pub(super) denials: Arc<Denials>,
     pub(super) stats: Arc<InstanceStats>,
     pub(super) kill_switch: Arc<KillSwitch>,
     pub(super) settings: Arc<SettingsSource>,
+    pub(super) folders: Arc<FolderSource>,
     pub(super) pre: InstancePre<StoreState>,
     /// The function for HTTP requests, if the handler serves them.
     pub(super) http: Option<HttpExport>,
@@ -82,6 +84,7 @@ impl InstanceSpec {
             denials: &self.denials,
             stats: &self.stats,
             kill_switch: &self.kill_switch,
+            tasks: &self.tasks,
         }
     }
 }

@@ -10,6 +10,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use cleave_core::dispatch::{Call, Dispatcher, Progress};
+use cleave_core::shutdown::Tasks;
 use cleave_core::telemetry::{Recorder, Secrets, unsampled_context};
 use protocol::builtin::program::ProgramInput;
 use protocol::http_call::Request;
@@ -21,7 +22,9 @@ use wasmtime_wasi::{WasiCtx, WasiCtxView, WasiView};
 use wasmtime_wasi_http::{WasiHttpCtx, WasiHttpCtxView, WasiHttpView};
 
 use super::deployed::HandlerContext;
-use super::host::{OutgoingHttp, Stdio};
+use super::grants::HandlerPolicy;
+use super::host::filesystem::Folders;
+use super::host::{Denials, OutgoingHttp, Sockets, Stdio, denials};
 use super::instance_stats::TerminationReason;
 use super::line_recorder::{LineRecorder, SpanLogs};
 use super::memory_limiter::MemoryLimiter;
@@ -37,13 +40,19 @@ const HANDLES_MAX: usize = 10_000;
 /// The data of a store.
 pub struct StoreState {
     pub(super) handler: HandlerName,
+    pub(super) policy: Arc<HandlerPolicy>,
+    denials: Arc<Denials>,
     pub(super) router: Dispatcher,
+    pub(super) tasks: Tasks,
+    pub(super) recorder: Arc<Recorder>,
     pub(super) limiter: MemoryLimiter,
     pub(super) call: CallContext,
     /// Dropped before `table`, so that the requests in it can tell the end of the instance from that of their bodies.
     outgoing_http: OutgoingHttp,
     pub(super) table: ResourceTable,
+    pub(super) sockets: Sockets,
     pub(super) settings: Arc<Settings>,
+    pub(super) folders: Folders,
     /// The CPU permit, if the guest runs for long.
     pub(super) cpu_permit: Arc<CpuPermit>,
     lines: LineRecorder,
@@ -195,6 +204,7 @@ impl StoreState {
     pub(super) fn new(
         context: HandlerContext<'_>,
         settings: Arc<Settings>,
+        folders: Folders,
         router: Dispatcher,
         recorder: Arc<Recorder>,
         call: CallContext,
@@ -215,13 +225,19 @@ impl StoreState {
                 context,
                 Arc::clone(&settings),
                 Arc::clone(&router),
-                recorder,
+                Arc::clone(&recorder),
                 &call,
             ),
+            policy: Arc::clone(context.policy),
+            denials: Arc::clone(context.denials),
             router,
+            tasks: context.tasks.clone(),
+            recorder,
             call,
             table,
+            sockets: Sockets::default(),
             settings,
+            folders,
             cpu_permit: Arc::default(),
             lines,
             stdio,
@@ -319,6 +335,26 @@ impl StoreState {
             .record(level, message, &self.call.name, &self.call.trace);
     }
 
+    /// Logs once per version that `object` is denied: "the database `orders`". `line` is the line of `cleave.toml` that
+    /// would allow it.
+    pub(super) fn deny(&mut self, object: &str, line: &str) {
+        let object = self
+            .settings
+            .secrets()
+            .redact_and_cut(object, denials::OBJECT_BYTES_MAX);
+        let remedy = denials::remedy(&self.handler, line);
+        self.warn_once(&format!("{object} is denied; {remedy}"));
+    }
+
+    /// Logs a warning for the current call and for the node, unless this version has logged it before.
+    pub(super) fn warn_once(&mut self, message: &str) {
+        let message = self.settings.secrets().redact_and_cut(message, LOG_BYTES_MAX);
+        if self.denials.insert(&message) {
+            tracing::warn!(handler = %self.handler, "`{}`: {message} (logged once)", self.handler);
+            self.log("warn", &message);
+        }
+    }
+
     /// Converts denied requests to log lines of the current call.
     pub(super) fn log_denied_requests(&mut self) {
         for line in self.outgoing_http.take_denial_logs() {
@@ -335,6 +371,7 @@ impl StoreState {
     /// Adds the output on stdout and stderr to the current call, which has ended.
     pub(super) fn end_output(&mut self) {
         self.call.has_called = self.has_called();
+        self.sockets.end_call();
         if let Some(printed) = self.stdio.end_call() {
             self.call.logs.merge(printed.logs);
             self.call.error_lines = printed.errors;
@@ -357,6 +394,7 @@ impl WasiView for StoreState {
     fn ctx(&mut self) -> WasiCtxView<'_> {
         // Every use of a stream begins here, so only calls that use WASI pay for this.
         active_calls::select_printing_call(self);
+        Sockets::select_call(self);
         if !self.is_stdio_current {
             self.stdio.select_call(self.call.name.clone(), self.call.trace);
             self.is_stdio_current = true;

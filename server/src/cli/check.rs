@@ -140,7 +140,8 @@ fn check_file(runtime: &Runtime, file: &Path, config: &Config) -> Result<ValidCo
         limits: config.limits(&name),
         grants: config.grants(&name),
     };
-    let accepted = ComponentFile::read(runtime, file)?.compile(runtime, &name, terms.clone())?;
+    let component = ComponentFile::read(runtime, file, &config.folder_sources(&name))?;
+    let accepted = component.compile(runtime, &name, terms.clone())?;
     Ok(ValidComponent {
         name,
         accepted,

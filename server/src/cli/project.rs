@@ -183,7 +183,8 @@ impl Build {
 
     /// Returns the files and folders whose changes start a build.
     pub(super) fn watched(&self) -> impl Iterator<Item = PathBuf> {
-        self.dev.watch.iter().map(|path| self.root.join(path))
+        let paths = self.dev.watch.iter().chain(self.dev.files.values());
+        paths.map(|path| self.root.join(path))
     }
 
     /// Adds the directory to an error, unless it is that of the project. Paths and remedies refer to it.

@@ -2,11 +2,13 @@
 
 use std::path::PathBuf;
 
+use cleave_runtime::files::FolderSources;
 use common::toml_document::Section;
 use common::toml_document::values::{InvalidValue, text};
 use protocol::HandlerName;
 use toml::de::DeValue;
 
+use super::folders;
 use super::sections::handler_name;
 
 /// Folder with the WIT of a project.
@@ -33,6 +35,8 @@ pub struct Dev {
     pub watch: Vec<PathBuf>,
     /// Programs that the build needs.
     pub tools: Vec<Tool>,
+    /// Read-only folders that are added to the component.
+    pub files: FolderSources,
 }
 
 /// A program that a build needs.
@@ -60,7 +64,7 @@ pub(super) fn read(root: &mut Section<'_, '_>) -> Vec<Dev> {
     named.sort_by_key(|(name, _)| name.line);
     section.report_unknown_keys();
     let mut builds = Vec::new();
-    if named.is_empty() || Dev::KEYS.iter().any(|key| section.has(key)) {
+    if named.is_empty() || !unnamed.files.is_empty() || Dev::KEYS.iter().any(|key| section.has(key)) {
         builds.push(unnamed);
     }
     for (name, mut section) in named {
@@ -77,7 +81,7 @@ pub(super) fn read(root: &mut Section<'_, '_>) -> Vec<Dev> {
 }
 
 impl Dev {
-    /// The keys of `[dev]`. No `[dev.NAME]` can have such a name.
+    /// The keys of `[dev]` besides `files`. No `[dev.NAME]` can have such a name.
     pub const KEYS: [&str; 8] = [
         "handler",
         "directory",
@@ -98,6 +102,9 @@ fn build(
     directory: &str,
 ) -> Dev {
     let path = || text(|path| Ok(PathBuf::from(path)));
+    // `[dev.files]` can also be the build of a handler with that name.
+    let files = section.item("files").filter(|item| item.value().is_table());
+    let is_handler = files.is_some_and(|item| item.section().is_some_and(|table| table.has("build")));
     Dev {
         section: header,
         handler,
@@ -128,6 +135,7 @@ fn build(
         tools: section
             .find("tools", list("[\"node 20\", \"npm\"]", tool))
             .map_or_else(Vec::new, |found| found.value),
+        files: if is_handler { FolderSources::new() } else { folders::read_only(section) },
     }
 }
 

@@ -19,7 +19,7 @@ use protocol::{
 };
 
 use super::{Affinity, Config, EdgeName, EdgeRule, HandlerRef, Problem, Via};
-use super::{cluster, dev, ingress, listeners, quantity, queues, settings, store};
+use super::{cluster, dev, folders, ingress, listeners, quantity, queues, settings, store};
 
 pub(super) const MILLISECOND: Duration = Duration::from_millis(1);
 pub(super) const MINUTE: Duration = Duration::from_secs(60);
@@ -218,6 +218,7 @@ fn handlers(root: &mut Section<'_, '_>, config: &mut Config) {
             .is_some_and(|found| found.value);
         let grants = grants(&mut section);
         let settings = settings::read_handler(&mut section);
+        let files = folders::read_only(&mut section);
         section.report_unknown_keys();
         match handler_name(&name.value) {
             Ok(handler) => {
@@ -242,6 +243,9 @@ fn handlers(root: &mut Section<'_, '_>, config: &mut Config) {
                 }
                 if !settings.is_empty() {
                     config.settings.insert(handler.clone(), settings);
+                }
+                if !files.is_empty() {
+                    config.files.insert(handler.clone(), files);
                 }
                 if keep_prefix {
                     config.ingress.keep_prefix.insert(handler.clone());
@@ -297,9 +301,19 @@ fn grants(section: &mut Section<'_, '_>) -> Grants {
         queues: section.names("queues", text(queues::queue_name)),
         topics: section.names("topics", text(queues::queue_name)),
         hosts: section.names("hosts", text(host)),
-        // Set by `Config::grants`.
-        settings: false,
+        sockets: section.names("sockets", text(socket)),
+        ..Grants::default()
     }
+}
+
+/// Parses an entry of `sockets`.
+fn socket(address: &str) -> Result<HostGrant, String> {
+    let grant = HostGrant::parse(address)
+        .ok()
+        .filter(|grant| grant.port().is_some());
+    grant.ok_or_else(|| {
+        "not a host with a port; write \"db.example.org:5432\", \"*.example.org:5432\" or \"127.0.0.1:6379\"".to_owned()
+    })
 }
 
 fn edges(root: &mut Section<'_, '_>, config: &mut Config) {

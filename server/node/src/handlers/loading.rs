@@ -83,7 +83,7 @@ impl Handlers {
         name: &HandlerName,
         listed: Option<&FileLoad>,
     ) -> Result<Version, Rejection> {
-        let file = self.read(path).await?;
+        let file = self.read(path, name).await?;
         let terms = configured_terms(&self.config, name);
         let progress = file.compile_progress();
         let (runtime, own_name, own_terms) = (Arc::clone(&self.runtime), name.clone(), terms.clone());
@@ -106,10 +106,11 @@ impl Handlers {
         })
     }
 
-    async fn read(&self, path: &Path) -> Result<ComponentFile, Rejection> {
+    async fn read(&self, path: &Path, name: &HandlerName) -> Result<ComponentFile, Rejection> {
         let _permit = self.reads.acquire().await;
         let (runtime, path) = (Arc::clone(&self.runtime), path.to_owned());
-        let read = spawn_blocking(move || ComponentFile::read(&runtime, &path));
+        let folders = self.config.folder_sources(name);
+        let read = spawn_blocking(move || ComponentFile::read(&runtime, &path, &folders));
         read.await.unwrap_or_else(|_| Err(unexpected_failure()))
     }
 

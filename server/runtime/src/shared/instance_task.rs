@@ -82,9 +82,11 @@ impl InstanceTask {
         let began = Instant::now();
         let context = CallContext::without_caller(deadline);
         let settings = spec.settings.load(deadline).await?;
+        let folders = spec.folders.open(&settings, deadline).await?;
         let guest = StoreState::new(
             spec.context(),
             settings,
+            folders,
             Arc::clone(&spec.router),
             Arc::clone(&spec.recorder),
             context,

@@ -7,8 +7,11 @@ use cleave_placement::plan::ineffective_groups;
 use cleave_runtime::catalog::Resolution;
 use cleave_runtime::message_consumer::{consumer_problem, is_consumer};
 use cleave_runtime::{HandlerPolicy, describe, grants};
-use protocol::api::handlers::{Engine, Export, Import, ImportKind, MissingImport, Remotability};
+use protocol::api::handlers::{
+    Engine, Export, Import, ImportKind, MissingImport, Remotability, describe_unsupported,
+};
 use protocol::control::InstancePolicy;
+use protocol::format::plural;
 use protocol::{HandlerName, InterfaceName, QueueName};
 use serde_json::{Value, json};
 
@@ -124,13 +127,20 @@ impl<'a> Report<'a> {
         }
         for import in good.imports(resolution) {
             let by = match (import.kind, &import.served_by) {
-                (ImportKind::Types, _) => continue,
+                (ImportKind::Types | ImportKind::Unsupported, _) => continue,
                 (ImportKind::Capability, _) => "the host".to_owned(),
                 (ImportKind::BuiltIn, _) => "Cleave".to_owned(),
                 (ImportKind::Handler, Some(handler)) => handler.to_string(),
                 (ImportKind::Handler, None) => "no file given here".to_owned(),
             };
             text.push_str(&format!("  needs     {}  from {by}\n", import.interface));
+        }
+        for folder in &good.accepted.artifact.files.folders {
+            let (files, bytes) = (plural(folder.files, "file", "files"), size(folder.size_bytes));
+            text.push_str(&format!("  files     {}  {files}, {bytes}\n", folder.path));
+        }
+        if let Some(unsupported) = describe_unsupported(&good.imports(resolution)) {
+            text.push_str(&format!("  note      {unsupported}\n"));
         }
         let pairs = |pairs: &[(&str, String)]| {
             let pairs = pairs.iter().map(|(key, value)| format!("{key} {value}"));
@@ -163,6 +173,7 @@ impl<'a> Report<'a> {
                     "imports": good.imports(resolution),
                     "waiting": missing.iter().map(|missing| &missing.interface).collect::<Vec<_>>(),
                     "missing": missing,
+                    "files": good.folders(),
                     "limits": good.terms.limits,
                     "grants": good.terms.grants,
                     "warnings": self.warnings(good),
@@ -208,6 +219,15 @@ impl ValidComponent {
         } else {
             self.accepted.artifact.engine.default_policy()
         }
+    }
+
+    fn folders(&self) -> Vec<Value> {
+        let folders = self.accepted.artifact.files.folders.iter();
+        folders
+            .map(
+                |folder| json!({"path": folder.path, "files": folder.files, "size_bytes": folder.size_bytes}),
+            )
+            .collect()
     }
 
     fn exports(&self, resolution: &Resolution) -> Vec<Export> {

@@ -7,6 +7,8 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use cleave_core::atomic_file;
+use cleave_node::config::Config;
+use cleave_runtime::files::add_folders;
 use protocol::api::endpoints;
 use protocol::api::handlers::{Handler, HandlerState};
 
@@ -20,13 +22,22 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Writes the components to the handlers directory of a node. Returns the handlers that serve their new version.
-pub(super) async fn deploy(client: &Client, folder: &Path, builds: &[&Build]) -> Result<Vec<Handler>, Error> {
+pub(super) async fn deploy(
+    client: &Client,
+    config: &Config,
+    folder: &Path,
+    builds: &[&Build],
+) -> Result<Vec<Handler>, Error> {
     let mut hashes = Vec::new();
     for build in builds {
-        let component = build::component(build)?;
+        let mut component = build::component(build)?;
         let file = folder.join(format!("{}.wasm", build.handler));
         let written = atomic_file::write(&file, &component);
         written.map_err(|error| Error::Failed(format!("cannot write `{}`: {error}", file.display())))?;
+        // The version also covers the folders that the node adds.
+        let folders = config.folder_sources(&build.handler);
+        add_folders(&mut component, &folders, Path::new(""), &file)
+            .map_err(|error| Error::Failed(error.to_string()))?;
         hashes.push((&build.handler, blake3::hash(&component).to_hex()));
     }
     let is_new = |handler: &Handler, version: &str| {

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use cleave_runtime::componentize::componentize;
+use cleave_runtime::files::add_folders;
 use tokio::process::Command;
 use wit_parser::Resolve;
 
@@ -42,21 +43,23 @@ pub(super) async fn run(build: &Build) -> Result<(), Error> {
     }
 }
 
-/// Reads the result of the last build. A module is completed to a component.
+/// Reads the result of the last build. A module is completed to a component, and the folders in `files` are added.
 pub(super) fn component(build: &Build) -> Result<Vec<u8>, Error> {
     let (dev, wit) = (&build.dev, build.wit());
-    let bytes = std::fs::read(build.output()).map_err(|error| {
+    let mut bytes = std::fs::read(build.output()).map_err(|error| {
         Error::Failed(format!(
             "the build did not write `{}`, which `component` in cleave.toml names: {error}",
             dev.component.display()
         ))
     })?;
-    if !bytes.starts_with(MODULE) {
-        return Ok(bytes);
+    if bytes.starts_with(MODULE) {
+        let world = dev.world.as_deref().map(|world| (wit.as_path(), world));
+        bytes = componentize(&bytes, world)
+            .map_err(|error| Error::Failed(format!("`{}`: {error}", dev.component.display())))?;
     }
-    let world = dev.world.as_deref().map(|world| (wit.as_path(), world));
-    componentize(&bytes, world)
-        .map_err(|error| Error::Failed(format!("`{}`: {error}", dev.component.display())))
+    add_folders(&mut bytes, &dev.files, &build.root, &build.output())
+        .map_err(|error| Error::Failed(error.to_string()))?;
+    Ok(bytes)
 }
 
 /// Reports errors in WIT files with their lines. The messages of the languages' tools often have none.

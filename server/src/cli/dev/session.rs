@@ -187,7 +187,9 @@ impl<'p> Session<'p> {
             return Ok(());
         }
         let folder = self.target.data(self.project).join("handlers");
-        for Handler { name, version, .. } in batch::deploy(&self.client, &folder, &builds).await? {
+        for Handler { name, version, .. } in
+            batch::deploy(&self.client, &self.project.config, &folder, &builds).await?
+        {
             print(&format!("{name} serves version {version}\n"))?;
             deployments.refused.remove(&name);
             deployments.served.insert(name);
