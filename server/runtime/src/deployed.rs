@@ -9,6 +9,7 @@ use cleave_core::dispatch::Dispatcher;
 use cleave_core::faults::Faults;
 use cleave_core::shutdown::Tasks;
 use cleave_core::telemetry::Recorder;
+use cleave_sql::Pools;
 use protocol::control::InstanceMetrics;
 use protocol::{FunctionPath, HandlerName};
 use rustc_hash::FxHashMap;
@@ -92,6 +93,7 @@ pub(super) struct LinkContext<'r> {
     pub(super) prewarm_needed: &'r Arc<Notify>,
     pub(super) single_use: &'r Arc<SingleUse>,
     pub(super) faults: &'r Arc<Faults>,
+    pub(super) pools: &'r Arc<Pools>,
     /// The directory of compiled code.
     pub(super) code: &'r Path,
 }
@@ -182,6 +184,7 @@ impl Deployed {
             &policy.grants,
             link_context.router,
             link_context.recorder.secrets(),
+            link_context.pools,
         );
         let (policy, denials) = (Arc::new(policy), Arc::default());
         let folders = FolderSource::new(&name, &artifact, &policy, link_context.code);

@@ -118,6 +118,13 @@ pub(super) fn callee_error(
     )
 }
 
+/// Returns the error for a guest that called an async function that Cleave does not have, and logs it.
+pub(super) fn unsupported_call(what: &str, guest: &StoreState, reason: &str) -> CallError {
+    let message = format!("`{}` trapped in `{what}`: {reason}", guest.handler);
+    guest.record_log("error", &message);
+    CallError::new(ErrorCode::Trapped, message)
+}
+
 /// Describes the limit that a guest exceeded, with the setting that raises it.
 fn exceeded_limit(
     context: HandlerContext<'_>,

@@ -17,6 +17,7 @@ mod outgoing_http;
 mod queue;
 pub mod settings;
 mod sockets;
+pub(crate) mod sql;
 mod stdio;
 pub(crate) mod unsupported;
 pub mod wasi;
@@ -44,6 +45,7 @@ pub(super) const CAPABILITIES: &[&dyn Capability] = &[
     &sockets::Tcp,
     &keyvalue::KeyValue,
     &blobstore::Blobstore,
+    &sql::Sql,
     &settings::Config,
     &queue::Queue,
     &messaging::Messaging,

@@ -5,6 +5,7 @@
 //! steps can rely on both.
 
 mod contract;
+mod release_candidate;
 mod remotable;
 mod unsupported;
 
@@ -44,11 +45,12 @@ pub struct Inspected<'a> {
 
 /// Checks a file's bytes and extracts the component and its WIT.
 pub fn inspect(bytes: &[u8]) -> Result<Inspected<'_>, Rejection> {
-    let component = match detect_format(bytes)? {
+    let mut component = match detect_format(bytes)? {
         Encoding::Component => Cow::Borrowed(bytes),
         Encoding::Module => Cow::Owned(componentize(bytes, None)?),
     };
     check_sections(&component)?;
+    release_candidate::rename(&mut component);
     let (wit, interfaces, docs) = extract_wit(&component)?;
     Ok(Inspected {
         component,
@@ -180,7 +182,7 @@ fn extract_wit(component: &[u8]) -> Result<(String, Vec<Interface>, Docs), Rejec
             "add the component that implements it",
         ));
     };
-    unsupported::check_imports(resolve, *world)?;
+    unsupported::check_world(resolve, *world)?;
     remotable::check_imports(resolve, *world)?;
     check_interface_names(resolve, *world)?;
     let nested: Vec<_> = resolve

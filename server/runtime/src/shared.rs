@@ -177,6 +177,8 @@ impl SharedPool {
             waiting_max: limits.calls_max.saturating_sub(instances_max * concurrency) as usize,
             uses_max: match policy {
                 InstancePolicy::Fresh => 1,
+                // The next instance would have to wait for the longest call of this one.
+                InstancePolicy::Shared if spec.policy.grants.data_folder.is_some() => u32::MAX,
                 InstancePolicy::Shared | InstancePolicy::Pooled => USES_MAX,
             },
             spec,
@@ -274,6 +276,20 @@ impl SharedPool {
             self.inner.stats.count_ended(TerminationReason::Idle, 1);
             false
         });
+    }
+
+    /// Retires all idle instances, because another version or node takes over.
+    pub(super) fn drop_all_idle(&self) {
+        let mut slots = self.inner.slots();
+        while let Some(id) = slots
+            .serving
+            .iter()
+            .find(|slot| slot.load() == 0)
+            .map(|slot| slot.id)
+        {
+            self.inner
+                .retire_slot(&mut slots, id, TerminationReason::Undeployed);
+        }
     }
 
     pub(super) fn instance_stats(&self) -> InstanceMetrics {

@@ -23,7 +23,8 @@ use wasmtime_wasi_http::{WasiHttpCtx, WasiHttpCtxView, WasiHttpView};
 
 use super::deployed::HandlerContext;
 use super::grants::HandlerPolicy;
-use super::host::filesystem::Folders;
+use super::host::filesystem::{self, Folders};
+use super::host::sql::Sessions;
 use super::host::{Denials, OutgoingHttp, Sockets, Stdio, denials};
 use super::instance_stats::TerminationReason;
 use super::line_recorder::{LineRecorder, SpanLogs};
@@ -41,7 +42,7 @@ const HANDLES_MAX: usize = 10_000;
 pub struct StoreState {
     pub(super) handler: HandlerName,
     pub(super) policy: Arc<HandlerPolicy>,
-    denials: Arc<Denials>,
+    pub(super) denials: Arc<Denials>,
     pub(super) router: Dispatcher,
     pub(super) tasks: Tasks,
     pub(super) recorder: Arc<Recorder>,
@@ -152,6 +153,8 @@ pub(super) struct CallContext {
     /// The reason for dropping the instance, if it is neither a trap nor the deadline.
     pub(super) termination_reason: Option<TerminationReason>,
     pub(super) program: Option<Arc<ProgramInput>>,
+    /// The connections to databases that the call uses.
+    pub(super) sessions: Sessions,
 }
 
 impl CallContext {
@@ -181,6 +184,7 @@ impl CallContext {
             callee: None,
             termination_reason: None,
             program: None,
+            sessions: Sessions::default(),
         }
     }
 
@@ -371,6 +375,8 @@ impl StoreState {
     /// Adds the output on stdout and stderr to the current call, which has ended.
     pub(super) fn end_output(&mut self) {
         self.call.has_called = self.has_called();
+        Sessions::end_call(self);
+        filesystem::log_problem(self);
         self.sockets.end_call();
         if let Some(printed) = self.stdio.end_call() {
             self.call.logs.merge(printed.logs);

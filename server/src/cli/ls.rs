@@ -5,7 +5,7 @@ use cleave_core::text::escape;
 use protocol::Grants;
 use protocol::api::edges::Edge;
 use protocol::api::endpoints;
-use protocol::api::handlers::{Handler, HandlerState};
+use protocol::api::handlers::{Handler, HandlerState, describe_unsupported};
 use protocol::api::nodes::Node;
 use protocol::api::queues::Queue;
 use protocol::control::{InstancePolicy, Limits};
@@ -90,8 +90,12 @@ fn handlers(handlers: &[Handler]) -> String {
             notes.push_str(&note(handler, &format!("{reason}; {remedy}")));
         }
         notes.push_str(&non_default_policy(handler));
-        for warning in &handler.warnings {
-            notes.push_str(&note(handler, warning));
+        for text in handler
+            .warnings
+            .iter()
+            .chain(&describe_unsupported(&handler.imports))
+        {
+            notes.push_str(&note(handler, text));
         }
     }
     table.render_with_notes(&notes)

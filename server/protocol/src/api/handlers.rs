@@ -116,6 +116,8 @@ pub enum ImportKind {
     Handler,
     /// None, because the interface has only types.
     Types,
+    /// None, because Cleave does not have this interface of WASI or of another platform. Only a call to it fails.
+    Unsupported,
 }
 
 /// An interface that a handler imports.
@@ -129,6 +131,20 @@ pub struct Import {
     /// Handler that provides the interface, if there is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub served_by: Option<HandlerName>,
+}
+
+/// Names all imports that Cleave does not have, if there are any.
+pub fn describe_unsupported(imports: &[Import]) -> Option<String> {
+    let imports = imports
+        .iter()
+        .filter(|import| import.kind == ImportKind::Unsupported);
+    let names: Vec<&str> = imports.map(|import| import.interface.as_str()).collect();
+    (!names.is_empty()).then(|| {
+        format!(
+            "unsupported imports, which fail only if called: {}",
+            names.join(", ")
+        )
+    })
 }
 
 /// Imported functions that no handler provides. The importing handler runs, but its calls to them fail with `not-found`
@@ -239,6 +255,12 @@ impl Handler {
     /// Returns the handlers that provide its imports, one for each import.
     pub fn providers(&self) -> impl Iterator<Item = &HandlerName> {
         self.imports.iter().filter_map(|import| import.served_by.as_ref())
+    }
+
+    /// Returns the callees that are known before its first call: its providers and its databases.
+    pub fn declared_callees(&self) -> impl Iterator<Item = HandlerName> {
+        let databases = self.grants.databases.iter().map(HandlerName::database);
+        self.providers().cloned().chain(databases)
     }
 }
 

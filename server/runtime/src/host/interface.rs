@@ -4,8 +4,10 @@
 //! a shared instance.
 
 use futures_util::future::BoxFuture;
-use wasmtime::StoreContextMut;
-use wasmtime::component::{ComponentNamedList, Lift, Linker, LinkerInstance, Lower, Resource, ResourceType};
+use wasmtime::component::{
+    Accessor, ComponentNamedList, Lift, Linker, LinkerInstance, Lower, Resource, ResourceType,
+};
+use wasmtime::{AsContextMut as _, StoreContextMut};
 
 use super::HostCallHook;
 use crate::store_state::StoreState;
@@ -19,6 +21,8 @@ pub(super) struct Interface<'l> {
 
 /// The implementation of a function with the arguments `P` and the result `R`.
 type HostFunction<P, R> = for<'s> fn(&'s mut StoreState, P) -> BoxFuture<'s, wasmtime::Result<R>>;
+/// The same for an `async func`, during which the other calls of the instance continue.
+type AsyncFunction<P, R> = for<'s> fn(&'s Accessor<StoreState>, P) -> BoxFuture<'s, wasmtime::Result<R>>;
 
 impl<'l> Interface<'l> {
     pub(super) fn new(
@@ -66,6 +70,26 @@ impl<'l> Interface<'l> {
                 })
             },
         )
+    }
+
+    /// Defines an `async func`, for the concurrent engine. Its call is the current one until `function` first waits.
+    pub(super) fn async_function<P, R>(
+        &mut self,
+        name: &str,
+        function: AsyncFunction<P, R>,
+    ) -> wasmtime::Result<()>
+    where
+        P: ComponentNamedList + Lift + Send + 'static,
+        R: Lower + 'static,
+    {
+        let enter = self.enter;
+        self.instance
+            .func_wrap_concurrent(name, move |accessor: &Accessor<StoreState>, args: P| {
+                Box::pin(async move {
+                    accessor.with(|mut access| enter(&mut access.as_context_mut()))?;
+                    Ok((function(accessor, args).await?,))
+                })
+            })
     }
 
     /// Defines a function that only uses resources: it does not wait, and does not matter which call uses it. `R` is

@@ -4,10 +4,12 @@
 //! calls. `watch` is not supported.
 //!
 //! There are two versions: `0.2.0-draft2` of Spin and the SDK, and the older `0.2.0-draft` of wasmCloud (`draft.rs`).
+//! Spin's own interface has the same data (`spin.rs`).
 
 mod atomics;
 mod batch;
 mod draft;
+mod spin;
 
 use std::future::ready;
 
@@ -20,7 +22,7 @@ use protocol::{CallError, FunctionPath, Grants};
 use wasmtime::component::{ComponentType, Linker, Lower, Resource};
 
 use super::interface::Interface;
-use super::{Capability, functions, host_call_hook};
+use super::{Capability, functions, host_call_hook, is_one_of};
 use crate::artifact::Artifact;
 use crate::engine::EngineKind;
 use crate::store_state::StoreState;
@@ -28,6 +30,7 @@ use crate::store_state::StoreState;
 const PACKAGE: &str = "wasi:keyvalue/";
 /// The interfaces of the package that this module implements.
 const INTERFACES: [&str; 3] = ["store", "atomics", "batch"];
+const VERSIONS: [&str; 2] = ["0.2.0-draft", "0.2.0-draft2"];
 const BATCH: &str = "wasi:keyvalue/batch@0.2.0-draft2";
 
 /// The name of the store that a guest opens with an empty identifier.
@@ -72,7 +75,8 @@ impl Capability for KeyValue {
     fn serves(&self, interface: &str) -> bool {
         let name = interface.strip_prefix(PACKAGE);
         let name = name.and_then(|name| name.split_once('@'));
-        name.is_some_and(|(name, _)| INTERFACES.contains(&name))
+        name.is_some_and(|(name, version)| INTERFACES.contains(&name) && VERSIONS.contains(&version))
+            || is_one_of(interface, &[spin::PLAIN, spin::ASYNC])
     }
 
     fn link(&self, linker: &mut Linker<StoreState>, engine: EngineKind) -> wasmtime::Result<()> {
@@ -101,6 +105,7 @@ impl Capability for KeyValue {
         let mut batch = Interface::new(linker, BATCH, enter)?;
         batch::define_changes(&mut batch)?;
         batch.function("get-many", |guest, args| batch::get_many(guest, args).boxed())?;
+        spin::add_to_linker(linker, engine)?;
         draft::add_to_linker(linker, enter)
     }
 
@@ -124,7 +129,10 @@ impl Capability for KeyValue {
     }
 
     fn calls(&self, artifact: &Artifact, _: &Grants) -> Vec<FunctionPath> {
-        if artifact.uses(PACKAGE) {
+        if [PACKAGE, "fermyon:spin/key-value@", "spin:key-value/"]
+            .iter()
+            .any(|prefix| artifact.uses(prefix))
+        {
             return self.service();
         }
         // Guests may also import the service itself.

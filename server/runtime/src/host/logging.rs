@@ -40,17 +40,19 @@ impl From<Level> for Severity {
     }
 }
 
+/// The package had no version at first, with the same function.
+const INTERFACES: [&str; 2] = ["wasi:logging/logging@0.1.0-draft", "wasi:logging/logging"];
+
 pub(super) struct Logging;
 
 impl Capability for Logging {
     fn serves(&self, interface: &str) -> bool {
-        interface.starts_with("wasi:logging/")
+        INTERFACES.contains(&interface)
     }
 
     fn link(&self, linker: &mut Linker<StoreState>, engine: EngineKind) -> wasmtime::Result<()> {
         let enter = host_call_hook(engine);
-        // The package had no version at first, with the same function.
-        for name in ["wasi:logging/logging@0.1.0-draft", "wasi:logging/logging"] {
+        for name in INTERFACES {
             linker.instance(name)?.func_wrap(
                 "log",
                 move |mut store: StoreContextMut<'_, StoreState>,

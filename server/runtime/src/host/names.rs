@@ -4,11 +4,12 @@ use protocol::{CallError, ErrorCode, FunctionPath, Grants, HandlerName};
 use wasmtime::StoreContextMut;
 use wasmtime::component::Linker;
 
-use super::{Capability, host_call_hook};
+use super::{Capability, host_call_hook, is_one_of};
 use crate::artifact::Artifact;
 use crate::engine::EngineKind;
 use crate::store_state::StoreState;
 
+const INTERFACE: &str = "cleave:handler/names@0.1.0";
 /// The interface, without its version.
 pub(crate) const NAMES: &str = "cleave:handler/names";
 /// The function that selects the handler of the next call.
@@ -18,12 +19,12 @@ pub(super) struct Names;
 
 impl Capability for Names {
     fn serves(&self, interface: &str) -> bool {
-        interface.starts_with("cleave:handler/")
+        is_one_of(interface, &[INTERFACE])
     }
 
     fn link(&self, linker: &mut Linker<StoreState>, engine: EngineKind) -> wasmtime::Result<()> {
         let enter = host_call_hook(engine);
-        let mut names = linker.instance("cleave:handler/names@0.1.0")?;
+        let mut names = linker.instance(INTERFACE)?;
         names.func_wrap("own-name", |store: StoreContextMut<'_, StoreState>, (): ()| {
             Ok((store.data().handler.to_string(),))
         })?;

@@ -14,7 +14,6 @@ mod tls;
 mod to_handler;
 mod to_host;
 
-use std::collections::HashSet;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,7 +23,6 @@ use cleave_core::telemetry::Recorder;
 use futures_util::future::BoxFuture;
 use http::Uri;
 use http::uri::Scheme;
-use parking_lot::Mutex;
 use protocol::{FunctionPath, Grants, HandlerName, TraceContext, http_call};
 use tokio::sync::Semaphore;
 use wasmtime::StoreContextMut;
@@ -35,7 +33,7 @@ use wasmtime_wasi_http::p2::types::HostOutgoingRequest;
 use wasmtime_wasi_http::{Error, RequestOptions, WasiBody, WasiHttp, WasiHttpHooks, WasiHttpView};
 
 use super::client_span::{ClientSpan, continue_trace};
-use super::{Capability, host_call_hook};
+use super::{Capability, Denials, host_call_hook};
 use crate::artifact::Artifact;
 use crate::deployed::HandlerContext;
 use crate::engine::EngineKind;
@@ -44,6 +42,7 @@ use crate::outgoing_time::OutgoingTime;
 use crate::settings::Settings;
 use crate::store_state::{CallContext, MovingDeadline, StoreState};
 
+pub(super) use connect::may_reach;
 use limits::RequestLimits;
 pub(crate) use tls::TlsClient;
 use to_handler::HandlerRequest;
@@ -54,26 +53,12 @@ const REQUESTS_MAX: usize = 16;
 
 /// The maximum number of log lines about denied requests in one call.
 const DENIAL_LOGS_MAX: usize = 16;
-/// The maximum number of entries of one version in [`DeniedHosts`].
-const LOGGED_HOSTS_MAX: usize = 64;
-
-/// The hosts that a version was denied, and those that could not be used. Each is logged only once, because a guest
-/// may repeat its requests.
-#[derive(Debug, Default)]
-pub(crate) struct DeniedHosts(Mutex<HashSet<String>>);
-
-impl DeniedHosts {
-    fn insert(&self, problem: &str) -> bool {
-        let mut logged = self.0.lock();
-        logged.len() < LOGGED_HOSTS_MAX && logged.insert(problem.to_owned())
-    }
-}
 
 pub(super) struct Http;
 
 impl Capability for Http {
     fn serves(&self, interface: &str) -> bool {
-        interface.starts_with("wasi:http/")
+        interface.starts_with("wasi:http/") && super::wasi::is_defined(interface)
     }
 
     fn link(&self, linker: &mut Linker<StoreState>, engine: EngineKind) -> wasmtime::Result<()> {
@@ -141,7 +126,7 @@ pub(crate) struct OutgoingHttp {
     handler: HandlerName,
     policy: Arc<HandlerPolicy>,
     settings: Arc<Settings>,
-    denials: Arc<DeniedHosts>,
+    denials: Arc<Denials>,
     router: Dispatcher,
     recorder: Arc<Recorder>,
     /// The log lines for the span of the active call.

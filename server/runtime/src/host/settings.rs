@@ -1,13 +1,14 @@
 //! `wasi:config/store`: a handler's settings and secrets. Guests also have them as environment variables.
 
 pub mod service;
+mod spin;
 
 use protocol::builtin::settings;
 use protocol::{FunctionPath, Grants};
 use wasmtime::StoreContextMut;
 use wasmtime::component::{ComponentType, Linker, Lower};
 
-use super::{Capability, functions};
+use super::{Capability, functions, is_one_of};
 use crate::artifact::Artifact;
 use crate::engine::EngineKind;
 use crate::store_state::StoreState;
@@ -40,10 +41,10 @@ pub(super) struct Config;
 
 impl Capability for Config {
     fn serves(&self, interface: &str) -> bool {
-        interface.starts_with("wasi:config/")
+        INTERFACES.contains(&interface) || is_one_of(interface, &[spin::PLAIN, spin::ASYNC])
     }
 
-    fn link(&self, linker: &mut Linker<StoreState>, _: EngineKind) -> wasmtime::Result<()> {
+    fn link(&self, linker: &mut Linker<StoreState>, engine: EngineKind) -> wasmtime::Result<()> {
         for interface in INTERFACES {
             let mut store = linker.instance(interface)?;
             store.func_wrap(
@@ -58,7 +59,7 @@ impl Capability for Config {
                 Ok((Ok::<_, ConfigError>(settings),))
             })?;
         }
-        Ok(())
+        spin::add_to_linker(linker, engine)
     }
 
     /// Instances do not call the service. The nodes that start them do.

@@ -4,6 +4,7 @@
 //! Components with async functions also get WASI 0.3. The functions of 0.2 are synchronous: while one waits, it blocks
 //! all calls of its instance. Output on stdout and stderr belongs to the only active call, or to none of several.
 
+use protocol::InterfaceName;
 use wasmtime::component::Linker;
 use wasmtime_wasi::WasiView;
 
@@ -20,11 +21,31 @@ const PACKAGES: [&str; 6] = [
     "wasi:sockets/",
 ];
 
+/// Interfaces of WASI's packages that are unstable, or that only components export.
+const NOT_DEFINED: [&str; 4] = [
+    "wasi:cli/run",
+    "wasi:clocks/timezone",
+    "wasi:http/handler",
+    "wasi:http/incoming-handler",
+];
+
+/// Returns true if an interface of WASI has a version that wasmtime implements.
+pub(crate) fn has_released_version(interface: &str) -> bool {
+    let range = InterfaceName::parse(interface).map(|name| name.semver_range());
+    range.is_ok_and(|range| range.ends_with("@0.2") || range.ends_with("@0.3"))
+}
+
+/// Returns true if wasmtime defines an interface of one of its packages.
+pub(super) fn is_defined(interface: &str) -> bool {
+    let unversioned = interface.split('@').next().unwrap_or_default();
+    has_released_version(interface) && !NOT_DEFINED.contains(&unversioned)
+}
+
 pub(super) struct Wasi;
 
 impl Capability for Wasi {
     fn serves(&self, interface: &str) -> bool {
-        PACKAGES.iter().any(|package| interface.starts_with(package))
+        PACKAGES.iter().any(|package| interface.starts_with(package)) && is_defined(interface)
     }
 
     fn link(&self, linker: &mut Linker<StoreState>, engine: EngineKind) -> wasmtime::Result<()> {

@@ -1,54 +1,14 @@
-//! Rejects WebAssembly features and interfaces that Cleave does not have, each by its name and with an alternative.
-//! Pure.
+//! Rejects WebAssembly features, imports and exports that Cleave cannot link, each by its name and with a remedy. Pure.
 //!
-//! The engine also rejects such components, but only after their compilation and in terms of its linker.
+//! The engine also rejects such components, but only after their compilation and in terms of its linker. An interface
+//! that Cleave does not have is no reason: see `host/unsupported.rs`.
 
 use cleave_core::rejection::Rejection;
 use wasmparser::{CompositeInnerType, Payload, SubType, TypeRef};
-use wit_parser::{Resolve, TypeDefKind, TypeId, WorldId, WorldItem};
+use wit_parser::{Resolve, WorldId, WorldItem};
 
 use crate::artifact::Artifact;
-use crate::host::is_capability;
-
-/// Interfaces of other platforms and of WASI proposals, by the beginning of their names, with the remedy.
-const ALTERNATIVES: [(&str, &str); 20] = [
-    ("fermyon:spin/http", "use `wasi:http/outgoing-handler`"),
-    ("fermyon:spin/inbound-redis", RECEIVE_MESSAGES),
-    ("fermyon:spin/key-value", "use `wasi:keyvalue/store`"),
-    ("fermyon:spin/variables", "use `wasi:config/store`"),
-    ("fermyon:spin/llm", MODEL_SERVER),
-    ("fermyon:spin/", DATABASE),
-    ("spin:key-value/", "use `wasi:keyvalue/store`"),
-    ("spin:variables/", "use `wasi:config/store`"),
-    ("spin:", DATABASE),
-    ("wasmcloud:bus/", "import the interface of the other handler"),
-    (
-        "wasmcloud:messaging/",
-        "use `wasi:messaging/producer`, or `cleave:queue/queue`",
-    ),
-    ("wasmcloud:secrets/", "use `wasi:config/store`"),
-    ("wasmcloud:", DATABASE),
-    ("wasi:blobstore/", "build it with version 0.2.0-draft"),
-    (
-        "wasi:keyvalue/",
-        "use `wasi:keyvalue/store` or `wasi:keyvalue/atomics`",
-    ),
-    (
-        "wasi:messaging/",
-        "build it with version 0.2.0-draft, or use `cleave:queue/queue`",
-    ),
-    ("wasi:nn/", MODEL_SERVER),
-    ("wasi:sql/", DATABASE),
-    ("wasi:tls/", "use `wasi:http/outgoing-handler`"),
-    (
-        "wasi:",
-        "remove the import, or send requests to a service that does this",
-    ),
-];
-const DATABASE: &str = "use `wasi:keyvalue/store`, or send requests to a service with the database by \
-                        `wasi:http/outgoing-handler`";
-const MODEL_SERVER: &str = "send requests to a model server by `wasi:http/outgoing-handler`";
-const RECEIVE_MESSAGES: &str = "export `cleave:queue/consumer`, and set `handler` of a queue";
+use crate::host::wasi::has_released_version;
 
 /// A feature with its remedy.
 type Feature = (&'static str, &'static str);
@@ -100,40 +60,27 @@ fn unsupported_feature(section: &Payload<'_>) -> Option<Feature> {
     }
 }
 
-/// Rejects imports that neither the host nor another handler can provide.
-pub(super) fn check_imports(resolve: &Resolve, world: WorldId) -> Result<(), Rejection> {
-    let imports = resolve.worlds.get(world).map(|world| world.imports.values());
-    for item in imports.into_iter().flatten() {
-        let id = match item {
-            WorldItem::Interface { id, .. } => *id,
-            WorldItem::Function(function) => {
-                return Err(Rejection::new(
-                    format!("it imports the function `{}` without an interface", function.name),
-                    "import the interface that has it, so that another handler can export the same one",
-                ));
-            }
-            WorldItem::Type { .. } => continue,
-        };
-        let (Some(name), Some(interface)) = (resolve.id_of(id), resolve.interfaces.get(id)) else {
-            continue;
-        };
-        let is_resource = |ty: &TypeId| {
-            let definition = resolve.types.get(*ty);
-            definition.is_some_and(|definition| matches!(definition.kind, TypeDefKind::Resource))
-        };
-        if is_capability(&name)
-            || interface.functions.is_empty() && !interface.types.values().any(is_resource)
-        {
-            continue;
-        }
-        if let Some((_, remedy)) = ALTERNATIVES.iter().find(|(start, _)| name.starts_with(start)) {
+/// Rejects an imported function without an interface, and an HTTP handler of an unknown version.
+pub(super) fn check_world(resolve: &Resolve, world: WorldId) -> Result<(), Rejection> {
+    let Some(world) = resolve.worlds.get(world) else {
+        return Ok(());
+    };
+    for item in world.imports.values() {
+        if let WorldItem::Function(function) = item {
             return Err(Rejection::new(
-                format!("it imports `{name}`, which Cleave does not provide"),
-                *remedy,
+                format!("it imports the function `{}` without an interface", function.name),
+                "import the interface that has it, so that another handler can export the same one",
             ));
         }
     }
-    Ok(())
+    let mut exports = world.exports.keys().map(|key| resolve.name_world_key(key));
+    match exports.find(|name| name.starts_with("wasi:http/") && !has_released_version(name)) {
+        None => Ok(()),
+        Some(name) => Err(Rejection::new(
+            format!("it exports `{name}`, and Cleave does not have this version"),
+            "build it with tools for a released version of WASI 0.2 or 0.3",
+        )),
+    }
 }
 
 /// Explains why the engine could not link a component. `error` is the engine's own message.
@@ -167,27 +114,26 @@ mod tests {
     }
 
     #[test]
-    fn foreign_interfaces_are_named_with_an_alternative() {
-        for (interface, alternative) in [
-            ("fermyon:spin/variables@2.0.0", "wasi:config/store"),
-            ("fermyon:spin/sqlite@2.0.0", "wasi:keyvalue/store"),
-            ("wasmcloud:bus/lattice@1.0.0", "other handler"),
-            ("wasi:nn/inference@0.2.0-rc-2024-10-28", "model server"),
-            ("wasi:telepathy/minds@0.2.0", "remove the import"),
-        ] {
-            let text = format!(r#"(component (import "{interface}" (instance (export "f" (func)))))"#);
-            let rejection = rejection(&text);
-            assert!(
-                rejection.contains(&format!("`{interface}`")) && rejection.contains(alternative),
-                "{rejection}"
-            );
-        }
-        for known in ["shop:cart/cart@1.0.0", "wasi:random/random@0.2.3"] {
-            let text = format!(r#"(component (import "{known}" (instance (export "f" (func)))))"#);
-            assert_eq!(rejection(&text), "");
-        }
+    fn function_without_interface_is_named() {
         let function = r#"(component (import "log" (func)))"#;
         assert!(rejection(function).contains("`log` without an interface"));
+    }
+
+    #[test]
+    fn http_handler_needs_a_release_or_its_last_candidate() {
+        let exporting = |name| {
+            rejection(&format!(
+                r#"(component (instance $i) (export "{name}" (instance $i)))"#
+            ))
+        };
+        for known in [
+            "wasi:http/incoming-handler@0.2.3",
+            "wasi:http/handler@0.3.0-rc-2026-03-15",
+        ] {
+            assert_eq!(exporting(known), "");
+        }
+        let old = "wasi:http/handler@0.3.0-rc-2026-01-06";
+        assert!(exporting(old).contains(&format!("it exports `{old}`")));
     }
 
     #[test]

@@ -15,9 +15,7 @@ use wasmtime::StoreContextMut;
 use wasmtime::component::GuestTaskId;
 
 use super::job::JobResult;
-use crate::failure;
-use crate::imports::FailedCall;
-use crate::store_state::{CallContext, CallName, StoreState};
+use crate::store_state::{CallContext, CallName, MovingDeadline, StoreState};
 
 /// The calls of one store.
 #[derive(Default)]
@@ -67,6 +65,11 @@ impl ActiveCalls {
     pub(super) fn begin(&mut self, task: GuestTaskId, call: ActiveCall) {
         self.stray_ticks = 0;
         self.by_task.insert(task, call);
+    }
+
+    /// Returns true if the store is shared and has a call.
+    pub(crate) fn is_shared(&self) -> bool {
+        !self.by_task.is_empty()
     }
 
     /// Returns the deadline of a task's call, if it has one.
@@ -123,6 +126,17 @@ pub(crate) fn select_printing_call(guest: &mut StoreState) {
     }
 }
 
+/// Returns the time until which a function may block a shared store: the deadline of its call, or the last of all
+/// deadlines if the call is not known. Returns `None` for other stores, whose calls end by themselves.
+pub(crate) fn blocking_deadline(guest: &StoreState) -> Option<MovingDeadline> {
+    if guest.active_calls.current.is_some() {
+        return Some(guest.call.moving_deadline());
+    }
+    let calls = guest.active_calls.by_task.values();
+    let deadlines = calls.map(|active_call| active_call.call.moving_deadline());
+    deadlines.max_by_key(MovingDeadline::time)
+}
+
 /// Removes and returns a call with its context.
 pub(super) fn take(guest: &mut StoreState, task: GuestTaskId) -> Option<ActiveCall> {
     if guest.active_calls.current == Some(task) {
@@ -137,14 +151,19 @@ pub(super) fn take_all(guest: &mut StoreState) -> Vec<(GuestTaskId, ActiveCall)>
     guest.active_calls.by_task.drain().collect()
 }
 
-/// Fails a call whose guest cannot report the failure of an outgoing call. The guest's task remains suspended.
-pub(super) fn fail_call(guest: &mut StoreState, task: GuestTaskId, failed: FailedCall) {
+/// Fails a call whose guest cannot report the failure of an import. The guest's task remains suspended. `explain` gets
+/// the name of the call.
+pub(crate) fn fail_call(
+    guest: &mut StoreState,
+    task: GuestTaskId,
+    explain: impl FnOnce(&str, &mut StoreState) -> CallError,
+) {
     let Some(active_call) = guest.active_calls.by_task.get(&task) else {
         return;
     };
     let what = active_call.name.to_text();
     switch_to(guest, Some(task));
-    let error = failure::callee_error(&guest.handler.clone(), &what, guest, &failed);
+    let error = explain(&what, guest);
     let failed = guest
         .active_calls
         .by_task

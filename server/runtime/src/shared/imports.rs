@@ -23,6 +23,7 @@ use wasmtime::{AsContextMut as _, StoreContextMut};
 use super::{active_calls, values};
 use crate::artifact::Artifact;
 use crate::codec::{Lifted, Lowered};
+use crate::failure;
 use crate::imports::{Import, RemoteImport, define_each};
 use crate::outgoing_time::OutgoingCall;
 use crate::store_state::StoreState;
@@ -167,7 +168,11 @@ async fn call_concurrently<const R: usize>(
         Err(failed) => {
             // Suspend the guest until the instance ends, because a trap would also fail the other calls.
             if let Some(task) = task {
-                accessor.with(|mut access| active_calls::fail_call(access.data_mut(), task, failed));
+                accessor.with(|mut access| {
+                    active_calls::fail_call(access.data_mut(), task, |what, guest| {
+                        failure::callee_error(&guest.handler.clone(), what, guest, &failed)
+                    });
+                });
             }
             pending().await
         }

@@ -132,6 +132,25 @@ async fn trap_fails_all_calls_of_its_instance() {
 }
 
 #[tokio::test]
+async fn unsupported_async_function_fails_only_its_call() {
+    let permits = Arc::new(Semaphore::new(0));
+    let harness = Harness::new(doubling_router(&permits));
+    deploy_gate(&harness, single_instance());
+    let (value, failed) = tokio::join!(harness.value(gate("ask", 5)), async {
+        wait_until(|| harness.router.received_calls.lock().len() == 1).await;
+        let failed = harness.call(gate("unsupported", 0)).await;
+        permits.add_permits(1);
+        failed
+    });
+    let error = failed.unwrap_err();
+    assert!(
+        error.message.contains("`ping` of `spin:redis/redis@3.0.0`"),
+        "{error}"
+    );
+    assert_eq!(value, encode_u64(10));
+}
+
+#[tokio::test]
 async fn trap_spares_other_instances() {
     let harness = Harness::without_router();
     let limits = Limits {

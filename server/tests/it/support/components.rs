@@ -160,7 +160,7 @@ pub(crate) fn large_component() -> Vec<u8> {
 }
 
 /// Builds a component from a core module and a package with its world. `resolve` has the packages that it uses.
-fn componentize(module: &str, resolve: wit_parser::Resolve, world: &str) -> Vec<u8> {
+pub(crate) fn componentize(module: &str, resolve: wit_parser::Resolve, world: &str) -> Vec<u8> {
     let module = wat::parse_str(module).expect("the module is well formed");
     add_world(module, resolve, world)
 }

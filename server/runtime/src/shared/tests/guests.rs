@@ -16,6 +16,7 @@ pub(super) fn gate() -> Vec<u8> {
         "haunt",
         "ask",
         "ask-plain",
+        "unsupported",
     ];
     let lifted: String = names
         .iter()
@@ -41,6 +42,8 @@ pub(super) fn gate() -> Vec<u8> {
         (import "test:math/math@0.1.0" (instance $math
             (export "double" (func async (param "x" u32) (result u32)))))
         (import "test:old/old@0.1.0" (instance $old (export "double" (func (param "x" u32) (result u32)))))
+        (import "spin:redis/redis@3.0.0" (instance $redis (export "ping" (func async))))
+        (core func $ping (canon lower (func $redis "ping")))
         (core module $memory (memory (export "m") 1))
         (core instance $memory (instantiate $memory))
         (core func $return (canon task.return (result u32)))
@@ -55,7 +58,8 @@ pub(super) fn gate() -> Vec<u8> {
         (core instance $c (instantiate $m (with "" (instance
             (export "m" (memory $memory "m")) (export "return" (func $return)) (export "get" (func $get))
             (export "set" (func $set)) (export "set-new" (func $set-new)) (export "join" (func $join))
-            (export "drop" (func $drop)) (export "math" (func $math)) (export "old" (func $old))))))
+            (export "drop" (func $drop)) (export "math" (func $math)) (export "old" (func $old))
+            (export "ping" (func $ping))))))
         {lifted}
         (instance $i {exported})
         (export "test:gate/gate@0.1.0" (instance $i)))"#
@@ -100,6 +104,7 @@ const CORE: &str = r#"
             (import "" "drop" (func $drop (param i32)))
             (import "" "math" (func $math (param i32 i32) (result i32)))
             (import "" "old" (func $old (param i32) (result i32)))
+            (import "" "ping" (func $ping))
             (global $open (mut i32) (i32.const 0))
             (global $next (mut i32) (i32.const 64))
             (func $answer (param i32) (result i32) (call $return (local.get 0)) (i32.const 0))
@@ -118,6 +123,7 @@ const CORE: &str = r#"
                 (call $answer (memory.size)))
             (func (export "haunt") (param i32) (result i32) (call $return (local.get 0)) (i32.const 1))
             (func (export "haunted") (param i32 i32 i32) (result i32) (loop $again (br $again)) unreachable)
+            (func (export "unsupported") (param i32) (result i32) (call $ping) unreachable)
             (func (export "ask-plain") (param i32) (result i32) (call $answer (call $old (local.get 0))))
             (func (export "ask") (param i32) (result i32) (local $at i32) (local $status i32)
                 (local.set $at (global.get $next))

@@ -3,12 +3,13 @@
 use leptos::prelude::*;
 use protocol::HandlerName;
 use protocol::api::edges::Edge;
-use protocol::api::handlers::{Import, ImportKind};
+use protocol::api::handlers::{Import, ImportKind, describe_unsupported};
 
 use crate::app::components::badges;
 use crate::app::live::live;
 use crate::edge_id::EdgeId;
 use crate::format;
+use crate::headlines;
 use crate::route::Route;
 
 /// Returns the tables of callers and callees.
@@ -93,9 +94,11 @@ fn row(edges: Memo<Vec<Edge>>, first: &Edge, other: &HandlerName) -> AnyView {
 
 /// Returns the imports of the handler `own`, with their provider and the alternatives.
 pub fn imports(imports: &[Import], own: &HandlerName) -> AnyView {
+    let unsupported = describe_unsupported(imports)
+        .map(|text| view! { <p class="soft small">{headlines::sentence_case(&text)}</p> });
     let mut imports: Vec<&Import> = imports
         .iter()
-        .filter(|import| import.kind != ImportKind::Types)
+        .filter(|import| !matches!(import.kind, ImportKind::Types | ImportKind::Unsupported))
         .collect();
     imports.sort_by_key(|import| {
         (
@@ -103,8 +106,7 @@ pub fn imports(imports: &[Import], own: &HandlerName) -> AnyView {
             import.kind != ImportKind::BuiltIn,
         )
     });
-    let none = imports
-        .is_empty()
+    let none = (imports.is_empty() && unsupported.is_none())
         .then(|| view! { <p class="soft small">"No imports."</p> });
     let rows: Vec<AnyView> = imports
         .into_iter()
@@ -115,6 +117,7 @@ pub fn imports(imports: &[Import], own: &HandlerName) -> AnyView {
             <h2>"Imports"</h2>
             {none}
             <ul class="imports">{rows}</ul>
+            {unsupported}
         </section>
     }
     .into_any()
