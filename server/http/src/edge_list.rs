@@ -9,7 +9,7 @@ use super::Context;
 pub(super) async fn edge_list(context: &Context) -> Vec<Edge> {
     let mut edges = context.edges.snapshot();
     let current = context.placement.status().actual;
-    for edge in &mut edges {
+    for edge in edges.iter_mut().filter(|edge| !edge.callee.is_external()) {
         let options = current.transport_for(&edge.caller, &edge.interface);
         edge.configured_transport = (!options.is_empty()).then_some(options);
     }

@@ -3,8 +3,9 @@
 //! Promises: the same input gives the same result. No line runs behind the box of a handler. Callers are to the left of
 //! their callees in every placement, except where calls form a cycle. The layout fits the width of its frame if the
 //! boxes do. A narrow frame has one column of boxes, with the lines beside it and without labels. If the nodes run on
-//! several machines, each machine has a box around its nodes. [`LayoutCache`] keeps recent layouts, because several
-//! pages request the same one. Not here: numbers and colours, which the page adds.
+//! several machines, each machine has a box around its nodes. Databases and TCP servers are outside of all these boxes.
+//! [`LayoutCache`] keeps recent layouts, because several pages request the same one. Not here: numbers and colours,
+//! which the page adds.
 
 mod columns;
 mod curves;
@@ -18,7 +19,7 @@ mod wide;
 
 use std::collections::BTreeMap;
 
-use protocol::api::map::{HandlerBox, MachineBox, MapLayout, MapLine, NodeBox, Rect};
+use protocol::api::map::{ExternalBox, HandlerBox, MachineBox, MapLayout, MapLine, NodeBox, Rect};
 use protocol::{MachineName, NodeName};
 
 use curves::Route;
@@ -64,7 +65,14 @@ pub fn layout(input: &LayoutInput) -> MapLayout {
     let lines = input.edges.iter().zip(curves.iter().zip(labels));
     let machines = scene.machines.into_iter();
     let nodes = scene.nodes.into_iter();
-    let handlers = input.handlers.iter().zip(scene.handlers);
+    let (mut handlers, mut externals) = (Vec::new(), Vec::new());
+    for (place, rect) in input.handlers.iter().zip(scene.handlers) {
+        let (name, rect) = (place.handler.clone(), round_rect(rect));
+        match place.node.clone() {
+            Some(node) => handlers.push(HandlerBox { name, node, rect }),
+            None => externals.push(ExternalBox { name, rect }),
+        }
+    }
     MapLayout {
         width: round_to_tenth(scene.width),
         height: round_to_tenth(scene.height),
@@ -81,13 +89,8 @@ pub fn layout(input: &LayoutInput) -> MapLayout {
                 rect: round_rect(rect),
             })
             .collect(),
-        handlers: handlers
-            .map(|(place, rect)| HandlerBox {
-                name: place.handler.clone(),
-                node: place.node.clone(),
-                rect: round_rect(rect),
-            })
-            .collect(),
+        handlers,
+        externals,
         lines: lines
             .map(|(&(from, to), (curve, label))| MapLine {
                 caller: input.handlers[from].handler.clone(),

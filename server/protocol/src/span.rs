@@ -166,6 +166,20 @@ impl Span {
         self.kind == SpanKind::Server && self.handler == HandlerName::ingress()
     }
 
+    /// Returns true for a statement of a database, or a TCP connection.
+    pub fn is_external(&self) -> bool {
+        self.transport == Some(Transport::External)
+    }
+
+    /// Returns true for a TCP connection. Instances keep them, so their number is not a property of a request.
+    pub fn is_connection(&self) -> bool {
+        self.is_external()
+            && self
+                .peer
+                .as_ref()
+                .is_some_and(|peer| peer.as_database().is_none())
+    }
+
     /// Returns the time for which a call waited between steps 1 and 2, until its connection was open. It is 0 for most
     /// calls, and is an attribute because [`CallerStages`] has a fixed encoding between nodes and in the store.
     pub fn connect_ns(&self) -> u64 {

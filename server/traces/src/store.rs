@@ -47,7 +47,7 @@ use insert::TraceRow;
 use pending_blocks::PendingBlocks;
 pub(super) use strings::StringTable;
 
-const MIGRATIONS: [Migration; 4] = [
+pub(super) const MIGRATIONS: [Migration; 5] = [
     Migration {
         version: 2_026_112_201,
         sql: include_str!("../../../migrations/traces/2026112201_create_spans.sql"),
@@ -63,6 +63,10 @@ const MIGRATIONS: [Migration; 4] = [
     Migration {
         version: 2_026_122_402,
         sql: include_str!("../../../migrations/traces/2026122402_create_confirmed_time.sql"),
+    },
+    Migration {
+        version: 2_026_122_601,
+        sql: include_str!("../../../migrations/traces/2026122601_allow_external_calls.sql"),
     },
 ];
 

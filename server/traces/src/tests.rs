@@ -1,6 +1,7 @@
 //! Tests of the trace store through its public API, with real files and the real writer.
 
 mod blocks;
+mod external_calls;
 #[cfg(test)]
 mod golden;
 mod heatmap;

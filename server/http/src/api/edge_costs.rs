@@ -58,7 +58,8 @@ async fn compute(context: &Context) -> Result<EdgeCosts, Failure> {
     Ok(EdgeCosts { now_unix_ms, ..costs })
 }
 
-/// Returns the name of each edge, with its callee if the name alone also stands for other edges.
+/// Returns the name of each edge, with its callee if the name alone also stands for other edges. The index of the
+/// traces has no external callees.
 fn search_keys(edges: &[Edge]) -> Vec<(String, Option<HandlerName>)> {
     let mut callees: BTreeMap<String, Vec<&HandlerName>> = BTreeMap::new();
     for edge in edges {
@@ -68,7 +69,7 @@ fn search_keys(edges: &[Edge]) -> Vec<(String, Option<HandlerName>)> {
     let keys = callees.iter().flat_map(|(name, callees)| {
         let callees = callees
             .iter()
-            .map(|callee| (callees.len() > 1).then(|| (*callee).clone()));
+            .map(|callee| (callees.len() > 1 && !callee.is_external()).then(|| (*callee).clone()));
         callees.map(|callee| (name.clone(), callee))
     });
     keys.collect()

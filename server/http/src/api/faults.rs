@@ -53,7 +53,10 @@ async fn inject(shared: &AppState, faults: Vec<HandlerFault>) -> Result<(), Fail
             .check()
             .map_err(|reason| Failure::invalid(format!("{}: {reason}", fault.target())))?;
         // The platform also calls handlers, in the names `ingress`, `cli` and `queue`.
-        let caller = fault.caller.iter().filter(|caller| !caller.is_reserved());
+        let caller = fault
+            .caller
+            .iter()
+            .filter(|caller| !caller.is_reserved() || caller.is_external());
         let mut named = std::iter::once(&fault.handler).chain(caller);
         if let Some(unknown) = named.find(|name| !handlers.contains(*name)) {
             return Err(handler_not_found(unknown));
@@ -100,6 +103,8 @@ pub(super) async fn kill(
 ) -> Result<StatusCode, Failure> {
     if shared.context.home.kill_handler(handler.clone()).await {
         Ok(StatusCode::NO_CONTENT)
+    } else if handler.is_external() {
+        Err(handler_not_found(&handler))
     } else {
         Err(Failure::not_found(format!(
             "`{handler}` is not running; see `cleave ls handlers`"

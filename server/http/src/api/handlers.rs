@@ -63,5 +63,10 @@ pub(super) fn control(
 }
 
 pub(super) fn handler_not_found(name: &HandlerName) -> Failure {
+    if name.is_external() {
+        return Failure::not_found(format!(
+            "`{name}` is a database or a server, not a handler; name a handler that calls it, see `cleave ls edges`"
+        ));
+    }
     Failure::not_found(format!("there is no handler `{name}`; see `cleave ls handlers`"))
 }

@@ -1,10 +1,12 @@
 //! `map` and `edges/history`: the map's layout, now or at a time in the last hour, and the history of that hour.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::State;
+use protocol::api::edges::Edge;
 use protocol::api::handlers::Handler;
 use protocol::api::history::{History, HistoryQuery};
 use protocol::api::map::{HandlerBox, MapLayout, MapQuery, Rect};
@@ -19,6 +21,8 @@ use crate::map::{LayoutInput, PlacedHandler};
 
 /// Allowed widths in pixels, from a phone to a video wall.
 const WIDTHS: std::ops::RangeInclusive<u32> = 200..=8_000;
+/// Maximum number of databases and TCP servers. They share one column.
+const EXTERNALS_MAX: usize = 50;
 const MINUTES_MAX: u32 = 60;
 
 pub(super) async fn show(
@@ -57,10 +61,12 @@ fn add_hidden(layout: Arc<MapLayout>, hidden: Vec<PlacedHandler>) -> Arc<MapLayo
         return layout;
     }
     let mut layout = Arc::unwrap_or_clone(layout);
-    layout.handlers.extend(hidden.into_iter().map(|place| HandlerBox {
-        name: place.handler,
-        node: place.node,
-        rect: Rect::default(),
+    layout.handlers.extend(hidden.into_iter().filter_map(|place| {
+        Some(HandlerBox {
+            name: place.handler,
+            node: place.node?,
+            rect: Rect::default(),
+        })
     }));
     layout.handlers.sort_by(|a, b| a.name.cmp(&b.name));
     Arc::new(layout)
@@ -94,10 +100,9 @@ fn placed_handlers(context: &Context, query: &MapQuery, handlers: &[Handler]) ->
                     .get(&handler.name)
                     .and_then(|place| place.node.clone()),
             };
+            let node = placed.or_else(|| handler.nodes.first().cloned());
             PlacedHandler {
-                node: placed
-                    .or_else(|| handler.nodes.first().cloned())
-                    .unwrap_or_else(unplaced),
+                node: Some(node.unwrap_or_else(unplaced)),
                 handler: handler.name.clone(),
                 is_entry: false,
             }
@@ -108,7 +113,8 @@ fn placed_handlers(context: &Context, query: &MapQuery, handlers: &[Handler]) ->
     places
 }
 
-/// Adds the edges between the placed handlers, which must be sorted by name. Imports are edges before the first call.
+/// Adds the external callees of the placed handlers, and the edges between all of them. Imports and granted databases
+/// are edges before the first call.
 fn layout_input(
     context: &Context,
     handlers: &[Handler],
@@ -121,24 +127,48 @@ fn layout_input(
     for place in &mut places {
         place.is_entry = entries.contains(&place.handler);
     }
+    let shown: BTreeSet<&HandlerName> = places.iter().map(|place| &place.handler).collect();
+    let mut links = links(handlers, &edges);
+    links.retain(|(caller, callee, _)| shown.contains(caller) && *caller != callee);
+    places.extend(busiest_externals(&links));
+    places.sort_by(|a, b| a.handler.cmp(&b.handler));
     let at = |name: &HandlerName| places.binary_search_by(|place| place.handler.cmp(name)).ok();
     let mut calls: BTreeMap<(usize, usize), u64> = BTreeMap::new();
-    let mut add = |caller: &HandlerName, callee: &HandlerName, count: u64| {
-        if let (Some(from), Some(to)) = (at(caller), at(callee))
-            && from != to
-        {
-            *calls.entry((from, to)).or_default() += count;
-        }
-    };
-    for edge in &edges {
-        add(&edge.caller, &edge.callee, edge.calls);
-    }
-    for handler in handlers {
-        for callee in handler.providers() {
-            add(&handler.name, callee, 0);
+    for (caller, callee, count) in &links {
+        if let Some(edge) = at(caller).zip(at(callee)) {
+            *calls.entry(edge).or_default() += count;
         }
     }
     LayoutInput::new(places, &calls, width)
+}
+
+/// Caller, callee and number of calls.
+type Link<'a> = (&'a HandlerName, HandlerName, u64);
+
+fn links<'a>(handlers: &'a [Handler], edges: &'a [Edge]) -> Vec<Link<'a>> {
+    let counted = edges
+        .iter()
+        .map(|edge| (&edge.caller, edge.callee.clone(), edge.calls));
+    let declared = handlers.iter().flat_map(|handler| {
+        let callees = handler.declared_callees();
+        callees.map(|callee| (&handler.name, callee, 0))
+    });
+    counted.chain(declared).collect()
+}
+
+fn busiest_externals(links: &[Link<'_>]) -> Vec<PlacedHandler> {
+    let mut calls: BTreeMap<&HandlerName, u64> = BTreeMap::new();
+    for (_, callee, count) in links.iter().filter(|(_, callee, _)| callee.is_external()) {
+        *calls.entry(callee).or_default() += count;
+    }
+    let mut calls = Vec::from_iter(calls);
+    calls.sort_by_key(|(_, count)| Reverse(*count));
+    let place = |(name, _): (&HandlerName, u64)| PlacedHandler {
+        handler: name.clone(),
+        node: None,
+        is_entry: false,
+    };
+    calls.into_iter().take(EXTERNALS_MAX).map(place).collect()
 }
 
 /// Returns the pseudo node for handlers that no node serves: rejected ones, or those with missing imports.

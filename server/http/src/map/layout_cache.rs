@@ -40,7 +40,7 @@ mod tests {
     fn layout_input(width: u32) -> LayoutInput {
         let handler = PlacedHandler {
             handler: HandlerName::parse("cart").unwrap(),
-            node: NodeName::home(),
+            node: Some(NodeName::home()),
             is_entry: false,
         };
         LayoutInput::new(vec![handler], &BTreeMap::new(), width)

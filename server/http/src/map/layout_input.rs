@@ -15,11 +15,11 @@ const BLOCK_EDGES_MAX: usize = 100;
 /// Maximum number of other edges.
 const EDGES_MAX: usize = 2_000;
 
-/// A handler with its node.
+/// A handler with its node, or an external callee, which has none.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct PlacedHandler {
     pub handler: HandlerName,
-    pub node: NodeName,
+    pub node: Option<NodeName>,
     /// True if it has served requests of the ingress. A cycle of calls begins at such a handler.
     pub is_entry: bool,
 }
@@ -65,14 +65,20 @@ impl LayoutInput {
     pub(super) fn machines(&self) -> Vec<Machine<'_>> {
         let mut machines: BTreeMap<_, BTreeMap<_, Vec<usize>>> = BTreeMap::new();
         for (at, handler) in self.handlers.iter().enumerate() {
-            let nodes = machines.entry(handler.node.machine()).or_default();
-            nodes.entry(&handler.node).or_default().push(at);
+            let Some(node) = &handler.node else { continue };
+            let nodes = machines.entry(node.machine()).or_default();
+            nodes.entry(node).or_default().push(at);
         }
         let machine = |(name, nodes): (Option<MachineName>, _)| Machine {
             name: name.unwrap_or_else(MachineName::home),
             nodes,
         };
         machines.into_iter().map(machine).collect()
+    }
+
+    /// Returns the indices of the external callees.
+    pub(super) fn externals(&self) -> impl Iterator<Item = usize> {
+        (0..self.handlers.len()).filter(|at| self.handlers[*at].node.is_none())
     }
 
     /// Returns true if caller and callee of an edge are in the same block.

@@ -1,4 +1,5 @@
 //! The narrow layout: one column of handlers, node by node, with callers above their callees where the nodes allow it.
+//! External callees are below all nodes.
 //!
 //! Promises: the layout fits its frame. Lines run beside the column: those within a node inside its box, the others
 //! beside all nodes.
@@ -86,6 +87,10 @@ fn stack_boxes(input: &LayoutInput) -> Scene {
                 .machines
                 .push((machine.name, between(machine_top, y - ROW_GAP)));
         }
+    }
+    for external in input.externals() {
+        scene.handlers[external] = between(y, y + HANDLER_HEIGHT);
+        y += HANDLER_HEIGHT + ROW_GAP;
     }
     scene.height = (y - ROW_GAP).max(0.0);
     scene

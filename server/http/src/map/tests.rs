@@ -25,10 +25,11 @@ const SHOP: [(&str, &str); 10] = [
 /// Tolerance for rounded coordinates.
 const ROUNDING: f64 = 0.2;
 
+/// An empty node stands for an external callee.
 fn place(handler: &str, node: &str) -> PlacedHandler {
     PlacedHandler {
         handler: HandlerName::parse(handler).unwrap(),
-        node: NodeName::parse(node).unwrap(),
+        node: (!node.is_empty()).then(|| NodeName::parse(node).unwrap()),
         is_entry: handler == "frontend",
     }
 }
@@ -128,19 +129,30 @@ fn check(map: &MapLayout, case: &str) {
         let node = map.nodes.iter().find(|node| node.name == handler.node).unwrap();
         assert!(is_inside(&handler.rect, &node.rect), "{case}: {handler:?}");
     }
-    let mut boxes: Vec<Rect> = map.handlers.iter().map(|handler| handler.rect).collect();
+    for external in &map.externals {
+        let is_outside = |rect: &Rect| are_apart(&[*rect, external.rect]);
+        assert!(
+            machines.iter().chain(&nodes).all(is_outside),
+            "{case}: {external:?}"
+        );
+        assert!(is_inside(&external.rect, &frame), "{case}: {external:?}");
+    }
+    let handlers = map.handlers.iter().map(|handler| (&handler.name, handler.rect));
+    let externals = map
+        .externals
+        .iter()
+        .map(|external| (&external.name, external.rect));
+    let rects: BTreeMap<&HandlerName, Rect> = handlers.chain(externals).collect();
+    let mut boxes: Vec<Rect> = rects.values().copied().collect();
     for line in &map.lines {
         let mut points = trace(&line.path);
         for point in &points {
             assert!(contains(&frame, *point), "{case}: {line:?} leaves the map");
-            let behind = map
-                .handlers
-                .iter()
-                .find(|handler| contains(&handler.rect, *point));
+            let behind = rects.iter().find(|(_, rect)| contains(rect, *point));
             assert_eq!(behind, None, "{case}: {line:?}");
         }
-        for handler in ends(map, line) {
-            check_end(&points, &handler.rect, &format!("{case}: {line:?}"));
+        for end in [&line.caller, &line.callee] {
+            check_end(&points, &rects[end], &format!("{case}: {line:?}"));
             points.reverse();
         }
         if let Some((x, y)) = line.label {
@@ -244,6 +256,37 @@ fn random_applications_on_random_nodes_are_readable() {
             check(&map, &case);
             assert!(
                 has_cycles || map.narrow || backward_lines(&map).is_empty(),
+                "{case}"
+            );
+        }
+    }
+}
+
+#[test]
+fn external_callees_are_outside_of_all_nodes_and_machines() {
+    let mut state = 0u64;
+    let mut below = move |end: usize| {
+        state = state.wrapping_add(splitmix64::INCREMENT);
+        splitmix64::mix(state) as usize % end
+    };
+    for _ in 0..40 {
+        let (count, externals, machine_count) = (1 + below(8), 1 + below(4), 1 + below(3));
+        let node = |at: usize| match at % machine_count {
+            0 => format!("n{at}"),
+            machine => format!("n{at}@m{machine}"),
+        };
+        let mut nodes = vec![String::new(); externals];
+        nodes.extend((0..count).map(|_| node(below(4))));
+        let mut callees = Vec::from_iter(0..externals);
+        callees.extend((0..2 * count).map(|_| below(nodes.len())));
+        let edges: Vec<_> = callees.iter().map(|to| (externals + below(count), *to)).collect();
+        for width in [300, 1_200] {
+            let case = format!("{width} px, {nodes:?}, {edges:?}");
+            let map = numbered(&nodes, edges.iter().copied(), width);
+            check(&map, &case);
+            assert_eq!(
+                (map.handlers.len(), map.externals.len()),
+                (count, externals),
                 "{case}"
             );
         }

@@ -1,5 +1,6 @@
 //! The wide layout: handlers in columns, in the order of their calls. The box of a node spans the columns of its
-//! handlers, so a handler that is split off keeps its column and moves above or below the others.
+//! handlers, so a handler that is split off keeps its column and moves above or below the others. External callees
+//! have the last column to themselves.
 //!
 //! Promises: a line changes its height only in the gaps between columns. Where it passes columns, it has a *track* of
 //! its own between their boxes. So it never meets the box of a handler.
@@ -30,7 +31,7 @@ struct Plan<'a> {
     machines: Vec<Machine<'a>>,
     /// Column of each handler.
     columns: Vec<usize>,
-    /// Node of each handler, as the index of its first handler.
+    /// Node of each handler, as the index of its first handler. An external callee has its own index.
     nodes: Vec<usize>,
     /// Leaf and columns of each edge that passes columns.
     tracks: Vec<Option<(usize, RangeInclusive<usize>)>>,
@@ -66,13 +67,13 @@ pub(super) fn scene(input: &LayoutInput) -> Scene {
             Kind::Leaf(at) if at < input.handlers.len() => scene.handlers[at] = Rect { x, y, w, h },
             Kind::Node(at) => {
                 let (x, w) = (x - PADDING, w + 2.0 * PADDING);
-                scene
-                    .nodes
-                    .insert(input.handlers[at].node.clone(), Rect { x, y, w, h });
+                let node = input.handlers[at].node.clone();
+                scene.nodes.extend(node.map(|node| (node, Rect { x, y, w, h })));
             }
             Kind::Machine(at) => {
-                let (name, x, w) = (plan.machines[at].name.clone(), 0.0, scene.width);
-                scene.machines.push((name, Rect { x, y, w, h }));
+                let w = if part.columns == map.columns { scene.width } else { x + w + margin };
+                let name = plan.machines[at].name.clone();
+                scene.machines.push((name, Rect { x: 0.0, y, w, h }));
             }
             Kind::Leaf(_) | Kind::Map => {}
         }
@@ -83,7 +84,7 @@ pub(super) fn scene(input: &LayoutInput) -> Scene {
 
 impl<'a> Plan<'a> {
     fn new(input: &'a LayoutInput, machines: Vec<Machine<'a>>, fitting: usize) -> Self {
-        let mut nodes = vec![0; input.handlers.len()];
+        let mut nodes = Vec::from_iter(0..input.handlers.len());
         let mut handlers = Vec::with_capacity(nodes.len());
         for members in machines.iter().flat_map(|machine| machine.nodes.values()) {
             for &member in members {
@@ -91,7 +92,14 @@ impl<'a> Plan<'a> {
                 handlers.push(member);
             }
         }
-        let columns = columns::assign(input, &handlers, fitting);
+        let placed = handlers.len();
+        handlers.extend(input.externals());
+        let fitting = fitting.saturating_sub(usize::from(placed < handlers.len()));
+        let mut columns = columns::assign(input, &handlers, fitting);
+        let last = handlers[..placed].iter().map(|at| columns[*at] + 1).max();
+        for external in input.externals() {
+            columns[external] = last.unwrap_or(0);
+        }
         let mut leaves = handlers.len()..;
         let track = |&(from, to): &(usize, usize)| {
             let (first, last) = (columns[from].min(columns[to]), columns[from].max(columns[to]));
@@ -121,6 +129,7 @@ impl<'a> Plan<'a> {
         let has_label = |edge: &&(usize, usize)| !self.input.is_within_block(**edge);
         let is_roomy = self.input.edges.iter().filter(has_label).count() <= ROOMY_EDGES_MAX;
         // A track is in the node of the callee or the caller if that spans it, or else in the machine of the callee.
+        // An external callee has none, so that of the caller takes its place.
         let mut beside: BTreeMap<usize, Vec<Part>> = BTreeMap::new();
         for (&(from, to), track) in self.input.edges.iter().zip(&self.tracks) {
             let Some((leaf, passed)) = track else { continue };
@@ -133,10 +142,17 @@ impl<'a> Plan<'a> {
             let spans_it = |node: &usize| spans[node].0 <= *passed.start() && *passed.end() <= spans[node].1;
             match [self.nodes[to], self.nodes[from]].into_iter().find(spans_it) {
                 Some(node) => inside.entry(node).or_default().push(track),
-                None => beside.entry(self.nodes[to]).or_default().push(track),
+                None => {
+                    let end = if self.input.handlers[to].node.is_some() { to } else { from };
+                    beside.entry(self.nodes[end]).or_default().push(track);
+                }
             }
         }
-        let mut machines = Vec::new();
+        let externals = self.input.externals().filter_map(|at| inside.remove(&at));
+        let mut outermost: Vec<Part> = externals.flatten().collect();
+        let last_column = self
+            .last_column()
+            .saturating_sub(usize::from(!outermost.is_empty()));
         for (at, machine) in self.machines.iter().enumerate() {
             let mut parts = Vec::new();
             for node in machine.nodes.values().map(|members| members[0]) {
@@ -147,13 +163,14 @@ impl<'a> Plan<'a> {
                 parts.extend(beside.remove(&node).unwrap_or_default());
             }
             if self.machines.len() == 1 {
-                return Part::frame(Kind::Map, parts);
+                outermost.extend(parts);
+                break;
             }
             let mut frame = Part::frame(Kind::Machine(at), parts);
-            (frame.columns, frame.section) = (0..=self.last_column(), at);
-            machines.push(frame);
+            (frame.columns, frame.section) = (0..=last_column, at);
+            outermost.push(frame);
         }
-        Part::frame(Kind::Map, machines)
+        Part::frame(Kind::Map, outermost)
     }
 
     fn last_column(&self) -> usize {

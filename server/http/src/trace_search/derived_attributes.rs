@@ -159,7 +159,10 @@ fn is_client_or_server() -> Condition {
 }
 
 fn is_rpc_span() -> Condition {
-    is_client_or_server().and(lacks_attribute(fields::HTTP_REQUEST_METHOD))
+    let is_external = column_is(Column::Transport, Transport::External.as_str());
+    is_client_or_server()
+        .and(lacks_attribute(fields::HTTP_REQUEST_METHOD))
+        .and(Condition::Not(Box::new(is_external)))
 }
 
 fn is_http_span() -> Condition {

@@ -28,7 +28,7 @@ pub struct EdgeCosts {
     /// Number of stored requests of the active placement, or of the requested period, that were analysed. Deliveries of
     /// their messages do not count as further requests.
     pub requests: u32,
-    /// Number of stored calls with stages in these requests.
+    /// Number of stored calls in these requests.
     pub calls: u32,
     /// Edges, sorted by caller, callee and interface.
     pub edges: Vec<EdgeCost>,
@@ -79,13 +79,14 @@ pub struct EdgeCost {
     /// Statistics of the stored calls of the active placement, or of the requested period. Absent if there are none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sample: Option<CostSample>,
-    /// Measured or estimated overhead on each transport, empty for queued edges.
+    /// Measured or estimated overhead on each transport, empty for queued and external edges.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[serde(rename = "rungs")]
     pub transport_costs: Vec<TransportCost>,
 }
 
-/// Statistics of an edge's stored calls that used the current transport and did not fail.
+/// Statistics of an edge's stored calls that used the current transport and did not fail. Calls to a database or a TCP
+/// server have no stages and no overhead, so these figures are 0.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct CostSample {
     /// Number of calls.

@@ -45,6 +45,9 @@ pub struct MapLayout {
     pub nodes: Vec<NodeBox>,
     /// Boxes of handlers, sorted by name.
     pub handlers: Vec<HandlerBox>,
+    /// Boxes of databases and TCP servers, sorted by name. If there are too many, only the busiest have one.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub externals: Vec<ExternalBox>,
     /// Lines, sorted by caller and callee. If there are too many edges, only the busiest have one.
     pub lines: Vec<MapLine>,
 }
@@ -72,7 +75,15 @@ pub struct HandlerBox {
     pub rect: Rect,
 }
 
-/// Line for all calls from one handler to another. Imports have a line before the first call.
+/// Box of a database or a TCP server, outside those of all nodes and machines.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct ExternalBox {
+    /// `db:NAME` or `tcp:HOST:PORT`.
+    pub name: HandlerName,
+    pub rect: Rect,
+}
+
+/// Line for all calls from one handler to one callee. Imports and granted databases have a line before the first call.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct MapLine {
     pub caller: HandlerName,

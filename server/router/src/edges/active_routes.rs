@@ -51,6 +51,9 @@ impl ActiveRoutes {
 
     /// Returns the transport of the edge's next call. Returns `None` if its caller or callee has no node.
     pub(super) fn transport(&self, key: &EdgeKey) -> Option<Transport> {
+        if key.callee.is_external() {
+            return Some(Transport::External);
+        }
         let is_edge = |caller: &HandlerName, interface: &InterfaceName| {
             *caller == key.caller && interface.is_compatible_with(&key.interface)
         };
@@ -163,6 +166,8 @@ mod tests {
             ("c", "state", Some(Transport::Quic)),
             ("a", "b", Some(Transport::Queue)),
             ("a", "c", Some(Transport::Quic)),
+            ("web", "db:orders", Some(Transport::External)),
+            ("c", "tcp:localhost:6379", Some(Transport::External)),
             ("a", "gone", None),
         ] {
             let key = EdgeKey {

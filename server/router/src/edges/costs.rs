@@ -145,7 +145,8 @@ fn calls_over<'c, 'a>(by_transport: &'c CallsByTransport<'a>, transport: Transpo
 fn requests_by_handler(edges: &[Edge], sampled: &[&[StoredCall<'_>]]) -> Vec<HandlerRequests> {
     let mut by_handler: BTreeMap<&HandlerName, BTreeSet<usize>> = BTreeMap::new();
     for (edge, calls) in edges.iter().zip(sampled) {
-        for handler in [&edge.caller, &edge.callee] {
+        let both = [&edge.caller, &edge.callee];
+        for handler in both.into_iter().filter(|name| !name.is_external()) {
             let requests = calls.iter().map(|call| call.request);
             by_handler.entry(handler).or_default().extend(requests);
         }
@@ -189,7 +190,7 @@ fn edge_costs(
     let current_calls = calls_over(by_transport, edge.transport);
     let sample = (!current_calls.is_empty()).then(|| sample(current_calls, durations));
     let transport_costs = match edge.transport {
-        Transport::Queue => Vec::new(),
+        Transport::Queue | Transport::External => Vec::new(),
         _ => TransportChoice::ALL
             .into_iter()
             .map(|transport| transport_cost(transport, by_transport, index, medians, sample.as_ref()))
@@ -338,14 +339,14 @@ fn edge_name_of_span(span: &Span) -> Option<&str> {
     span.text_attribute(fields::EDGE).map(AsRef::as_ref)
 }
 
+/// Returns the stages of a call that was answered. Those of an external call are 0, so it has no overhead.
 fn caller_stages(span: &Span) -> Option<CallerStages> {
+    if span.kind != SpanKind::Client || matches!(span.status, SpanStatus::Failed { .. }) {
+        return None;
+    }
     match span.stages {
-        Some(Stages::Caller(stages))
-            if span.kind == SpanKind::Client && !matches!(span.status, SpanStatus::Failed { .. }) =>
-        {
-            Some(stages)
-        }
-        _ => None,
+        Some(Stages::Caller(stages)) => Some(stages),
+        _ => span.is_external().then(CallerStages::default),
     }
 }
 

@@ -135,7 +135,8 @@ pub(super) static ALL: [Tool; 11] = [
     },
     Tool {
         name: "list_edges",
-        description: "Lists which handler calls which interface of another one, with counts, transport and latency.",
+        description: "Lists which handler calls which interface of another one, database (db:NAME) or server \
+                      (tcp:HOST:PORT), with counts, transport and latency.",
         writes: false,
         parameters: &[],
     },

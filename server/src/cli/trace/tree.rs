@@ -2,6 +2,7 @@
 
 use cleave_core::text::escape;
 use protocol::api::traces::{SpanRow, TraceDetail};
+use protocol::external::DB_QUERY_TEXT;
 use protocol::format::plural;
 use protocol::span::{CallerStages, Span, Stages};
 use protocol::{SpanKind, SpanStatus};
@@ -91,6 +92,9 @@ fn kind(kind: SpanKind) -> &'static str {
 
 fn annotation(span: &Span) -> String {
     let mut remarks = Vec::new();
+    let callee = span.peer.as_ref().filter(|_| span.is_external());
+    remarks.extend(callee.map(ToString::to_string));
+    remarks.extend(span.text_attribute(DB_QUERY_TEXT).map(ToString::to_string));
     match &span.status {
         SpanStatus::Ok => {}
         SpanStatus::Err => remarks.push("err".to_owned()),
@@ -205,6 +209,20 @@ mod tests {
         let starts = |line: usize| text.lines().nth(line + 1).unwrap();
         assert!(starts(12).starts_with(&format!("{}checkout ", " ".repeat(24))));
         assert!(starts(299).starts_with(&format!("{}299: checkout ", " ".repeat(24))));
+    }
+
+    #[test]
+    fn statement_has_its_database_and_text() {
+        let mut statement = row(1, 0, 100, None);
+        statement.span.peer = "db:orders".parse().ok();
+        statement.span.transport = Some(Transport::External);
+        let text = protocol::span::Value::Text("SELECT *\nFROM t".into());
+        statement.span.attributes.push((DB_QUERY_TEXT.into(), text));
+        let text = tree(&[statement]);
+        assert!(
+            text.contains("external  db:orders · SELECT *\\nFROM t · err"),
+            "{text}"
+        );
     }
 
     #[test]

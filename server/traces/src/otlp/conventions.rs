@@ -1,7 +1,7 @@
 //! Names and values of OpenTelemetry's semantic conventions 1.44 that are not attribute keys.
 //!
-//! The attribute keys are constants of `telemetry::fields`. `docs/reference/span-attributes.md` explains all of them,
-//! and a test compares the two.
+//! The attribute keys are constants of `telemetry::fields` and `protocol::external`.
+//! `docs/reference/span-attributes.md` explains all of them, and a test compares the two.
 
 /// Schema that defines the version of the semantic conventions.
 pub const SCHEMA_URL: &str = "https://opentelemetry.io/schemas/1.44.0";
@@ -21,12 +21,15 @@ mod tests {
     use super::SCHEMA_URL;
 
     const FIELDS: &str = include_str!("../../../core/src/telemetry/fields.rs");
+    const EXTERNAL: &str = include_str!("../../../protocol/src/external.rs");
     const DOCS: &str = include_str!("../../../../docs/reference/span-attributes.md");
 
     #[test]
     fn document_has_every_key_once() {
+        let external = EXTERNAL.lines().filter(|line| line.starts_with("pub const DB_"));
         let keys = FIELDS
             .lines()
+            .chain(external)
             .filter_map(|line| line.strip_prefix("pub const ")?.split('"').nth(1))
             .chain([protocol::span::CONNECT_NS]);
         let rows = DOCS

@@ -172,7 +172,7 @@ impl SpanConverter {
     fn handler(&self, service: &str, is_ours: bool) -> HandlerName {
         let valid = HandlerName::parse(service)
             .ok()
-            .filter(|name| is_ours || !name.is_reserved());
+            .filter(|name| !name.is_external() && (is_ours || !name.is_reserved()));
         let name = valid.unwrap_or_else(|| {
             HandlerName::parse(&slug(service, "service")).expect("a slug is a valid handler name")
         });
@@ -358,7 +358,10 @@ pub fn attribute_to_json(pair: &KeyValue) -> serde_json::Value {
 
 /// Returns the handler name that represents a service: its own name if that is valid, else a slug of it.
 pub fn handler_name_for_service(service: &str) -> HandlerName {
-    HandlerName::parse(service).unwrap_or_else(|_| {
+    let valid = HandlerName::parse(service)
+        .ok()
+        .filter(|name| !name.is_external());
+    valid.unwrap_or_else(|| {
         HandlerName::parse(&slug(service, "service")).expect("a slug is a valid handler name")
     })
 }

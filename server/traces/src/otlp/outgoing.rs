@@ -192,7 +192,7 @@ fn push_derived_attributes(attributes: &mut Vec<KeyValue>, span: &Span) {
     if is_request {
         attributes.push(model::text_attribute(fields::URL_SCHEME, "http"));
         attributes.push(model::text_attribute(fields::NAME, span.name.as_ref()));
-    } else if matches!(span.kind, SpanKind::Client | SpanKind::Server) {
+    } else if matches!(span.kind, SpanKind::Client | SpanKind::Server) && !span.is_external() {
         attributes.push(model::text_attribute(fields::RPC_SYSTEM_NAME, SYSTEM));
         attributes.push(model::text_attribute(fields::RPC_METHOD, span.name.as_ref()));
     }

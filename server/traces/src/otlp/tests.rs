@@ -410,6 +410,31 @@ fn spans_follow_the_conventions() {
 }
 
 #[test]
+fn statement_round_trips_and_is_no_remote_procedure_call() {
+    let mut statement = call_span();
+    statement.peer = "db:orders".parse().ok();
+    (statement.transport, statement.stages) = (Some(Transport::External), None);
+    let text = Value::Text("SELECT ?".into());
+    statement
+        .attributes
+        .push((protocol::external::DB_QUERY_TEXT.into(), text));
+    let spans = [statement];
+    assert_eq!(round_trip(&spans, Encoding::Json), spans);
+    let mut data = traces_data(&spans);
+    assert!(
+        only_span(&mut data)
+            .attributes
+            .iter()
+            .all(|pair| !pair.key.starts_with("rpc."))
+    );
+
+    // No span is recorded by a database, even if a file says so.
+    let resource = data.resource_spans[0].resource.as_mut().unwrap();
+    resource.attributes = vec![model::text_attribute("service.name", "db:orders")];
+    assert_eq!(converter().convert(&data).spans[0].handler.as_str(), "db-orders");
+}
+
+#[test]
 fn client_and_server_span_may_share_an_id() {
     let mut data = foreign();
     let spans = &mut data.resource_spans[0].scope_spans[0].spans;

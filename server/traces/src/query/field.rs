@@ -55,7 +55,7 @@ pub enum ValueKind {
 pub(super) const STATUSES: &[&str] = &["ok", "err", "error"];
 /// Names in the order of [`protocol::SpanKind`].
 pub const KINDS: &[&str] = &["internal", "server", "client", "producer", "consumer"];
-const TRANSPORTS: &[&str] = &["direct", "quic", "queue", "codec", "uds", "tcp"];
+const TRANSPORTS: &[&str] = &["direct", "quic", "queue", "codec", "uds", "tcp", "external"];
 const PLACEMENTS: &[&str] = &["together", "apart", "groups"];
 
 /// Names of each column. The first one is used for printing; the others are from TraceQL and OpenTelemetry.

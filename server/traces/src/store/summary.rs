@@ -33,7 +33,8 @@ pub(crate) struct SpanFacts<'a> {
     pub(crate) failure: Option<(ErrorCode, &'a str)>,
     /// Status of the HTTP response, if available.
     pub(crate) http_status: Option<u16>,
-    pub(crate) has_stages: bool,
+    /// The span has stages, or is an external call. Both exist only in sampled traces.
+    pub(crate) is_sampled: bool,
     /// The span is the first one of an external request or a queue message on this system.
     pub(crate) is_entry: bool,
     /// The span is a call whose callee returned its stages, and therefore recorded its own span.
@@ -104,7 +105,7 @@ impl<'a> SpanFacts<'a> {
             http_status: span
                 .int_attribute(fields::HTTP_RESPONSE_STATUS_CODE)
                 .and_then(|status| u16::try_from(status).ok()),
-            has_stages: span.stages.is_some(),
+            is_sampled: span.stages.is_some() || span.is_external(),
             is_entry: span.kind == SpanKind::Consumer || span.handler.as_str() == INGRESS,
             has_callee_span: matches!(span.stages, Some(Stages::Caller(_)))
                 && is_call(span.kind, span.transport),
@@ -125,7 +126,8 @@ impl<'a> SpanFacts<'a> {
             has_failed: head.has_failed(at),
             failure: None,
             http_status: None,
-            has_stages: head.flags[at] & (flag::CALLER | flag::CALLEE) != 0,
+            is_sampled: head.flags[at] & (flag::CALLER | flag::CALLEE) != 0
+                || head.transport(at) == Some(Transport::External),
             is_entry: head.kind(at) == SpanKind::Consumer || handler == ingress,
             has_callee_span: head.flags[at] & flag::CALLER != 0 && is_call(head.kind(at), head.transport(at)),
         }
@@ -142,7 +144,7 @@ impl<'a> SpanFacts<'a> {
             RootRank::Root
         } else if self.is_entry {
             RootRank::Entry
-        } else if is_call && !self.has_stages {
+        } else if is_call && !self.is_sampled {
             RootRank::IsolatedCall
         } else {
             RootRank::Child

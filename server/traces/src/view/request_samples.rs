@@ -35,7 +35,7 @@ pub struct RequestSample {
     pub duration_ns: u64,
     /// True for the delivery of a message. The request that sent the message is another sample.
     pub is_continuation: bool,
-    /// Client spans that have stages.
+    /// Client spans that have stages or an external callee.
     pub calls: Vec<Span>,
 }
 
@@ -141,7 +141,7 @@ fn samples(trace: TraceDetail) -> Vec<RequestSample> {
             });
         }
         others.is_continuation |= span.kind == SpanKind::Consumer && span.link.is_some();
-        if span.kind == SpanKind::Client && span.stages.is_some() {
+        if span.kind == SpanKind::Client && (span.stages.is_some() || span.is_external()) {
             let request = samples.last_mut().filter(|_| request_depth.is_some());
             request.unwrap_or(&mut others).calls.push(span);
         }

@@ -122,10 +122,13 @@ impl RowTable {
         callee(columns, self.span[row as usize], self.server(row))
     }
 
-    /// Returns the string index of the node that did the work.
+    /// Returns the string index of the node that did the work. No node does that of an external call.
     pub(crate) fn node(&self, columns: &SpanColumns, row: u32) -> u32 {
         let at = self.server(row).unwrap_or(self.span[row as usize]);
-        columns.node[at as usize]
+        match columns.transport(at as usize) {
+            Some(Transport::External) => NONE,
+            _ => columns.node[at as usize],
+        }
     }
 
     /// Returns start and end of the call as the caller sees it.

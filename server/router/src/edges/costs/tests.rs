@@ -256,3 +256,23 @@ fn calls_of_earlier_placements_are_no_measurement() {
         (1, 2, 43)
     );
 }
+
+#[test]
+fn statements_have_their_time_and_no_overhead() {
+    let statement = |start| Span {
+        peer: "db:shop".parse().ok(),
+        stages: None,
+        ..call(CART, Transport::External, (start, 60, 40))
+    };
+    let mut edges = edges_with_calls(&[("cart", Transport::External)]);
+    edges[0].callee = "db:shop".parse().unwrap();
+    let report = cost_report(edges, &[request(1_000, [0, 200, 400].map(statement).into())], 0);
+    let edge = &report.edges[0];
+    let sample = edge.sample.as_ref().unwrap();
+    assert_eq!(
+        (sample.calls_per_request, sample.duration_p50_ns, sample.share),
+        (3.0, 100, 0.3)
+    );
+    assert_eq!((sample.request_overhead_ns, edge.transport_costs.len()), (0, 0));
+    assert_eq!(report.handlers.len(), 1, "a database is no handler");
+}

@@ -109,7 +109,7 @@ pub(super) enum ColumnTest {
     /// Result for each kind.
     Kind([bool; 5]),
     /// Result for each transport. The last entry is for a missing transport.
-    Transport([bool; 7]),
+    Transport([bool; Transport::ALL.len() + 1]),
     /// Results for unknown, warm and cold instances.
     Cold([bool; 3]),
     /// Expected state of a flag bit. With 0, the result itself.
@@ -146,7 +146,7 @@ impl ColumnTest {
             Column::Status => Self::Status(STATUSES.map(compare)),
             Column::Kind => Self::Kind(KINDS.map(|(name, _)| compare(name))),
             Column::Transport => {
-                let mut hits = [none; 7];
+                let mut hits = [none; Transport::ALL.len() + 1];
                 for transport in Transport::ALL {
                     hits[transport as usize] = compare(transport.as_str());
                 }
@@ -175,7 +175,10 @@ impl ColumnTest {
             Self::Duration(op, ns) => op.holds(Some(columns.duration_ns[at].cmp(ns))),
             Self::Status(hits) => hits[usize::from(columns.status(at)).min(2)],
             Self::Kind(hits) => hits[columns.kind(at) as usize],
-            Self::Transport(hits) => hits[columns.transport(at).map_or(6, |transport| transport as usize)],
+            Self::Transport(hits) => {
+                let number = columns.transport(at).map(|transport| transport as usize);
+                hits[number.unwrap_or(Transport::ALL.len())]
+            }
             Self::Cold(hits) => {
                 let flags = columns.flags[at];
                 hits[match (flags & flag::HAS_COLD != 0, flags & flag::COLD != 0) {

@@ -57,6 +57,8 @@ pub(crate) mod flag {
 
 /// Number of a failed call in [`Columns::status`].
 const FAILED: u8 = 2;
+// Each value of the three bits of a transport is in use. Another transport needs a new version of the table.
+const _: () = assert!(Transport::ALL.len() == 7);
 
 impl Columns {
     /// Returns the number of spans.
@@ -91,13 +93,11 @@ impl Columns {
         self.status(at) == FAILED
     }
 
-    /// Returns the fault of the first invalid kind, transport or status.
+    /// Returns the fault of the first invalid kind or status.
     pub(super) fn find_fault(&self) -> Option<&'static str> {
         self.kind_byte.iter().find_map(|byte| {
             if byte & 7 > SpanKind::Consumer as u8 {
                 Some("has an unknown kind of span")
-            } else if usize::from(byte >> 3 & 7) > Transport::ALL.len() {
-                Some("has an unknown transport")
             } else if byte >> 6 > FAILED {
                 Some("has an unknown status")
             } else {

@@ -14,7 +14,7 @@ const CALLS_MAX: usize = 64;
 /// Shares of the critical path.
 #[derive(Debug, Default)]
 pub(crate) struct PathShares {
-    /// String index and time of each handler, the largest share first.
+    /// String index and time of each handler and external callee, the largest share first.
     pub(crate) handlers: Vec<(u32, u64)>,
     /// Time in ns that remote calls spend outside their callee.
     pub(crate) travel_ns: u64,
@@ -30,11 +30,13 @@ impl TraceLayout {
         let mut travel_ns = 0;
         for segment in &self.critical_path {
             let (at, ns) = (segment.span as usize, segment.end - segment.start);
-            let is_between = columns.transport(at).is_some_and(Transport::is_between_nodes);
-            if columns.kind(at) == SpanKind::Client && is_between {
-                travel_ns += ns;
-            } else {
-                *by_handler.entry(columns.handler[at]).or_default() += ns;
+            match columns
+                .transport(at)
+                .filter(|_| columns.kind(at) == SpanKind::Client)
+            {
+                Some(transport) if transport.is_between_nodes() => travel_ns += ns,
+                Some(Transport::External) => *by_handler.entry(columns.peer[at]).or_default() += ns,
+                _ => *by_handler.entry(columns.handler[at]).or_default() += ns,
             }
         }
         let mut handlers: Vec<(u32, u64)> = by_handler.into_iter().collect();

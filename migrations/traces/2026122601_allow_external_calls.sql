@@ -1,0 +1,2 @@
+-- Blocks can have the transport `external`, and peers such as `db:orders`. No table changes. Earlier versions would
+-- report such blocks as damaged, so the new version makes them refuse the file instead.
