@@ -5,4 +5,5 @@ pub(crate) mod edges;
 pub(crate) mod machine;
 pub mod placement;
 pub(crate) mod process;
+pub(crate) mod query_counter;
 pub(crate) mod server_stats;

@@ -4,6 +4,7 @@ pub(crate) mod bottleneck;
 pub(crate) mod jackknife;
 pub mod knee;
 pub mod rounds;
+pub mod statements;
 pub(crate) mod student;
 pub(crate) mod tail;
 pub(crate) mod timeline;

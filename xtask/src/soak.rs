@@ -102,7 +102,15 @@ const UPGRADE: SoakTest = SoakTest {
     count: 2,
 };
 
-const TESTS: [&SoakTest; 8] = [
+const QUERIES: SoakTest = SoakTest {
+    name: "queries",
+    binary: INTEGRATION,
+    test: "query_reports::comparison",
+    variable: "CLEAVE_COMPARISONS",
+    count: 3,
+};
+
+const TESTS: [&SoakTest; 9] = [
     &POWER_CUTS,
     &KILLS,
     &SERVERS,
@@ -111,6 +119,7 @@ const TESTS: [&SoakTest; 8] = [
     &FAILOVERS,
     &BACKUPS,
     &UPGRADE,
+    &QUERIES,
 ];
 
 /// Options of `cargo xtask soak`.
@@ -135,6 +144,7 @@ Names (default: all):
               during and between them
   upgrade     2 upgrades of a cluster, machine by machine, with the home node first and last.
               Builds the previous release once, below target/soak, unless --previous is set
+  queries     3 comparisons of two placements, whose numbers of queries must be exact
 
 Examples:
   cargo xtask soak

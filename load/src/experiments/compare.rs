@@ -22,6 +22,7 @@ use crate::generator::worker_thread;
 use crate::node::api::Api;
 use crate::node::edges;
 use crate::node::placement::{PlacementSwitch, Side, with_restore_error};
+use crate::node::query_counter::{QueryCounter, QueryCounts};
 use crate::node::server_stats::StatsReader;
 use crate::reports::focus::Focus;
 use crate::reports::plan::{ComparisonPlan, Load, Measurement, RunPlan};
@@ -111,6 +112,7 @@ pub async fn run(compare: &Compare, stop: &Stop, sink: &Sink) -> anyhow::Result<
             .map(|side| PlacementTotals::new(&side.name, operations))
             .collect(),
         totals: Vec::new(),
+        queries: vec![QueryCounts::default(); compare.sides.len()],
         notes: Vec::new(),
     };
     // The setup of many users could use up the time limit.
@@ -149,6 +151,8 @@ struct Run<'c> {
     capacities: Vec<PlacementTotals>,
     /// Totals of each side at each load.
     totals: Vec<Vec<PlacementTotals>>,
+    /// Statements and requests in the blocks of each side.
+    queries: Vec<QueryCounts>,
     notes: Vec<String>,
 }
 
@@ -179,13 +183,17 @@ impl Run<'_> {
             layout.rounds,
             layout.block.as_secs_f64()
         )));
+        let mut counter = QueryCounter::start(self.meter.api()).await;
         for block in rounds::order(
             layout.rounds,
             sides,
             self.compare.options.seed,
             self.placements.active(),
         ) {
-            if !self.run_block(block, layout).await? {
+            let goes_on = self.run_block(block, layout).await?;
+            let api = self.meter.api().expect("a comparison has an API");
+            counter.add_to(api, &mut self.queries[block.side]).await;
+            if !goes_on {
                 break;
             }
         }
@@ -215,7 +223,8 @@ impl Run<'_> {
             self.apply_each_side().await?;
         }
         self.totals = vec![self.capacities.clone(); self.loads.len()];
-        let switch_time = self.placements.longest_switch();
+        let api = self.meter.api().expect("a comparison has an API");
+        let switch_time = self.placements.longest_switch() + QueryCounter::reading_time(api).await;
         let left = self
             .compare
             .budget
@@ -327,8 +336,11 @@ impl Run<'_> {
     async fn read_calls(&mut self) {
         let load = self.detailed_load();
         let api = self.meter.api().expect("a comparison has an API");
+        for (totals, queries) in self.totals[load].iter_mut().zip(&mut self.queries) {
+            totals.queries = std::mem::take(queries);
+        }
         for totals in &mut self.totals[load] {
-            match edges::read(api, &totals.periods).await {
+            match edges::read(api, &totals.periods, &mut totals.statements).await {
                 Ok(calls) => totals.calls = Some(calls),
                 Err(error) => {
                     self.notes

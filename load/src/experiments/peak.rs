@@ -20,6 +20,7 @@ use crate::generator::workload::Workload;
 use crate::model::scenario::Scenario;
 use crate::node::api::Api;
 use crate::node::edges;
+use crate::node::query_counter::QueryCounter;
 use crate::node::server_stats::ServerStats;
 use crate::reports::peak::{PeakReport, PeakSide};
 use crate::reports::plan::{Measurement, PeakPlan, RunPlan};
@@ -95,6 +96,11 @@ impl Run<'_> {
             format::significant(rate_per_s * self.plan.factor),
             humantime::format_duration(Duration::from_nanos(self.plan.duration_ns()))
         )));
+        // The statements of the setup are not those of the mix.
+        let work = &self.prepared.work;
+        work.set_up_threads(self.options.users, self.threads, self.stop, self.sink)
+            .await?;
+        let mut queries = QueryCounter::start(self.server.meter.api()).await;
         let mut queues = self.open_queues();
         let outcome = self.send(&name, scenario, queues.as_mut()).await?;
         if let Some(queues) = &mut queues {
@@ -104,7 +110,10 @@ impl Run<'_> {
         let mut totals = PlacementTotals::new(&name, operations.len());
         totals.add_block(&outcome, 0);
         if let Some(api) = self.server.meter.api() {
-            totals.calls = edges::read(api, &totals.periods).await.ok();
+            totals.calls = edges::read(api, &totals.periods, &mut totals.statements)
+                .await
+                .ok();
+            queries.add_to(api, &mut totals.queries).await;
         }
         let depths = queues.map(|queues| queues.into_depths(outcome.period.start));
         let side = PeakSide::new(

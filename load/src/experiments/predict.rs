@@ -87,7 +87,7 @@ pub async fn run(predict: &Predict, stop: &Stop, sink: &Sink) -> anyhow::Result<
         api.check_target(&predict.options.target).await?;
     }
     let mut source = Source::new(predict, api, stop, sink);
-    let (stored, usage) = match predict.traffic {
+    let (mut stored, usage) = match predict.traffic {
         Traffic::Stored(age_max) => source.stored(age_max).await?,
         Traffic::Sent(load) => source.send(load, "current placement").await?,
     };
@@ -130,6 +130,9 @@ pub async fn run(predict: &Predict, stop: &Stop, sink: &Sink) -> anyhow::Result<
     let mut report = Report::new(predict, estimate, &costs);
     report.warnings = warnings;
     report.notes = notes;
+    stored.statements.move_handlers(&predict.target.nodes);
+    report.shared_tables = stored.statements.shared_tables();
+    report.traces = stored.statements.traces();
     report.interrupted = stop.is_stopped();
     if let Some(measured) = measured {
         report.add_measured(&measured.requests);

@@ -20,7 +20,7 @@ use crate::model::secrets;
 use crate::node::api::{Api, serves};
 use crate::node::edges;
 use crate::node::machine::Machine;
-
+use crate::node::query_counter::QueryCounter;
 use crate::node::server_stats::StatsReader;
 use crate::reports::plan::{Measurement, RunPlan, SinglePlan, schedule_hash};
 use crate::reports::report::{PlacementResult, Report, SCHEMA, UNKNOWN_SAMPLING};
@@ -118,12 +118,20 @@ pub async fn run(
         threads,
         label: name.clone(),
     };
+    // The statements of the setup are not those of the mix.
+    plan.work
+        .set_up_threads(options.users, threads, stop, sink)
+        .await?;
+    let mut queries = QueryCounter::start(meter.api()).await;
     let outcome = open_loop::run(&plan, &mut meter, stop, sink).await?;
     let mut totals = PlacementTotals::new(&name, options.scenario.operations.len());
     totals.add_block(&outcome, 0);
     if let Some(api) = meter.api() {
         // Without traces, the report leaves out the calls between handlers.
-        totals.calls = edges::read(api, &totals.periods).await.ok();
+        totals.calls = edges::read(api, &totals.periods, &mut totals.statements)
+            .await
+            .ok();
+        queries.add_to(api, &mut totals.queries).await;
     }
     let placement = PlacementResult::new(&totals, &prepared.operations);
     let generator = Generator::assess(std::slice::from_ref(&totals), threads, options.users);

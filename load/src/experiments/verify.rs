@@ -22,13 +22,14 @@ use anyhow::{Context, bail};
 
 use self::analysis::{Observations, REPLAYS};
 use self::replay::{Exchange, Replay, ReplayPlan, Visitors};
-use self::report::VerifyReport;
+use self::report::{PlacementTables, VerifyReport};
 use crate::experiments::run::{Options, prepare};
 use crate::format::{plural, size};
 use crate::generator::progress::{Event, Sink};
 use crate::generator::workload::Workload;
 use crate::node::api::Api;
 use crate::node::placement::{PlacementSwitch, Side, with_restore_error};
+use crate::statistics::statements::TracedStatements;
 use crate::stop::Stop;
 
 /// Shortest and longest time between two requests.
@@ -71,6 +72,7 @@ pub async fn run(verify: &Verify, stop: &Stop, sink: &Sink) -> anyhow::Result<Ve
         interval: interval(&sampling),
         has_traces: sampling != "off",
         observations: sides.iter().map(observe_nothing).collect(),
+        statements: vec![TracedStatements::default(); sides.len()],
         work,
         stop,
         sink,
@@ -91,7 +93,21 @@ pub async fn run(verify: &Verify, stop: &Stop, sink: &Sink) -> anyhow::Result<Ve
         visits: *visits,
         requests: run.plan.requests.len(),
         findings: analysis::find(&run.work, &run.plan, &run.observations),
+        shared_tables: sides
+            .iter()
+            .zip(&run.statements)
+            .filter_map(shared_tables)
+            .collect(),
         notes,
+    })
+}
+
+fn shared_tables((side, statements): (&Side, &TracedStatements)) -> Option<PlacementTables> {
+    let tables = statements.shared_tables();
+    (!tables.is_empty()).then(|| PlacementTables {
+        placement: side.name.clone(),
+        traces: statements.traces(),
+        tables,
     })
 }
 
@@ -130,6 +146,8 @@ struct Run<'r> {
     /// True if the server records traces.
     has_traces: bool,
     observations: Vec<Observations>,
+    /// Statements of each placement.
+    statements: Vec<TracedStatements>,
     stop: &'r Stop,
     sink: &'r Sink,
 }
@@ -161,7 +179,7 @@ impl Run<'_> {
         let rest = self.plan.middle..self.plan.requests.len();
         replay.extend(self.send(rest, &mut visitors).await?);
         if self.has_traces {
-            calls::read(&self.api, &mut replay).await;
+            calls::read(&self.api, &mut replay, &mut self.statements[side]).await;
         }
         Ok(replay)
     }
@@ -204,7 +222,8 @@ impl Run<'_> {
         let untraced = analysis::count_untraced(&self.observations);
         if !self.has_traces {
             notes.push(
-                "repeated calls were not checked, because the server records no traces; set `sampling` in [traces]"
+                "repeated calls and shared tables were not checked, because the server records no traces; set `sampling` \
+                 in [traces]"
                     .to_owned(),
             );
         } else if untraced > 0 {

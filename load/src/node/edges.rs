@@ -15,6 +15,7 @@ use protocol::api::edge_costs::EdgeCosts;
 use serde::{Deserialize, Serialize};
 
 use crate::node::api::Api;
+use crate::statistics::statements::TracedStatements;
 
 /// Largest number of requests of a placement whose calls are counted. Each is one request to the API.
 const COUNTED_MAX: usize = 1_000;
@@ -49,8 +50,12 @@ pub struct EdgeStats {
     pub request_overhead_ns: u64,
 }
 
-/// Reads the calls of requests that started in one of these periods.
-pub async fn read(api: &Api, periods: &[Range<Instant>]) -> anyhow::Result<TracedCalls> {
+/// Reads the calls of requests that started in one of these periods, and adds their traces to `statements`.
+pub async fn read(
+    api: &Api,
+    periods: &[Range<Instant>],
+    statements: &mut TracedStatements,
+) -> anyhow::Result<TracedCalls> {
     if let Some(last) = periods.last() {
         tokio::time::sleep_until((last.end.min(Instant::now()) + STORE_TIME).into()).await;
     }
@@ -66,7 +71,7 @@ pub async fn read(api: &Api, periods: &[Range<Instant>]) -> anyhow::Result<Trace
         .map(|period| unix_ms(period.start)..unix_ms(period.end))
         .collect();
     // If the traces cannot be listed, the counts of the server remain.
-    let counted = count(api, &periods).await.unwrap_or_default();
+    let counted = count(api, &periods, statements).await.unwrap_or_default();
     let mut costs = Vec::with_capacity(periods.len());
     for period in &periods {
         costs.push(api.edge_costs(period.start, period.end).await?);
@@ -88,7 +93,11 @@ struct Counted {
 }
 
 /// Counts the calls of the newest requests of each period.
-async fn count(api: &Api, periods: &[Range<u64>]) -> anyhow::Result<Counted> {
+async fn count(
+    api: &Api,
+    periods: &[Range<u64>],
+    statements: &mut TracedStatements,
+) -> anyhow::Result<Counted> {
     let deadline = Instant::now() + WAIT_MAX;
     let mut counted = Counted::default();
     for period in periods {
@@ -99,6 +108,10 @@ async fn count(api: &Api, periods: &[Range<u64>]) -> anyhow::Result<Counted> {
                 continue;
             };
             let messages = api.message_traces(&trace, deadline).await;
+            messages
+                .iter()
+                .chain([&trace])
+                .for_each(|trace| statements.add(trace));
             for span in messages.iter().chain([&trace]).flat_map(|trace| &trace.spans) {
                 let span = &span.span;
                 counted.requests += usize::from(span.is_request());
@@ -122,7 +135,10 @@ fn combine(periods: &[EdgeCosts]) -> TracedCalls {
     }
     let mut sums: BTreeMap<(&str, &str), Sum> = BTreeMap::new();
     for edge in periods.iter().flat_map(|costs| &costs.edges) {
-        let Some(sample) = &edge.sample else { continue };
+        // No placement changes the calls to a database or a server.
+        let Some(sample) = edge.sample.as_ref().filter(|_| !edge.callee.is_external()) else {
+            continue;
+        };
         let sum = sums
             .entry((edge.caller.as_str(), edge.callee.as_str()))
             .or_default();

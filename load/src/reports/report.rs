@@ -17,6 +17,7 @@ mod peak;
 mod placement_map;
 mod placements;
 mod quality;
+mod queries;
 mod summary;
 mod terms;
 pub(crate) mod warnings;
@@ -45,6 +46,7 @@ use crate::statistics::totals::{BlockTotals, PlacementTotals};
 
 pub use comparison::{ComparedMetric, ComparedOperation, Comparison};
 pub use cores::Cores;
+pub use queries::{EdgeQueries, Queries};
 
 /// Version of the JSON schema.
 pub const SCHEMA: u32 = 1;
@@ -191,6 +193,9 @@ pub struct PlacementResult {
     pub timeline: Vec<TimeSlice>,
     /// Calls between handlers, from the traces of the run. `null` if there are none.
     pub calls: Option<TracedCalls>,
+    /// SQL statements. Absent if no handler has a database.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub queries: Option<Queries>,
     /// Blocks of a comparison.
     pub blocks: Vec<BlockStats>,
 }
@@ -303,6 +308,7 @@ impl PlacementResult {
             histogram: distribution::bars(&recorder.response),
             timeline: timeline::join(&totals.timelines),
             calls: totals.calls.clone().filter(|calls| calls.requests > 0),
+            queries: Queries::new(totals),
             blocks: totals.blocks.iter().map(BlockStats::from_totals).collect(),
         }
     }

@@ -9,8 +9,10 @@ use crate::generator::recorder::Recorder;
 use crate::generator::worker_thread::BUSY_SHARE;
 use crate::node::edges::TracedCalls;
 use crate::node::process::MachineTime;
+use crate::node::query_counter::QueryCounts;
 use crate::node::server_stats::ServerStats;
 use crate::statistics::jackknife::Distribution;
+use crate::statistics::statements::TracedStatements;
 use crate::statistics::timeline::BlockTimeline;
 
 /// Totals of one placement.
@@ -57,6 +59,10 @@ pub struct PlacementTotals {
     pub periods: Vec<Range<Instant>>,
     /// Calls between handlers in these periods, if their traces were read.
     pub calls: Option<TracedCalls>,
+    /// Statements in the traces of these periods.
+    pub statements: TracedStatements,
+    /// Numbers of statements and requests, at all loads and in warm-ups.
+    pub queries: QueryCounts,
 }
 
 /// Result of the closed loop.
@@ -116,6 +122,8 @@ impl PlacementTotals {
             timelines: Vec::new(),
             periods: Vec::new(),
             calls: None,
+            statements: TracedStatements::default(),
+            queries: QueryCounts::default(),
         }
     }
 

@@ -7,6 +7,7 @@ use super::report::{EdgeRow, Measured, Report, Row};
 use crate::format::{count, duration, duration_f64, significant};
 use crate::reports::document::{Cell, Document, Section, Table, Tone};
 use crate::reports::report::warnings::{headline, texts};
+use crate::reports::shared_tables;
 
 /// Largest errors of a median and a 99th percentile that count as accurate.
 const ERRORS_MAX: (f64, f64) = (0.15, 0.30);
@@ -60,6 +61,12 @@ pub fn describe(report: &Report) -> Document {
         let table = edges_table(&changed, is_measured);
         sections.push(Section::with_table("Calls over another transport", table));
     }
+    summary.extend(shared_tables::sentence(&report.to, &report.shared_tables));
+    sections.extend(shared_tables::section(
+        &report.to,
+        &report.shared_tables,
+        report.traces,
+    ));
     let notes: Vec<String> = report.notes.iter().map(|note| format!("note: {note}")).collect();
     if !notes.is_empty() {
         sections.push(Section::with_paragraphs("Accuracy", notes));
@@ -271,6 +278,8 @@ mod tests {
                 row: row("frontend -> shop:checkout/checkout"),
             }],
             transports: Vec::new(),
+            shared_tables: Vec::new(),
+            traces: 1_000,
             notes: vec!["1,000 requests".to_owned()],
             interrupted: false,
         }

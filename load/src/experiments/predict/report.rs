@@ -12,6 +12,7 @@ use super::estimate::Estimate;
 use super::names::OperationNames;
 use super::request::Request;
 use crate::reports::report::indented_json;
+use crate::statistics::statements::SharedTable;
 
 /// Version of the JSON. New fields do not change it.
 pub const SCHEMA: u32 = 1;
@@ -38,6 +39,11 @@ pub struct Report {
     pub edges: Vec<EdgeRow>,
     /// Source of the cost of calls, for each transport that the prediction uses.
     pub transports: Vec<TransportRow>,
+    /// Tables that handlers on different nodes of the predicted placement use.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub shared_tables: Vec<SharedTable>,
+    /// Number of traces that were searched for them.
+    pub traces: u64,
     /// Reasons to distrust the result.
     pub notes: Vec<String>,
     /// True if the user stopped the run, so that the measurement is missing.
@@ -137,6 +143,8 @@ impl Report {
             operations: estimate.operations,
             edges: estimate.edges,
             warnings: Vec::new(),
+            shared_tables: Vec::new(),
+            traces: 0,
             notes: Vec::new(),
             interrupted: false,
         }

@@ -1,7 +1,7 @@
 //! A stored request as a tree of its spans, and its duration in another placement.
 //!
 //! A replay keeps the order of the work: what began after a call ended still begins after it, with the same gap. Calls
-//! that ran at the same time still do, so only the longest of them counts.
+//! that ran at the same time still do, so only the longest of them counts. A call to a database or a server keeps its time.
 //!
 //! A trace can have several requests, and spans of their callers, if these sent a `traceparent`. Only the spans below a
 //! request belong to it.
@@ -38,6 +38,8 @@ struct ReplayStep {
     /// Indexes of its children, by start.
     children: Vec<usize>,
     call: Option<Call>,
+    /// True for the work of a database or a server, which no placement changes.
+    is_external: bool,
 }
 
 /// A call between two handlers. All times are in ns.
@@ -194,6 +196,9 @@ impl Request {
 
     /// Returns the duration of a step if its children have these durations.
     fn replay_step(&self, step: &ReplayStep, slowdown: f64, durations: &[f64]) -> f64 {
+        if step.is_external {
+            return step.duration as f64;
+        }
         let mut timeline = Timeline {
             slowdown,
             ..Timeline::default()
@@ -250,6 +255,7 @@ impl ReplayStep {
             duration: row.span.duration_ns,
             children: Vec::new(),
             call: call(&row.span, start),
+            is_external: row.span.is_external(),
         }
     }
 }

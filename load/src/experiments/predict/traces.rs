@@ -11,6 +11,7 @@ use protocol::api::event_log::{ENTRIES_MAX, EventKind, LifecycleEvent};
 
 use super::request::{Request, Unusable};
 use crate::node::api::Api;
+use crate::statistics::statements::TracedStatements;
 use crate::stop::Stop;
 
 /// Maximum number of requests. More would not change an estimate, but each is one request to the API.
@@ -21,6 +22,8 @@ pub const REQUESTS_MAX: usize = 1_500;
 pub struct Stored {
     pub requests: Vec<Request>,
     pub unusable: BTreeMap<Unusable, usize>,
+    /// Statements of all traces, also of those that are not used.
+    pub statements: TracedStatements,
 }
 
 /// Time in which one placement was active, in ms since the Unix epoch.
@@ -48,6 +51,10 @@ pub async fn read(api: &Api, times: &Range<u64>, requests_max: usize, stop: &Sto
                 continue;
             };
             let mut messages = api.message_traces(&trace, Instant::now()).await;
+            messages
+                .iter()
+                .chain([&trace])
+                .for_each(|trace| stored.statements.add(trace));
             for request in Request::all_of(&trace) {
                 match request {
                     // A long trace of a caller can continue in the next placement.

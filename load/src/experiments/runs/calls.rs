@@ -84,6 +84,7 @@ async fn count_calls(api: &Api, traces: &[TraceId], deadline: Instant) -> Option
         let trace = api.complete_trace(*id, deadline).await?;
         for span in trace.spans.iter().map(|row| &row.span) {
             if span.kind == SpanKind::Client
+                && !span.is_connection()
                 && let Some(callee) = &span.peer
             {
                 *edges.entry((span.handler.clone(), callee.clone())).or_default() += 1;

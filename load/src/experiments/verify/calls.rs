@@ -8,6 +8,7 @@ use protocol::{HandlerName, SpanKind};
 
 use super::replay::Exchange;
 use crate::node::api::Api;
+use crate::statistics::statements::TracedStatements;
 
 /// Time to wait for the spans of a replay.
 const WAIT_MAX: Duration = Duration::from_secs(3);
@@ -15,13 +16,20 @@ const WAIT_MAX: Duration = Duration::from_secs(3);
 /// Number of calls by caller and function, such as `checkout -> shop:payment/payment.charge`.
 pub(super) type CallCounts = BTreeMap<String, u32>;
 
-/// Counts the calls of all requests with a complete trace.
-pub(super) async fn read(api: &Api, exchanges: &mut [Exchange]) {
+/// Counts the calls of all requests with a complete trace. Adds the traces of them and of their messages to `statements`.
+pub(super) async fn read(api: &Api, exchanges: &mut [Exchange], statements: &mut TracedStatements) {
     let deadline = Instant::now() + WAIT_MAX;
     for exchange in exchanges {
         let Some(id) = exchange.trace_id else { continue };
-        let trace = api.complete_trace(id, deadline).await;
-        exchange.calls = trace.as_ref().map(count);
+        let Some(trace) = api.complete_trace(id, deadline).await else {
+            continue;
+        };
+        exchange.calls = Some(count(&trace));
+        statements.add(&trace);
+        // A consumer that has not run by now must not use up the time of the other requests.
+        for message in api.message_traces(&trace, Instant::now()).await {
+            statements.add(&message);
+        }
     }
 }
 
@@ -30,6 +38,7 @@ fn count(trace: &TraceDetail) -> CallCounts {
     for span in trace.spans.iter().map(|row| &row.span) {
         if matches!(span.kind, SpanKind::Client | SpanKind::Producer)
             && span.handler != HandlerName::ingress()
+            && !span.is_connection()
         {
             *calls
                 .entry(format!("{} -> {}", span.handler, span.name))

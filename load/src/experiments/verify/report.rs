@@ -6,6 +6,8 @@ use super::finding::{Finding, FindingKind};
 use crate::format::plural;
 use crate::reports::document::{Document, Section, Table};
 use crate::reports::report::indented_json;
+use crate::reports::shared_tables;
+use crate::statistics::statements::SharedTable;
 
 /// Version of the JSON schema.
 const SCHEMA: u32 = 1;
@@ -31,8 +33,20 @@ pub struct VerifyReport {
     pub requests: usize,
     /// Differences, the most harmful first.
     pub findings: Vec<Finding>,
+    /// Placements in which handlers on different nodes use the same tables. That changes no answer, so it is no finding.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub shared_tables: Vec<PlacementTables>,
     /// Remarks that limit the validity of the result.
     pub notes: Vec<String>,
+}
+
+/// The shared tables of one placement.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct PlacementTables {
+    pub placement: String,
+    /// Number of traces that were searched.
+    pub traces: u64,
+    pub tables: Vec<SharedTable>,
 }
 
 impl VerifyReport {
@@ -71,12 +85,18 @@ impl VerifyReport {
         let mut sections: Vec<Section> = findings
             .map(|(index, finding)| self.section(index + 1, finding))
             .collect();
+        let mut summary = vec![summary.to_owned()];
+        for shared in &self.shared_tables {
+            let placement = format!("`{}`", shared.placement);
+            summary.extend(shared_tables::sentence(&placement, &shared.tables));
+            sections.extend(shared_tables::section(&placement, &shared.tables, shared.traces));
+        }
         if !self.notes.is_empty() {
             sections.push(Section::with_paragraphs("Notes", self.notes.clone()));
         }
         Document {
             title,
-            summary: vec![summary.to_owned()],
+            summary,
             details: format!(
                 "{} scenario · {} · {visits} with {requests}, three times in each placement · seed {}",
                 self.scenario, self.target, self.seed

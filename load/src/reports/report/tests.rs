@@ -89,6 +89,7 @@ pub(crate) fn placement(name: &str) -> PlacementResult {
             })
             .to_vec(),
         calls: Some(calls(&[("catalog", 2_000), ("cart", 1_000)])),
+        queries: None,
         blocks: vec![BlockStats {
             round: 0,
             requests: 1000,

@@ -204,3 +204,19 @@ pub fn with_one_interface(mut request: Request) -> Request {
     }
     request
 }
+
+#[test]
+fn external_calls_need_no_callee_span_and_keep_their_time() {
+    let mut trace = trace(1_000, Transport::Direct, &[("cart", 100, 100)]);
+    for (id, callee, time) in [(8, "db:shop", (300, 400)), (9, "tcp:localhost:6379", (800, 100))] {
+        let mut external = row(id, Some(1), ("frontend", SpanKind::Client), time);
+        external.span.peer = Some(callee.parse().unwrap());
+        external.span.transport = Some(Transport::External);
+        external.depth = 1;
+        trace.spans.push(external);
+    }
+    let request = Request::all_of(&trace).remove(0).unwrap();
+    assert_eq!(request.calls().count(), 1);
+    assert_eq!(request.replay(1.0, &[50.0]).duration, 1_050.0);
+    assert_eq!(request.replay(2.0, &[0.0]).duration, 1_500.0);
+}

@@ -1,0 +1,202 @@
+//! `TracedStatements`: what the SQL statements in traces show: their time, loops, and tables that several nodes use. Pure.
+//!
+//! Load tests, verifications and predictions share it. It knows only the traced requests, so each result has the number
+//! of traces behind it.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use protocol::api::traces::TraceDetail;
+use protocol::external::{
+    DB_OPERATION_NAME, DB_QUERY_TEXT, DB_TABLES_READ, DB_TABLES_WRITTEN, TABLE_SEPARATOR,
+};
+use protocol::{HandlerName, NodeName, Span, SpanId, TraceId};
+use serde::{Deserialize, Serialize};
+
+/// Number of equal statements in one call of a handler from which on they are a loop.
+pub const LOOP_MIN: u64 = 5;
+/// Operations that only accompany the statements of a loop.
+const TRANSACTION_CONTROL: [&str; 7] = [
+    "BEGIN",
+    "START",
+    "COMMIT",
+    "END",
+    "ROLLBACK",
+    "SAVEPOINT",
+    "RELEASE",
+];
+
+/// A statement that one call of a handler runs many times, with any values.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct QueryLoop {
+    pub handler: HandlerName,
+    pub database: String,
+    /// The statement without its values.
+    pub text: String,
+    /// Average number of repetitions in a call with this loop.
+    pub repeats_per_call: f64,
+    /// Average time of all repetitions in such a call.
+    pub call_ns: u64,
+    /// Number of traces with this loop.
+    pub traces: u64,
+    /// One of these traces.
+    pub trace_id: TraceId,
+}
+
+/// A table that handlers on different nodes use.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SharedTable {
+    pub database: String,
+    pub table: String,
+    /// All handlers that use it, sorted by name.
+    pub users: Vec<TableUser>,
+}
+
+/// A handler that uses a table.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TableUser {
+    pub handler: HandlerName,
+    /// Its node, or that of one of its replicas.
+    pub node: NodeName,
+    /// True if one of its statements only reads the table.
+    pub reads: bool,
+    /// True if one of its statements changes the table.
+    pub writes: bool,
+    /// Number of traces in which it uses the table.
+    pub traces: u64,
+}
+
+/// The statements of any number of traces.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct TracedStatements {
+    traces: u64,
+    /// All statements, by handler and database.
+    times: BTreeMap<(HandlerName, String), Tally>,
+    /// Loops by handler, database and text.
+    loops: BTreeMap<(HandlerName, String, String), LoopSum>,
+    /// Users of each table, by database and table.
+    tables: BTreeMap<(String, String), BTreeMap<HandlerName, TableUser>>,
+}
+
+/// Number and total time of statements.
+#[derive(Debug, Clone, Copy, Default, PartialEq)]
+struct Tally {
+    count: u64,
+    ns: u64,
+}
+
+#[derive(Debug, Clone, Default, PartialEq)]
+struct LoopSum {
+    statements: Tally,
+    calls: u64,
+    traces: BTreeSet<TraceId>,
+}
+
+impl Tally {
+    fn add(&mut self, count: u64, ns: u64) {
+        self.count += count;
+        self.ns = self.ns.saturating_add(ns);
+    }
+}
+
+impl TracedStatements {
+    /// Adds a trace. It may have no statements.
+    pub fn add(&mut self, trace: &TraceDetail) {
+        self.traces += 1;
+        let spans = trace.spans.iter().map(|row| &row.span);
+        let statements = spans.filter_map(|span| Some((span, span.peer.as_ref()?.as_database()?)));
+        let mut by_call: BTreeMap<(Option<SpanId>, &HandlerName, &str, &str), Tally> = BTreeMap::new();
+        let mut used = BTreeSet::new();
+        for (span, database) in statements {
+            let time = self.times.entry((span.handler.clone(), database.to_owned()));
+            time.or_default().add(1, span.duration_ns);
+            let text = |key| span.text_attribute(key).map_or("", AsRef::as_ref);
+            if !text(DB_QUERY_TEXT).is_empty() && !TRANSACTION_CONTROL.contains(&text(DB_OPERATION_NAME)) {
+                let key = (span.parent_id, &span.handler, database, text(DB_QUERY_TEXT));
+                by_call.entry(key).or_default().add(1, span.duration_ns);
+            }
+            for (key, writes) in [(DB_TABLES_READ, false), (DB_TABLES_WRITTEN, true)] {
+                for table in text(key).split(TABLE_SEPARATOR).filter(|table| !table.is_empty()) {
+                    let user = self.user(span, database, table);
+                    user.reads |= !writes;
+                    user.writes |= writes;
+                    user.traces += u64::from(used.insert((&span.handler, database, table)));
+                }
+            }
+        }
+        by_call.retain(|_, tally| tally.count >= LOOP_MIN);
+        for ((_, handler, database, text), tally) in by_call {
+            let key = (handler.clone(), database.to_owned(), text.to_owned());
+            let sum = self.loops.entry(key).or_default();
+            sum.statements.add(tally.count, tally.ns);
+            sum.calls += 1;
+            sum.traces.insert(trace.summary.trace_id);
+        }
+    }
+
+    fn user(&mut self, span: &Span, database: &str, table: &str) -> &mut TableUser {
+        let users = self
+            .tables
+            .entry((database.to_owned(), table.to_owned()))
+            .or_default();
+        users.entry(span.handler.clone()).or_insert_with(|| TableUser {
+            handler: span.handler.clone(),
+            node: span.node.clone(),
+            reads: false,
+            writes: false,
+            traces: 0,
+        })
+    }
+
+    /// Returns the number of traces, with or without statements.
+    pub fn traces(&self) -> u64 {
+        self.traces
+    }
+
+    /// Returns the average time of the statements that a handler sends to a database.
+    pub fn mean_ns(&self, edge: &(HandlerName, String)) -> Option<u64> {
+        self.times.get(edge).map(|tally| tally.ns / tally.count)
+    }
+
+    /// Returns the loops, the one with the most time in all traces first.
+    pub fn loops(&self) -> Vec<QueryLoop> {
+        let mut loops = Vec::from_iter(&self.loops);
+        loops.sort_by_key(|(_, sum)| Reverse(sum.statements.ns));
+        let loops = loops.into_iter().filter_map(|((handler, database, text), sum)| {
+            Some(QueryLoop {
+                handler: handler.clone(),
+                database: database.clone(),
+                text: text.clone(),
+                repeats_per_call: sum.statements.count as f64 / sum.calls as f64,
+                call_ns: sum.statements.ns / sum.calls,
+                traces: sum.traces.len() as u64,
+                trace_id: *sum.traces.first()?,
+            })
+        });
+        loops.collect()
+    }
+
+    /// Gives handlers the nodes of another placement than that of the traces.
+    pub fn move_handlers(&mut self, nodes: &BTreeMap<HandlerName, NodeName>) {
+        for user in self.tables.values_mut().flat_map(BTreeMap::values_mut) {
+            user.node = nodes.get(&user.handler).cloned().unwrap_or_else(NodeName::home);
+        }
+    }
+
+    /// Returns the tables of handlers on different nodes, those with the most writers first. The replicas of one handler
+    /// are one side of a split.
+    pub fn shared_tables(&self) -> Vec<SharedTable> {
+        let tables = self.tables.iter().map(|((database, table), users)| SharedTable {
+            database: database.clone(),
+            table: table.clone(),
+            users: users.values().cloned().collect(),
+        });
+        let is_shared = |table: &SharedTable| table.users.windows(2).any(|pair| pair[0].node != pair[1].node);
+        let mut shared: Vec<SharedTable> = tables.filter(is_shared).collect();
+        shared.sort_by_key(|table| Reverse(table.users.iter().filter(|user| user.writes).count()));
+        shared
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests;
