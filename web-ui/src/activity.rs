@@ -7,7 +7,7 @@ use protocol::HandlerName;
 use protocol::api::history::{EdgeHistory, History};
 use protocol::api::traces::{TraceQuery, TraceSummary};
 
-/// Handler or edge.
+/// Handler, external callee or edge.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Subject {
     Handler(HandlerName),
@@ -45,6 +45,10 @@ impl Subject {
     /// Returns the search for its traces.
     pub fn trace_query(&self) -> TraceQuery {
         match self {
+            Self::Handler(name) if name.is_external() => TraceQuery {
+                q: Some(format!("{{ peer = \"{name}\" }}")),
+                ..TraceQuery::default()
+            },
             Self::Handler(name) => TraceQuery {
                 handler: Some(name.clone()),
                 ..TraceQuery::default()

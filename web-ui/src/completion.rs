@@ -73,7 +73,7 @@ const FIELDS: [(&str, Kind, &str); 21] = [
     ),
     (
         "transport",
-        Kind::Keywords(&["direct", "codec", "uds", "tcp", "quic", "queue"]),
+        Kind::Keywords(&["direct", "codec", "uds", "tcp", "quic", "queue", "external"]),
         "transport used",
     ),
     ("message", Kind::Text, "why it failed"),

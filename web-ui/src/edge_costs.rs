@@ -4,7 +4,7 @@
 
 use std::cmp::Ordering;
 
-use protocol::api::edge_costs::{EdgeCost, EdgeCosts, EstimateSource, TransportCost};
+use protocol::api::edge_costs::{CostSample, EdgeCost, EdgeCosts, EstimateSource, TransportCost};
 use protocol::{CallerStages, HandlerName, Transport};
 
 use crate::format;
@@ -139,6 +139,12 @@ pub fn coverage(costs: &EdgeCosts, period: Period) -> String {
     }
 }
 
+/// Describes the calls to a database or a server, in the requests that have any.
+pub fn external_calls(sample: &CostSample) -> String {
+    let share = format::percent(sample.share, 1.0);
+    format!("{:.1} per request, {share} of its time", sample.calls_per_request)
+}
+
 /// Segment of a stacked bar.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct StackSegment {
@@ -192,7 +198,7 @@ pub struct SuggestedChange {
 /// if neither side can move.
 pub fn suggested_change(edge: &EdgeCost) -> Option<SuggestedChange> {
     let joins = match edge.transport {
-        Transport::Queue => return None,
+        Transport::Queue | Transport::External => return None,
         transport => transport.is_between_nodes(),
     };
     let (handler, other) = match (edge.caller.is_reserved(), edge.callee.is_reserved()) {

@@ -95,14 +95,42 @@ pub struct HealthIssue {
     pub is_failing: bool,
 }
 
-/// Returns the problems of all handlers, at most one for each. Failing handlers come first.
+/// Returns the problems of all handlers and external callees, at most one for each. Failing handlers come first.
 pub fn health_issues(handlers: &[Handler], nodes: &[Node], edges: &[Edge]) -> Vec<HealthIssue> {
     let mut found: Vec<HealthIssue> = handlers
         .iter()
         .filter_map(|handler| health_issue(handler, nodes, edges))
         .collect();
+    let callees = edges.iter().map(|edge| &edge.callee);
+    let externals: BTreeSet<&HandlerName> = callees.filter(|callee| callee.is_external()).collect();
+    found.extend(
+        externals
+            .into_iter()
+            .filter_map(|name| failing_calls(name, edges)),
+    );
     found.sort_by_key(|ailment| !ailment.is_failing);
     found
+}
+
+/// Returns the problem of a callee if calls to it fail.
+fn failing_calls(name: &HandlerName, edges: &[Edge]) -> Option<HealthIssue> {
+    let (calls, errors): (f64, f64) = edges
+        .iter()
+        .filter(|edge| edge.callee == *name)
+        .fold((0.0, 0.0), |sum, edge| {
+            (sum.0 + edge.rate_per_s, sum.1 + edge.error_rate_per_s)
+        });
+    (errors > 0.0).then(|| HealthIssue {
+        handler: name.clone(),
+        title: format!("{name} is failing"),
+        label: "failing".to_owned(),
+        sentence: format!(
+            "{} of its {} are failing.",
+            format::percent(errors, calls.max(errors)),
+            format::rate(calls.max(errors)).replace("/s", " calls/s")
+        ),
+        is_failing: true,
+    })
 }
 
 fn health_issue(handler: &Handler, nodes: &[Node], edges: &[Edge]) -> Option<HealthIssue> {
@@ -116,22 +144,10 @@ fn health_issue(handler: &Handler, nodes: &[Node], edges: &[Edge]) -> Option<Hea
             is_failing: bad,
         })
     };
-    let rates = edges
-        .iter()
-        .filter(|edge| edge.callee == *name)
-        .fold((0.0, 0.0), |sum, edge| {
-            (sum.0 + edge.rate_per_s, sum.1 + edge.error_rate_per_s)
-        });
-    let failing = (rates.1 > 0.0).then(|| {
-        format!(
-            "{} of its {} are failing.",
-            format::percent(rates.1, rates.0.max(rates.1)),
-            format::rate(rates.0.max(rates.1)).replace("/s", " calls/s")
-        )
-    });
+    let failing = failing_calls(name, edges);
     let and_failing = failing
-        .clone()
-        .map_or_else(String::new, |failing| format!(" {failing}"));
+        .as_ref()
+        .map_or_else(String::new, |failing| format!(" {}", failing.sentence));
     match &handler.state {
         HandlerState::Down { reason } => {
             return make(
@@ -162,8 +178,8 @@ fn health_issue(handler: &Handler, nodes: &[Node], edges: &[Edge]) -> Option<Hea
             true,
         );
     }
-    if let Some(failing) = failing {
-        return make(format!("{name} is failing"), "failing", failing, true);
+    if failing.is_some() {
+        return failing;
     }
     let text = missing_imports(handler)?;
     make(
@@ -409,12 +425,20 @@ mod tests {
         let found = health_issues(
             &handlers,
             &[],
-            &[edge("payment", 21.0, 9.0), edge("cart", 100.0, 0.0)],
+            &[
+                edge("payment", 21.0, 9.0),
+                edge("cart", 100.0, 0.0),
+                edge("db:orders", 8.0, 8.0),
+                edge("db:logs", 8.0, 0.0),
+            ],
         );
         let titles: Vec<&str> = found.iter().map(|ailment| ailment.title.as_str()).collect();
-        assert_eq!(titles, ["payment is failing", "tax was rejected"]);
+        assert_eq!(
+            titles,
+            ["payment is failing", "db:orders is failing", "tax was rejected"]
+        );
         assert_eq!(found[0].sentence, "43 % of its 21 calls/s are failing.");
-        assert_eq!(found[1].sentence, "The file is empty. Copy it again.");
+        assert_eq!(found[2].sentence, "The file is empty. Copy it again.");
     }
 
     #[test]

@@ -7,7 +7,7 @@ use protocol::api::map::MapLayout;
 
 use crate::global_search::match_rank;
 
-/// Returns the visible handlers whose names contain the text. Those that begin with it come first.
+/// Returns the visible handlers and external callees whose names contain the text. Those that begin with it come first.
 pub fn find(layout: &MapLayout, hidden: &BTreeSet<HandlerName>, text: &str) -> Vec<HandlerName> {
     let text = text.trim().to_lowercase();
     if text.is_empty() {
@@ -15,6 +15,7 @@ pub fn find(layout: &MapLayout, hidden: &BTreeSet<HandlerName>, text: &str) -> V
     }
     let names = layout.handlers.iter().map(|handler| &handler.name);
     let mut found: Vec<(usize, &HandlerName)> = names
+        .chain(layout.externals.iter().map(|external| &external.name))
         .filter(|name| !hidden.contains(*name))
         .filter_map(|name| Some((match_rank(name.as_str(), &text)?, name)))
         .collect();

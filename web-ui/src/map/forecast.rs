@@ -66,7 +66,8 @@ impl Forecast {
     }
 
     fn changes(&self, edge: &EdgeCost) -> bool {
-        edge.transport != Transport::Queue && crosses(edge, &self.before) != crosses(edge, &self.after)
+        !matches!(edge.transport, Transport::Queue | Transport::External)
+            && crosses(edge, &self.before) != crosses(edge, &self.after)
     }
 
     fn effect(&self, edge: &EdgeCost, options: TransportOptions) -> Option<Effect> {
@@ -199,6 +200,8 @@ mod tests {
         );
         let queued = [edge("checkout", "cart", Transport::Queue, 0)];
         assert!(split_cart(&queued, None).sentence().starts_with("No call"));
+        let statements = vec![edge("cart", "db:carts", Transport::External, 0)];
+        assert_eq!(split_cart(&statements, None).outcomes(&costs(statements)), []);
     }
 
     #[test]

@@ -85,7 +85,8 @@ pub fn sequence<'a>(
             from,
             to,
             label: format!("{}{times}", row_ref.label()),
-            is_between_nodes: from_node != node,
+            // A database or a server has no node.
+            is_between_nodes: from_node != node && !node.is_empty(),
             queued,
             failed: row_ref.row.failed,
             row: place,

@@ -319,8 +319,16 @@ fn transport_cell(edge: Memo<Option<EdgeCost>>) -> AnyView {
     .into_any()
 }
 
+/// Returns the sample of calls that have an overhead. Those to a database or a server have none.
+fn overhead_sample(edge: &EdgeCost) -> Option<&CostSample> {
+    edge.sample.as_ref().filter(|_| !edge.callee.is_external())
+}
+
 fn overhead(edge: &EdgeCost) -> String {
-    duration(edge, |sample| sample.overhead_p50_ns)
+    overhead_sample(edge).map_or_else(
+        || "–".to_owned(),
+        |sample| format::duration(sample.overhead_p50_ns),
+    )
 }
 
 /// Formats a duration of the sampled calls.
@@ -330,8 +338,7 @@ fn duration(edge: &EdgeCost, part: fn(&CostSample) -> u64) -> String {
 }
 
 fn request_share(edge: &EdgeCost) -> String {
-    let sample = edge.sample.as_ref();
-    sample.map_or_else(
+    overhead_sample(edge).map_or_else(
         || "–".to_owned(),
         |sample| format::percent(sample.overhead_share, 1.0),
     )
@@ -343,6 +350,9 @@ fn bar(edge: &EdgeCost, longest: u64) -> AnyView {
     let Some(sample) = &edge.sample else {
         return view! { <span class="small faint">{if edge.transport == Transport::Queue { "queued" } else { "not measured" }}</span> }.into_any();
     };
+    if edge.callee.is_external() {
+        return view! { <span class="small soft">{edge_costs::external_calls(sample)}</span> }.into_any();
+    }
     let parts = edge_costs::stack(&sample.p50);
     let total: u64 = parts.iter().map(|part| part.ns).sum();
     let length = (total as f64 / longest.max(1) as f64).sqrt() * 100.0;

@@ -2,6 +2,7 @@
 //! activity of the last hour.
 
 use leptos::prelude::*;
+use protocol::Transport;
 use protocol::api::edge_costs::{CostSample, EdgeCost};
 use protocol::api::traces::TraceQuery;
 
@@ -55,6 +56,16 @@ fn stages(edge: &EdgeCost) -> AnyView {
         }
         .into_any();
     };
+    if edge.callee.is_external() {
+        let text = format!(
+            "In {} with such calls: {}. They start on the node of {} in every placement, so they have no steps and are \
+             no cost of a split.",
+            format::plural(sample.requests.into(), "traced request", "traced requests"),
+            edge_costs::external_calls(sample),
+            edge.caller
+        );
+        return view! { <p class="soft small">{text}</p> }.into_any();
+    }
     let CostSample { p50, p99, .. } = sample;
     let callee = edge.callee.to_string();
     let rows = steps(p50, 0, &callee)
@@ -131,7 +142,7 @@ fn transport_costs(edge: &EdgeCost) -> AnyView {
 fn queue_note(edge: Memo<Option<EdgeCost>>) -> AnyView {
     let queue = Memo::new(move |_| {
         edge.with(|edge| {
-            let edge = edge.as_ref().filter(|edge| edge.transport_costs.is_empty())?;
+            let edge = edge.as_ref().filter(|edge| edge.transport == Transport::Queue)?;
             Some(edge.queue.as_ref().map(|queue| queue.name.clone()))
         })
     });

@@ -1,4 +1,5 @@
-//! Drawing of the map: boxes for machines, nodes and handlers, with lines between them. Handler boxes can be dragged.
+//! Drawing of the map: boxes for machines, nodes, handlers and external callees, with lines between them. Handler boxes
+//! can be dragged.
 //!
 //! A box keeps its element when the placement changes, so that it moves with an animation. Positions are CSS transforms
 //! that are set through CSSOM. The stylesheet defines the animation and respects `prefers-reduced-motion`. The lines
@@ -6,6 +7,7 @@
 
 mod drag;
 mod edges;
+mod external;
 mod machine;
 mod node;
 
@@ -79,6 +81,7 @@ pub fn drawing(view: MapState) -> AnyView {
                 <For each=nodes key=Clone::clone children=move |name| node::node_box(view, name) />
                 {edges.lines()}
                 <For each=handlers key=Clone::clone children=move |name| handler_box(view, name) />
+                {external::boxes(view)}
                 {edges.labels()}
                 {menu::menu(view, rect_of)}
             </div>

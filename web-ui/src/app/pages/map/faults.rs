@@ -77,6 +77,11 @@ fn error_text(error: RwSignal<Option<String>>) -> AnyView {
 
 /// Returns the faults of a handler or an edge, and the form that injects another one.
 pub fn controls(view: MapState, subject: Subject) -> AnyView {
+    let (Subject::Handler(callee) | Subject::Edge(_, callee)) = &subject;
+    if callee.is_external() {
+        let text = format!("No node runs {callee}, so it cannot be moved or get a fault.");
+        return view! { <p class="small soft">{text}</p> }.into_any();
+    }
     let concerned = subject.clone();
     let is_own = move |fault: &HandlerFault| match &concerned {
         Subject::Handler(name) => fault.handler == *name || fault.caller.as_ref() == Some(name),

@@ -6,6 +6,7 @@ use protocol::api::endpoints;
 use protocol::api::traces::{TracePage, TraceQuery, TraceSummary};
 
 use super::MapState;
+use crate::activity::Subject;
 use crate::app::components::async_state;
 use crate::app::components::hold::Hold;
 use crate::app::live::{FetchState, Live, store_result};
@@ -89,12 +90,12 @@ pub fn health_card(live: Live, issues: Memo<Vec<HealthIssue>>) -> AnyView {
 fn health_issue(issues: Memo<Vec<HealthIssue>>, handler: HandlerName, is_failing: bool) -> AnyView {
     let name = handler.to_string();
     let failed = Route::Traces(TraceQuery {
-        handler: Some(handler.clone()),
         status: Some("error".to_owned()),
-        ..TraceQuery::default()
+        ..Subject::Handler(handler.clone()).trace_query()
     });
     let traces = is_failing.then(|| view! { <a class="btn small" href=failed.path()>"Failed traces"</a> });
-    let page = Route::Handler(handler.clone()).path();
+    let page = (!handler.is_external()).then(|| Route::Handler(handler.clone()).path());
+    let page = page.map(|href| view! { <a class="btn small" href=href>"Handler"</a> });
     let issue =
         Memo::new(move |_| issues.with(|all| all.iter().find(|issue| issue.handler == handler).cloned()));
     let title = move || issue.with(|issue| issue.as_ref().map(|issue| issue.title.clone()));
@@ -103,7 +104,7 @@ fn health_issue(issues: Memo<Vec<HealthIssue>>, handler: HandlerName, is_failing
         <div class="ailment" data-ailment=name>
             <h2 class=if is_failing { "bad" } else { "warn" }>{title}</h2>
             <p class="small soft">{sentence}</p>
-            <p class="buttons">{traces}<a class="btn small" href=page>"Handler"</a></p>
+            <p class="buttons">{traces}{page}</p>
         </div>
     }
     .into_any()

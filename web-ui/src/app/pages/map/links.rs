@@ -78,8 +78,12 @@ impl MapLink {
             0 => String::new(),
             _ => format!(", p50 {}, p99 {}", format::duration(*p50), format::duration(*p99)),
         };
-        let (transport, rate) = (transport.as_str(), format::rate(*rate));
-        format!("{from} → {to} by {transport}: {rate}{latency}{failing}{waiting}")
+        let by = match transport {
+            Transport::External => String::new(),
+            other => format!(" by {}", other.as_str()),
+        };
+        let rate = format::rate(*rate);
+        format!("{from} → {to}{by}: {rate}{latency}{failing}{waiting}")
     }
 
     pub fn label(&self) -> String {
@@ -91,7 +95,7 @@ impl MapLink {
             // The default transport within a node is not shown.
             None => {
                 let label = match self.transport {
-                    Transport::Direct | Transport::Queue => "",
+                    Transport::Direct | Transport::Queue | Transport::External => "",
                     other => other.as_str(),
                 };
                 let mut text = format!("{label} {}", format::rate(self.rate));
@@ -119,13 +123,13 @@ fn brief_duration(ns: u64) -> String {
     }
 }
 
-/// Returns each handler with those whose functions it imports.
+/// Returns each handler with those whose functions it imports, and with its databases.
 pub fn imports(live: Live) -> BTreeSet<(HandlerName, HandlerName)> {
     live.handlers.with(|list| {
         let handlers = list.ready().into_iter().flatten();
         let pairs = handlers.flat_map(|handler| {
-            let providers = handler.providers();
-            providers.map(move |provider| (handler.name.clone(), provider.clone()))
+            let callees = handler.declared_callees();
+            callees.map(move |callee| (handler.name.clone(), callee))
         });
         pairs.filter(|(caller, callee)| caller != callee).collect()
     })
@@ -140,7 +144,8 @@ pub fn links(live: Live, edges: &[Edge], imports: &BTreeSet<(HandlerName, Handle
     });
     let mut links: BTreeMap<(&HandlerName, &HandlerName), MapLink> = BTreeMap::new();
     for edge in edges {
-        if edge.caller == edge.callee || !known.contains(&edge.caller) || !known.contains(&edge.callee) {
+        let has_box = known.contains(&edge.callee) || edge.callee.is_external();
+        if edge.caller == edge.callee || !known.contains(&edge.caller) || !has_box {
             continue;
         }
         let failing = edge.error_rate_per_s > 0.0;

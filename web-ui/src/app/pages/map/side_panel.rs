@@ -47,8 +47,8 @@ fn activity_panel(view: MapState, subject: Subject, opener: Opener) -> AnyView {
     });
     let (title, parameter) = (subject.to_string(), subject.to_parameter());
     let (href, text) = match &subject {
-        Subject::Handler(name) => (Route::Handler(name.clone()).path(), "Handler"),
-        Subject::Edge(..) => (Route::Edges(EdgesUrl::default()).path(), "Cost of edges"),
+        Subject::Handler(name) if !name.is_external() => (Route::Handler(name.clone()).path(), "Handler"),
+        _ => (Route::Edges(EdgesUrl::default()).path(), "Cost of edges"),
     };
     let (Subject::Handler(handler) | Subject::Edge(handler, _)) = subject.clone();
     let close = move || {

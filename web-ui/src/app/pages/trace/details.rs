@@ -7,6 +7,7 @@ use leptos::task::spawn_local;
 use protocol::api::endpoints;
 use protocol::api::rows::CallDetail;
 use protocol::api::traces::{SpanRow, StepsQuery};
+use protocol::external::DB_QUERY_TEXT;
 use protocol::span::{Stages, Value};
 use protocol::{CalleeStages, CallerStages, HandlerName, Span, SpanStatus, Transport};
 
@@ -157,6 +158,7 @@ fn stages(own: &SpanRow, server: Option<&SpanRow>, typical: TypicalByTransport) 
         |server| server.span.handler.clone(),
     );
     match recorded_stages(span, server) {
+        _ if span.is_external() => (external_card(span, &callee), ().into_any()),
         Some(Ok(stages)) => {
             let steps = steps(&stages, span.connect_ns(), callee.as_str());
             let other = TypicalTimes::for_span(span, &callee, total(&steps), typical);
@@ -207,6 +209,19 @@ fn nine_steps_card(
             {nine_steps::diagram(&steps, &caller_node, &callee_node)}
             <p class="small soft">{sentence(stages, span.connect_ns(), span.handler.as_str(), callee.as_str(), transport)}</p>
             <p class="small faint">"Diagram not to scale; see the table for exact times."</p>
+        </section>
+    }
+    .into_any()
+}
+
+/// Returns the card of a statement with its text, or of a connection.
+fn external_card(span: &Span, callee: &HandlerName) -> AnyView {
+    let text = span.text_attribute(DB_QUERY_TEXT).map_or(&span.name, |text| text);
+    view! {
+        <section class="card" data-stages="external">
+            {card_head(format!("{} → {callee}", span.handler), span.duration_ns)}
+            <pre class="command statement">{text.to_string()}</pre>
+            <p class="small soft">{format!("It starts on the node of {} in every placement, so it has no steps.", span.handler)}</p>
         </section>
     }
     .into_any()

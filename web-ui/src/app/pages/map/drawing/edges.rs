@@ -147,7 +147,7 @@ impl EdgeLayer {
                 let found = layout.handlers.iter().find(|handler| handler.name == *name);
                 found.map(|handler| &handler.node)
             };
-            node(from) != node(to)
+            !to.is_external() && node(from) != node(to)
         })
     }
 

@@ -1,0 +1,75 @@
+//! Boxes of databases and TCP servers. They are on no node, so they cannot be dragged. Each opens the side panel.
+
+use leptos::prelude::*;
+use protocol::HandlerName;
+
+use super::super::{MapState, side_panel};
+use super::{css_rect, names};
+use crate::activity::Subject;
+use crate::format;
+
+pub fn boxes(view: MapState) -> AnyView {
+    let all = move || {
+        names(view, |layout| {
+            let externals = layout.externals.iter();
+            externals.map(|external| external.name.clone()).collect()
+        })
+    };
+    view! { <For each=all key=Clone::clone children=move |name| external_box(view, name) /> }.into_any()
+}
+
+fn external_box(view: MapState, name: HandlerName) -> AnyView {
+    let (kind, shown) = match name.as_database() {
+        Some(database) => ("database", database.to_owned()),
+        None => ("server", name.as_str().trim_start_matches("tcp:").to_owned()),
+    };
+    let (title, href) = (
+        name.to_string(),
+        side_panel::address(view, Subject::Handler(name.clone())),
+    );
+    let name = StoredValue::new(name);
+    let is_own = move |other: &HandlerName| name.with_value(|name| name == other);
+    let rect = Memo::new(move |_| {
+        view.layout.with(|layout| {
+            let mut externals = layout.ready().into_iter().flat_map(|layout| &layout.externals);
+            let found = externals.find(|external| is_own(&external.name));
+            css_rect(found.map(|external| external.rect).unwrap_or_default())
+        })
+    });
+    let is_failing = move || {
+        view.health_issues
+            .with(|all| all.iter().any(|issue| is_own(&issue.handler)))
+    };
+    let caption = move || {
+        if is_failing() {
+            return format!("{kind} · failing");
+        }
+        view.edges.with(|edges| {
+            let own = edges.iter().filter(|edge| is_own(&edge.callee));
+            format!(
+                "{kind} · {}",
+                format::rate(own.fold(0.0, |sum, edge| sum + edge.rate_per_s))
+            )
+        })
+    };
+    view! {
+        <a
+            class=format!("map-handler map-external {kind}")
+            class:sick=is_failing
+            class:matching=move || view.found.with(|found| found.iter().any(is_own))
+            draggable="false"
+            data-row=""
+            data-in-place=""
+            data-handler=title.clone()
+            href=href
+            title=title.clone()
+            style:transform=move || rect.get().0
+            style:width=move || rect.get().1
+            style:height=move || rect.get().2
+        >
+            <b>{shown}</b>
+            <span>{caption}</span>
+        </a>
+    }
+    .into_any()
+}
