@@ -87,6 +87,11 @@ impl MemoryLimiter {
         self.bytes_at_start = self.bytes;
     }
 
+    /// Returns the counters that all instances of the handler share.
+    pub(super) fn stats(&self) -> &InstanceStats {
+        &self.stats
+    }
+
     /// Returns the growth since the start, in bytes. Memory never shrinks, so this is also the peak.
     pub(super) fn grown_bytes(&self) -> usize {
         self.bytes - self.bytes_at_start

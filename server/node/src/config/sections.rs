@@ -19,7 +19,7 @@ use protocol::{
 };
 
 use super::{Affinity, Config, EdgeName, EdgeRule, HandlerRef, Problem, Via};
-use super::{cluster, dev, folders, ingress, listeners, quantity, queues, settings, store};
+use super::{cluster, databases, dev, folders, ingress, listeners, quantity, queues, settings, store};
 
 pub(super) const MILLISECOND: Duration = Duration::from_millis(1);
 pub(super) const MINUTE: Duration = Duration::from_secs(60);
@@ -76,6 +76,7 @@ pub(super) fn read(file: &str) -> Result<Config, Vec<Problem>> {
     read_document(file, |root| {
         let mut config = Config::default();
         placement(root, &mut config);
+        databases::read(root, &mut config);
         handlers(root, &mut config);
         edges(root, &mut config);
         interfaces(root, &mut config);
@@ -126,6 +127,7 @@ pub(super) fn read(file: &str) -> Result<Config, Vec<Problem>> {
         store::read(root, &mut config);
         settings::read_tls(root, &mut config);
         config.dev = dev::read(root);
+        folders::check_local_data(root, &mut config);
         config.handler_refs.sort_by_key(|handler_ref| handler_ref.line);
         config
     })
@@ -216,7 +218,7 @@ fn handlers(root: &mut Section<'_, '_>, config: &mut Config) {
         let keep_prefix = section
             .find("keep_prefix", boolean)
             .is_some_and(|found| found.value);
-        let grants = grants(&mut section);
+        let grants = grants(&mut section, config);
         let settings = settings::read_handler(&mut section);
         let files = folders::read_only(&mut section);
         section.report_unknown_keys();
@@ -290,7 +292,7 @@ fn limits(section: &mut Section<'_, '_>) -> Limits {
     limits
 }
 
-fn grants(section: &mut Section<'_, '_>) -> Grants {
+fn grants(section: &mut Section<'_, '_>, config: &Config) -> Grants {
     let interface = |name: &str| InterfaceName::parse(name).map_err(|error| error.to_string());
     let host = |name: &str| HostGrant::parse(name).map_err(|error| error.to_string());
     // An invalid entry is reported and left out of the list, so that no mistake grants more access.
@@ -301,7 +303,10 @@ fn grants(section: &mut Section<'_, '_>) -> Grants {
         queues: section.names("queues", text(queues::queue_name)),
         topics: section.names("topics", text(queues::queue_name)),
         hosts: section.names("hosts", text(host)),
+        temp_folder: folders::writable(section, "temp_folder", "/tmp"),
+        data_folder: folders::writable(section, "data_folder", "/data"),
         sockets: section.names("sockets", text(socket)),
+        databases: databases::granted(section, config),
         ..Grants::default()
     }
 }

@@ -1,5 +1,5 @@
-//! The base of WASI, which wasmtime implements: clocks, random numbers, and stdout and stderr as log lines. There is no
-//! access to files or sockets.
+//! The base of WASI, which wasmtime implements: clocks, random numbers, and stdout and stderr as log lines. Files and
+//! sockets are denied here, and granted by their own capabilities.
 //!
 //! Components with async functions also get WASI 0.3. The functions of 0.2 are synchronous: while one waits, it blocks
 //! all calls of its instance. Output on stdout and stderr belongs to the only active call, or to none of several.

@@ -106,8 +106,13 @@ async fn connect_tcp(grant: &HostGrant, (host, port): (&str, u16)) -> Result<Tcp
         info_code: None,
     };
     let found = tokio::net::lookup_host((host, port)).await.map_err(unknown)?;
-    let may_reach = |address: &SocketAddr| grant.allows_private_addresses() || is_public(address.ip());
-    connect_to_any(alternate_families(found.filter(may_reach))).await
+    let allowed = found.filter(|address| may_reach(grant, address.ip()));
+    connect_to_any(alternate_families(allowed)).await
+}
+
+/// Returns true if the host of a grant may lead to this address.
+pub(crate) fn may_reach(grant: &HostGrant, ip: IpAddr) -> bool {
+    grant.allows_private_addresses() || is_public(ip)
 }
 
 /// Orders addresses so that IPv4 and IPv6 alternate. Usually all addresses of a family fail together.
