@@ -81,7 +81,7 @@ impl Asset {
         let is_cached = headers
             .get_all(IF_NONE_MATCH)
             .iter()
-            .any(|header| etag_matches(header, &self.etag));
+            .any(|header| etag_matches(header, self.etag.as_bytes()));
         let mut response = Response::new(Body::empty());
         if is_cached {
             *response.status_mut() = StatusCode::NOT_MODIFIED;
@@ -122,14 +122,12 @@ impl Asset {
 
 /// Returns true if an `If-None-Match` header contains the tag. Weak tags match too, because equal tags mean equal
 /// bytes.
-fn etag_matches(header: &HeaderValue, etag: &HeaderValue) -> bool {
-    let (Ok(header), Ok(etag)) = (header.to_str(), etag.to_str()) else {
-        return false;
-    };
+pub(super) fn etag_matches(header: &HeaderValue, etag: &[u8]) -> bool {
+    let header = header.to_str().unwrap_or_default();
     header
         .split(',')
         .map(str::trim)
-        .any(|tag| tag == "*" || tag.trim_start_matches("W/") == etag)
+        .any(|tag| tag == "*" || tag.trim_start_matches("W/").as_bytes() == etag)
 }
 
 fn accepts_brotli(headers: &HeaderMap) -> bool {
@@ -146,18 +144,32 @@ fn accepts_brotli(headers: &HeaderMap) -> bool {
     })
 }
 
-fn media_type(name: &str) -> &'static str {
-    match name.rsplit_once('.').map_or("", |(_, extension)| extension) {
-        "html" => "text/html; charset=utf-8",
-        "js" => "text/javascript; charset=utf-8",
+/// Returns the content type of a file by its extension.
+pub(super) fn media_type(name: &str) -> &'static str {
+    let extension = name.rsplit_once('.').map_or("", |(_, extension)| extension);
+    match extension.to_ascii_lowercase().as_str() {
+        "html" | "htm" => "text/html; charset=utf-8",
+        "js" | "mjs" => "text/javascript; charset=utf-8",
         "css" => "text/css; charset=utf-8",
+        "txt" | "md" => "text/plain; charset=utf-8",
+        "csv" => "text/csv; charset=utf-8",
+        "json" | "map" | "webmanifest" => "application/json",
+        "xml" => "application/xml",
+        "pdf" => "application/pdf",
         "wasm" => "application/wasm",
         "svg" => "image/svg+xml",
         "png" => "image/png",
+        "jpg" | "jpeg" => "image/jpeg",
+        "gif" => "image/gif",
+        "webp" => "image/webp",
+        "avif" => "image/avif",
         "ico" => "image/x-icon",
+        "woff" => "font/woff",
         "woff2" => "font/woff2",
-        "json" | "map" | "webmanifest" => "application/json",
-        "txt" => "text/plain; charset=utf-8",
+        "ttf" => "font/ttf",
+        "mp3" => "audio/mpeg",
+        "mp4" => "video/mp4",
+        "webm" => "video/webm",
         _ => "application/octet-stream",
     }
 }

@@ -23,6 +23,10 @@ use crate::load_tests;
 /// Media type of problem documents (RFC 9457).
 pub(super) const PROBLEM_JSON: &str = "application/problem+json";
 
+/// Statuses of requests for static files. Their responses have no body, because their headers say it all.
+pub(super) const PRECONDITION_FAILED: StatusCode = StatusCode::PRECONDITION_FAILED;
+pub(super) const RANGE_NOT_SATISFIABLE: StatusCode = StatusCode::RANGE_NOT_SATISFIABLE;
+
 /// Error response to a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Failure {
@@ -189,7 +193,7 @@ impl Failure {
 
     /// Returns 408 for a body that did not arrive in time.
     pub(super) fn request_timeout() -> Self {
-        let detail = "the body did not arrive in time; send it faster, or send a smaller one";
+        let detail = "the body did not arrive in time; send it faster, or raise `timeout` in [ingress]";
         Self::new(StatusCode::REQUEST_TIMEOUT, "too-slow", "Request timeout", detail)
     }
 

@@ -1,7 +1,7 @@
 //! Ingress: turns each HTTP request into a call of `cleave:http/exchange` and the reply into the response.
 //!
-//! `routes` selects the handler. `/~ingress/traces/ID` leads to the trace in the web UI, so that pages of handlers can
-//! link to their trace.
+//! `routes` selects the handler, or a folder for `static_files`. `/~ingress/traces/ID` leads to the trace in the web UI,
+//! so that pages of handlers can link to their trace.
 //!
 //! Invariants: every response has its trace id in `x-trace-id`, and every handler gets it in `traceparent`. One
 //! deadline covers the time from the first byte to the response; it moves while a streamed body makes progress. An
@@ -13,6 +13,7 @@ mod request;
 mod response;
 mod routes;
 mod shutdown_responder;
+mod static_files;
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -51,6 +52,7 @@ const SPAN_PATH_BYTES_MAX: usize = 1_024;
 /// Result of a request.
 enum RequestOutcome {
     Answered(HandlerResponse),
+    File(Response<ResponseBody>),
     /// The path leads to another one.
     Redirected(String),
     /// The path leads to a trace in the web UI.
@@ -87,6 +89,7 @@ pub(super) async fn respond(
             Ok(response) => (response, None),
             Err(failure) => (error_response(context, &request, &failure, trace), None),
         },
+        RequestOutcome::File(response) => (response, None),
         RequestOutcome::Redirected(to) => (redirect(StatusCode::PERMANENT_REDIRECT, &to), None),
         RequestOutcome::Trace(id) => (redirect_to_trace(context, is_local(&request), id), None),
         RequestOutcome::Failed(failure, error) => {
@@ -165,6 +168,10 @@ async fn forward_to_handler(
         .resolve(request.uri(), authority.unwrap_or_default(), outer_prefix);
     let (handler, path, prefix) = match target {
         Ok(Target::Handler { name, path, prefix }) => (name, path, prefix),
+        Ok(Target::File { folder, path }) => {
+            let response = static_files::respond(folder, &path, request, outer_prefix).await;
+            return response.map_or_else(RequestOutcome::from, RequestOutcome::File);
+        }
         Ok(Target::Redirect(to)) => return RequestOutcome::Redirected(to),
         Ok(Target::Trace(id)) => return RequestOutcome::Trace(id),
         Err(failure) => return failure.into(),

@@ -28,6 +28,7 @@ mod equivalence;
 mod examples;
 mod failover;
 mod faults;
+mod files;
 mod handler_control;
 mod home_services;
 mod hostile;

@@ -13,13 +13,16 @@ use bytes::Bytes;
 use cleave_core::dispatch::{BodyError, BodyStream, BoxedBody, Reply};
 use cleave_core::shutdown::Tasks;
 use cleave_core::telemetry::OpenSpan;
+use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
-use http::header::{CONTENT_LENGTH, SET_COOKIE};
+use http::header::{CONTENT_LENGTH, CONTENT_TYPE, SET_COOKIE};
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::{BodyExt as _, Full};
 use protocol::http_call::{self, Headers};
 use protocol::{ErrorCode, SpanStatus};
+use tokio::io::{AsyncReadExt as _, Take};
+use tokio_util::io::ReaderStream;
 
 use super::request::{connection_header_names, is_end_to_end};
 use crate::error::Failure;
@@ -27,6 +30,8 @@ use crate::login;
 
 /// Maximum time in which a handler can finish a body that the client does not get.
 const DISCARD_TIMEOUT: Duration = Duration::from_secs(10);
+/// Maximum number of bytes that are read from a static file at a time.
+const FILE_CHUNK_BYTES_MAX: u64 = 128 << 10;
 
 /// The response of a handler.
 pub(super) struct HandlerResponse {
@@ -69,6 +74,9 @@ impl HandlerResponse {
             }
             Some((rest, call_span)) => {
                 let progress = Arc::clone(rest.progress());
+                if let Some(content_type) = response.headers().get(CONTENT_TYPE) {
+                    progress.allow_pauses_of(content_type.as_bytes());
+                }
                 ResponseBody(Content::Streamed(Box::new(StreamedBody {
                     first: self.head.body,
                     rest: rest.take(),
@@ -148,6 +156,7 @@ enum Content {
     /// The response has no body, although it may have a length.
     None,
     Streamed(Box<StreamedBody>),
+    File(Box<ReaderStream<Take<tokio::fs::File>>>),
 }
 
 /// A body that the handler is producing.
@@ -178,6 +187,16 @@ impl From<Full<Bytes>> for ResponseBody {
 }
 
 impl ResponseBody {
+    /// Streams the next `length` bytes of a file.
+    pub(super) fn file(file: std::fs::File, length: u64) -> Self {
+        let part = tokio::fs::File::from_std(file).take(length);
+        let chunk_bytes = length.clamp(1, FILE_CHUNK_BYTES_MAX) as usize;
+        Self(Content::File(Box::new(ReaderStream::with_capacity(
+            part,
+            chunk_bytes,
+        ))))
+    }
+
     /// Ends the span of the request with this body: now, unless the body is streamed.
     pub(super) fn end_span(&mut self, span: OpenSpan) {
         if let Content::Streamed(body) = &mut self.0 {
@@ -200,6 +219,10 @@ impl Body for ResponseBody {
                 .map_err(|impossible| match impossible {}),
             Content::None => Poll::Ready(None),
             Content::Streamed(body) => body.poll(cx),
+            Content::File(file) => {
+                let chunk = file.poll_next_unpin(cx).map_ok(Frame::data);
+                chunk.map_err(|error| BodyError::Incomplete(error.to_string().into()))
+            }
         }
     }
 
@@ -211,7 +234,7 @@ impl Body for ResponseBody {
         match &self.0 {
             Content::Complete(body) => body.size_hint(),
             // The server then sends the declared length.
-            Content::None | Content::Streamed(_) => SizeHint::default(),
+            Content::None | Content::Streamed(_) | Content::File(_) => SizeHint::default(),
         }
     }
 }

@@ -1,13 +1,14 @@
 //! `IngressRoutes`: selects the handler of a request by its host and path.
 //!
-//! `/~NAME/` always leads to the handler with that name. Then come the routes of `[ingress] routes`: those with a host
-//! before those without one, and the longest path first. The root handler gets all other requests.
+//! `/~NAME/` always leads to the handler with that name. Then come `routes` and `static` of `[ingress]`: those with
+//! a host before those without one, and the longest path first. The root handler gets all other requests.
 //!
 //! A handler below a prefix sees its path without that prefix, unless it keeps it. Prefixes are compared in
 //! their normal form; the rest of the path stays as it was sent.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::str::FromStr;
 
 use http::uri::Authority;
@@ -19,8 +20,8 @@ use crate::error::Failure;
 /// Request header with the prefix below which the handler is reachable. Web frameworks use it for links and redirects.
 pub(super) const X_FORWARDED_PREFIX: &str = "x-forwarded-prefix";
 
-/// A host, a path, or both, such as `blog.localhost/admin`.
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// A host, a path, or both, such as `blog.localhost/admin`. The default matches every request.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RoutePattern {
     /// In lower case. `None` matches every host.
     host: Option<String>,
@@ -60,6 +61,11 @@ impl FromStr for RoutePattern {
 }
 
 impl RoutePattern {
+    /// Returns a key by which the pattern that takes precedence comes first.
+    fn rank(&self) -> (bool, std::cmp::Reverse<usize>) {
+        (self.host.is_none(), std::cmp::Reverse(self.path.len()))
+    }
+
     /// Returns the path behind the prefix, if the request matches.
     fn strip<'p>(&self, host: &str, path: &'p str) -> Option<&'p str> {
         let is_host = self
@@ -103,6 +109,7 @@ pub struct IngressRoutes {
     root: HandlerName,
     /// In the order in which they are tried.
     routes: Vec<(RoutePattern, HandlerName)>,
+    folders: Vec<(RoutePattern, PathBuf)>,
     /// Handlers that see the prefix in their path.
     keep_prefix: BTreeSet<HandlerName>,
 }
@@ -117,6 +124,11 @@ pub(super) enum Target {
         /// Complete prefix of the handler, including that of a proxy. Empty if it serves the whole host.
         prefix: String,
     },
+    /// A static file. `path` is the part of the path behind the prefix.
+    File {
+        folder: PathBuf,
+        path: String,
+    },
     Redirect(String),
     /// Page of a trace in the web UI.
     Trace(TraceId),
@@ -129,12 +141,20 @@ impl IngressRoutes {
         mut routes: Vec<(RoutePattern, HandlerName)>,
         keep_prefix: BTreeSet<HandlerName>,
     ) -> Self {
-        routes.sort_by_key(|(pattern, _)| (pattern.host.is_none(), std::cmp::Reverse(pattern.path.len())));
+        routes.sort_by_key(|(pattern, _)| pattern.rank());
         Self {
             root,
             routes,
+            folders: Vec::new(),
             keep_prefix,
         }
+    }
+
+    /// Adds folders of static files.
+    pub fn with_folders(mut self, folders: impl Iterator<Item = (RoutePattern, PathBuf)>) -> Self {
+        self.folders.extend(folders);
+        self.folders.sort_by_key(|(pattern, _)| pattern.rank());
+        self
     }
 
     /// Returns the destination of a request to `authority`. `outer_prefix` is that of a proxy in front of Cleave.
@@ -146,23 +166,22 @@ impl IngressRoutes {
         }
         // `OPTIONS *` concerns the server as a whole, so the root handler gets it.
         let path = if path.starts_with('/') { path } else { "/" };
-        let (name, prefix, rest) = if self.routes.is_empty() {
-            (&self.root, "", path)
-        } else {
-            self.find(authority, path)
-        };
-        Ok(self.target(name, prefix, rest, outer_prefix))
-    }
-
-    /// Returns the handler, its prefix, and the path behind that.
-    fn find<'s>(&'s self, authority: &str, path: &'s str) -> (&'s HandlerName, &'s str, &'s str) {
+        if self.routes.is_empty() && self.folders.is_empty() {
+            return Ok(self.target(&self.root, "", path, outer_prefix));
+        }
         let parsed = authority.parse::<Authority>().ok();
         let host = parsed.as_ref().map_or("", Authority::host);
-        let mut matching = self.routes.iter().filter_map(|(pattern, name)| {
-            let rest = pattern.strip(host, path)?;
-            Some((name, pattern.path.as_str(), rest))
-        });
-        matching.next().unwrap_or((&self.root, "", path))
+        let route = find(&self.routes, host, path);
+        if let Some((pattern, folder, path)) = find(&self.folders, host, uri.path())
+            && route.is_none_or(|(route, ..)| pattern.rank() < route.rank())
+        {
+            let (folder, path) = (folder.clone(), path.to_owned());
+            return Ok(Target::File { folder, path });
+        }
+        Ok(match route {
+            Some((pattern, name, rest)) => self.target(name, &pattern.path, rest, outer_prefix),
+            None => self.target(&self.root, "", path, outer_prefix),
+        })
     }
 
     /// Resolves a path that begins with `/~NAME`; `rest` follows the name.
@@ -196,6 +215,16 @@ impl IngressRoutes {
             prefix: [outer_prefix, prefix].concat(),
         }
     }
+}
+
+/// Returns the first route that matches, and the path behind its prefix.
+fn find<'r, T>(
+    routes: &'r [(RoutePattern, T)],
+    host: &str,
+    path: &'r str,
+) -> Option<(&'r RoutePattern, &'r T, &'r str)> {
+    let mut routes = routes.iter();
+    routes.find_map(|(pattern, target)| Some((pattern, target, pattern.strip(host, path)?)))
 }
 
 /// Returns the prefix that a proxy in front of Cleave has removed from the path, without a slash at its end. Handlers
@@ -234,6 +263,7 @@ mod tests {
         let authority = uri.authority().map_or("localhost:8080", Authority::as_str);
         match routes.resolve(&uri, authority, "") {
             Ok(Target::Handler { name, path, prefix }) => format!("{name} {path} {prefix}"),
+            Ok(Target::File { folder, path }) => format!("{}{path}", folder.display()),
             Ok(Target::Redirect(to)) => format!("-> {to}"),
             Ok(Target::Trace(id)) => format!("trace {id}"),
             Err(failure) => failure.status().as_u16().to_string(),
@@ -327,6 +357,25 @@ mod tests {
             ("http://blog.localhost:8080/api/x", "blog /api/x "),
             ("http://BLOG.localhost/admin/", "editor / /admin"),
             ("http://blog.localhost/~hello/", "hello / /~hello"),
+        ] {
+            assert_eq!(resolve(&routes, url), expected, "{url}");
+        }
+    }
+
+    #[test]
+    fn folders_take_precedence_like_routes() {
+        let folders = [
+            (RoutePattern::default(), "site".into()),
+            ("/api/docs".parse().unwrap(), "docs".into()),
+        ];
+        let routes =
+            routes(&[("/api", "api"), ("blog.localhost", "blog")], &[]).with_folders(folders.into_iter());
+        for (url, expected) in [
+            ("/a.css?v=1", "site/a.css"),
+            ("/api/x", "api /x /api"),
+            ("/api/docs/a.html", "docs/a.html"),
+            ("http://blog.localhost/api/docs/", "blog /api/docs/ "),
+            ("/~hello/", "hello / /~hello"),
         ] {
             assert_eq!(resolve(&routes, url), expected, "{url}");
         }

@@ -2,15 +2,17 @@
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use cleave_http::{IngressRoutes, IpNetwork, RoutePattern};
-use common::toml_document::values::text;
+use common::toml_document::values::{string, text};
 use common::toml_document::{Located, Section};
 use protocol::HandlerName;
 
 use super::sections::{HOUR, MILLISECOND, add_handler_ref, handler_name};
-use super::{CertificatePaths, Config, listeners, loopback, quantity};
+use super::settings::Origin;
+use super::{CertificatePaths, Config, Problem, listeners, loopback, quantity};
 
 /// Maximum size of a request body in bytes.
 const BODY_BYTES: std::ops::RangeInclusive<u64> = 64 << 10..=1 << 40;
@@ -22,6 +24,8 @@ pub struct Ingress {
     pub root: HandlerName,
     /// Handlers of hosts and paths.
     pub routes: Vec<(RoutePattern, HandlerName)>,
+    /// Folders of static files for hosts and paths.
+    folders: Vec<(RoutePattern, PathBuf, Origin)>,
     /// `keep_prefix` in `[handler.NAME]`: handlers that see the prefix of their route in the path.
     pub keep_prefix: BTreeSet<HandlerName>,
     /// Listen address.
@@ -41,6 +45,7 @@ impl Default for Ingress {
         Self {
             root: HandlerName::parse("frontend").expect("`frontend` is a handler name"),
             routes: Vec::new(),
+            folders: Vec::new(),
             keep_prefix: BTreeSet::new(),
             listen: loopback(8080),
             // Twice the timeout of a call, so that a page can still be sent after one call timed out.
@@ -53,10 +58,37 @@ impl Default for Ingress {
     }
 }
 
-impl Ingress {
+impl Config {
     /// Returns the routes for the listener.
-    pub fn handler_routes(&self) -> IngressRoutes {
-        IngressRoutes::new(self.root.clone(), self.routes.clone(), self.keep_prefix.clone())
+    pub fn ingress_routes(&self) -> IngressRoutes {
+        let Ingress {
+            root,
+            routes,
+            folders,
+            keep_prefix,
+            ..
+        } = self.ingress.clone();
+        let folders = folders
+            .into_iter()
+            .map(|(pattern, folder, _)| (pattern, self.resolve_path(&folder)));
+        IngressRoutes::new(root, routes, keep_prefix).with_folders(folders)
+    }
+
+    /// Reports the folders of `static` that cannot be served.
+    pub(super) fn check_static_folders(&self, problems: &mut Vec<Problem>) {
+        let file = self.file.as_ref().and_then(|(file, _)| file.canonicalize().ok());
+        for (_, folder, origin) in &self.ingress.folders {
+            let folder = self.resolve_path(folder);
+            let reason = match folder.read_dir().and_then(|_| folder.canonicalize()) {
+                Err(error) => format!("cannot read `{}`: {error}; create the folder", folder.display()),
+                Ok(folder) if file.as_ref().is_some_and(|file| file.starts_with(&folder)) => {
+                    "everyone could read this configuration file; name a folder with only public files"
+                        .to_owned()
+                }
+                Ok(_) => continue,
+            };
+            problems.push(origin.problem(reason));
+        }
     }
 }
 
@@ -84,6 +116,7 @@ pub(super) fn read(root: &mut Section<'_, '_>, config: &mut Config) -> Option<Lo
         text(quantity::bytes(BODY_BYTES)),
     );
     read_routes(&mut section, config);
+    read_folders(&mut section, &mut config.ingress);
     section.report_unknown_keys();
     address
 }
@@ -98,6 +131,28 @@ fn read_routes(section: &mut Section<'_, '_>, config: &mut Config) {
                 add_handler_ref(config, &key, handler.clone());
                 config.ingress.routes.push((pattern, handler));
             }
+            Err(reason) => section.report_at(&key, reason),
+        }
+    }
+}
+
+fn read_folders(section: &mut Section<'_, '_>, ingress: &mut Ingress) {
+    for (key, folder) in section.entries("static", string) {
+        let pattern = match key.value.as_str() {
+            "/" if section.has("root") => Err("`root` gets these requests; remove one of the two".to_owned()),
+            "/" => Ok(RoutePattern::default()),
+            pattern => pattern.parse(),
+        };
+        let routes = ingress.routes.iter().map(|(pattern, _)| pattern);
+        let mut taken = routes.chain(ingress.folders.iter().map(|(pattern, ..)| pattern));
+        match pattern {
+            Ok(pattern) if taken.any(|other| *other == pattern) => {
+                section.report_at(
+                    &key,
+                    "`routes` or `static` already has this route; remove one".to_owned(),
+                );
+            }
+            Ok(pattern) => ingress.folders.push((pattern, folder.into(), Origin::new(&key))),
             Err(reason) => section.report_at(&key, reason),
         }
     }

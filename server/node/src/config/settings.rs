@@ -51,14 +51,14 @@ enum Source {
 
 /// Position of a value in the configuration file.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Origin {
+pub(super) struct Origin {
     line: usize,
     key: String,
     written: Option<String>,
 }
 
 impl Origin {
-    fn new<T>(found: &Located<T>) -> Self {
+    pub(super) fn new<T>(found: &Located<T>) -> Self {
         Self {
             line: found.line,
             key: found.key.clone(),
@@ -66,7 +66,7 @@ impl Origin {
         }
     }
 
-    fn problem(&self, reason: String) -> Problem {
+    pub(super) fn problem(&self, reason: String) -> Problem {
         Problem {
             key: self.key.clone(),
             value: self.written.clone(),
@@ -180,6 +180,7 @@ impl Config {
     pub fn read_settings(&self) -> Result<BTreeMap<HandlerName, HandlerSettings>, Error> {
         let mut problems = Vec::new();
         let roots = self.read_roots(&mut problems);
+        self.check_static_folders(&mut problems);
         let mut all = BTreeMap::new();
         for handler in self.handlers.keys().filter(|name| self.grants(name).settings) {
             let mut settings = Vec::new();
@@ -195,13 +196,20 @@ impl Config {
             }
             settings.sort_by(|a, b| a.name.cmp(&b.name));
             let roots = roots.clone();
-            all.insert(handler.clone(), HandlerSettings { settings, roots });
+            all.insert(
+                handler.clone(),
+                HandlerSettings {
+                    settings,
+                    roots,
+                    ..HandlerSettings::default()
+                },
+            );
         }
         self.check_problems(problems)?;
         Ok(all)
     }
 
-    /// Returns the environment variables from which secrets and URLs of engines are read. Only home needs them.
+    /// Returns the environment variables from which secrets and URLs are read. Only home needs them.
     pub fn secret_variables(&self) -> Vec<String> {
         let mut names = Vec::new();
         for setting in self.settings.values().flatten() {
@@ -215,6 +223,7 @@ impl Config {
         for engine in engines
             .chain([&self.queue.engine])
             .chain(store.map(|store| &store.engine))
+            .chain(self.databases.values().flat_map(|database| &database.url))
         {
             if let EngineAddress::Variable(name) = engine {
                 names.push(name.clone());

@@ -37,7 +37,7 @@ impl Home {
                 .map(|machines| machines as Arc<dyn http::MachineApi>),
             access: self.access.get().cloned(),
             intake: Arc::clone(&self.otlp.intake),
-            ingress_routes: self.config.ingress.handler_routes(),
+            ingress_routes: self.config.ingress_routes(),
             ingress_timeout: self.config.ingress.timeout,
             ingress_body_bytes_max: self.config.ingress.body_bytes_max,
         })
