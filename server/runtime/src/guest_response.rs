@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use bytes::{Bytes, BytesMut};
 use cleave_core::dispatch::{BodyError, BodyStream, Progress};
 use http::HeaderMap;
+use http::header::CONTENT_TYPE;
 use http_body::Frame;
 use http_body_util::BodyExt as _;
 use protocol::http_call::{self, HEADERS_MAX};
@@ -122,6 +123,9 @@ impl ActiveRequest {
         let body = response.rest.take();
         if response.headers.len() > HEADERS_MAX {
             return Err(failure::too_many_headers(handler, name));
+        }
+        if let Some(content_type) = body.as_ref().and_then(|_| response.headers.get(CONTENT_TYPE)) {
+            self.progress.allow_pauses_of(content_type.as_bytes());
         }
         let outgoing = self.outgoing_time.total();
         let times = self.since.zip(ran);

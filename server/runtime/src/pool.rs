@@ -106,7 +106,8 @@ impl InstancePool {
         if let Some(checkout) = Self::try_check_out(deployed) {
             return Ok(checkout);
         }
-        Box::pin(deployed.pool.wait(deadline)).await?;
+        let has_data_folder = deployed.policy.grants.data_folder.is_some();
+        Box::pin(deployed.pool.wait(deadline, has_data_folder)).await?;
         Ok(deployed.pool.take_idle(deployed))
     }
 
@@ -118,7 +119,7 @@ impl InstancePool {
         }
     }
 
-    async fn wait(&self, deadline: Instant) -> Result<(), CallError> {
+    async fn wait(&self, deadline: Instant, has_data_folder: bool) -> Result<(), CallError> {
         let _waiting =
             WaitingCall::begin(&self.waiting, self.waiting_max).ok_or_else(|| self.overloaded())?;
         match tokio::time::timeout_at(deadline.into(), self.permits.acquire()).await {
@@ -126,11 +127,19 @@ impl InstancePool {
                 permit.forget();
                 Ok(())
             }
+            _ if has_data_folder => Err(CallError::new(
+                ErrorCode::Deadline,
+                format!(
+                    "`{}` has only one instance because of its `data_folder`, and that was busy until the deadline; \
+                     make its calls shorter, or keep the data in a database",
+                    self.handler
+                ),
+            )),
             _ => Err(CallError::new(
                 ErrorCode::Deadline,
                 format!(
-                    "no instance of `{}` became free before the deadline; a recursive call needs \
-                     another instance: raise `instances` in [handler.{}], which is {}",
+                    "no instance of `{}` became free before the deadline; each slow call, open stream and \
+                     recursive call occupies one: raise `instances` in [handler.{}], which is {}",
                     self.handler, self.handler, self.limit
                 ),
             )),
@@ -222,6 +231,13 @@ impl InstancePool {
         self.stats
             .count_ended(TerminationReason::Idle, dropped.len() as u64);
         drop(dropped);
+    }
+
+    /// Drops all idle instances, because another version or node takes over.
+    pub(super) fn drop_all_idle(&self) {
+        let dropped = std::mem::take(&mut *self.idle());
+        self.stats
+            .count_ended(TerminationReason::Undeployed, dropped.len() as u64);
     }
 
     fn idle(&self) -> MutexGuard<'_, Vec<IdleInstance>> {

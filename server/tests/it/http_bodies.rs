@@ -5,7 +5,7 @@ use std::net::TcpStream;
 
 use http::Method;
 
-use crate::support::{Home, Req, WATCHDOG};
+use crate::support::{Home, Req, WATCHDOG, wait_for};
 
 const RULES: &str = r#"
 [ingress]
@@ -67,6 +67,43 @@ fn client_sends_its_body_when_the_handler_reads() {
             assert_eq!(String::from_utf8_lossy(&received), first, "{placement}: {path}");
         }
     }
+}
+
+/// Returns all that the ingress sends for a path. Repeats the request if a busy machine misses the timeout for the head.
+fn receive_all(home: &Home, path: &str) -> String {
+    wait_for("the head of a response", || {
+        let mut stream = TcpStream::connect(home.ingress.address()).unwrap();
+        stream.set_read_timeout(Some(WATCHDOG)).unwrap();
+        let head = format!("GET {path} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n");
+        stream.write_all(head.as_bytes()).unwrap();
+        let mut received = String::new();
+        stream.read_to_string(&mut received).unwrap();
+        if received.contains("before\n") { Ok(received) } else { Err(received) }
+    })
+}
+
+#[test]
+fn only_an_event_stream_outlasts_a_pause_beyond_the_timeout() {
+    let check = |placement| {
+        let home = Home::with(&["guests/http-echo"])
+            .rules("[ingress]\nroot = \"http-echo\"\ntimeout = \"1s\"\n")
+            .placement(placement)
+            .start();
+        let events = receive_all(&home, "/pause/1500/text/event-stream");
+        assert!(events.ends_with("after\n\r\n0\r\n\r\n"), "{placement}: {events}");
+        let cut = receive_all(&home, "/pause/50000/text/plain");
+        assert!(cut.ends_with("before\n\r\n"), "{placement}: {cut}");
+        let id = cut.lines().find_map(|line| line.strip_prefix("x-trace-id: "));
+        let path = format!("/api/v1/traces/{}", id.expect("every response has its trace"));
+        wait_for("the key in the trace", || {
+            let trace = home.api.send(Req::get(&path)).text();
+            if trace.contains("raise `timeout` in [ingress]") { Ok(()) } else { Err(trace) }
+        });
+    };
+    std::thread::scope(|scope| {
+        scope.spawn(|| check("together"));
+        check("apart");
+    });
 }
 
 #[test]

@@ -30,15 +30,18 @@ const DATA_BYTES_MAX: usize = BODY_FRAME_BYTES_MAX - HEAD_BYTES_MAX;
 
 /// Writes a body and finishes the stream. Returns `Reset` as soon as the peer reads no more.
 pub(super) async fn write_body(send: &mut Sender, body: BoxedBody) -> Result<(), FrameIoError> {
-    let (head, last) = write_frames(send, body).await?;
+    let (head, last) = write_frames(send, body, std::future::pending()).await?;
     send.write(head, last).await
 }
 
-/// Writes a body except for its last frame, which is returned.
+/// Writes a body except for its last frame, which is returned. If `stalled` resolves while the body has no frame, the
+/// last one tells the peer so.
 pub(super) async fn write_frames(
     send: &mut Sender,
     mut body: BoxedBody,
+    stalled: impl Future<Output = ()>,
 ) -> Result<(BytesMut, Bytes), FrameIoError> {
+    let mut stalled = std::pin::pin!(stalled);
     loop {
         let mut next = body.frame();
         // Watching the peer takes the connection's lock. A frame that is ready at once does not need that.
@@ -48,6 +51,7 @@ pub(super) async fn write_frames(
                 biased;
                 frame = next => frame,
                 () = send.stopped() => return Err(FrameIoError::Reset),
+                () = &mut stalled => Some(Err(BodyError::Stalled)),
             },
         };
         let last = match frame {

@@ -165,7 +165,7 @@ impl IncomingCall {
         if let Some(body) = body {
             let frames = body.take().ok_or(FrameIoError::Reset)?;
             let writing = async {
-                let (head, last) = write_frames(&mut self.send, frames).await?;
+                let (head, last) = write_frames(&mut self.send, frames, body.progress().stalled()).await?;
                 match &call_body {
                     Some(_) => self.send.write_part(head, last).await,
                     None => self.send.write(head, last).await,

@@ -28,7 +28,7 @@ pub enum BodyError {
     #[error("the body has more than {bytes_max} bytes, which is the limit")]
     TooLarge { bytes_max: u64 },
     /// No data arrived for too long.
-    #[error("the body made no progress; send it faster")]
+    #[error("the body made no progress in time; send data more often, or raise `timeout` in [ingress]")]
     Stalled,
     /// The client closed its connection.
     #[error("the client disconnected before the end of the body")]

@@ -13,6 +13,9 @@ pub const PROGRESS_BYTES: u64 = 16 << 10;
 /// Maximum duration of an exchange, whatever its progress.
 pub const EXCHANGE_MAX: Duration = Duration::from_secs(60 * 60);
 
+/// Time that a stream of server-sent events may pause, at least. Servers send their heartbeats every 15 to 30 s.
+const EVENT_PAUSE: Duration = Duration::from_secs(60);
+
 /// The moving deadline of one exchange.
 #[derive(Debug)]
 pub struct Progress {
@@ -71,6 +74,15 @@ impl Progress {
             .fetch_min(self.elapsed_us() + pause_us, Ordering::Relaxed);
     }
 
+    /// Allows the pauses of an event stream, if that is the `Content-Type` of the response.
+    pub fn allow_pauses_of(&self, content_type: &[u8]) {
+        let media_type = content_type.split(|byte| *byte == b';').next();
+        if media_type.is_some_and(|name| name.trim_ascii().eq_ignore_ascii_case(b"text/event-stream")) {
+            self.pause_us.fetch_max(micros(EVENT_PAUSE), Ordering::Relaxed);
+            self.extend();
+        }
+    }
+
     /// Returns the current deadline.
     pub fn deadline(&self) -> Instant {
         self.began + Duration::from_micros(self.deadline_us.load(Ordering::Relaxed))
@@ -127,6 +139,24 @@ mod tests {
         assert_eq!(progress.deadline(), began + 7 * SECOND);
         progress.stalled().await;
         assert!(now() >= began + 7 * SECOND);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_event_streams_may_pause_for_a_minute() {
+        for (content_type, timeout, pause) in [
+            ("text/event-stream", 10, 60),
+            ("Text/Event-Stream ; charset=utf-8", 10, 60),
+            ("text/event-stream", 90, 90),
+            ("text/event-streams", 10, 10),
+            ("text/plain; like=text/event-stream", 10, 10),
+        ] {
+            let progress = Progress::new(now() + timeout * SECOND);
+            progress.allow_pauses_of(content_type.as_bytes());
+            assert_eq!(progress.deadline(), now() + pause * SECOND, "{content_type}");
+            tokio::time::advance(SECOND).await;
+            progress.extend();
+            assert_eq!(progress.deadline(), now() + pause * SECOND, "{content_type}");
+        }
     }
 
     #[tokio::test(start_paused = true)]

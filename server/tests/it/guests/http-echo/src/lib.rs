@@ -1,5 +1,6 @@
 //! Returns the body of each HTTP request while it arrives, with two cookies. `/status/N` has that status. `/length`
 //! reads it all before it answers with the number of bytes, and `/unread` does not read the body.
+//! `/pause/MS/TYPE` answers with that content type, and pauses between two lines.
 
 /// Bindings, which exist only inside a component.
 #[cfg(target_arch = "wasm32")]
@@ -8,6 +9,7 @@ mod component {
     wit_bindgen::generate!({
         inline: "package test:http-echo@0.1.0;
             world http-echo {
+                import wasi:clocks/monotonic-clock@0.2.12;
                 import wasi:http/types@0.2.12;
                 export wasi:http/incoming-handler@0.2.12;
             }",
@@ -27,6 +29,11 @@ mod component {
     impl Guest for Echo {
         fn handle(request: IncomingRequest, out: ResponseOutparam) {
             let path = request.path_with_query().unwrap_or_default();
+            if let Some((ms, content_type)) =
+                path.strip_prefix("/pause/").and_then(|rest| rest.split_once('/'))
+            {
+                return pause(ms.parse().expect("a pause is a number"), content_type, out);
+            }
             let cookie = |value: &str| ("set-cookie".to_owned(), value.as_bytes().to_vec());
             let headers = Fields::from_list(&[cookie("a=1"), cookie("b=2")]).expect("the headers are valid");
             let response = OutgoingResponse::new(headers);
@@ -53,6 +60,24 @@ mod component {
             drop(incoming);
             OutgoingBody::finish(body, None).expect("the body is complete");
         }
+    }
+
+    fn pause(ms: u64, content_type: &str, out: ResponseOutparam) {
+        let headers = Fields::from_list(&[("content-type".to_owned(), content_type.into())]);
+        let response = OutgoingResponse::new(headers.expect("the headers are valid"));
+        let body = response.body().expect("the body is taken once");
+        ResponseOutparam::set(out, Ok(response));
+        let output = body.write().expect("the body is written once");
+        let write = |line: &[u8]| {
+            output
+                .blocking_write_and_flush(line)
+                .expect("the client reads the response")
+        };
+        write(b"before\n");
+        wasi::clocks::monotonic_clock::subscribe_duration(ms * 1_000_000).block();
+        write(b"after\n");
+        drop(output);
+        OutgoingBody::finish(body, None).expect("the body is complete");
     }
 
     fn pass_on(input: &InputStream, output: &OutputStream) {
