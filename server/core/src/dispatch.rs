@@ -17,7 +17,10 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use protocol::frame::BODY_BYTES_MAX;
-use protocol::{CallError, CalleeStages, ErrorCode, FunctionPath, HandlerName, TraceContext, TypeHash};
+use protocol::{
+    CallError, CalleeStages, ErrorCode, FunctionPath, HandlerName, InterfaceName, Span, SpanStatus,
+    TraceContext, TypeHash,
+};
 
 use crate::telemetry::OpenSpan;
 
@@ -170,6 +173,24 @@ pub trait Dispatch: Send + Sync + 'static {
     ) -> Option<Dispatcher> {
         None
     }
+
+    /// Counts a call on its edge that the caller's node made itself, and adds the edge to its span.
+    fn record_external(&self, _call: ExternalCall<'_>) {}
+}
+
+/// A completed call to a database or another server.
+#[derive(Debug)]
+pub struct ExternalCall<'a> {
+    pub caller: &'a HandlerName,
+    pub callee: &'a HandlerName,
+    pub interface: &'a InterfaceName,
+    pub latency: Duration,
+    pub bytes_sent: u64,
+    pub bytes_received: u64,
+    /// `Err` if the callee refused the request, `Failed` if there is no answer.
+    pub status: &'a SpanStatus,
+    /// The caller's span, if it has one.
+    pub span: Option<&'a mut Span>,
 }
 
 /// A shared [`Dispatch`] implementation.

@@ -11,6 +11,7 @@
 //!   Changes of many messages take place in steps of 1,000.
 
 mod address;
+mod application_server;
 mod batcher;
 mod batches;
 mod catalog;
@@ -25,6 +26,9 @@ mod store;
 mod tls;
 mod upkeep;
 mod wakeups;
+
+pub use application_server::ApplicationServer;
+pub use preflight::Obstacle;
 
 use std::collections::HashMap;
 use std::fmt;

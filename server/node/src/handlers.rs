@@ -29,6 +29,7 @@ use protocol::control::{InstancePolicy, Limits};
 use protocol::{HandlerName, InterfaceName};
 use tokio::sync::{Notify, Semaphore, watch};
 
+use super::databases::Databases;
 use super::event_log::EventLog;
 use crate::config::{Config, EdgeName, EdgeRule};
 use loading::{Loading, READS_MAX};
@@ -179,6 +180,7 @@ pub(super) struct Handlers {
     compilations: CompileQueue,
     /// Permits to read files.
     reads: Semaphore,
+    databases: Databases,
 }
 
 impl Handlers {
@@ -187,6 +189,7 @@ impl Handlers {
         config: Arc<Config>,
         clock: Clock,
         event_log: Arc<EventLog>,
+        databases: Databases,
     ) -> Self {
         let changes = watch::Sender::new(0);
         let edge_rules = RwLock::new(config.edges.clone());
@@ -196,6 +199,7 @@ impl Handlers {
             config,
             clock,
             event_log,
+            databases,
             table: RwLock::default(),
             changes,
             switched: Notify::new(),

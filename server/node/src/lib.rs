@@ -23,6 +23,7 @@ mod cluster;
 mod code_cleanup;
 pub mod config;
 mod data_lock;
+mod databases;
 pub mod demo;
 pub mod dev;
 mod event_log;

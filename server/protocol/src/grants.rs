@@ -2,14 +2,15 @@
 //!
 //! By default every handler has clocks, random numbers, logging and its own space in the state store. It may also call
 //! the interfaces of all other handlers and send them HTTP requests, unless a list restricts that. It has no access to
-//! queues, topics and the network.
+//! queues, topics, databases, writable folders and the network.
 
 use std::fmt;
 use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::name::{InterfaceName, NameError, QueueName};
+use crate::limits::format_size;
+use crate::name::{DatabaseName, InterfaceName, NameError, QueueName};
 
 /// Maximum length of a host: that of a domain name, and a port.
 const HOST_BYTES_MAX: usize = 253 + 6;
@@ -27,8 +28,29 @@ pub struct Grants {
     pub topics: Vec<QueueName>,
     /// Hosts to which it may send HTTP requests.
     pub hosts: Vec<HostGrant>,
-    /// True if home has settings, secrets or root certificates for it, which its nodes load.
+    /// True if home has settings, secrets, root certificates or the addresses of storage for it, which its nodes load.
     pub settings: bool,
+    /// Hosts and ports to which it may open TCP connections.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub sockets: Vec<HostGrant>,
+    /// Databases that it may open.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub databases: Vec<DatabaseName>,
+    /// Folder for temporary files. Each instance has its own.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub temp_folder: Option<FolderGrant>,
+    /// Folder whose files are kept.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub data_folder: Option<FolderGrant>,
+}
+
+/// A folder in which a handler may write.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FolderGrant {
+    /// Absolute path at which the handler sees it.
+    pub path: String,
+    /// Maximum size of its files in bytes.
+    pub bytes_max: u64,
 }
 
 impl Grants {
@@ -59,9 +81,20 @@ impl Grants {
         self.hosts.iter().find(|granted| granted.covers(host, port))
     }
 
+    /// Returns the grant that allows TCP connections to a host and port. `host` is written as for [`Self::find_host`].
+    pub fn find_socket(&self, host: &str, port: u16) -> Option<&HostGrant> {
+        self.sockets.iter().find(|granted| granted.covers(host, port))
+    }
+
     /// Returns each key of `cleave.toml` with its value in TOML.
-    pub fn to_config_values(&self) -> [(&'static str, String); 4] {
+    pub fn to_config_values(&self) -> [(&'static str, String); 8] {
         let interfaces = self.interfaces.as_ref();
+        let folder = |folder: &Option<FolderGrant>| match folder {
+            Some(FolderGrant { path, bytes_max }) => {
+                format!("{{ path = {path:?}, size = \"{}\" }}", format_size(*bytes_max))
+            }
+            None => "-".to_owned(),
+        };
         [
             (
                 "interfaces",
@@ -70,6 +103,10 @@ impl Grants {
             ("queues", toml_array(&self.queues)),
             ("topics", toml_array(&self.topics)),
             ("hosts", toml_array(&self.hosts)),
+            ("sockets", toml_array(&self.sockets)),
+            ("databases", toml_array(&self.databases)),
+            ("temp_folder", folder(&self.temp_folder)),
+            ("data_folder", folder(&self.data_folder)),
         ]
     }
 }
@@ -133,14 +170,23 @@ impl HostGrant {
         })
     }
 
-    fn covers(&self, host: &str, port: u16) -> bool {
+    /// Returns the port, if the grant names one.
+    pub fn port(&self) -> Option<u16> {
+        self.port
+    }
+
+    /// Returns true if the grant names this host, with any port.
+    pub fn covers_host(&self, host: &str) -> bool {
         let host = host.to_ascii_lowercase();
-        let is_same = match self.host.strip_prefix('*') {
+        match self.host.strip_prefix('*') {
             // The suffix includes the dot, so `*.example.org` matches neither `example.org` nor `badexample.org`.
             Some(suffix) => host.len() > suffix.len() && host.ends_with(suffix),
             None => host == self.host,
-        };
-        is_same
+        }
+    }
+
+    fn covers(&self, host: &str, port: u16) -> bool {
+        self.covers_host(host)
             && match self.port {
                 Some(own) => own == port,
                 None => DEFAULT_PORTS.contains(&port),

@@ -12,6 +12,7 @@ pub mod control;
 pub mod edge;
 pub mod encoding_layout;
 pub mod error;
+pub mod external;
 pub mod format;
 pub mod frame;
 pub mod grants;
@@ -29,9 +30,10 @@ pub mod value;
 
 pub use edge::EdgeName;
 pub use error::{CallError, ErrorCode};
-pub use grants::{Grants, HostGrant};
+pub use grants::{FolderGrant, Grants, HostGrant};
 pub use name::{
-    FunctionPath, HandlerName, InterfaceName, MachineName, NodeName, QueueName, TypeHash, edge_name,
+    DatabaseName, FunctionPath, HandlerName, InterfaceName, MachineName, NodeName, QueueName, TypeHash,
+    edge_name,
 };
 pub use span::{CalleeStages, CallerStages, Span, SpanKind, SpanStatus};
 pub use suggest::suggest;

@@ -99,10 +99,11 @@ macro_rules! name {
 
 name!(
     /// Name of a handler, which is the stem of its file name. Reserved names are valid here, because they appear as
-    /// callers, but [`HandlerName::is_reserved`] prevents their deployment.
+    /// callers, but [`HandlerName::is_reserved`] prevents their deployment. So are external callees: `db:orders` and
+    /// `tcp:localhost:6379`.
     HandlerName,
     "a handler name",
-    is_plain,
+    is_handler,
     "use a to z, 0 to 9 and `-`, starting with a letter, at most 63 characters"
 );
 name!(
@@ -129,6 +130,13 @@ name!(
     "use a to z, 0 to 9, `-` and `.`, starting with a letter, at most 127 characters"
 );
 name!(
+    /// Name of a database of handlers.
+    DatabaseName,
+    "a database name",
+    is_database,
+    "use a to z, 0 to 9, `-` and `_`, starting with a letter, at most 60 characters"
+);
+name!(
     /// Name of a WIT interface: `namespace:package/interface`, optionally with a version such as `@1.2.3`.
     InterfaceName,
     "an interface name",
@@ -139,10 +147,35 @@ name!(
 /// Names that the platform itself uses as caller or callee.
 pub const RESERVED: [&str; 5] = ["home", "ingress", "cli", "queue", "state"];
 
+const DATABASE_PREFIX: &str = "db:";
+const TCP_PREFIX: &str = "tcp:";
+
 impl HandlerName {
     /// Returns true if the platform uses the name, so that no component can be deployed under it.
     pub fn is_reserved(&self) -> bool {
-        RESERVED.contains(&self.as_str())
+        RESERVED.contains(&self.as_str()) || self.is_external()
+    }
+
+    /// Returns true for a callee that no node runs: a database, or a server that is reached by TCP.
+    pub fn is_external(&self) -> bool {
+        self.0.contains(':')
+    }
+
+    /// Returns the callee of the statements of a database.
+    pub fn database(name: &DatabaseName) -> Self {
+        Self(format!("{DATABASE_PREFIX}{name}").into())
+    }
+
+    /// Returns the name of the database, if this is one.
+    pub fn as_database(&self) -> Option<&str> {
+        self.0.strip_prefix(DATABASE_PREFIX)
+    }
+
+    /// Returns the callee of TCP connections. `address` is `HOST:PORT`. A long one loses its beginning.
+    pub fn tcp(address: &str) -> Self {
+        let address = address.to_ascii_lowercase().replace(|c| !is_address_char(c), "_");
+        let excess = (TCP_PREFIX.len() + address.len()).saturating_sub(NAME_BYTES_MAX);
+        Self(format!("{TCP_PREFIX}{}", &address[excess..]).into())
     }
 
     fn platform(name: &'static str) -> Self {
@@ -316,6 +349,21 @@ fn is_plain(text: &str) -> bool {
             .all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-')
 }
 
+fn is_handler(text: &str) -> bool {
+    let is_address = |address: &str| address.contains(':') && address.chars().all(is_address_char);
+    is_plain(text)
+        || text.strip_prefix(DATABASE_PREFIX).is_some_and(is_database)
+        || text.len() <= NAME_BYTES_MAX && text.strip_prefix(TCP_PREFIX).is_some_and(is_address)
+}
+
+fn is_database(text: &str) -> bool {
+    DATABASE_PREFIX.len() + text.len() <= NAME_BYTES_MAX && is_plain(&text.replace('_', "-"))
+}
+
+fn is_address_char(c: char) -> bool {
+    c.is_ascii_lowercase() || c.is_ascii_digit() || "-_.:*[]".contains(c)
+}
+
 /// Accepts `plain`, `plain@plain` and `@plain`.
 fn is_node(text: &str) -> bool {
     match text.split_once('@') {
@@ -373,6 +421,18 @@ mod tests {
         }
         assert!(HandlerName::queue().is_reserved());
         assert!(!HandlerName::parse("catalog").unwrap().is_reserved());
+        let long = format!("{}.example.org:5432", "a".repeat(60));
+        for external in [
+            HandlerName::database(&"a_b".repeat(20).parse().unwrap()),
+            HandlerName::tcp("[::1]:6379"),
+            HandlerName::tcp(&long),
+        ] {
+            assert!(external.is_external() && external.is_reserved());
+            assert_eq!(HandlerName::parse(external.as_str()), Ok(external));
+        }
+        for invalid in ["db:", "db:../x", "tcp:", "tcp:a/b:1", "udp:a:1"] {
+            assert!(HandlerName::parse(invalid).is_err(), "{invalid}");
+        }
     }
 
     #[test]

@@ -32,17 +32,20 @@ pub enum Transport {
     Uds = 4,
     /// To another node over TCP with TLS.
     Tcp = 5,
+    /// To a database or another server, from the node of the caller. No placement changes it.
+    External = 6,
 }
 
 impl Transport {
     /// All transports.
-    pub const ALL: [Self; 6] = [
+    pub const ALL: [Self; 7] = [
         Self::Direct,
         Self::Quic,
         Self::Queue,
         Self::Codec,
         Self::Uds,
         Self::Tcp,
+        Self::External,
     ];
 
     /// Returns the transport with this stored number.
@@ -61,6 +64,7 @@ impl Transport {
             Self::Codec => "codec",
             Self::Uds => "uds",
             Self::Tcp => "tcp",
+            Self::External => "external",
         }
     }
 

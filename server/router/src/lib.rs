@@ -14,6 +14,7 @@
 
 mod bound_route;
 pub mod edges;
+mod external;
 mod fault_injection;
 mod replica;
 mod spans;
@@ -25,7 +26,8 @@ use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
 use cleave_core::dispatch::{
-    BodyStream, Call, Dispatch, Dispatcher, HOPS_MAX, Reply, ReplyFuture, boxed_in_place, check_result,
+    BodyStream, Call, Dispatch, Dispatcher, ExternalCall, HOPS_MAX, Reply, ReplyFuture, boxed_in_place,
+    check_result,
 };
 use cleave_core::faults::Faults;
 use cleave_core::shutdown::Tasks;
@@ -471,6 +473,10 @@ impl Dispatch for Router {
         }
         let bound_route = BoundRoute::new(self, caller.clone(), Arc::clone(function));
         Some(Arc::new(bound_route))
+    }
+
+    fn record_external(&self, call: ExternalCall<'_>) {
+        self.count_external(call);
     }
 }
 

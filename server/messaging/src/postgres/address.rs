@@ -67,8 +67,17 @@ const UNESCAPED: &str = "it has an `@` behind a `/` or `?`; in a password or a v
 /// Values by the names in [`PARAMETERS`].
 pub(super) type Parameters = HashMap<&'static str, String>;
 
+/// Who uses a database.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Purpose {
+    /// Cleave itself, in the schema `cleave` and with its own settings.
+    Engine,
+    Application,
+}
+
 /// Everything that a URL says.
 pub(super) struct Address {
+    pub purpose: Purpose,
     /// At least one, in the order of the URL.
     pub hosts: Vec<PgConnectOptions>,
     pub tls: Tls,
@@ -79,18 +88,23 @@ pub(super) struct Address {
 
 impl Address {
     pub fn parse(url: &str) -> Result<Self, String> {
+        Self::parse_for(url, Purpose::Engine)
+    }
+
+    pub fn parse_for(url: &str, purpose: Purpose) -> Result<Self, String> {
         let Some(("postgres" | "postgresql", rest)) = url.split_once("://") else {
             return Err("the URL must begin with `postgres://`".to_owned());
         };
         let (authority, tail) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
-        let address = parameters(authority, tail).and_then(Self::new);
+        let address =
+            parameters(authority, tail, purpose).and_then(|parameters| Self::new(parameters, purpose));
         address.map_err(|reason| {
             let reason = if tail.contains('@') { UNESCAPED } else { &reason };
             format!("the URL cannot be used: {reason}")
         })
     }
 
-    fn new(mut parameters: Parameters) -> Result<Self, String> {
+    fn new(mut parameters: Parameters, purpose: Purpose) -> Result<Self, String> {
         for (name, supported) in PARAMETERS.iter().filter(|(_, supported)| !supported.is_empty()) {
             if parameters
                 .get(name)
@@ -103,7 +117,9 @@ impl Address {
             }
         }
         parameters.retain(|_, value| !value.is_empty());
-        check_options(parameters.get("options").map_or("", String::as_str))?;
+        if purpose == Purpose::Engine {
+            check_options(parameters.get("options").map_or("", String::as_str))?;
+        }
         let seconds = parameters
             .get("connect_timeout")
             .map(|seconds| seconds.parse::<u32>());
@@ -117,6 +133,7 @@ impl Address {
         let names: Vec<String> = hosts.iter().map(host_name).collect();
         let database = hosts[0].get_database().map(|database| format!("/{database}"));
         Ok(Self {
+            purpose,
             shown: format!("{}{}", names.join(","), database.unwrap_or_default()),
             tls: Tls::new(&parameters)?,
             hosts,
@@ -136,7 +153,7 @@ pub(super) fn host_name(options: &PgConnectOptions) -> String {
 }
 
 /// Returns all parts of a URL as parameters. Those of the query replace the others.
-fn parameters(authority: &str, tail: &str) -> Result<Parameters, String> {
+fn parameters(authority: &str, tail: &str, purpose: Purpose) -> Result<Parameters, String> {
     let (path, query) = tail.split_once('?').unwrap_or((tail, ""));
     if path.contains('@') {
         return Err(UNESCAPED.to_owned());
@@ -156,7 +173,7 @@ fn parameters(authority: &str, tail: &str) -> Result<Parameters, String> {
         let (name, value) = pair.ok_or("a parameter has no `=`; in a value, write `%26` for `&`")?;
         match (decode(name)?.as_str(), value) {
             ("ssl", "true") => _ = parameters.insert("sslmode", "require".to_owned()),
-            (name, value) => _ = parameters.insert(known_name(name)?, decode(value)?),
+            (name, value) => _ = parameters.insert(known_name(name, purpose)?, decode(value)?),
         }
         if name == "ca" {
             // As with the other engines.
@@ -190,14 +207,14 @@ fn decode(text: &str) -> Result<String, String> {
 }
 
 /// Returns the name in [`PARAMETERS`]. Also accepts the names of the other engines and of the driver.
-fn known_name(name: &str) -> Result<&'static str, String> {
+fn known_name(name: &str, purpose: Purpose) -> Result<&'static str, String> {
     let names = PARAMETERS.map(|(name, _)| name);
     match name {
         "ca" | "ssl-ca" | "ssl-root-cert" => Ok("sslrootcert"),
         "certificate" | "ssl-cert" => Ok("sslcert"),
         "key" | "ssl-key" => Ok("sslkey"),
         "ssl-mode" => Ok("sslmode"),
-        "name" | "schema" | "search_path" | "currentSchema" => {
+        "name" | "schema" | "search_path" | "currentSchema" if purpose == Purpose::Engine => {
             Err(format!("`{name}` is not supported; {ONE_DATABASE_EACH}"))
         }
         _ => names.into_iter().find(|known| *known == name).ok_or_else(|| {

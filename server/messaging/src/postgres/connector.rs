@@ -8,7 +8,7 @@ use sqlx::Connection;
 use sqlx::postgres::PgConnection;
 use tokio::time::{Instant, timeout};
 
-use super::address::{Address, host_name};
+use super::address::{Address, Purpose, host_name};
 use super::preflight::{self, Obstacle, Settings};
 use super::store;
 
@@ -84,7 +84,9 @@ impl Connector {
         if let Some(obstacle) = preflight::obstacle(&settings) {
             return Err(obstacle);
         }
-        store::prepare_connection(&mut connection, preflight::commit(&settings)).await?;
+        if self.address.purpose == Purpose::Engine {
+            store::prepare_connection(&mut connection, preflight::commit(&settings)).await?;
+        }
         Ok((connection, settings))
     }
 

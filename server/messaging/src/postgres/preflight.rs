@@ -57,7 +57,7 @@ pub(super) type Settings = HashMap<String, Setting>;
 
 /// Reason why a server cannot be used.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Obstacle {
+pub enum Obstacle {
     /// It can disappear without a change of the configuration.
     Temporary(String),
     Permanent(String),

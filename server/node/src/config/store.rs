@@ -102,7 +102,7 @@ pub(super) fn read(root: &mut Section<'_, '_>, config: &mut Config) {
 }
 
 /// Parses the address of a Postgres server. A variable is read when the node starts.
-fn postgres(text: &str) -> Result<EngineAddress, String> {
+pub(super) fn postgres(text: &str) -> Result<EngineAddress, String> {
     let address = EngineAddress::parse(text)?;
     if !matches!(address, EngineAddress::Variable(_)) {
         address.postgres_url()?;

@@ -99,7 +99,11 @@ impl Handlers {
         };
         let accepted = compiled.unwrap_or_else(|| Err(unexpected_failure()))?;
         let artifact = &accepted.artifact;
+        let databases = terms.grants.databases.clone();
         self.runtime.try_start(name, artifact, terms).await?;
+        let is_replacement =
+            (self.table.read().entries.get(name)).is_some_and(|entry| entry.version.is_some());
+        self.databases.prepare(&databases, is_replacement).await?;
         Ok(Version {
             accepted: Arc::new(accepted),
             since_unix_ms: self.clock.now_ms(),

@@ -19,6 +19,26 @@ pub struct HandlerSettings {
     pub settings: Vec<Setting>,
     /// Authorities that the handler trusts in outgoing requests.
     pub roots: RootCertificates,
+    /// The granted databases, in the order of the grant.
+    pub databases: Vec<DatabaseSettings>,
+    /// Absolute path of the data folder on home's machine, or empty.
+    pub data_folder: String,
+}
+
+/// How a node reaches a database.
+#[derive(Clone, PartialEq, Eq)]
+pub struct DatabaseSettings {
+    pub name: String,
+    /// The URL of a Postgres database, or the absolute path of a SQLite file on home's machine.
+    pub address: String,
+    /// Maximum number of connections that one handler uses at a time on one node.
+    pub connections_max: u32,
+    /// Maximum size of the result of one statement in bytes.
+    pub result_bytes_max: u64,
+    /// Maximum size of a SQLite file in bytes.
+    pub file_bytes_max: u64,
+    /// True if the Postgres role may have access to the server's files and to Cleave's own tables.
+    pub is_privileged: bool,
 }
 
 /// A setting or a secret.
@@ -63,6 +83,14 @@ impl HandlerSettings {
         for certificate in &self.roots.others {
             put_bytes(&mut out, certificate);
         }
+        // Nodes that do not know the rest refuse it, and can still run handlers that need none of it.
+        if !self.databases.is_empty() || !self.data_folder.is_empty() {
+            put_leb(&mut out, self.databases.len() as u64);
+            for database in &self.databases {
+                database.encode(&mut out);
+            }
+            put_str(&mut out, &self.data_folder);
+        }
         out.into()
     }
 
@@ -80,8 +108,39 @@ impl HandlerSettings {
             system: reader.bool()?,
             others: reader.list(|reader| Ok(Bytes::copy_from_slice(reader.bytes()?)))?,
         };
+        let mut decoded = Self {
+            settings,
+            roots,
+            ..Self::default()
+        };
+        if !reader.rest().is_empty() {
+            decoded.databases = reader.list(DatabaseSettings::decode)?;
+            decoded.data_folder = reader.string()?;
+        }
         reader.finish()?;
-        Ok(Self { settings, roots })
+        Ok(decoded)
+    }
+}
+
+impl DatabaseSettings {
+    fn encode(&self, out: &mut Vec<u8>) {
+        put_str(out, &self.name);
+        put_str(out, &self.address);
+        put_leb(out, self.connections_max.into());
+        put_leb(out, self.result_bytes_max);
+        put_leb(out, self.file_bytes_max);
+        out.push(u8::from(self.is_privileged));
+    }
+
+    fn decode(reader: &mut Reader<'_>) -> Result<Self, ValueError> {
+        Ok(Self {
+            name: reader.string()?,
+            address: reader.string()?,
+            connections_max: reader.unsigned()?,
+            result_bytes_max: reader.leb()?,
+            file_bytes_max: reader.leb()?,
+            is_privileged: reader.bool()?,
+        })
     }
 }
 
@@ -102,6 +161,7 @@ mod tests {
                 system: false,
                 others: vec![Bytes::from_static(b"\x30\x00")],
             },
+            ..HandlerSettings::default()
         };
         let bytes = settings.encode();
         assert_eq!(
@@ -112,5 +172,18 @@ mod tests {
         for cut in 0..bytes.len() {
             assert!(HandlerSettings::decode(&bytes[..cut]).is_err(), "cut at {cut}");
         }
+        let with_storage = HandlerSettings {
+            databases: vec![DatabaseSettings {
+                name: "orders".to_owned(),
+                address: "/data/orders.db".to_owned(),
+                connections_max: 1,
+                result_bytes_max: 2,
+                file_bytes_max: 3,
+                is_privileged: true,
+            }],
+            data_folder: "/data/files".to_owned(),
+            ..HandlerSettings::default()
+        };
+        assert!(HandlerSettings::decode(&with_storage.encode()) == Ok(with_storage));
     }
 }

@@ -119,6 +119,7 @@ impl Handler {
                 topics: self.topics,
                 hosts: self.hosts,
                 settings,
+                ..Grants::default()
             },
         }
     }

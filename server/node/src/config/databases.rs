@@ -1,0 +1,164 @@
+//! The sections `[database.NAME]`, and the key `databases` in `[handler.NAME]`.
+
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+use std::path::{Path, PathBuf};
+
+use cleave_storage::queue::EngineAddress;
+use common::toml_document::Section;
+use common::toml_document::values::{boolean, integer, secret, string, text};
+use protocol::builtin::settings::{DatabaseSettings, HandlerSettings};
+use protocol::{DatabaseName, HandlerName, suggest};
+
+use super::{Config, Error, Problem, quantity, store};
+
+/// The folder of the SQLite files, in the data folder.
+pub(crate) const DATABASES_FOLDER: &str = "databases";
+
+const CONNECTIONS: RangeInclusive<u32> = 1..=256;
+/// Size of a result in bytes. It is in memory two or three times before the guest has it.
+const RESULT_BYTES: RangeInclusive<u64> = 64 << 10..=256 << 20;
+/// Size of a SQLite file in bytes.
+const FILE_BYTES: RangeInclusive<u64> = 1 << 20..=1 << 40;
+
+/// A database of handlers.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Database {
+    /// The Postgres server. `None` for a SQLite file.
+    pub(super) url: Option<EngineAddress>,
+    /// The folder of the migrations, as it is written.
+    migrations: Option<PathBuf>,
+    connections: u32,
+    result_bytes: u64,
+    file_bytes: u64,
+    is_privileged: bool,
+    /// The line of `url`, or of the section.
+    line: usize,
+}
+
+/// Reads the sections. They must be read before the handlers.
+pub(super) fn read(root: &mut Section<'_, '_>, config: &mut Config) {
+    for (name, mut section) in root.sections("database") {
+        let url = section.find("url", secret(text(store::postgres)));
+        let size = section.find("size", text(quantity::bytes(FILE_BYTES)));
+        let privileged = section.find("privileged", boolean);
+        if let Some(size) = size.as_ref().filter(|_| section.has("url")) {
+            section.report_at(
+                size,
+                "only a SQLite file has a size; remove this key or `url`".to_owned(),
+            );
+        }
+        if let Some(privileged) = privileged.as_ref().filter(|_| !section.has("url")) {
+            section.report_at(
+                privileged,
+                "has an effect only with `url`; add that or remove the key".to_owned(),
+            );
+        }
+        let mut database = Database {
+            line: url.as_ref().map_or(name.line, |url| url.line),
+            url: url.map(|url| url.value),
+            migrations: section
+                .find("migrations", string)
+                .map(|folder| folder.value.into()),
+            connections: 8,
+            result_bytes: 16 << 20,
+            file_bytes: size.map_or(1 << 30, |size| size.value),
+            is_privileged: privileged.is_some_and(|privileged| privileged.value),
+        };
+        section.set("connections", &mut database.connections, integer(CONNECTIONS));
+        section.set(
+            "result_size",
+            &mut database.result_bytes,
+            text(quantity::bytes(RESULT_BYTES)),
+        );
+        section.report_unknown_keys();
+        match DatabaseName::parse(&name.value) {
+            Ok(valid) => _ = config.databases.insert(valid, database),
+            Err(error) => section.report_at(&name, error.to_string()),
+        }
+    }
+}
+
+/// Reads the databases of a handler.
+pub(super) fn granted(section: &mut Section<'_, '_>, config: &Config) -> Vec<DatabaseName> {
+    let known = |name: &str| {
+        let name = DatabaseName::parse(name).map_err(|error| error.to_string())?;
+        if config.databases.contains_key(&name) {
+            return Ok(name);
+        }
+        Err(
+            match suggest(name.as_str(), config.databases.keys().map(DatabaseName::as_str)) {
+                Some(nearest) => format!("there is no [database.{name}]; did you mean `{nearest}`?"),
+                None => {
+                    format!("there is no such database; add the line `[database.{name}]` for a SQLite file")
+                }
+            },
+        )
+    };
+    section.names("databases", text(known))
+}
+
+impl Config {
+    /// Returns true if a handler is granted a SQLite file, which only the nodes of home's machine can open.
+    pub fn uses_embedded_database(&self, handler: &HandlerName) -> bool {
+        let granted = self
+            .grants
+            .get(handler)
+            .into_iter()
+            .flat_map(|grants| &grants.databases);
+        granted
+            .filter_map(|name| self.databases.get(name))
+            .any(|database| database.url.is_none())
+    }
+
+    /// Returns the folder with the migrations of a database.
+    pub fn migrations_folder(&self, name: &DatabaseName) -> Option<PathBuf> {
+        Some(self.resolve_path(self.databases.get(name)?.migrations.as_ref()?))
+    }
+
+    /// Returns how nodes reach each database, with the URLs that variables have. `data` is home's data folder.
+    /// Adds the granted ones to the settings of the handlers.
+    pub(crate) fn locate_databases(
+        &self,
+        settings: &mut BTreeMap<HandlerName, HandlerSettings>,
+        data: &Path,
+    ) -> Result<Vec<DatabaseSettings>, Error> {
+        let folder = std::path::absolute(data)
+            .unwrap_or_else(|_| data.to_owned())
+            .join(DATABASES_FOLDER);
+        let (mut all, mut problems) = (Vec::new(), Vec::new());
+        for (name, database) in &self.databases {
+            let address = match &database.url {
+                Some(url) => url.postgres_url().map(|url| url.as_str().to_owned()),
+                None => (folder.join(format!("{name}.db")).into_os_string().into_string())
+                    .map_err(|_| "the path of the data folder is not UTF-8; rename the folder".to_owned()),
+            };
+            match address {
+                Ok(address) => all.push(DatabaseSettings {
+                    name: name.to_string(),
+                    address,
+                    connections_max: database.connections,
+                    result_bytes_max: database.result_bytes,
+                    file_bytes_max: database.file_bytes,
+                    is_privileged: database.is_privileged,
+                }),
+                Err(reason) => problems.push(Problem {
+                    key: format!("database.{name}"),
+                    ..Problem::new(database.line, reason)
+                }),
+            }
+        }
+        self.check_problems(problems)?;
+        for (handler, settings) in settings {
+            let find = |name: &DatabaseName| all.iter().find(|database| database.name == name.as_str());
+            settings.databases = self
+                .grants(handler)
+                .databases
+                .iter()
+                .filter_map(find)
+                .cloned()
+                .collect();
+        }
+        Ok(all)
+    }
+}

@@ -1,0 +1,130 @@
+//! `Databases`: prepares the databases of a handler before a version of it is deployed.
+//!
+//! The folder of the migrations is read each time. A server that is down does not keep a node from starting: the first
+//! version is deployed without it, and the migrations run as soon as it answers.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use cleave_core::rejection::Rejection;
+use cleave_core::shutdown::Tasks;
+use cleave_sql::Error;
+use cleave_sql::migrations::Migrations;
+use protocol::DatabaseName;
+use protocol::builtin::settings::DatabaseSettings;
+use tokio::sync::Mutex;
+use tokio::task::spawn_blocking;
+use tokio::time::{sleep, timeout};
+
+use crate::config::Config;
+
+/// Time for all new migrations of a database.
+const MIGRATION_TIMEOUT: Duration = Duration::from_secs(30 * 60);
+/// Pause before a server that is down is tried again.
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
+
+/// The databases of all handlers.
+pub(crate) struct Databases {
+    databases: BTreeMap<DatabaseName, Arc<Database>>,
+    retries: Tasks,
+}
+
+struct Database {
+    settings: DatabaseSettings,
+    migrations: Option<PathBuf>,
+    /// Held during migrations, because SQLite has no lock for them.
+    migrating: Mutex<()>,
+    /// True while a task waits for the server.
+    is_awaited: AtomicBool,
+}
+
+impl Databases {
+    pub(crate) fn new(config: &Config, settings: Vec<DatabaseSettings>, retries: Tasks) -> Self {
+        let database = |settings: DatabaseSettings| {
+            let name = DatabaseName::parse(&settings.name).ok()?;
+            let database = Database {
+                migrations: config.migrations_folder(&name),
+                settings,
+                migrating: Mutex::default(),
+                is_awaited: AtomicBool::new(false),
+            };
+            Some((name, Arc::new(database)))
+        };
+        Self {
+            databases: settings.into_iter().filter_map(database).collect(),
+            retries,
+        }
+    }
+
+    /// Checks and migrates databases. `is_replacement` is true if the handler has a version that can go on serving.
+    pub(crate) async fn prepare(
+        &self,
+        names: &[DatabaseName],
+        is_replacement: bool,
+    ) -> Result<(), Rejection> {
+        for database in names.iter().filter_map(|name| self.databases.get(name)) {
+            match database.migrate().await {
+                Ok(()) => {}
+                Err(Error::Unreachable(reason)) if !is_replacement || database.migrations.is_none() => {
+                    self.migrate_later(database, &reason);
+                }
+                Err(error) => {
+                    let error = error.to_string();
+                    let (reason, remedy) = error.split_once("; ").unwrap_or((&error, "correct that"));
+                    return Err(Rejection::new(
+                        reason,
+                        format!("{remedy}; then deploy the handler again"),
+                    ));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn migrate_later(&self, database: &Arc<Database>, reason: &str) {
+        if database.is_awaited.swap(true, Ordering::Relaxed) {
+            return;
+        }
+        tracing::warn!("{reason}; statements fail until it answers");
+        let database = Arc::clone(database);
+        let retry = async move {
+            loop {
+                sleep(RETRY_PAUSE).await;
+                match database.migrate().await {
+                    Err(Error::Unreachable(_)) => continue,
+                    Err(error) => tracing::error!("{error}"),
+                    Ok(()) => tracing::info!("the database `{}` is ready", database.settings.name),
+                }
+                return database.is_awaited.store(false, Ordering::Relaxed);
+            }
+        };
+        self.retries.spawn(
+            "migrations",
+            self.retries.token().run_until_cancelled_owned(retry),
+        );
+    }
+}
+
+impl Database {
+    async fn migrate(&self) -> Result<(), Error> {
+        let _migrating = self.migrating.lock().await;
+        let name = &self.settings.name;
+        let folder = self.migrations.clone();
+        let read = spawn_blocking(move || {
+            folder.map_or_else(|| Ok(Migrations::default()), |folder| Migrations::read(&folder))
+        });
+        let read = read.await.unwrap_or_else(|error| Err(error.to_string()));
+        let migrations =
+            read.map_err(|reason| Error::Misconfigured(format!("[database.{name}]: {reason}")))?;
+        let applied = timeout(MIGRATION_TIMEOUT, Box::pin(migrations.apply(&self.settings))).await;
+        applied.unwrap_or_else(|_| {
+            Err(Error::Misconfigured(format!(
+                "the migrations of the database `{name}` did not end within {} minutes; apply them with `sqlx migrate run`",
+                MIGRATION_TIMEOUT.as_secs() / 60
+            )))
+        })
+    }
+}

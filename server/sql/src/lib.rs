@@ -1,0 +1,90 @@
+//! The SQL databases of handlers: SQLite files and Postgres servers, behind one [`Session`].
+//!
+//! Invariants:
+//! - A node has one pool for each database. Each handler has its own limit of connections, so a handler that holds one
+//!   can always call another handler that needs one, and the placement does not change the capacity.
+//! - A connection returns to its pool only as it was when it was new. If that is not certain, it is closed, which also
+//!   rolls back its transaction.
+//! - Dropping the future of a statement ends the statement.
+//! - A session that has lost its connection in a transaction runs no further statement.
+//! - A statement reaches only its own database, and its result has a limit.
+//!
+//! Not here: the interfaces of guests, grants and spans (`cleave-runtime`), and `cleave.toml` (`cleave-node`).
+
+mod connection;
+pub mod migrations;
+mod pool;
+mod postgres;
+mod session;
+mod sqlite;
+mod statement;
+mod value;
+
+pub use pool::{Database, Pools};
+pub use session::Session;
+pub use statement::{Description, Statement};
+pub use value::{Bound, Column, DataType, Date, Rows, Time, Value};
+
+/// The kind of a database.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum System {
+    Sqlite,
+    Postgres,
+}
+
+impl System {
+    /// Returns OpenTelemetry's name.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Sqlite => "sqlite",
+            Self::Postgres => "postgresql",
+        }
+    }
+}
+
+/// The reason why a statement has no result. Only [`Error::Refused`] can contain values.
+#[derive(Debug, Clone, thiserror::Error)]
+pub enum Error {
+    /// There is no connection, or it was lost. Another attempt can succeed.
+    #[error("{0}")]
+    Unreachable(String),
+    /// The database cannot be used until its configuration changes.
+    #[error("{0}")]
+    Misconfigured(String),
+    /// No connection or lock became free in time.
+    #[error("{0}")]
+    Busy(String),
+    /// The file or the disk is full.
+    #[error("{0}")]
+    Full(String),
+    /// The statement or its result exceeds a limit.
+    #[error("{0}")]
+    TooLarge(String),
+    /// The statement tries to reach something else than the application's data.
+    #[error("{0}")]
+    Denied(String),
+    /// The parameters do not fit the statement.
+    #[error("{0}")]
+    Parameter(String),
+    /// A value of the result has no form in the interface.
+    #[error("{0}")]
+    Conversion(String),
+    /// The database has answered with an error.
+    #[error("{}", .0.message)]
+    Refused(Box<Refusal>),
+}
+
+/// An error of the database itself, such as a violated constraint.
+#[derive(Debug, Clone, Default)]
+pub struct Refusal {
+    /// The SQLSTATE of Postgres, or the extended result code of SQLite.
+    pub code: String,
+    pub message: String,
+    pub severity: String,
+    pub detail: Option<String>,
+    /// Further fields by name, such as `constraint`.
+    pub fields: Vec<(String, String)>,
+}
+
+#[cfg(test)]
+mod tests;

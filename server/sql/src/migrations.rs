@@ -1,0 +1,172 @@
+//! `Migrations`: the SQL files of a folder, which create and change the tables of one database.
+//!
+//! sqlx applies them, each once and in a transaction. So a database can also be migrated with its command line.
+
+use std::collections::{BTreeMap, HashSet};
+use std::fs::{self, File};
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
+use std::path::Path;
+use std::time::Duration;
+
+use protocol::builtin::settings::DatabaseSettings;
+use sqlx::migrate::{Migrate, MigrateError, Migration, MigrationType, Migrator};
+use sqlx::sqlite::SqliteJournalMode;
+use sqlx::{AssertSqlSafe, ConnectOptions as _, Connection, SqlSafeStr as _};
+
+use crate::connection::Connector;
+use crate::postgres::{self, PostgresConnection};
+use crate::{Error, sqlite};
+
+/// The table in which sqlx records the applied migrations.
+pub(crate) const MIGRATIONS_TABLE: &str = "_sqlx_migrations";
+/// Maximum size of a file.
+const FILE_BYTES_MAX: u64 = 16 << 20;
+/// The first line of a file whose statement cannot run in a transaction.
+const NO_TRANSACTION: &str = "-- no-transaction";
+/// Time for which a migration waits for the transactions of handlers in SQLite.
+const LOCK_WAIT_MAX: Duration = Duration::from_secs(30);
+
+/// The files of a folder with their names, by their numbers.
+#[derive(Default)]
+pub struct Migrations(BTreeMap<i64, (String, Migration)>);
+
+impl Migrations {
+    /// Reads the files that end with `.sql`, except those for reverting. The error is a sentence. Blocks.
+    pub fn read(folder: &Path) -> Result<Self, String> {
+        let unreadable = |error| format!("the folder `{}` cannot be read: {error}", folder.display());
+        let mut migrations = BTreeMap::new();
+        for entry in fs::read_dir(folder).map_err(unreadable)? {
+            let path = entry.map_err(unreadable)?.path();
+            let name = path
+                .file_name()
+                .unwrap_or_default()
+                .to_string_lossy()
+                .into_owned();
+            let lower = name.to_ascii_lowercase();
+            if !lower.ends_with(".sql") || lower.ends_with(".down.sql") || name.starts_with('.') {
+                continue;
+            }
+            let migration =
+                read_file(&path, &name).map_err(|reason| format!("`{}` {reason}", path.display()))?;
+            if let Some((other, _)) = migrations.insert(migration.version, (name.clone(), migration)) {
+                return Err(format!(
+                    "the migrations `{name}` and `{other}` have the same number"
+                ));
+            }
+        }
+        Ok(Self(migrations))
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Checks that handlers can use the database, and applies the new migrations. Creates a missing SQLite file.
+    pub async fn apply(&self, settings: &DatabaseSettings) -> Result<(), Error> {
+        match Connector::new(settings) {
+            Connector::Sqlite => {
+                create_file(Path::new(&settings.address)).map_err(|error| {
+                    Error::Misconfigured(format!("`{}` cannot be created: {error}", settings.address))
+                })?;
+                let options = sqlite::options(settings).busy_timeout(LOCK_WAIT_MAX);
+                let connected = options.journal_mode(SqliteJournalMode::Wal).connect().await;
+                let connection = connected.map_err(|error| sqlite::explain(settings, &error))?;
+                self.apply_on(connection, settings, sqlite::explain).await
+            }
+            Connector::Postgres(server) => {
+                let connection = PostgresConnection::open(&server, settings).await?;
+                self.apply_on(connection.into_driver(), settings, postgres::explain)
+                    .await
+            }
+        }
+    }
+
+    async fn apply_on<C: Connection + Migrate>(
+        &self,
+        mut connection: C,
+        settings: &DatabaseSettings,
+        explain: fn(&DatabaseSettings, &sqlx::Error) -> Error,
+    ) -> Result<(), Error> {
+        let applied = self.apply_new(&mut connection, &settings.name).await;
+        let _ = connection.close().await;
+        let file = |number| self.0.get(&number).map_or("", |(name, _)| name.as_str());
+        let name = &settings.name;
+        applied.map_err(|error| match error {
+            MigrateError::Execute(error) => explain(settings, &error),
+            MigrateError::ExecuteMigration(error, number) => match explain(settings, &error) {
+                lost @ Error::Unreachable(_) => lost,
+                error => Error::Misconfigured(format!(
+                    "the migration `{}` of the database `{name}` has failed: {error}",
+                    file(number)
+                )),
+            },
+            MigrateError::VersionMismatch(number) => Error::Misconfigured(format!(
+                "the migration `{}` was changed after the database `{name}` got it; restore the file, and put the \
+                 change into a new one",
+                file(number)
+            )),
+            other => Error::Misconfigured(format!("the database `{name}` cannot be migrated: {other}")),
+        })
+    }
+
+    async fn apply_new(&self, connection: &mut impl Migrate, database: &str) -> Result<(), MigrateError> {
+        if self.is_empty() {
+            return Ok(());
+        }
+        connection.lock().await?;
+        connection.ensure_migrations_table(MIGRATIONS_TABLE).await?;
+        let applied = connection.list_applied_migrations(MIGRATIONS_TABLE).await?;
+        let applied: HashSet<i64> = applied.iter().map(|migration| migration.version).collect();
+        for (name, migration) in self.0.values() {
+            if !applied.contains(&migration.version) {
+                tracing::info!(
+                    database,
+                    "applying the migration `{name}` to the database `{database}`"
+                );
+            }
+        }
+        let files = self.0.values().map(|(_, migration)| migration.clone());
+        let mut migrator = Migrator::with_migrations(files.collect());
+        // An older version of the application may be deployed again.
+        migrator.set_ignore_missing(true);
+        migrator.run_direct(None, connection, false).await
+    }
+}
+
+fn read_file(path: &Path, name: &str) -> Result<Migration, String> {
+    let (number, description) = name.split_once(['_', '-', '.']).unwrap_or_default();
+    let number = number.strip_prefix('V').unwrap_or(number).parse::<u64>().ok();
+    let number = number.and_then(|number| i64::try_from(number).ok());
+    let number = number.ok_or("has no number; name it like `0001_create_orders.sql`")?;
+    let text = File::open(path).map_err(cleave_core::text::Error::Read);
+    let text = text.and_then(|file| cleave_core::text::read(file, FILE_BYTES_MAX));
+    let text = text.map_err(|error| format!("cannot be read: {error}"))?;
+    let description = description.trim_end_matches(".sql").to_owned().into();
+    // Git can change the line ends of a file, which must not change its checksum.
+    let unix_text = AssertSqlSafe(text.replace("\r\n", "\n")).into_sql_str();
+    let has_no_transaction = text.starts_with(NO_TRANSACTION);
+    Ok(Migration::new(
+        number,
+        description,
+        MigrationType::Simple,
+        unix_text,
+        has_no_transaction,
+    ))
+}
+
+/// Creates a file that only this user can read. It never opens one that exists, because closing that would release the
+/// locks of this process's connections.
+fn create_file(path: &Path) -> std::io::Result<()> {
+    if let Some(folder) = path.parent() {
+        fs::DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
+    }
+    match File::options()
+        .write(true)
+        .create_new(true)
+        .mode(0o600)
+        .open(path)
+    {
+        Err(error) if error.kind() != std::io::ErrorKind::AlreadyExists => Err(error),
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,46 @@
+//! Cleave's own statements on the connections of handlers.
+
+use sqlx::Executor as _;
+use sqlx::postgres::PgConnection;
+
+/// Lets the server notice within this many ms that a client has gone, and end its statement.
+macro_rules! check_client {
+    () => {
+        "SET client_connection_check_interval = 100"
+    };
+}
+
+/// `DISCARD ALL` without the prepared statements and their plans.
+macro_rules! reset {
+    () => {
+        "SET SESSION AUTHORIZATION DEFAULT; RESET ALL; CLOSE ALL; UNLISTEN *; \
+         SELECT pg_catalog.pg_advisory_unlock_all(); DISCARD TEMP; DISCARD SEQUENCES;"
+    };
+}
+
+/// The rights of all roles that the user can take. Before version 16, one who creates roles can take almost any.
+const PRIVILEGE: &str = "
+    SELECT CASE
+        WHEN bool_or(rolsuper) THEN 'is a superuser'
+        WHEN bool_or(rolname IN ('pg_read_server_files', 'pg_write_server_files', 'pg_execute_server_program')
+            OR rolcreaterole AND current_setting('server_version_num')::int < 160000)
+            THEN 'can get access to the files of the server'
+        WHEN bool_or(has_schema_privilege(oid, to_regnamespace('cleave'), 'USAGE'))
+            THEN 'can use the tables of Cleave''s own queues and state'
+    END
+    FROM pg_catalog.pg_roles
+    WHERE pg_has_role(session_user, oid, 'MEMBER')";
+
+pub(super) async fn check_client(connection: &mut PgConnection) -> sqlx::Result<()> {
+    connection.execute(check_client!()).await.map(|_| ())
+}
+
+pub(super) async fn reset(connection: &mut PgConnection, checks_client: bool) -> sqlx::Result<()> {
+    let script = if checks_client { concat!(reset!(), check_client!()) } else { reset!() };
+    connection.execute(script).await.map(|_| ())
+}
+
+/// Returns a right of the user that a handler must not have, as the end of a sentence.
+pub(super) async fn privilege(connection: &mut PgConnection) -> sqlx::Result<Option<String>> {
+    sqlx::query_scalar(PRIVILEGE).fetch_one(connection).await
+}
