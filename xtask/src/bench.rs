@@ -15,7 +15,7 @@ use crate::up::free_bytes;
 use crate::{command, needs};
 
 /// Names of the benchmarks.
-const NAMES: [&str; 13] = [
+const NAMES: [&str; 14] = [
     CALIBRATION,
     CALLS,
     "cluster",
@@ -26,6 +26,7 @@ const NAMES: [&str; 13] = [
     "predict",
     QUEUE,
     "shop",
+    SQL,
     "traces",
     "ui",
     "wire",
@@ -36,6 +37,7 @@ const CALIBRATION: &str = "calibration";
 const CALLS: &str = "calls";
 const HTTP: &str = "http";
 const QUEUE: &str = "queue";
+const SQL: &str = "sql";
 /// Defaults of the options of `calibration`. The time includes everything except the build.
 const REPETITIONS: u32 = 20;
 const MINUTES: u32 = 15;
@@ -82,6 +84,8 @@ Names:
              linked natively, at 150 requests/s and under full load; one process per handler,
              compared with one process; memory of an idle server
              (about three minutes; needs `cargo xtask build` first)
+  sql        CPU time of a query by primary key from a handler, compared with sqlx in native code,
+             with SQLite and Postgres (about a minute; needs `cargo xtask build` first)
   traces     The trace store: spans stored per second of CPU time, opening and searching a trace
              of a million spans, backlinks, and the delay of the live tail (about a minute)
   ui         The pages in a browser: first load, opening, scrolling and searching traces of
@@ -120,10 +124,10 @@ pub fn run(project: &Project, options: &Options) -> Result<()> {
     {
         bail!("the shop's handlers are not built: run `cargo xtask build` first");
     }
-    if name == HTTP && !project.components_dir().join("guests/http-echo.wasm").exists() {
+    if matches!(name, HTTP | SQL) && !project.components_dir().join("guests/http-echo.wasm").exists() {
         bail!("the handler of this benchmark is not built: run `cargo xtask build --guests` first");
     }
-    if matches!(name, CALIBRATION | HTTP | "predict" | QUEUE | "shop" | "ui") {
+    if matches!(name, CALIBRATION | HTTP | "predict" | QUEUE | "shop" | SQL | "ui") {
         server::build(project, &["--bin", "shop-native"])?;
     }
     if name == "ui" {

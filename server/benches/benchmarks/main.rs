@@ -15,6 +15,7 @@ mod predict;
 mod process;
 mod queue;
 mod shop;
+mod sql;
 mod table;
 mod traces;
 mod transports;
@@ -61,12 +62,13 @@ fn main() -> ExitCode {
         "predict" => predict::rows(),
         "queue" => queue::rows(&executor, words.get(1..).unwrap_or_default()),
         "shop" => shop::rows(),
+        "sql" => sql::rows(&executor),
         "traces" => traces::rows(&executor),
         "ui" => ui::rows(&executor),
         "wire" => wire::rows(&executor),
         other => {
             println!(
-                "benchmarks: unknown benchmark `{other}`; use one of calibration, calls, cluster, http, isolation, ladder, moves, predict, queue, shop, traces, ui, wire"
+                "benchmarks: unknown benchmark `{other}`; use one of calibration, calls, cluster, http, isolation, ladder, moves, predict, queue, shop, sql, traces, ui, wire"
             );
             return ExitCode::from(2);
         }

@@ -1,0 +1,12 @@
+//! Describes the input as an SQL statement. Run it with `cargo fuzz run statement` in `server` and a nightly compiler.
+//! Every test run also does so with random statements.
+
+#![no_main]
+
+use cleave_sql::{Statement, System};
+
+libfuzzer_sys::fuzz_target!(|text: &str| {
+    for system in [System::Sqlite, System::Postgres] {
+        Statement::new(text, system).describe().summary();
+    }
+});
