@@ -153,7 +153,8 @@ impl<'p> Session<'p> {
                 sources.set_built();
             } else {
                 print(&format!("{name} has not changed since its last build\n"))?;
-                if deployments.served.contains(name) {
+                // The reason of a refusal can be elsewhere, such as in a migration.
+                if deployments.served.contains(name) && !deployments.refused.contains_key(name) {
                     continue;
                 }
             }
