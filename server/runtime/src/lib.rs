@@ -142,6 +142,8 @@ pub struct Runtime {
     link_wasi: host::wasi::LinkAll,
     single_use: Arc<SingleUse>,
     faults: Arc<Faults>,
+    /// The connections to the databases of handlers.
+    pools: Arc<cleave_sql::Pools>,
 }
 
 impl Runtime {
@@ -156,6 +158,8 @@ impl Runtime {
         let executor = Arc::new(Executor::new(EngineKind::Sync).map_err(Error::Engine)?);
         let cache = CodeCache::open(cache, executor.engine())?;
         let base = host::linker(executor.engine(), EngineKind::Sync, link_wasi).map_err(Error::Engine)?;
+        // Fails if no instance has ever had a folder.
+        let _ = host::filesystem::remove_abandoned(cache.directory());
         let clock = recorder.clock().clone();
         let single_use = Arc::new(SingleUse::new(cache.directory()));
         Ok(Self {
@@ -175,6 +179,7 @@ impl Runtime {
             deployed: ArcSwap::default(),
             single_use,
             faults: Arc::default(),
+            pools: Arc::default(),
         })
     }
 
@@ -275,7 +280,14 @@ impl Runtime {
     }
 
     /// Makes an artifact available to [`cached_artifact`](Self::cached_artifact) while it is in use.
-    fn register_artifact(&self, artifact: Artifact) -> Arc<Artifact> {
+    fn register_artifact(&self, mut artifact: Artifact) -> Arc<Artifact> {
+        let concurrent = self
+            .concurrent
+            .get()
+            .filter(|_| artifact.engine == EngineKind::Concurrent);
+        let base = concurrent.map_or(&self.base, |concurrent| &concurrent.base);
+        // Linking reports the same error, with the handler's name.
+        let _ = host::unsupported::mark_mismatches(base, &mut artifact);
         let artifact = Arc::new(artifact);
         let mut in_use = self.artifacts.lock();
         in_use.retain(|_, artifact| artifact.strong_count() > 0);
@@ -321,6 +333,7 @@ impl Runtime {
             table
         });
         self.prewarm_needed.notify_one();
+        maintenance::hand_over_data_folder(&deployed);
         if let Some(replaced) = replaced.get(name) {
             replaced.set_replaced();
         }
@@ -368,6 +381,7 @@ impl Runtime {
             prewarm_needed: &self.prewarm_needed,
             single_use: &self.single_use,
             faults: &self.faults,
+            pools: &self.pools,
             code: self.cache.directory(),
         };
         Deployed::link(&context, name.clone(), Arc::clone(artifact), policy, stats).map_err(|source| {

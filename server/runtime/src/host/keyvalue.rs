@@ -30,7 +30,6 @@ use crate::store_state::StoreState;
 const PACKAGE: &str = "wasi:keyvalue/";
 /// The interfaces of the package that this module implements.
 const INTERFACES: [&str; 3] = ["store", "atomics", "batch"];
-const VERSIONS: [&str; 2] = ["0.2.0-draft", "0.2.0-draft2"];
 const BATCH: &str = "wasi:keyvalue/batch@0.2.0-draft2";
 
 /// The name of the store that a guest opens with an empty identifier.
@@ -75,7 +74,7 @@ impl Capability for KeyValue {
     fn serves(&self, interface: &str) -> bool {
         let name = interface.strip_prefix(PACKAGE);
         let name = name.and_then(|name| name.split_once('@'));
-        name.is_some_and(|(name, version)| INTERFACES.contains(&name) && VERSIONS.contains(&version))
+        name.is_some_and(|(name, _)| INTERFACES.contains(&name))
             || is_one_of(interface, &[spin::PLAIN, spin::ASYNC])
     }
 

@@ -40,19 +40,17 @@ impl From<Level> for Severity {
     }
 }
 
-/// The package had no version at first, with the same function.
-const INTERFACES: [&str; 2] = ["wasi:logging/logging@0.1.0-draft", "wasi:logging/logging"];
-
 pub(super) struct Logging;
 
 impl Capability for Logging {
     fn serves(&self, interface: &str) -> bool {
-        INTERFACES.contains(&interface)
+        interface.starts_with("wasi:logging/")
     }
 
     fn link(&self, linker: &mut Linker<StoreState>, engine: EngineKind) -> wasmtime::Result<()> {
         let enter = host_call_hook(engine);
-        for name in INTERFACES {
+        // The package had no version at first, with the same function.
+        for name in ["wasi:logging/logging@0.1.0-draft", "wasi:logging/logging"] {
             linker.instance(name)?.func_wrap(
                 "log",
                 move |mut store: StoreContextMut<'_, StoreState>,

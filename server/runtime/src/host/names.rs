@@ -4,12 +4,11 @@ use protocol::{CallError, ErrorCode, FunctionPath, Grants, HandlerName};
 use wasmtime::StoreContextMut;
 use wasmtime::component::Linker;
 
-use super::{Capability, host_call_hook, is_one_of};
+use super::{Capability, host_call_hook};
 use crate::artifact::Artifact;
 use crate::engine::EngineKind;
 use crate::store_state::StoreState;
 
-const INTERFACE: &str = "cleave:handler/names@0.1.0";
 /// The interface, without its version.
 pub(crate) const NAMES: &str = "cleave:handler/names";
 /// The function that selects the handler of the next call.
@@ -19,12 +18,12 @@ pub(super) struct Names;
 
 impl Capability for Names {
     fn serves(&self, interface: &str) -> bool {
-        is_one_of(interface, &[INTERFACE])
+        interface.starts_with("cleave:handler/")
     }
 
     fn link(&self, linker: &mut Linker<StoreState>, engine: EngineKind) -> wasmtime::Result<()> {
         let enter = host_call_hook(engine);
-        let mut names = linker.instance(INTERFACE)?;
+        let mut names = linker.instance("cleave:handler/names@0.1.0")?;
         names.func_wrap("own-name", |store: StoreContextMut<'_, StoreState>, (): ()| {
             Ok((store.data().handler.to_string(),))
         })?;

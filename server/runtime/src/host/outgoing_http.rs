@@ -58,7 +58,7 @@ pub(super) struct Http;
 
 impl Capability for Http {
     fn serves(&self, interface: &str) -> bool {
-        interface.starts_with("wasi:http/") && super::wasi::is_defined(interface)
+        interface.starts_with("wasi:http/") && super::wasi::has_released_version(interface)
     }
 
     fn link(&self, linker: &mut Linker<StoreState>, engine: EngineKind) -> wasmtime::Result<()> {

@@ -41,7 +41,7 @@ pub(super) struct Config;
 
 impl Capability for Config {
     fn serves(&self, interface: &str) -> bool {
-        INTERFACES.contains(&interface) || is_one_of(interface, &[spin::PLAIN, spin::ASYNC])
+        interface.starts_with("wasi:config/") || is_one_of(interface, &[spin::PLAIN, spin::ASYNC])
     }
 
     fn link(&self, linker: &mut Linker<StoreState>, engine: EngineKind) -> wasmtime::Result<()> {

@@ -10,7 +10,7 @@ use wasmtime::AsContextMut as _;
 use wasmtime::component::types::{ComponentFunc, ComponentItem};
 use wasmtime::component::{Linker, LinkerInstance, ResourceType};
 
-use super::Capability;
+use super::{Capability, is_capability, linker_for};
 use crate::artifact::Artifact;
 use crate::failure;
 use crate::shared::active_calls;
@@ -79,6 +79,11 @@ const SQLITE: &str = "use `fermyon:spin/sqlite@2.0.0`, or `spin:sqlite/sqlite` i
 const VARIABLES: &str =
     "use `fermyon:spin/variables@2.0.0`, `spin:variables/variables@3.0.0` or `wasi:config/store`";
 
+/// Interfaces whose resources the host passes to a handler, which therefore cannot work without them.
+const ESSENTIAL: [&str; 3] = ["wasi:http/types", "wasi:io/", "wasi:messaging/types"];
+/// The maximum number of imports that do not match the host's interface. A component with more is rejected.
+const MISMATCHES_MAX: usize = 32;
+
 /// Returns true if an interface belongs to a platform. No handler can provide it.
 pub(crate) fn is_of_platform(interface: &str) -> bool {
     alternative(interface).is_some()
@@ -98,40 +103,83 @@ pub(super) struct Unsupported;
 
 impl Capability for Unsupported {
     fn adapt(&self, linker: &mut Linker<StoreState>, artifact: &Artifact) -> wasmtime::Result<()> {
-        let engine = artifact.component.engine();
-        let ty = artifact.component.component_type();
-        // An interface may use the resource of one before it, which must keep its type.
-        let mut served = Vec::new();
-        for import in &artifact.imports {
-            let interface = import.name.as_str();
-            let Some(ComponentItem::ComponentInstance(items)) =
-                ty.get_import(engine, interface).map(|item| item.ty)
-            else {
-                continue;
-            };
-            let remedy = alternative(interface).filter(|_| import.kind == ImportKind::Unsupported);
-            for (name, item) in items.exports(engine) {
-                match (item.ty, remedy) {
-                    (ComponentItem::Resource(resource), _) if served.contains(&resource) => {}
-                    (ComponentItem::Resource(resource), None) => served.push(resource),
-                    (ComponentItem::Resource(_), Some(_)) => {
-                        let resource = ResourceType::host::<NoResource>();
-                        linker
-                            .instance(interface)?
-                            .resource(name, resource, |_, _| Ok(()))?;
-                    }
-                    (ComponentItem::ComponentFunc(function), Some(remedy)) => {
-                        let reason = format!(
-                            "it calls `{name}` of `{interface}`, which Cleave does not provide; {remedy}"
-                        );
-                        define_failure(linker.instance(interface)?, name, &function, reason)?;
-                    }
-                    _ => {}
+        define_failures(linker, artifact, &[ImportKind::Unsupported])
+    }
+}
+
+/// Marks imports of the host as unsupported if its interface has another version, or other functions.
+pub(crate) fn mark_mismatches(base: &Linker<StoreState>, artifact: &mut Artifact) -> wasmtime::Result<()> {
+    for _ in 0..MISMATCHES_MAX {
+        let mut linker = linker_for(base, artifact)?;
+        define_failures(&mut linker, artifact, &[ImportKind::Handler, ImportKind::BuiltIn])?;
+        let Err(error) = linker.instantiate_pre(&artifact.component) else {
+            break;
+        };
+        // The linker names only the first import that does not match.
+        let error = error.to_string();
+        let mismatch = artifact.imports.iter_mut().find(|import| {
+            let is_essential = ESSENTIAL
+                .iter()
+                .any(|start| import.name.as_str().starts_with(start));
+            import.kind == ImportKind::Capability
+                && !is_essential
+                && error.contains(&format!("`{}`", import.name))
+        });
+        let Some(import) = mismatch else { break };
+        import.kind = ImportKind::Unsupported;
+    }
+    Ok(())
+}
+
+/// Defines the imports of these kinds with functions that fail.
+fn define_failures(
+    linker: &mut Linker<StoreState>,
+    artifact: &Artifact,
+    kinds: &[ImportKind],
+) -> wasmtime::Result<()> {
+    let engine = artifact.component.engine();
+    let ty = artifact.component.component_type();
+    // An interface may use the resource of one before it, which must keep its type.
+    let mut served = Vec::new();
+    for import in &artifact.imports {
+        let (interface, fails) = (import.name.as_str(), kinds.contains(&import.kind));
+        let item = ty.get_import(engine, interface).map(|item| item.ty);
+        let Some(ComponentItem::ComponentInstance(items)) = item else {
+            continue;
+        };
+        for (name, item) in items.exports(engine) {
+            match item.ty {
+                ComponentItem::Resource(resource) if served.contains(&resource) => {}
+                ComponentItem::Resource(resource) if !fails => served.push(resource),
+                ComponentItem::Resource(_) => {
+                    let resource = ResourceType::host::<NoResource>();
+                    linker
+                        .instance(interface)?
+                        .resource(name, resource, |_, _| Ok(()))?;
                 }
+                ComponentItem::ComponentFunc(function) if fails => {
+                    define_failure(
+                        linker.instance(interface)?,
+                        name,
+                        &function,
+                        reason(interface, name),
+                    )?;
+                }
+                _ => {}
             }
         }
-        Ok(())
     }
+    Ok(())
+}
+
+fn reason(interface: &str, function: &str) -> String {
+    let difference = if is_capability(interface) {
+        " in this version or with these types"
+    } else {
+        ""
+    };
+    let remedy = alternative(interface).unwrap_or_default();
+    format!("it calls `{function}` of `{interface}`, which Cleave does not provide{difference}; {remedy}")
 }
 
 /// Defines a function that fails the call that uses it.

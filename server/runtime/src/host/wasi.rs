@@ -21,31 +21,17 @@ const PACKAGES: [&str; 6] = [
     "wasi:sockets/",
 ];
 
-/// Interfaces of WASI's packages that are unstable, or that only components export.
-const NOT_DEFINED: [&str; 4] = [
-    "wasi:cli/run",
-    "wasi:clocks/timezone",
-    "wasi:http/handler",
-    "wasi:http/incoming-handler",
-];
-
 /// Returns true if an interface of WASI has a version that wasmtime implements.
 pub(crate) fn has_released_version(interface: &str) -> bool {
     let range = InterfaceName::parse(interface).map(|name| name.semver_range());
     range.is_ok_and(|range| range.ends_with("@0.2") || range.ends_with("@0.3"))
 }
 
-/// Returns true if wasmtime defines an interface of one of its packages.
-pub(super) fn is_defined(interface: &str) -> bool {
-    let unversioned = interface.split('@').next().unwrap_or_default();
-    has_released_version(interface) && !NOT_DEFINED.contains(&unversioned)
-}
-
 pub(super) struct Wasi;
 
 impl Capability for Wasi {
     fn serves(&self, interface: &str) -> bool {
-        PACKAGES.iter().any(|package| interface.starts_with(package)) && is_defined(interface)
+        PACKAGES.iter().any(|package| interface.starts_with(package)) && has_released_version(interface)
     }
 
     fn link(&self, linker: &mut Linker<StoreState>, engine: EngineKind) -> wasmtime::Result<()> {

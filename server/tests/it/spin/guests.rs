@@ -93,7 +93,7 @@ pub(super) fn guest(generation: &Generation) -> Vec<u8> {
 }
 
 /// The imports of [`importer`] that Cleave does not have.
-pub(super) const UNSUPPORTED: [&str; 9] = [
+pub(super) const UNSUPPORTED: [&str; 12] = [
     "fermyon:spin/redis@2.0.0",
     "spin:mysql/mysql@3.0.0",
     "wasi:tls/types@0.2.0-draft",
@@ -103,6 +103,10 @@ pub(super) const UNSUPPORTED: [&str; 9] = [
     "wasi:config/store@1.0.0",
     "spin:sqlite/sqlite@9.0.0",
     "fermyon:spin/variables",
+    "wasi:logging/logging@1.0.0",
+    // Cleave has these versions, but with other functions.
+    "fermyon:spin/variables@2.0.0",
+    "wasi:cli/exit@0.2.99",
 ];
 
 /// Builds a component with [`UNSUPPORTED`], and with an import that a handler could provide. `random` calls the release
