@@ -250,7 +250,7 @@ fn imports(engine: &Engine, component: &Component) -> Vec<ImportedInterface> {
             if functions.is_empty() { ImportKind::Types } else { ImportKind::BuiltIn }
         } else if functions.is_empty() && !resources {
             ImportKind::Types
-        } else if host::unsupported::is_of_platform(name) {
+        } else if host::unsupported::alternative(name).is_some() {
             ImportKind::Unsupported
         } else {
             ImportKind::Handler

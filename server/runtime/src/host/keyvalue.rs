@@ -12,12 +12,14 @@ mod draft;
 mod spin;
 
 use std::future::ready;
+use std::sync::Arc;
+use std::time::Instant;
 
 use cleave_core::dispatch::Reply;
 use cleave_core::wit_type::WitType;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use protocol::builtin::state::{self, Entry, Function, Operation, Request, Response};
+use protocol::builtin::state::{self, Entry, Function, KeyPage, Operation, Request, Response};
 use protocol::{CallError, FunctionPath, Grants};
 use wasmtime::component::{ComponentType, Linker, Lower, Resource};
 
@@ -67,6 +69,8 @@ struct KeyResponse {
 
 /// The result of a function that can trap, or return an error of its interface.
 type Fallible<T> = wasmtime::Result<Result<T, StoreError>>;
+/// An operation that waits without the instance's data, so that the other calls of a shared instance can continue.
+type Started<T> = wasmtime::Result<BoxFuture<'static, Result<T, StoreError>>>;
 
 pub(super) struct KeyValue;
 
@@ -82,20 +86,7 @@ impl Capability for KeyValue {
         let enter = host_call_hook(engine);
         let mut store = Interface::new(linker, "wasi:keyvalue/store@0.2.0-draft2", enter)?;
         define_buckets(&mut store)?;
-        store.function("[method]bucket.list-keys", |guest, (bucket, cursor)| {
-            run(
-                guest,
-                bucket,
-                Operation::ListKeys { cursor },
-                |reply| match reply {
-                    Response::Keys(page) => Ok(KeyResponse {
-                        keys: page.keys,
-                        cursor: page.cursor,
-                    }),
-                    other => Err(other),
-                },
-            )
-        })?;
+        store.function("[method]bucket.list-keys", |guest, args| wait(list(guest, args)))?;
         atomics::define(&mut Interface::new(
             linker,
             "wasi:keyvalue/atomics@0.2.0-draft2",
@@ -128,9 +119,9 @@ impl Capability for KeyValue {
     }
 
     fn calls(&self, artifact: &Artifact, _: &Grants) -> Vec<FunctionPath> {
-        if [PACKAGE, "fermyon:spin/key-value@", "spin:key-value/"]
-            .iter()
-            .any(|prefix| artifact.uses(prefix))
+        if artifact.uses(PACKAGE)
+            || artifact.uses("fermyon:spin/key-value@")
+            || artifact.uses("spin:key-value/")
         {
             return self.service();
         }
@@ -147,57 +138,81 @@ impl Capability for KeyValue {
 fn define_buckets(store: &mut Interface<'_>) -> wasmtime::Result<()> {
     store.resource::<Bucket>("bucket")?;
     store.function("open", |guest, args| ready(open(guest, args)).boxed())?;
-    store.function("[method]bucket.get", |guest, (bucket, key)| {
-        run(guest, bucket, Operation::Get { key }, |reply| match reply {
-            Response::Entry(entry) => Ok(to_vec(entry)),
-            other => Err(other),
-        })
-    })?;
-    store.function("[method]bucket.set", |guest, (bucket, key, value)| {
-        let value = <Vec<u8>>::into(value);
-        run(guest, bucket, Operation::Set { key, value }, |_| Ok(()))
-    })?;
-    store.function("[method]bucket.delete", |guest, (bucket, key)| {
-        run(guest, bucket, Operation::Delete { key }, |_| Ok(()))
-    })?;
-    store.function("[method]bucket.exists", |guest, (bucket, key)| {
-        run(guest, bucket, Operation::Exists { key }, |reply| match reply {
-            Response::Exists(exists) => Ok(exists),
-            other => Err(other),
-        })
+    store.function("[method]bucket.get", |guest, args| wait(get(guest, args)))?;
+    store.function("[method]bucket.set", |guest, args| wait(set(guest, args)))?;
+    store.function("[method]bucket.delete", |guest, args| wait(delete(guest, args)))?;
+    store.function("[method]bucket.exists", |guest, args| wait(exists(guest, args)))
+}
+
+fn get(guest: &mut StoreState, (bucket, key): (Resource<Bucket>, String)) -> Started<Option<Vec<u8>>> {
+    run(guest, &bucket, Operation::Get { key }, |reply| match reply {
+        Response::Entry(entry) => Ok(to_vec(entry)),
+        other => Err(other),
     })
 }
 
-/// Executes an operation on a bucket. `read` returns the result in the reply, or an unexpected reply.
+fn set(guest: &mut StoreState, (bucket, key, value): (Resource<Bucket>, String, Vec<u8>)) -> Started<()> {
+    let value = value.into();
+    run(guest, &bucket, Operation::Set { key, value }, |_| Ok(()))
+}
+
+fn delete(guest: &mut StoreState, (bucket, key): (Resource<Bucket>, String)) -> Started<()> {
+    run(guest, &bucket, Operation::Delete { key }, |_| Ok(()))
+}
+
+fn exists(guest: &mut StoreState, (bucket, key): (Resource<Bucket>, String)) -> Started<bool> {
+    run(guest, &bucket, Operation::Exists { key }, |reply| match reply {
+        Response::Exists(exists) => Ok(exists),
+        other => Err(other),
+    })
+}
+
+fn list(
+    guest: &mut StoreState,
+    (bucket, cursor): (Resource<Bucket>, Option<String>),
+) -> Started<KeyResponse> {
+    let read = |reply| match reply {
+        Response::Keys(KeyPage { keys, cursor }) => Ok(KeyResponse { keys, cursor }),
+        other => Err(other),
+    };
+    run(guest, &bucket, Operation::ListKeys { cursor }, read)
+}
+
+fn wait<T: 'static>(started: Started<T>) -> BoxFuture<'static, Fallible<T>> {
+    async move { Ok(started?.await) }.boxed()
+}
+
+/// Starts an operation on a bucket. `read` returns the result in the reply, or an unexpected reply.
 fn run<T: 'static>(
     guest: &mut StoreState,
-    bucket: Resource<Bucket>,
+    bucket: &Resource<Bucket>,
     operation: Operation,
     read: fn(Response) -> Result<T, Response>,
-) -> BoxFuture<'_, Fallible<T>> {
-    async move {
-        let bucket = guest.table.get(&bucket)?.name.clone();
-        let reply = call_store(guest, &bucket, operation).await;
-        Ok(reply.and_then(|reply| read(reply).map_err(|other| unexpected(&other))))
-    }
-    .boxed()
+) -> Started<T> {
+    let bucket = guest.table.get(bucket)?.name.clone();
+    let reply = call_store(guest, &bucket, operation);
+    Ok(async move { read(reply.await?).map_err(|other| unexpected(&other)) }.boxed())
 }
 
 /// Executes an operation as a call through the router.
-async fn call_store(
+fn call_store(
     guest: &mut StoreState,
     bucket: &str,
     operation: Operation,
-) -> Result<Response, StoreError> {
-    let request = Request {
-        bucket: bucket.to_owned(),
-        operation,
-    };
+) -> impl Future<Output = Result<Response, StoreError>> + use<> {
+    let (bucket, began) = (bucket.to_owned(), Instant::now());
+    let request = Request { bucket, operation };
     let function = request.function();
-    let decode = |value: &[u8]| decode_reply(function, value);
-    let called = guest.call_built_in(state::INTERFACE, function.as_str(), request.encode(), decode);
-    let reply = called.await;
-    reply.map_err(|error| StoreError::Other(error.to_string()))?
+    let call = guest.built_in_call(state::INTERFACE, function.as_str(), request.encode(), began);
+    let (router, waiting) = (
+        Arc::clone(&guest.router),
+        guest.call.outgoing_time.begin(Some(began)),
+    );
+    async move {
+        let outcome = router.dispatch(call).await;
+        drop(waiting);
+        read_reply(function, outcome)
+    }
 }
 
 fn read_reply(function: Function, outcome: Result<Reply, CallError>) -> Result<Response, StoreError> {

@@ -8,7 +8,7 @@ use std::future::pending;
 use protocol::api::handlers::ImportKind;
 use wasmtime::AsContextMut as _;
 use wasmtime::component::types::{ComponentFunc, ComponentItem};
-use wasmtime::component::{Linker, LinkerInstance, ResourceType};
+use wasmtime::component::{Linker, ResourceType};
 
 use super::{Capability, is_capability, linker_for};
 use crate::artifact::Artifact;
@@ -19,85 +19,52 @@ use crate::store_state::StoreState;
 /// Interfaces of platforms, by the beginning of their names, with the remedy for those that the host does not serve.
 const ALTERNATIVES: &[(&str, &str)] = &[
     ("cleave:handler/", "use `cleave:handler/names@0.1.0`"),
-    ("fermyon:spin/config", VARIABLES),
-    ("fermyon:spin/http", "use `wasi:http/outgoing-handler`"),
-    ("fermyon:spin/inbound-", RECEIVE),
-    ("fermyon:spin/key-value", KEY_VALUE),
+    ("fermyon:spin/config", SETTINGS),
+    ("fermyon:spin/http", HTTP),
+    ("fermyon:spin/key-value", STATE),
     ("fermyon:spin/llm", MODEL_SERVER),
-    ("fermyon:spin/postgres", POSTGRES),
-    ("fermyon:spin/sqlite", SQLITE),
-    ("fermyon:spin/variables", VARIABLES),
+    ("fermyon:spin/postgres", SQL),
+    ("fermyon:spin/sqlite", SQL),
+    ("fermyon:spin/variables", SETTINGS),
     ("fermyon:spin/", CLIENT_LIBRARY),
-    ("spin:key-value/", KEY_VALUE),
-    ("spin:postgres/", POSTGRES),
-    ("spin:sqlite/", SQLITE),
-    ("spin:variables/", VARIABLES),
+    ("spin:key-value/", STATE),
+    ("spin:postgres/", SQL),
+    ("spin:sqlite/", SQL),
+    ("spin:variables/", SETTINGS),
     ("spin:", CLIENT_LIBRARY),
     ("wasmcloud:bus/", "import the interface of the other handler"),
-    (
-        "wasmcloud:messaging/",
-        "use `wasi:messaging/producer`, or `cleave:queue/queue`",
-    ),
-    ("wasmcloud:postgres/", POSTGRES),
-    ("wasmcloud:secrets/", "use `wasi:config/store`"),
+    ("wasmcloud:messaging/", MESSAGES),
+    ("wasmcloud:postgres/", SQL),
+    ("wasmcloud:secrets/", SETTINGS),
     ("wasmcloud:", CLIENT_LIBRARY),
     ("wasi:blobstore/", "build it with version 0.2.0-draft"),
-    ("wasi:config/", "use `wasi:config/store@0.2.0-rc.1`"),
-    (
-        "wasi:http/",
-        "use `wasi:http/outgoing-handler@0.2` or `wasi:http/client@0.3`",
-    ),
-    (
-        "wasi:keyvalue/",
-        "use `wasi:keyvalue/store` or `wasi:keyvalue/atomics` in version 0.2.0-draft2",
-    ),
-    ("wasi:logging/", "use `wasi:logging/logging@0.1.0-draft`"),
-    (
-        "wasi:messaging/",
-        "build it with version 0.2.0-draft, or use `cleave:queue/queue`",
-    ),
+    ("wasi:config/", SETTINGS),
+    ("wasi:keyvalue/", STATE),
+    ("wasi:logging/", "build it with version 0.1.0-draft"),
+    ("wasi:messaging/", MESSAGES),
     ("wasi:nn/", MODEL_SERVER),
-    (
-        "wasi:sql/",
-        "use `spin:sqlite/sqlite` or `spin:postgres/postgres`",
-    ),
-    ("wasi:tls/", "use `wasi:http/outgoing-handler`"),
-    (
-        "wasi:",
-        "use only released interfaces of WASI 0.2 or 0.3, or send requests to a service that does this",
-    ),
+    ("wasi:sql/", SQL),
+    ("wasi:tls/", HTTP),
+    ("wasi:", "use only released interfaces of WASI 0.2 or 0.3"),
 ];
-const CLIENT_LIBRARY: &str =
-    "use a client library that opens TCP connections, and grant its server in `sockets`";
-const KEY_VALUE: &str =
-    "use `fermyon:spin/key-value@2.0.0`, `spin:key-value/key-value@3.0.0` or `wasi:keyvalue/store`";
+const CLIENT_LIBRARY: &str = "use a client library for TCP, and grant its server in `sockets`";
+const HTTP: &str = "use `wasi:http/outgoing-handler`";
+const MESSAGES: &str = "use `wasi:messaging/producer@0.2.0-draft`, or `cleave:queue/queue`";
 const MODEL_SERVER: &str = "send requests to a model server by `wasi:http/outgoing-handler`";
-const POSTGRES: &str = "use `spin:postgres/postgres` in version 3 or 4";
-const RECEIVE: &str =
-    "export `wasi:http/incoming-handler` for requests, or `cleave:queue/consumer` for messages";
-const SQLITE: &str = "use `fermyon:spin/sqlite@2.0.0`, or `spin:sqlite/sqlite` in version 3";
-const VARIABLES: &str =
-    "use `fermyon:spin/variables@2.0.0`, `spin:variables/variables@3.0.0` or `wasi:config/store`";
+const SETTINGS: &str = "use `wasi:config/store@0.2.0-rc.1`, or Spin's `variables` in version 2 or 3";
+const SQL: &str = "use `spin:sqlite/sqlite` in version 3, or `spin:postgres/postgres` in version 3 or 4";
+const STATE: &str = "use `wasi:keyvalue/store@0.2.0-draft2`, or Spin's `key-value` in version 2 or 3";
 
 /// Interfaces whose resources the host passes to a handler, which therefore cannot work without them.
 const ESSENTIAL: [&str; 3] = ["wasi:http/types", "wasi:io/", "wasi:messaging/types"];
 /// The maximum number of imports that do not match the host's interface. A component with more is rejected.
 const MISMATCHES_MAX: usize = 32;
 
-/// Returns true if an interface belongs to a platform. No handler can provide it.
-pub(crate) fn is_of_platform(interface: &str) -> bool {
-    alternative(interface).is_some()
+/// Returns `None` for an interface of no platform, which a handler can provide.
+pub(crate) fn alternative(interface: &str) -> Option<&'static str> {
+    let mut entries = ALTERNATIVES.iter();
+    entries.find_map(|(start, remedy)| interface.starts_with(start).then_some(*remedy))
 }
-
-fn alternative(interface: &str) -> Option<&'static str> {
-    let found = ALTERNATIVES
-        .iter()
-        .find(|(start, _)| interface.starts_with(start));
-    found.map(|(_, remedy)| *remedy)
-}
-
-/// The resources of all unsupported interfaces. No value exists, because no function returns.
-enum NoResource {}
 
 pub(super) struct Unsupported;
 
@@ -117,15 +84,13 @@ pub(crate) fn mark_mismatches(base: &Linker<StoreState>, artifact: &mut Artifact
         };
         // The linker names only the first import that does not match.
         let error = error.to_string();
-        let mismatch = artifact.imports.iter_mut().find(|import| {
-            let is_essential = ESSENTIAL
-                .iter()
-                .any(|start| import.name.as_str().starts_with(start));
-            import.kind == ImportKind::Capability
-                && !is_essential
-                && error.contains(&format!("`{}`", import.name))
-        });
-        let Some(import) = mismatch else { break };
+        let mut imports = artifact.imports.iter_mut();
+        let mismatch = imports.find(|import| error.contains(&format!("`{}`", import.name)));
+        let is_optional =
+            |name: &str| is_capability(name) && !ESSENTIAL.iter().any(|start| name.starts_with(start));
+        let Some(import) = mismatch.filter(|import| is_optional(import.name.as_str())) else {
+            break;
+        };
         import.kind = ImportKind::Unsupported;
     }
     Ok(())
@@ -152,19 +117,10 @@ fn define_failures(
                 ComponentItem::Resource(resource) if served.contains(&resource) => {}
                 ComponentItem::Resource(resource) if !fails => served.push(resource),
                 ComponentItem::Resource(_) => {
-                    let resource = ResourceType::host::<NoResource>();
-                    linker
-                        .instance(interface)?
-                        .resource(name, resource, |_, _| Ok(()))?;
+                    let mut instance = linker.instance(interface)?;
+                    instance.resource(name, ResourceType::host::<Unsupported>(), |_, _| Ok(()))?;
                 }
-                ComponentItem::ComponentFunc(function) if fails => {
-                    define_failure(
-                        linker.instance(interface)?,
-                        name,
-                        &function,
-                        reason(interface, name),
-                    )?;
-                }
+                ComponentItem::ComponentFunc(ty) if fails => define_failure(linker, interface, name, &ty)?,
                 _ => {}
             }
         }
@@ -172,23 +128,17 @@ fn define_failures(
     Ok(())
 }
 
-fn reason(interface: &str, function: &str) -> String {
-    let difference = if is_capability(interface) {
-        " in this version or with these types"
-    } else {
-        ""
-    };
-    let remedy = alternative(interface).unwrap_or_default();
-    format!("it calls `{function}` of `{interface}`, which Cleave does not provide{difference}; {remedy}")
-}
-
 /// Defines a function that fails the call that uses it.
 fn define_failure(
-    mut instance: LinkerInstance<'_, StoreState>,
+    linker: &mut Linker<StoreState>,
+    interface: &str,
     name: &str,
     function: &ComponentFunc,
-    reason: String,
 ) -> wasmtime::Result<()> {
+    let how = if is_capability(interface) { " in this form" } else { "" };
+    let remedy = alternative(interface).unwrap_or_default();
+    let reason = format!("it calls `{name}` of `{interface}`, which Cleave does not provide{how}; {remedy}");
+    let mut instance = linker.instance(interface)?;
     if !function.async_() {
         return instance.func_new(name, move |_, _, _, _| wasmtime::bail!("{reason}"));
     }

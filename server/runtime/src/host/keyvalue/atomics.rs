@@ -6,7 +6,7 @@ use futures_util::FutureExt as _;
 use protocol::builtin::state::{CasResult, Entry, Operation, Response};
 use wasmtime::component::{ComponentType, Lower, Resource};
 
-use super::{Bucket, Fallible, StoreError, call_store, run, to_vec, unexpected};
+use super::{Bucket, Fallible, StoreError, call_store, run, to_vec, unexpected, wait};
 use crate::host::interface::Interface;
 use crate::store_state::StoreState;
 
@@ -33,15 +33,15 @@ pub(super) fn define(atomics: &mut Interface<'_>) -> wasmtime::Result<()> {
         ready(current(guest, args)).boxed()
     })?;
     atomics.function("increment", |guest, (bucket, key, delta)| {
-        run(
+        wait(run(
             guest,
-            bucket,
+            &bucket,
             Operation::Increment { key, delta },
             |reply| match reply {
                 Response::Sum(sum) => Ok(sum),
                 other => Err(other),
             },
-        )
+        ))
     })?;
     atomics.function("swap", |guest, args| swap(guest, args).boxed())
 }
