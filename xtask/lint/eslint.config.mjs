@@ -2,9 +2,9 @@ import js from "@eslint/js";
 import globals from "globals";
 
 export default [
-  { ignores: ["**/.venv/"] },
+  { ignores: ["**/.venv/", "**/build/"] },
   js.configs.recommended,
   // A component has the globals of a service worker, and none of Node.js.
-  { files: ["**/src/**"], languageOptions: { globals: globals.serviceworker } },
+  { files: ["**/src/**", "**/applications/**"], languageOptions: { globals: globals.serviceworker } },
   { files: ["**/test/**"], languageOptions: { globals: globals.nodeBuiltin } },
 ];

@@ -4,6 +4,8 @@
 //! together and apart. The table shows sizes and times. A project whose tools are missing is listed with the reason, and
 //! the command fails, because it proved less than it was asked for. CI does not run this, since it needs the registries
 //! of six languages.
+//!
+//! The projects with the code of `xtask/applications` run on a node of their own, and the script there uses them.
 
 mod dev_command;
 mod sample;
@@ -19,16 +21,17 @@ use clap::Args;
 use clap::builder::PossibleValuesParser;
 use serde_json::Value;
 
-use self::sample::{Built, SAMPLES, Sample};
+use self::sample::{APPLICATIONS_FOLDER, Built, SAMPLES, Sample};
 use self::shop::Shop;
 use crate::progress::{Progress, format_duration, print_detail};
 use crate::project::{Project, empty_folder};
-use crate::{build, server};
+use crate::{build, command, server};
 
 /// Options of `cargo xtask languages`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Needs the tools of the languages (`cleave new --list`) and their registries. Builds in target/languages.
+Needs the tools of the languages (`cleave new --list`) and their registries, and for
+Python also redis-server. Builds in target/languages.
 
 Columns of the table:
   NEW    from `cleave new` until the component is built, with installation and tests
@@ -55,7 +58,7 @@ pub fn run(project: &Project, options: &Options) -> Result<()> {
     };
     let samples: Vec<&'static Sample> = SAMPLES.iter().filter(is_chosen).collect();
     let needs_rust = samples.iter().any(|sample| sample.language == "rust");
-    let mut steps = Progress::new(samples.len() + 2 + usize::from(needs_rust));
+    let mut steps = Progress::new(samples.len() + 3 + usize::from(needs_rust));
     steps.run("Build the server", || {
         server::build(project, &server::UNOPTIMIZED)
     })?;
@@ -73,8 +76,13 @@ pub fn run(project: &Project, options: &Options) -> Result<()> {
             }
         }
     }
+    let (applications, built): (Vec<_>, Vec<_>) =
+        built.into_iter().partition(|built| built.sample.is_application);
     steps.run("Call them, together and apart", || {
         call_all(project, &folder, &built, options.edits)
+    })?;
+    steps.run("Use the applications, together and apart", || {
+        use_applications(project, &folder, &applications)
     })?;
     if !problems.is_empty() {
         bail!(
@@ -84,6 +92,19 @@ pub fn run(project: &Project, options: &Options) -> Result<()> {
         );
     }
     Ok(())
+}
+
+/// Runs the script that uses the applications as their users would.
+fn use_applications(project: &Project, folder: &Path, applications: &[Built]) -> Result<()> {
+    if applications.is_empty() {
+        return Ok(());
+    }
+    let node = folder.join("node");
+    empty_folder(&node)?;
+    let mut check = command::program("python3");
+    check.arg(project.root.join(APPLICATIONS_FOLDER).join("check.py"));
+    check.arg(project.binary_path()).arg(node);
+    command::run(check.args(applications.iter().map(Built::component)))
 }
 
 /// Runs the components beside the shop, calls each in both placements, and prints a table.

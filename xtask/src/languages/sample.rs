@@ -17,11 +17,16 @@ pub(super) struct Sample {
     pub(super) language: &'static str,
     /// True for a web service, false for a handler with a function.
     pub(super) is_http: bool,
-    /// Packages of npm that the template does not have.
+    /// Packages of npm or PyPI that the template does not have.
     packages: &'static [&'static str],
     /// Files that replace those of the template, with their paths.
     changes: &'static [(&'static str, &'static str)],
+    /// True if it has a folder in [`APPLICATIONS_FOLDER`] with more files for `src`. It runs without the shop.
+    pub(super) is_application: bool,
 }
+
+/// Applications with the needs of ordinary ones, and the script that uses them.
+pub(super) const APPLICATIONS_FOLDER: &str = "xtask/applications";
 
 const fn sample(name: &'static str, language: &'static str, is_http: bool) -> Sample {
     Sample {
@@ -30,6 +35,17 @@ const fn sample(name: &'static str, language: &'static str, is_http: bool) -> Sa
         is_http,
         packages: &[],
         changes: &[],
+        is_application: false,
+    }
+}
+
+const fn application(template: Sample, packages: &'static [&'static str]) -> Sample {
+    Sample {
+        packages,
+        // The script checks that this is not in the component.
+        changes: &[("src/.env", "KEY=a secret of the build\n")],
+        is_application: true,
+        ..template
     }
 }
 
@@ -54,18 +70,34 @@ const ITTY_ROUTER: Sample = Sample {
              }\n",
         ),
     ],
+    is_application: false,
 };
 
-pub(super) static SAMPLES: [Sample; 13] = [
+pub(super) static SAMPLES: [Sample; 17] = [
     sample("rust-function", "rust", false),
     sample("rust-service", "rust", true),
     sample("js-function", "js", false),
     sample("hono", "js", true),
     ITTY_ROUTER,
+    application(sample("hono-files", "js", true), &[]),
     sample("ts-function", "ts", false),
     sample("ts-service", "ts", true),
     sample("python-function", "python", false),
     sample("flask", "python", true),
+    application(sample("python-settings", "python", false), &[]),
+    application(
+        sample("flask-starlette", "python", true),
+        &[
+            "starlette~=1.0",
+            "python-multipart",
+            "redis~=8.0",
+            "requests~=2.0",
+        ],
+    ),
+    application(
+        sample("django-admin", "python", true),
+        &["Django~=5.2.0", "tzdata"],
+    ),
     sample("c-function", "c", false),
     sample("c-service", "c", true),
     sample("go-function", "go", false),
@@ -108,9 +140,18 @@ impl Sample {
         let mut new = command::program(&cleave);
         new.current_dir(folder)
             .args(["new", self.name, "--lang", self.language]);
-        new.args(["--import", "shop:catalog/catalog"])
+        new.args((!self.is_application).then_some("--import=shop:catalog/catalog"))
             .args(self.is_http.then_some("--http"));
         command::capture_stdout(&mut new)?;
+        if self.is_application {
+            let sources = project.root.join(APPLICATIONS_FOLDER).join(self.name).join(".");
+            command::run(
+                command::program("cp")
+                    .arg("-R")
+                    .arg(sources)
+                    .arg(directory.join("src")),
+            )?;
+        }
         for (path, text) in self.changes {
             let path = directory.join(path);
             fs::write(&path, text).with_context(|| format!("change {}", path.display()))?;
@@ -120,7 +161,9 @@ impl Sample {
         // to its user.
         let installs_locally = matches!(self.language, "js" | "ts" | "python");
         let install = installs_locally.then(|| commands[0].clone());
-        let more = (!self.packages.is_empty()).then(|| format!("npm install {}", self.packages.join(" ")));
+        let installer = if self.language == "python" { ".venv/bin/pip" } else { "npm" };
+        let more =
+            (!self.packages.is_empty()).then(|| format!("{installer} install {}", self.packages.join(" ")));
         for line in install.into_iter().chain(more).chain([commands[1].clone()]) {
             let mut shell = command::program("sh");
             command::capture_stdout(shell.current_dir(&directory).args(["-c", &line]))?;

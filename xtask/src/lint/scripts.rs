@@ -1,4 +1,4 @@
-//! Checks the Python and JavaScript of the templates and of the example `notes`.
+//! Checks the Python and JavaScript of the templates, their test applications and the example `notes`.
 //!
 //! The tools have fixed versions, because each new one has new rules. They are installed below the target directory.
 //! Their settings are in `xtask/lint`.
@@ -13,7 +13,7 @@ use crate::progress::print_detail;
 use crate::project::Project;
 use crate::python_tool::PythonTool;
 
-const FOLDERS: [&str; 2] = ["examples/notes", "server/templates"];
+const FOLDERS: [&str; 3] = ["examples/notes", "server/templates", "xtask/applications"];
 
 /// mypy needs the types of Flask, and those that `componentize-py` generates from WIT.
 const PYTHON_TOOLS: PythonTool = PythonTool {
@@ -21,7 +21,7 @@ const PYTHON_TOOLS: PythonTool = PythonTool {
     package: "mypy==2.5.0 ruff==0.17.8 componentize-py==0.25.1 Flask==3.1.3",
 };
 
-/// Handlers of the example in Python. `render` links to the files of the template for web services.
+/// Handlers of the example in Python. They link to the files of the templates.
 const PYTHON_HANDLERS: [&str; 2] = ["accounts", "render"];
 
 const ESLINT: [&str; 3] = ["eslint@10.17.0", "@eslint/js@10.0.1", "globals@17.15.1"];
@@ -53,7 +53,8 @@ pub(super) fn python(project: &Project) -> Result<()> {
             fs::remove_dir_all(&bindings).with_context(|| format!("remove {}", bindings.display()))?;
         }
         let mut generate = tool("componentize-py");
-        generate.args(["--quiet", "--wit-path", "handlers/wit", "--wit-path"]);
+        generate.args(["--quiet", "--wit-path", "handlers/wit"]);
+        generate.args(["--wit-path", "server/templates/deps/spin-sqlite", "--wit-path"]);
         generate.arg(folder.join("wit/world.wit"));
         generate.args(["--world", &format!("local:{handler}/handler")]);
         generate.args(["--import-interface-name", "wasi:http/types@0.2.12=http_types"]);

@@ -65,6 +65,14 @@ impl Language {
         }
     }
 
+    /// Returns the interfaces that the template of a web service uses itself.
+    pub(super) fn http_imports(self) -> &'static [&'static str] {
+        match self {
+            Self::Js | Self::Ts => &["wasi:cli/environment", "wasi:filesystem/preopens"],
+            _ => &[],
+        }
+    }
+
     /// Returns true if the tools of the templates can import async functions.
     pub(super) fn has_async_imports(self) -> bool {
         matches!(self, Self::Rust | Self::Python | Self::C)

@@ -50,8 +50,11 @@ impl Scaffold {
         if let Some(patch) = language.wasi_patch() {
             packages.set_wasi_patch(patch);
         }
+        let own = language.http_imports().iter().filter(|_| kind.is_http);
+        let own = own.map(|name| InterfaceName::parse(name).expect("the constant is an interface name"));
+        let own: Vec<_> = own.collect();
         let mut roots = Vec::new();
-        for import in imports {
+        for import in imports.iter().chain(&own) {
             let found = packages.find(import);
             let id = found.ok_or_else(|| format!("the interface `{import}` was not found"))?;
             if !roots.contains(&id) {
@@ -199,11 +202,19 @@ fn values(
     } else {
         (format!("[dev]\nhandler = \"{name}\""), "", "cleave.toml")
     };
-    let usage = if interfaces.is_empty() {
-        String::new()
-    } else {
-        usage_section(name, language, interfaces, needs_shop)
+    // Those that the template uses itself need no example, and are the last ones.
+    let is_own = |interface: &Interface| {
+        language
+            .http_imports()
+            .iter()
+            .any(|own| interface.id.starts_with(own))
     };
+    let last = interfaces
+        .iter()
+        .rposition(|interface| !(is_http && is_own(interface)));
+    let usage = last.map_or_else(String::new, |last| {
+        usage_section(name, language, &interfaces[..=last], needs_shop)
+    });
     let go_package = if is_http { "service" } else { "greeting" };
     vec![
         ("name", name.to_string()),

@@ -1,5 +1,9 @@
 // The component: passes each HTTP request to the application.
 import { createApp } from "./app.js";
+import { readEnv, readFile } from "./cleave.js";
 
-const app = createApp();
-addEventListener("fetch", (event) => event.respondWith(app.fetch(event.request)));
+addEventListener("fetch", (event) => {
+  // An instance answers one request. The settings are not known earlier.
+  const env = readEnv();
+  event.respondWith(createApp({ env, readFile }).fetch(event.request, env));
+});

@@ -1,14 +1,12 @@
 """The component: passes each HTTP request to the application."""
 
+# For an ASGI application, import `serve` from `cleave.asgi`.
+from cleave.wsgi import serve
 from service import create_app
 from wit_world import exports
 from wit_world.imports.http_types import IncomingRequest, ResponseOutparam
-from wsgi import serve
 
 app = create_app()
-
-# Flask loads some modules at the first request. This one happens during the build, because the component has no files.
-app.test_client().get("/no-such-page")
 
 
 class IncomingHandler(exports.IncomingHandler):

@@ -5,7 +5,7 @@ from flask import Flask, Response, request
 
 def create_app() -> Flask:
     """Create the application with its routes."""
-    app = Flask(__name__, static_folder=None)
+    app = Flask(__name__)
 
     @app.get("/")
     def index() -> Response:

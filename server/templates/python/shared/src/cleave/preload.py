@@ -1,0 +1,87 @@
+"""Imports the libraries of the project during the build, so that an instance starts quickly."""
+
+import ast
+import contextlib
+import errno
+import os
+import pkgutil
+import socket
+import sys
+from collections.abc import Iterator
+from typing import NoReturn
+
+import wit_world
+
+from .bundle import PACKAGES, PROJECT, project_files
+
+# Variables that libraries have read during the build, which has none of the handler's settings.
+variables_read: set[str] = set()
+ALL_VARIABLES = "*"
+
+
+class WatchedEnvironment(os._Environ):  # type: ignore[type-arg]
+    def __getitem__(self, name: str) -> object:
+        variables_read.add(name)
+        return super().__getitem__(name)
+
+    def __iter__(self) -> Iterator[str]:
+        variables_read.add(ALL_VARIABLES)
+        return super().__iter__()
+
+
+def refuse_socket(*arguments: object, **options: object) -> NoReturn:
+    """The C library would keep a handle of the build's network, which is invalid in the running component."""
+    raise OSError(errno.EACCES, "the build has no network")
+
+
+@contextlib.contextmanager
+def replaced(owner: object, name: str, value: object) -> Iterator[None]:
+    original = getattr(owner, name)
+    setattr(owner, name, value)
+    yield
+    setattr(owner, name, original)
+
+
+def imports() -> Iterator[tuple[str, list[str]]]:
+    """Return the modules that the project imports, with the names that it takes from them."""
+    for file in project_files():
+        for node in ast.walk(ast.parse(file.read_bytes())) if file.suffix == ".py" else ():
+            if isinstance(node, ast.Import):
+                yield from ((alias.name, []) for alias in node.names)
+            elif isinstance(node, ast.ImportFrom) and node.module and node.level == 0:
+                yield node.module, [alias.name for alias in node.names]
+
+
+def import_libraries() -> None:
+    # The bindings exist only during the build.
+    for module in pkgutil.walk_packages(wit_world.__path__, "wit_world."):
+        __import__(module.name)
+    own = {file.parts[2].removesuffix(".py") for file in project_files() if file.suffix == ".py"}
+    with (
+        replaced(sys, "path", [folder for folder in sys.path if folder != str(PROJECT)]),
+        replaced(os.environ, "__class__", WatchedEnvironment),
+        replaced(socket.socket, "__init__", refuse_socket),
+        replaced(socket, "getaddrinfo", refuse_socket),
+    ):
+        for name, members in imports():
+            if name.partition(".")[0] not in own:
+                try_import(name, members)
+
+
+def try_import(name: str, members: list[str]) -> None:
+    """Import a module, unless it needs the running application, as Django's models do. An instance tries again."""
+    try:
+        __import__(name, fromlist=members)
+    except (Exception, SystemExit):
+        # A package that is imported again must also import its modules again.
+        for loaded in sorted(sys.modules):
+            if "." in loaded and loaded.rpartition(".")[0] not in sys.modules:
+                del sys.modules[loaded]
+
+
+def forget_if_configured() -> None:
+    """Let packages be imported again if one has read a variable that is set now."""
+    if variables_read & os.environ.keys() or (ALL_VARIABLES in variables_read and os.environ):
+        for name, module in list(sys.modules.items()):
+            if str(getattr(module, "__dict__", {}).get("__file__")).startswith(f"{PACKAGES}/"):
+                del sys.modules[name]

@@ -1,0 +1,1 @@
+../../../js/http/src/cleave.js

@@ -1,0 +1,32 @@
+"""The admin site with its static files, and pages for the test."""
+
+import hashlib
+
+from django.contrib import admin
+from django.contrib.auth.models import User
+from django.contrib.staticfiles.views import serve
+from django.core.management import call_command
+from django.http import HttpRequest, HttpResponse
+from django.urls import path
+from django.views.decorators.csrf import csrf_exempt
+
+
+@csrf_exempt
+def set_up(request: HttpRequest) -> HttpResponse:
+    call_command("migrate", verbosity=0)
+    values = {"is_staff": True, "is_superuser": True, "password": request.body.decode()}
+    User.objects.update_or_create(values, username="ada")
+    return HttpResponse()
+
+
+@csrf_exempt
+def upload(request: HttpRequest) -> HttpResponse:
+    return HttpResponse(hashlib.sha256(request.FILES["file"].read()).hexdigest())
+
+
+urlpatterns = [
+    path("admin/", admin.site.urls),
+    path("static/<path:path>", serve, {"insecure": True}),
+    path("set-up", set_up),
+    path("upload", upload),
+]

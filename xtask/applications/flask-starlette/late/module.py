@@ -1,0 +1,3 @@
+"""A module that is imported during a request."""
+
+NAME = "late"
