@@ -205,6 +205,7 @@ fn check_example(reader: &mut Reader) {
         let name = entry.file_name().to_string_lossy();
         let generated = [
             "node_modules",
+            "build",
             "deps",
             "__pycache__",
             "package-lock.json",
@@ -217,6 +218,7 @@ fn check_example(reader: &mut Reader) {
     };
     let sources = |folder: &Path| -> Vec<PathBuf> {
         let entries = WalkDir::new(folder)
+            .follow_links(true)
             .sort_by_file_name()
             .into_iter()
             .filter_entry(is_source);
@@ -255,7 +257,14 @@ fn tutorial_ends_with_a_correct_verdict_and_its_trace() {
     }
     check_verdict(&reader);
     let trace = reader.output.last().unwrap();
-    for part in ["POST /notes", "identify", "POST /render", "add-words", "quic"] {
+    for part in [
+        "POST /notes",
+        "identify",
+        "POST /render",
+        "add-words",
+        "quic",
+        "INSERT",
+    ] {
         assert!(trace.contains(part), "no `{part}` in\n{trace}");
     }
     check_example(&mut reader);

@@ -8,7 +8,15 @@ import tokens
 from componentize_py_types import Err
 from wit_world import exports
 from wit_world.exports.users import Fault_Denied, Fault_Storage
-from wit_world.imports import store
+from wit_world.imports.sqlite import Connection, RowResult, Value, Value_Integer, Value_Text
+
+
+def query(statement: str, *values: Value) -> list[RowResult]:
+    try:
+        with Connection.open("notes") as connection:
+            return connection.execute(statement, list(values)).rows
+    except Err as error:
+        raise Err(Fault_Storage(str(error.value))) from error
 
 
 class Users(exports.Users):
@@ -24,16 +32,11 @@ class Users(exports.Users):
         return user
 
     def words(self, user: str) -> int:
-        try:
-            entry = store.get("words", user)
-        except Err as error:
-            raise Err(Fault_Storage(str(error.value))) from error
-        return int(entry.value) if entry else 0
+        [total] = query("SELECT sum(words) FROM usage WHERE author = ?", Value_Text(user))[0].values
+        return total.value if isinstance(total, Value_Integer) else 0
 
 
 class Usage(exports.Usage):
-    def add_words(self, user: str, words: int) -> None:
-        try:
-            store.increment("words", user, words)
-        except Err as error:
-            raise Err(Fault_Storage(str(error.value))) from error
+    def add_words(self, user: str, note: str, words: int) -> None:
+        # A queue can deliver a call twice.
+        query("INSERT OR IGNORE INTO usage VALUES (?, ?, ?)", Value_Text(user), Value_Text(note), Value_Integer(words))

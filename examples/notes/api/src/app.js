@@ -16,7 +16,7 @@ function errorResponse(error, c) {
 }
 
 /** Creates the web application. */
-export function createApp({ store, usage, users, fetch }) {
+export function createApp({ query, usage, users, fetch }) {
   const app = new Hono();
   const userOf = (c) => users.identify(c.req.header("authorization")?.replace(/^Bearer /i, "") ?? "");
 
@@ -44,14 +44,14 @@ export function createApp({ store, usage, users, fetch }) {
     });
     if (!rendered.ok) throw new Error(`render answered with ${rendered.status}`);
     const note = { id: crypto.randomUUID(), ...(await rendered.json()) };
-    store.set(user, note.id, new TextEncoder().encode(JSON.stringify(note)));
-    usage.addWords(user, note.words);
+    query("INSERT INTO notes VALUES (?, ?, ?)", user, note.id, JSON.stringify(note));
+    usage.addWords(user, note.id, note.words);
     return c.json(note, 201);
   });
 
   app.get("/notes/:id{[0-9a-f-]{36}}", (c) => {
-    const entry = store.get(userOf(c), c.req.param("id"));
-    return entry ? c.body(entry.value, 200, { "content-type": "application/json" }) : c.notFound();
+    const [row] = query("SELECT json FROM notes WHERE author = ? AND id = ?", userOf(c), c.req.param("id"));
+    return row ? c.body(row[0], 200, { "content-type": "application/json" }) : c.notFound();
   });
 
   return app;

@@ -3,14 +3,14 @@ import test from "node:test";
 
 import { createApp } from "../src/app.js";
 
-/** Creates the application with stand-ins for the other handlers. The token of a user is the name. */
+/** Creates the application with stand-ins for the database and the other handlers. A user's token is the name. */
 function setUp(render = async () => Response.json({ html: "<p>Tea</p>", words: 1 })) {
   const values = new Map();
   const counted = [];
   const app = createApp({
-    store: {
-      set: (bucket, key, value) => values.set(`${bucket}/${key}`, { value }),
-      get: (bucket, key) => values.get(`${bucket}/${key}`),
+    query(statement, author, id, json) {
+      if (statement.startsWith("INSERT")) values.set(`${author}/${id}`, [[json]]);
+      return values.get(`${author}/${id}`) ?? [];
     },
     usage: { addWords: (...call) => counted.push(call) },
     users: {
@@ -32,7 +32,7 @@ test("only its author reads a note", async () => {
   assert.deepEqual(await (await send("ada", `/notes/${note.id}`)).json(), note);
   assert.equal((await send("bob", `/notes/${note.id}`)).status, 404);
   assert.equal((await send("", `/notes/${note.id}`)).status, 401);
-  assert.deepEqual(counted, [["ada", 1]]);
+  assert.deepEqual(counted, [["ada", note.id, 1]]);
 });
 
 test("invalid notes are refused", async () => {
