@@ -7,6 +7,7 @@
 
 mod archive;
 mod create;
+mod data_folders;
 mod restore;
 
 use std::fs::{self, DirBuilder};
@@ -16,6 +17,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
 use protocol::format::size;
+
+use crate::config::{DATA_FOLDERS, DATABASES_FOLDER};
 
 pub use archive::{Content, Manifest};
 pub use create::{Destination, create};
@@ -42,7 +45,19 @@ fn is_backed_up(name: &str) -> bool {
     let mut names = [DATABASES, TRACE_DATABASES, QUEUE_FILES, FOLDERS]
         .into_iter()
         .flatten();
-    name == OBJECTS || is_plain_file(name) || names.any(|known| known == name)
+    [OBJECTS, DATA_FOLDERS, DATABASES_FOLDER].contains(&name)
+        || is_plain_file(name)
+        || names.any(|known| known == name)
+}
+
+/// Returns the paths of the SQLite databases of handlers, relative to a data directory.
+fn sql_databases(data: &Path) -> Result<Vec<String>> {
+    let folder = data.join(DATABASES_FOLDER);
+    let names = if folder.is_dir() { names_in(&folder)? } else { Vec::new() };
+    let names = names
+        .iter()
+        .filter(|name| Path::new(name).extension().is_some_and(|end| end == "db"));
+    Ok(names.map(|name| format!("{DATABASES_FOLDER}/{name}")).collect())
 }
 
 /// Receives the progress of a backup or a restoration.

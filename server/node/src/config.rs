@@ -8,6 +8,7 @@
 //! reads addresses, certificates and proxies, and `quantity` parses durations, sizes and rates.
 
 mod cluster;
+mod databases;
 mod dev;
 mod folders;
 mod ingress;
@@ -35,11 +36,14 @@ use cleave_traces::Retention;
 use cleave_traces::logs;
 use protocol::api::placement::{Mode, Placement};
 use protocol::control::Limits;
-use protocol::{Grants, HandlerName, InterfaceName, MachineName, TransportOptions, suggest};
+use protocol::{DatabaseName, Grants, HandlerName, InterfaceName, MachineName, TransportOptions, suggest};
 
 pub use cluster::{CLUSTER_PORT, Cluster, cluster_address};
 pub use common::toml_document::Problem;
+pub(crate) use databases::DATABASES_FOLDER;
+pub use databases::Database;
 pub use dev::{Dev, Tool};
+pub(crate) use folders::DATA_FOLDERS;
 pub use ingress::Ingress;
 pub use protocol::EdgeName;
 pub use settings::{SettingSource, Tls};
@@ -82,6 +86,8 @@ pub struct Config {
     pub queue: QueueSettings,
     pub state: State,
     pub blobs: Blobs,
+    /// `[database.NAME]`.
+    pub databases: BTreeMap<DatabaseName, Database>,
     /// `[store]`. Without it, only this node can be home.
     pub store: Option<Store>,
     pub code: Code,
@@ -335,7 +341,8 @@ impl Config {
     pub fn grants(&self, handler: &HandlerName) -> Grants {
         let mut grants = self.grants.get(handler).cloned().unwrap_or_default();
         let needs_roots = !grants.hosts.is_empty() && self.tls != Tls::default();
-        grants.settings = needs_roots || self.settings.contains_key(handler);
+        let has_storage = grants.data_folder.is_some() || !grants.databases.is_empty();
+        grants.settings = needs_roots || has_storage || self.settings.contains_key(handler);
         grants
     }
 

@@ -41,6 +41,7 @@ use protocol::control::Control;
 use tokio::sync::mpsc;
 
 use super::data_lock::DataLock;
+use super::databases::Databases;
 use super::handlers::Handlers;
 use super::listen::{Addresses, Sockets, bind_for_proxies, open_certificate};
 use super::local_node::LocalNode;
@@ -241,7 +242,10 @@ impl Home {
         cluster_home: Option<Arc<ClusterHome>>,
     ) -> anyhow::Result<Arc<Self>> {
         let clock = Clock::system();
-        let settings = SettingsDispatch::new(config.read_settings()?);
+        let mut settings = config.read_settings()?;
+        config.locate_data_folders(&mut settings, data)?;
+        let databases = config.locate_databases(&mut settings, data)?;
+        let settings = SettingsDispatch::new(settings);
         let authority = CertificateAuthority::open(&data.join("identity"), &clock)?;
         let last = Origin::read(data)?;
         let directory = last
@@ -280,6 +284,7 @@ impl Home {
             Arc::clone(&config),
             clock.clone(),
             Arc::clone(&cluster.nodes.event_log),
+            Databases::new(&config, databases, background_tasks.clone()),
         ));
         let listener_tasks = Tasks::new();
         let home = Arc::new(Self {
@@ -412,7 +417,11 @@ impl Home {
 
     /// Passes the machines of the cluster to the placement until the listeners stop.
     fn start_machine_placement(&self) {
-        let rules = self.config.machines.clone();
+        // Without a cluster, the placement says of each rule that it has no effect.
+        let rules = match self.machines {
+            Some(_) => self.config.machine_rules(),
+            None => self.config.machines.clone(),
+        };
         let mut machine_placement = MachinePlacement::new(self.placement.clone(), rules);
         let Some(machines) = self.machines.clone() else {
             return machine_placement.update(&[]);

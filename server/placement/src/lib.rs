@@ -152,6 +152,7 @@ impl PlacementController {
                 &desired.known_members(),
                 desired.machines.children_max(),
             )?;
+            desired.inventory.check_replicas(&placement)?;
             desired.placement = placement;
             desired.balance_count += 1;
             Ok(())
@@ -165,6 +166,7 @@ impl PlacementController {
             placement
                 .replicas
                 .extend(replicas.iter().map(|(name, wanted)| (name.clone(), *wanted)));
+            desired.inventory.check_replicas(&placement)?;
             let children_max = desired.machines.children_max();
             plan::plan_scaled(&placement, replicas, &desired.known_members(), children_max)?;
             desired.placement = placement;

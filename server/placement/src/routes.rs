@@ -62,6 +62,19 @@ pub struct DeployedHandler {
 }
 
 impl Inventory {
+    /// Refuses replicas of handlers that have a data folder.
+    pub(crate) fn check_replicas(&self, placement: &Placement) -> Result<(), Vec<crate::PlanError>> {
+        let mut single = self
+            .handlers
+            .iter()
+            .filter(|handler| handler.grants.data_folder.is_some());
+        let scaled = single.find(|handler| placement.replicas.get(&handler.name) > Some(&1));
+        scaled.map_or(Ok(()), |handler| {
+            let name = handler.name.clone();
+            Err(vec![crate::PlanError::ReplicaWithDataFolder { name }])
+        })
+    }
+
     /// Returns the handlers as input for planning.
     pub fn members(&self) -> Vec<Member> {
         let handlers = self.handlers.iter();

@@ -11,6 +11,7 @@ use std::time::{Duration, SystemTime};
 use super::cache::CodeCache;
 use super::component_store::COMPONENT_SUFFIX;
 use super::files::unpacked::{self, FILES_SUFFIX};
+use super::host::filesystem::TEMPORARY;
 use super::single_use::MARKER_EXTENSION;
 
 /// The age after which a temporary file is stale, because its writer was killed.
@@ -28,6 +29,9 @@ pub(super) fn remove_unused(
     for entry in fs::read_dir(cache.directory())? {
         let entry = entry?;
         let name = entry.file_name().to_string_lossy().into_owned();
+        if name == TEMPORARY {
+            continue;
+        }
         let used = entry
             .metadata()
             .and_then(|metadata| metadata.modified())

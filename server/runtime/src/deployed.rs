@@ -153,18 +153,11 @@ impl Deployed {
         policy: HandlerPolicy,
         stats: Arc<InstanceStats>,
     ) -> wasmtime::Result<Self> {
+        let LinkContext { router, tasks, .. } = *link_context;
         let mut linker = crate::host::linker_for(link_context.base, &artifact)?;
         match artifact.engine {
-            EngineKind::Sync => imports::define(&mut linker, &artifact, &name, link_context.router)?,
-            EngineKind::Concurrent => {
-                shared::define(
-                    &mut linker,
-                    &artifact,
-                    &name,
-                    link_context.router,
-                    link_context.tasks,
-                )?;
-            }
+            EngineKind::Sync => imports::define(&mut linker, &artifact, &name, router)?,
+            EngineKind::Concurrent => shared::define(&mut linker, &artifact, &name, router, tasks)?,
         }
         let pre = linker.instantiate_pre(&artifact.component)?;
         let is_shared = artifact.engine == EngineKind::Concurrent;

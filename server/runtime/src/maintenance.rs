@@ -13,6 +13,29 @@ use super::{Runtime, shared};
 
 /// The interval between two checks for idle instances.
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(5);
+/// The interval between two checks whether another instance waits for a data folder.
+const HANDOVER_INTERVAL: Duration = Duration::from_millis(50);
+
+/// If a version has a data folder, drops its idle instance whenever another version or node waits for the folder.
+pub(super) fn hand_over_data_folder(deployed: &Arc<Deployed>) {
+    if deployed.policy.grants.data_folder.is_none() {
+        return;
+    }
+    let version = Arc::downgrade(deployed);
+    let checking = async move {
+        while let Some(deployed) = version.upgrade() {
+            match &deployed.shared {
+                _ if !deployed.folders.is_wanted() => {}
+                Some(shared) => shared.drop_all_idle(),
+                None => deployed.pool.drop_all_idle(),
+            }
+            drop(deployed);
+            tokio::time::sleep(HANDOVER_INTERVAL).await;
+        }
+    };
+    let tasks = &deployed.tasks;
+    tasks.spawn("data folder", tasks.token().run_until_cancelled_owned(checking));
+}
 
 impl Runtime {
     /// Starts the background tasks.
@@ -71,6 +94,10 @@ impl Runtime {
 
     /// Creates one instance of a handler if its pool wants more. Returns true if it was created.
     async fn prewarm_one(&self, deployed: &Deployed) -> bool {
+        // Only a call may take the data folder from the instance that serves.
+        if deployed.policy.grants.data_folder.is_some() {
+            return false;
+        }
         if let Some(shared) = &deployed.shared {
             return shared.prewarm_one();
         }

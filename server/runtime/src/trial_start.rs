@@ -27,8 +27,10 @@ impl Runtime {
         &self,
         name: &HandlerName,
         artifact: &Arc<Artifact>,
-        policy: HandlerPolicy,
+        mut policy: HandlerPolicy,
     ) -> Result<(), Rejection> {
+        // The data folder belongs to the version that serves.
+        let lacks_data = policy.grants.data_folder.take().is_some();
         let ended = CancellationToken::new();
         let router: Dispatcher = Arc::new(TrialRouter {
             router: Arc::clone(&self.router),
@@ -46,7 +48,9 @@ impl Runtime {
                 Ok(())
             }
             // The node may be full, or another host may be down. The version can be correct.
-            Some(Err(failed)) if failed.may_be_external || failed.error.code == ErrorCode::Overloaded => {
+            Some(Err(failed))
+                if lacks_data || failed.may_be_external || failed.error.code == ErrorCode::Overloaded =>
+            {
                 tracing::warn!(handler = %name, "deploying `{name}` without a successful trial: {}", failed.error);
                 Ok(())
             }

@@ -18,10 +18,11 @@ use serde::{Deserialize, Serialize};
 use tar::{Archive, Builder, Entry, EntryType, Header};
 use walkdir::{DirEntry, WalkDir};
 
-use super::{OBJECTS, Progress, TemporaryFolder, is_backed_up};
+use super::{DATA_FOLDERS, DATABASES_FOLDER, OBJECTS, Progress, TemporaryFolder, is_backed_up};
 
-/// Version of the format.
-const FORMAT: u32 = 1;
+/// Latest version of the format. A backup without files and databases of handlers has version 1, which older releases
+/// can restore.
+const FORMAT: u32 = 2;
 const MANIFEST: &str = "cleave-backup.json";
 const MANIFEST_BYTES_MAX: u64 = 1 << 20;
 /// Maximum size of the headers before a file, which are kept in memory.
@@ -92,15 +93,18 @@ impl Manifest {
         created_unix_ms: u64,
         servers: Option<Vec<String>>,
     ) -> Result<Self> {
-        let mut content = Content::default();
+        let (mut content, mut format) = (Content::default(), 1);
         walk(sources, &mut |entry, name| {
+            if name.starts_with(DATA_FOLDERS) || name.starts_with(DATABASES_FOLDER) {
+                format = FORMAT;
+            }
             if entry.file_type().is_file() {
                 content.add(&name, entry.metadata()?.len());
             }
             Ok(())
         })?;
         Ok(Self {
-            format: FORMAT,
+            format,
             release: env!("CARGO_PKG_VERSION").to_owned(),
             created_unix_ms,
             content,
@@ -165,7 +169,7 @@ pub(super) fn unpack(
     let first = entries.next().and_then(|entry| read_manifest(entry.ok()?));
     let manifest = first.context("it is not a backup of Cleave; `cleave backup` makes one")?;
     ensure!(
-        manifest.format == FORMAT,
+        (1..=FORMAT).contains(&manifest.format),
         "the backup has the format {} of Cleave {}; restore it with that version",
         manifest.format,
         manifest.release

@@ -1,7 +1,7 @@
 //! Makes a backup: takes snapshots of the objects and databases, copies the databases, and writes the archive.
 //!
-//! Changes of objects wait while the snapshots begin, so that both show the same moment. Nothing else waits. The archive
-//! gets its name only when it is complete and on the disk.
+//! Changes of objects wait while the snapshots begin, so that both show the same moment. Changes in a data folder wait
+//! for the end of its copy. The archive gets its name only when it is complete and on the disk.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind, Write};
@@ -17,8 +17,8 @@ use tokio::runtime::Handle;
 
 use super::archive::{self, Manifest};
 use super::{
-    DATABASES, FOLDERS, OBJECTS, Progress, QUEUE_FILES, RESTORING, TRACE_DATABASES, TemporaryFolder,
-    create_private_folder, is_plain_file, names_in,
+    DATABASES, DATABASES_FOLDER, FOLDERS, OBJECTS, Progress, QUEUE_FILES, RESTORING, TRACE_DATABASES,
+    TemporaryFolder, create_private_folder, data_folders, is_plain_file, names_in, sql_databases,
 };
 use crate::origin::Origin;
 
@@ -50,15 +50,19 @@ pub fn create(
         .iter()
         .try_for_each(|name| copy_file(data, &copies, name))?;
     let mut databases = begin_snapshots(data, &DATABASES)?;
+    databases.extend(begin_snapshots(data, &sql_databases(data)?)?);
     drop(pause);
 
     if with_traces {
         databases.extend(begin_snapshots(data, &TRACE_DATABASES)?);
     }
     copy_files(data, &copies)?;
+    if data.join(DATABASES_FOLDER).is_dir() {
+        create_private_folder(&copies.join(DATABASES_FOLDER))?;
+    }
     temporary.check_space(databases.iter().map(|(_, snapshot)| snapshot.bytes()).sum())?;
     for (name, snapshot) in databases {
-        let copied = Handle::current().block_on(copy_database(name, snapshot, &copies, progress));
+        let copied = Handle::current().block_on(copy_database(&name, snapshot, &copies, progress));
         copied.map_err(|error| match error {
             cleave_db::Error::Damaged { reason, .. } => {
                 anyhow!("`{name}` is damaged: {reason}; keep your earlier backups")
@@ -66,6 +70,7 @@ pub fn create(
             error => anyhow!("cannot copy `{name}`: {error}"),
         })?;
     }
+    data_folders::copy(data, &copies, &temporary, progress)?;
     progress.begin("collecting the objects", 0);
     let objects = objects
         .complete()
@@ -106,13 +111,14 @@ fn temporary_path(data: &Path, destination: &Destination) -> Result<PathBuf> {
     Ok(std::path::absolute(path)?.with_file_name(format!(".{}.partial", name.display())))
 }
 
-fn begin_snapshots(data: &Path, names: &[&'static str]) -> Result<Vec<(&'static str, Snapshot)>> {
-    let begin = |name: &&'static str| {
+fn begin_snapshots(data: &Path, names: &[impl AsRef<str>]) -> Result<Vec<(String, Snapshot)>> {
+    let begin = |name: &str| {
         let begun = Handle::current().block_on(Snapshot::begin(&data.join(name)));
-        Ok((*name, begun.map_err(|error| anyhow!("{error}"))?))
+        Ok((name.to_owned(), begun.map_err(|error| anyhow!("{error}"))?))
     };
     names
         .iter()
+        .map(AsRef::as_ref)
         .filter(|name| data.join(name).exists())
         .map(begin)
         .collect()

@@ -18,6 +18,7 @@ use walkdir::WalkDir;
 use super::archive::{self, Manifest};
 use super::{
     DATABASES, Progress, TRACE_DATABASES, TemporaryFolder, create_private_folder, is_backed_up, names_in,
+    sql_databases,
 };
 use crate::data_lock::DataLock;
 use crate::origin::Origin;
@@ -81,8 +82,9 @@ fn restore_locked(
     );
     let unpacked = TemporaryFolder::create(data.join(UNPACKING))?;
     let manifest = archive::unpack(input, &unpacked, progress)?;
-    for name in DATABASES.iter().chain(&TRACE_DATABASES) {
-        let path = unpacked.0.join(name);
+    let own = DATABASES.into_iter().chain(TRACE_DATABASES).map(str::to_owned);
+    for name in own.chain(sql_databases(&unpacked.0)?) {
+        let path = unpacked.0.join(&name);
         if path.exists() {
             progress.begin(&format!("checking {name}"), 0);
             let checked = Handle::current().block_on(Snapshot::check(&path));

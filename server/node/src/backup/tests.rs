@@ -109,6 +109,38 @@ impl Harness {
 }
 
 #[test]
+fn files_and_databases_of_handlers_are_restored() {
+    let harness = Harness::new();
+    assert_eq!(harness.create(&mut Counter::default()).unwrap().format, 1);
+    for folder in ["data/files/blog/empty", "data/databases"] {
+        fs::create_dir_all(harness.path(folder)).unwrap();
+    }
+    fs::write(harness.path("data/files/.blog.lock"), "").unwrap();
+    fs::write(harness.path("data/files/blog/.a"), "post").unwrap();
+    fs::hard_link(
+        harness.path("data/files/blog/.a"),
+        harness.path("data/files/blog/b"),
+    )
+    .unwrap();
+    fs::copy(
+        harness.path("data/queue.db"),
+        harness.path("data/databases/orders.db"),
+    )
+    .unwrap();
+    let restored = harness.restore(&harness.archive(), "new", RestoreOptions::default());
+    assert_eq!(restored.unwrap().manifest.format, 2);
+    assert_eq!(harness.names("new/files"), ["blog"]);
+    assert_eq!(harness.names("new/files/blog"), [".a", "b", "empty"]);
+    assert_eq!(
+        fs::read_to_string(harness.path("new/files/blog/b")).unwrap(),
+        "post"
+    );
+    assert_eq!(harness.names("new/databases"), ["orders.db"]);
+    let bytes = |name: &str| fs::metadata(harness.path(name)).unwrap().len();
+    assert_eq!(bytes("new/databases/orders.db"), bytes("data/queue.db"));
+}
+
+#[test]
 fn restored_directory_has_the_files_that_the_manifest_counts() {
     let (harness, mut progress) = (Harness::new(), Counter::default());
     let manifest = harness.create(&mut progress).unwrap();

@@ -48,6 +48,12 @@ pub enum PlanError {
          `apart`, or in a group of its own"
     )]
     ReplicaNotAlone { name: HandlerName, node: NodeName },
+    /// Replicas were requested for a handler with a data folder.
+    #[error(
+        "`{name}` cannot have replicas, because only one instance can use its `data_folder`; keep its data in a \
+         database instead"
+    )]
+    ReplicaWithDataFolder { name: HandlerName },
     /// The placement needs more child nodes than the machines can run, each [`CHILDREN_MAX`].
     #[error("{wanted} child nodes exceed the maximum of {max}; put handlers in groups")]
     TooManyNodes {

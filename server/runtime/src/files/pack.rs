@@ -90,7 +90,10 @@ fn is_included(entry: &DirEntry) -> bool {
 
 /// Returns the path of an entry within its folder, or the reason why the folder cannot have it.
 fn relative_path<'e>(root: &Path, entry: &'e DirEntry) -> Result<&'e str, String> {
-    let path = entry.path().strip_prefix(root).unwrap_or(entry.path());
+    let path = entry
+        .path()
+        .strip_prefix(root)
+        .map_err(|error| error.to_string())?;
     let Some(name) = path.to_str().filter(|name| is_relative_path(name)) else {
         let shown = path.to_string_lossy();
         return Err(format!(

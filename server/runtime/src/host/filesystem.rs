@@ -1,71 +1,235 @@
-//! `wasi:filesystem`: the folders of an instance.
+//! `wasi:filesystem`: the read-only folders of a version, the temporary folder of an instance, and the data folder.
+//!
+//! Wasmtime keeps each path inside its folder. This module replaces the functions that open or change something, for both
+//! versions of WASI. Their arguments have the same types, so one definition serves both.
 
-use std::fs::File;
-use std::path::Path;
+mod mounts;
+mod quota;
+mod source;
+mod streams;
+
 use std::sync::Arc;
-use std::time::Instant;
 
-use protocol::{CallError, ErrorCode, HandlerName};
-use wasmtime::component::Linker;
+use cleave_core::rejection::Rejection;
+use protocol::{Grants, HandlerName};
+use tokio::sync::Mutex;
+use wasmtime::component::{ComponentNamedList, Lift, Linker, LinkerInstance, Lower, Resource};
 use wasmtime_wasi::filesystem::{Descriptor, Dir};
-use wasmtime_wasi::{FsPerms, OpenMode};
+use wasmtime_wasi::p2::FsResult;
+use wasmtime_wasi::p2::bindings::filesystem::types::{DescriptorFlags, ErrorCode, OpenFlags, PathFlags};
+use wasmtime_wasi::p3::bindings::filesystem::types::ErrorCode as AsyncErrorCode;
+use wasmtime_wasi::runtime::{AbortOnDropJoinHandle, spawn, spawn_blocking};
 
-use super::interface::Interface;
-use super::{Capability, host_call_hook};
-use crate::HandlerPolicy;
+use super::Capability;
 use crate::artifact::Artifact;
 use crate::engine::EngineKind;
-use crate::settings::Settings;
 use crate::store_state::StoreState;
+use mounts::{Mounts, Problem};
+pub(crate) use source::{FolderSource, TEMPORARY, remove_abandoned};
+
+type Handle = Resource<Descriptor>;
+/// An operation that has started.
+type Pending<T> = AbortOnDropJoinHandle<T>;
 
 pub(super) struct Filesystem;
 
 impl Capability for Filesystem {
     fn link(&self, linker: &mut Linker<StoreState>, engine: EngineKind) -> wasmtime::Result<()> {
         linker.allow_shadowing(true);
-        let versions = if engine == EngineKind::Sync { &["0.2.12"][..] } else { &["0.2.12", "0.3.0"] };
-        for version in versions {
-            let name = format!("wasi:filesystem/preopens@{version}");
-            let mut preopens = Interface::new(linker, &name, host_call_hook(engine))?;
-            preopens.resource_function("get-directories", |guest, (): ()| {
-                let mut all = Vec::new();
-                for (dir, path) in &guest.folders.0 {
-                    all.push((guest.table.push(Descriptor::Dir(dir.clone()))?, path.clone()));
-                }
-                Ok((all,))
-            })?;
+        streams::define(&mut Types::new(linker, false)?)?;
+        if engine == EngineKind::Concurrent {
+            streams::define_async(&mut Types::new(linker, true)?.instance)?;
         }
         linker.allow_shadowing(false);
         Ok(())
     }
+
+    fn check(&self, artifact: &Artifact, handler: &HandlerName, grants: &Grants) -> Result<(), Rejection> {
+        let writable = || {
+            grants
+                .temp_folder
+                .iter()
+                .chain(&grants.data_folder)
+                .map(|folder| &folder.path)
+        };
+        let all = || writable().chain(artifact.files.folders.iter().map(|folder| &folder.path));
+        match writable().find(|path| all().filter(|other| other == path).count() > 1) {
+            Some(path) => Err(Rejection::new(
+                format!("it has two folders at `{path}`"),
+                format!("give `temp_folder` or `data_folder` in [handler.{handler}] another `path`"),
+            )),
+            None => Ok(()),
+        }
+    }
 }
 
 /// The folders of an instance.
-pub(crate) struct Folders(Vec<(Dir, String)>);
+#[derive(Default)]
+pub(crate) struct Folders {
+    preopens: Vec<(Dir, String)>,
+    /// `None` without folders. The lock lets an instance use only one blocking thread at a time.
+    mounts: Option<Arc<Mutex<Mounts>>>,
+    /// Has one more reference for each listing of WASI 0.3.
+    listings: Option<Arc<()>>,
+}
 
-/// Opens the folders of a version.
-pub(crate) struct FolderSource(Arc<Artifact>);
+/// An open file or folder, for operations that do not need the store.
+#[derive(Clone)]
+struct Target {
+    descriptor: Descriptor,
+    mounts: Arc<Mutex<Mounts>>,
+}
 
-impl FolderSource {
-    pub(crate) fn new(
-        _: &HandlerName,
-        artifact: &Arc<Artifact>,
-        _: &Arc<HandlerPolicy>,
-        _: &Path,
-    ) -> Arc<Self> {
-        Arc::new(Self(Arc::clone(artifact)))
+impl Target {
+    fn new(guest: &StoreState, handle: &Handle) -> wasmtime::Result<Self> {
+        let descriptor = guest.table.get(handle)?.clone();
+        let mounts = guest
+            .folders
+            .mounts
+            .clone()
+            .expect("a descriptor belongs to a folder");
+        Ok(Self { descriptor, mounts })
     }
 
-    pub(crate) async fn open(&self, _: &Settings, _: Instant) -> Result<Folders, CallError> {
-        let mut all = Vec::new();
-        for folder in &self.0.files.folders {
-            let file = File::open(&folder.directory);
-            let file = file.map_err(|error| CallError::new(ErrorCode::Internal, error.to_string()))?;
-            all.push((
-                Dir::new(file, FsPerms::ReadOnly, OpenMode::READ, false),
-                folder.path.clone(),
-            ));
+    /// Starts an operation on a blocking thread. If the instance ends meanwhile, its folders stay locked for it.
+    fn start<T: Send + 'static>(
+        self,
+        operation: impl FnOnce(&mut Mounts, &Descriptor) -> T + Send + 'static,
+    ) -> Pending<T> {
+        spawn(async move {
+            let mut mounts = self.mounts.lock_owned().await;
+            spawn_blocking(move || operation(&mut mounts, &self.descriptor)).await
+        })
+    }
+}
+
+/// Logs the first denial or exceeded limit of the call that ends.
+pub(crate) fn log_problem(guest: &mut StoreState) {
+    let mounts = guest.folders.mounts.as_ref();
+    match mounts.and_then(|mounts| mounts.try_lock().ok()?.problem.take()) {
+        Some(Problem::Denied { object, line }) => guest.deny(&object, &line),
+        Some(Problem::Limit(message)) => guest.warn_once(&message),
+        None => {}
+    }
+}
+
+/// The interface `types` of one version of WASI.
+struct Types<'l> {
+    instance: LinkerInstance<'l, StoreState>,
+    is_async: bool,
+}
+
+/// Starts the operation of a function with the arguments `P`.
+type Begin<P, T> = fn(&StoreState, P) -> wasmtime::Result<Pending<FsResult<T>>>;
+
+impl<'l> Types<'l> {
+    /// Defines all functions that do not use streams.
+    fn new(linker: &'l mut Linker<StoreState>, is_async: bool) -> wasmtime::Result<Self> {
+        let version = if is_async { "0.3.0" } else { "0.2.12" };
+        let mut preopens = linker.instance(&format!("wasi:filesystem/preopens@{version}"))?;
+        preopens.func_wrap("get-directories", |mut store, (): ()| {
+            let StoreState { folders, table, .. } = store.data_mut();
+            let handles = folders.preopens.iter().cloned();
+            let handles = handles.map(|(dir, path)| Ok((table.push(Descriptor::Dir(dir))?, path)));
+            Ok((handles.collect::<wasmtime::Result<Vec<_>>>()?,))
+        })?;
+        let instance = linker.instance(&format!("wasi:filesystem/types@{version}"))?;
+        let mut types = Self { instance, is_async };
+        types.define(
+            "open-at",
+            |guest, (at, follow, path, open, mode): (Handle, PathFlags, String, OpenFlags, DescriptorFlags)| {
+                Ok(Target::new(guest, &at)?.start(move |all, at| all.open(at, follow, &path, open, mode)))
+            },
+            |guest, opened| Ok(guest.table.push(opened)?),
+        )?;
+        types.change("set-size", |guest, (file, size): (Handle, u64)| {
+            Ok(Target::new(guest, &file)?.start(move |all, file| Ok(all.set_size(file, size)?)))
+        })?;
+        types.change("create-directory-at", |guest, (at, path): (Handle, String)| {
+            Ok(Target::new(guest, &at)?.start(move |all, at| all.create_folder(at, &path)))
+        })?;
+        types.change("remove-directory-at", |guest, (at, path): (Handle, String)| {
+            Ok(Target::new(guest, &at)?.start(move |all, at| all.remove(at, &path, true)))
+        })?;
+        types.change("unlink-file-at", |guest, (at, path): (Handle, String)| {
+            Ok(Target::new(guest, &at)?.start(move |all, at| all.remove(at, &path, false)))
+        })?;
+        types.change(
+            "rename-at",
+            |guest, (at, old, to, new): (Handle, String, Handle, String)| {
+                let to = guest.table.get(&to)?.clone();
+                Ok(Target::new(guest, &at)?.start(move |all, at| all.rename(at, &old, &to, &new)))
+            },
+        )?;
+        types.change(
+            "link-at",
+            |guest, (at, follow, old, to, new): (Handle, PathFlags, String, Handle, String)| {
+                let to = guest.table.get(&to)?.clone();
+                Ok(Target::new(guest, &at)?.start(move |all, at| all.link(at, follow, &old, &to, &new)))
+            },
+        )?;
+        // Wasmtime would not follow such a link outside, but programs of the host might.
+        types.change("symlink-at", |_, _: (Handle, String, String)| {
+            Ok(spawn(async { Err(ErrorCode::Unsupported.into()) }))
+        })?;
+        Ok(types)
+    }
+
+    fn change<P>(&mut self, name: &str, begin: Begin<P, ()>) -> wasmtime::Result<()>
+    where
+        P: ComponentNamedList + Lift + Send + 'static,
+    {
+        self.define(name, begin, |_, ()| Ok(()))
+    }
+
+    /// Defines a method of descriptors. `finish` converts the result of its operation for the guest.
+    fn define<P, T, R>(
+        &mut self,
+        name: &str,
+        begin: Begin<P, T>,
+        finish: fn(&mut StoreState, T) -> wasmtime::Result<R>,
+    ) -> wasmtime::Result<()>
+    where
+        P: ComponentNamedList + Lift + Send + 'static,
+        T: Send + 'static,
+        R: Lower + 'static,
+    {
+        let name = format!("[method]descriptor.{name}");
+        let finish = move |guest: &mut StoreState, outcome: FsResult<T>| match outcome {
+            Ok(value) => finish(guest, value).map(Ok),
+            Err(error) => error.downcast().map(Err),
+        };
+        if !self.is_async {
+            return self.instance.func_wrap_async(&name, move |mut store, args| {
+                Box::new(async move {
+                    let pending = begin(store.data(), args)?;
+                    let outcome = pending.await;
+                    Ok((finish(store.data_mut(), outcome)?,))
+                })
+            });
         }
-        Ok(Folders(all))
+        self.instance.func_wrap_concurrent(&name, move |store, args| {
+            Box::pin(async move {
+                let outcome = store.with(|mut store| begin(store.data_mut(), args))?.await;
+                let result = store.with(|mut store| finish(store.data_mut(), outcome))?;
+                Ok((result.map_err(async_error),))
+            })
+        })
+    }
+}
+
+/// Converts an error to that of WASI 0.3.
+fn async_error(code: ErrorCode) -> AsyncErrorCode {
+    macro_rules! same {
+        ($($name:ident)*) => {
+            match code {
+                $(ErrorCode::$name => AsyncErrorCode::$name,)*
+                _ => AsyncErrorCode::Io,
+            }
+        };
+    }
+    same! {
+        Access BadDescriptor Busy CrossDevice Exist FileTooLarge IllegalByteSequence InsufficientMemory InsufficientSpace
+        Invalid IsDirectory Loop NameTooLong NoEntry NotDirectory NotEmpty NotPermitted Overflow TooManyLinks Unsupported
     }
 }

@@ -632,8 +632,10 @@ fn copy_missing(from: &Path, to: &Path) {
         let target = to.join(entry.file_name());
         let name = entry.file_name().to_string_lossy().into_owned();
         // Home nodes of a cluster also store the components there.
-        let is_code = !name.starts_with('.') && !name.ends_with(".wasm");
-        if is_code && !target.exists() {
+        let is_code = !name.starts_with('.') && !name.ends_with(".wasm") && entry.path().is_file();
+        // Code is useless without the folders of its component.
+        let hash = name.split('-').next().unwrap_or_default();
+        if is_code && !from.join(format!("{hash}.files")).exists() && !target.exists() {
             std::fs::copy(entry.path(), target).expect("compiled code can be copied");
         }
     }
