@@ -132,7 +132,6 @@ pub async fn run(predict: &Predict, stop: &Stop, sink: &Sink) -> anyhow::Result<
     report.notes = notes;
     stored.statements.move_handlers(&predict.target.nodes);
     report.shared_tables = stored.statements.shared_tables();
-    report.traces = stored.statements.traces();
     report.interrupted = stop.is_stopped();
     if let Some(measured) = measured {
         report.add_measured(&measured.requests);

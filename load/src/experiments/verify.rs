@@ -22,7 +22,7 @@ use anyhow::{Context, bail};
 
 use self::analysis::{Observations, REPLAYS};
 use self::replay::{Exchange, Replay, ReplayPlan, Visitors};
-use self::report::{PlacementTables, VerifyReport};
+use self::report::VerifyReport;
 use crate::experiments::run::{Options, prepare};
 use crate::format::{plural, size};
 use crate::generator::progress::{Event, Sink};
@@ -84,6 +84,8 @@ pub async fn run(verify: &Verify, stop: &Stop, sink: &Sink) -> anyhow::Result<Ve
     if let Err(error) = restored {
         notes.push(format!("the original placement could not be restored: {error:#}"));
     }
+    let names = sides.iter().map(|side| side.name.clone());
+    let tables = run.statements.iter().map(TracedStatements::shared_tables);
     Ok(VerifyReport {
         schema: VerifyReport::SCHEMA,
         scenario: options.scenario.name.clone(),
@@ -93,21 +95,8 @@ pub async fn run(verify: &Verify, stop: &Stop, sink: &Sink) -> anyhow::Result<Ve
         visits: *visits,
         requests: run.plan.requests.len(),
         findings: analysis::find(&run.work, &run.plan, &run.observations),
-        shared_tables: sides
-            .iter()
-            .zip(&run.statements)
-            .filter_map(shared_tables)
-            .collect(),
+        shared_tables: names.zip(tables).collect(),
         notes,
-    })
-}
-
-fn shared_tables((side, statements): (&Side, &TracedStatements)) -> Option<PlacementTables> {
-    let tables = statements.shared_tables();
-    (!tables.is_empty()).then(|| PlacementTables {
-        placement: side.name.clone(),
-        traces: statements.traces(),
-        tables,
     })
 }
 

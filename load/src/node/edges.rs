@@ -108,10 +108,7 @@ async fn count(
                 continue;
             };
             let messages = api.message_traces(&trace, deadline).await;
-            messages
-                .iter()
-                .chain([&trace])
-                .for_each(|trace| statements.add(trace));
+            statements.add_request(&trace, &messages);
             for span in messages.iter().chain([&trace]).flat_map(|trace| &trace.spans) {
                 let span = &span.span;
                 counted.requests += usize::from(span.is_request());
@@ -134,11 +131,10 @@ fn combine(periods: &[EdgeCosts]) -> TracedCalls {
         request_overhead_ns: f64,
     }
     let mut sums: BTreeMap<(&str, &str), Sum> = BTreeMap::new();
-    for edge in periods.iter().flat_map(|costs| &costs.edges) {
-        // No placement changes the calls to a database or a server.
-        let Some(sample) = edge.sample.as_ref().filter(|_| !edge.callee.is_external()) else {
-            continue;
-        };
+    // No placement changes the calls to a database or a server.
+    let edges = periods.iter().flat_map(|costs| &costs.edges);
+    for edge in edges.filter(|edge| !edge.callee.is_external()) {
+        let Some(sample) = &edge.sample else { continue };
         let sum = sums
             .entry((edge.caller.as_str(), edge.callee.as_str()))
             .or_default();

@@ -1,4 +1,4 @@
-//! `TracedStatements`: what the SQL statements in traces show: their time, loops, and tables that several nodes use. Pure.
+//! `TracedStatements`: what the SQL statements in traces show: loops, and tables that several nodes use. Pure.
 //!
 //! Load tests, verifications and predictions share it. It knows only the traced requests, so each result has the number
 //! of traces behind it.
@@ -10,21 +10,13 @@ use protocol::api::traces::TraceDetail;
 use protocol::external::{
     DB_OPERATION_NAME, DB_QUERY_TEXT, DB_TABLES_READ, DB_TABLES_WRITTEN, TABLE_SEPARATOR,
 };
-use protocol::{HandlerName, NodeName, Span, SpanId, TraceId};
+use protocol::{HandlerName, NodeName, Span, TraceId};
 use serde::{Deserialize, Serialize};
 
 /// Number of equal statements in one call of a handler from which on they are a loop.
-pub const LOOP_MIN: u64 = 5;
+pub const LOOP_MIN: usize = 5;
 /// Operations that only accompany the statements of a loop.
-const TRANSACTION_CONTROL: [&str; 7] = [
-    "BEGIN",
-    "START",
-    "COMMIT",
-    "END",
-    "ROLLBACK",
-    "SAVEPOINT",
-    "RELEASE",
-];
+const TRANSACTION_CONTROL: &[&str] = &["BEGIN", "COMMIT", "ROLLBACK", "SAVEPOINT", "RELEASE"];
 
 /// A statement that one call of a handler runs many times, with any values.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -69,51 +61,40 @@ pub struct TableUser {
 /// The statements of any number of traces.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct TracedStatements {
-    traces: u64,
-    /// All statements, by handler and database.
-    times: BTreeMap<(HandlerName, String), Tally>,
+    /// Number of traces, with or without statements.
+    pub traces: u64,
     /// Loops by handler, database and text.
     loops: BTreeMap<(HandlerName, String, String), LoopSum>,
     /// Users of each table, by database and table.
     tables: BTreeMap<(String, String), BTreeMap<HandlerName, TableUser>>,
 }
 
-/// Number and total time of statements.
-#[derive(Debug, Clone, Copy, Default, PartialEq)]
-struct Tally {
-    count: u64,
-    ns: u64,
-}
-
+/// Sums of all calls with one loop.
 #[derive(Debug, Clone, Default, PartialEq)]
 struct LoopSum {
-    statements: Tally,
+    statements: usize,
+    ns: u64,
     calls: u64,
     traces: BTreeSet<TraceId>,
 }
 
-impl Tally {
-    fn add(&mut self, count: u64, ns: u64) {
-        self.count += count;
-        self.ns = self.ns.saturating_add(ns);
-    }
-}
-
 impl TracedStatements {
-    /// Adds a trace. It may have no statements.
-    pub fn add(&mut self, trace: &TraceDetail) {
+    /// Adds the trace of a request, and those of its messages. They may have no statements.
+    pub fn add_request(&mut self, request: &TraceDetail, messages: &[TraceDetail]) {
+        messages.iter().chain([request]).for_each(|trace| self.add(trace));
+    }
+
+    fn add(&mut self, trace: &TraceDetail) {
         self.traces += 1;
         let spans = trace.spans.iter().map(|row| &row.span);
         let statements = spans.filter_map(|span| Some((span, span.peer.as_ref()?.as_database()?)));
-        let mut by_call: BTreeMap<(Option<SpanId>, &HandlerName, &str, &str), Tally> = BTreeMap::new();
+        let mut by_call: BTreeMap<_, Vec<u64>> = BTreeMap::new();
         let mut used = BTreeSet::new();
         for (span, database) in statements {
-            let time = self.times.entry((span.handler.clone(), database.to_owned()));
-            time.or_default().add(1, span.duration_ns);
             let text = |key| span.text_attribute(key).map_or("", AsRef::as_ref);
             if !text(DB_QUERY_TEXT).is_empty() && !TRANSACTION_CONTROL.contains(&text(DB_OPERATION_NAME)) {
                 let key = (span.parent_id, &span.handler, database, text(DB_QUERY_TEXT));
-                by_call.entry(key).or_default().add(1, span.duration_ns);
+                by_call.entry(key).or_default().push(span.duration_ns);
             }
             for (key, writes) in [(DB_TABLES_READ, false), (DB_TABLES_WRITTEN, true)] {
                 for table in text(key).split(TABLE_SEPARATOR).filter(|table| !table.is_empty()) {
@@ -124,21 +105,19 @@ impl TracedStatements {
                 }
             }
         }
-        by_call.retain(|_, tally| tally.count >= LOOP_MIN);
-        for ((_, handler, database, text), tally) in by_call {
+        by_call.retain(|_, durations| durations.len() >= LOOP_MIN);
+        for ((_, handler, database, text), durations) in by_call {
             let key = (handler.clone(), database.to_owned(), text.to_owned());
             let sum = self.loops.entry(key).or_default();
-            sum.statements.add(tally.count, tally.ns);
+            sum.statements += durations.len();
+            sum.ns += durations.iter().sum::<u64>();
             sum.calls += 1;
             sum.traces.insert(trace.summary.trace_id);
         }
     }
 
     fn user(&mut self, span: &Span, database: &str, table: &str) -> &mut TableUser {
-        let users = self
-            .tables
-            .entry((database.to_owned(), table.to_owned()))
-            .or_default();
+        let users = self.tables.entry((database.into(), table.into())).or_default();
         users.entry(span.handler.clone()).or_insert_with(|| TableUser {
             handler: span.handler.clone(),
             node: span.node.clone(),
@@ -148,27 +127,17 @@ impl TracedStatements {
         })
     }
 
-    /// Returns the number of traces, with or without statements.
-    pub fn traces(&self) -> u64 {
-        self.traces
-    }
-
-    /// Returns the average time of the statements that a handler sends to a database.
-    pub fn mean_ns(&self, edge: &(HandlerName, String)) -> Option<u64> {
-        self.times.get(edge).map(|tally| tally.ns / tally.count)
-    }
-
     /// Returns the loops, the one with the most time in all traces first.
     pub fn loops(&self) -> Vec<QueryLoop> {
         let mut loops = Vec::from_iter(&self.loops);
-        loops.sort_by_key(|(_, sum)| Reverse(sum.statements.ns));
+        loops.sort_by_key(|(_, sum)| Reverse(sum.ns));
         let loops = loops.into_iter().filter_map(|((handler, database, text), sum)| {
             Some(QueryLoop {
                 handler: handler.clone(),
                 database: database.clone(),
                 text: text.clone(),
-                repeats_per_call: sum.statements.count as f64 / sum.calls as f64,
-                call_ns: sum.statements.ns / sum.calls,
+                repeats_per_call: sum.statements as f64 / sum.calls as f64,
+                call_ns: sum.ns / sum.calls,
                 traces: sum.traces.len() as u64,
                 trace_id: *sum.traces.first()?,
             })
@@ -183,8 +152,7 @@ impl TracedStatements {
         }
     }
 
-    /// Returns the tables of handlers on different nodes, those with the most writers first. The replicas of one handler
-    /// are one side of a split.
+    /// Returns the tables of handlers on different nodes. The replicas of one handler are one side of a split.
     pub fn shared_tables(&self) -> Vec<SharedTable> {
         let tables = self.tables.iter().map(|((database, table), users)| SharedTable {
             database: database.clone(),
@@ -192,9 +160,7 @@ impl TracedStatements {
             users: users.values().cloned().collect(),
         });
         let is_shared = |table: &SharedTable| table.users.windows(2).any(|pair| pair[0].node != pair[1].node);
-        let mut shared: Vec<SharedTable> = tables.filter(is_shared).collect();
-        shared.sort_by_key(|table| Reverse(table.users.iter().filter(|user| user.writes).count()));
-        shared
+        tables.filter(is_shared).collect()
     }
 }
 

@@ -144,14 +144,12 @@ fn verification_and_prediction_name_the_shared_table() {
     let report = run(&home, "load --verify together,apart --visits 16 --json -")
         .ok()
         .json();
-    let [shared] = report["shared_tables"].as_array().expect("a list").as_slice() else {
-        panic!("only the split has shared tables: {report}");
-    };
+    let tables = &report["shared_tables"];
     assert_eq!(
-        (&shared["placement"], &report["findings"]),
-        (&json!("apart"), &json!([]))
+        (&tables["together"], &report["findings"]),
+        (&json!([]), &json!([]))
     );
-    check_shared_table(&shared["tables"]);
+    check_shared_table(&tables["apart"]);
 
     let report = wait_for("enough stored requests", || {
         run(&home, "load --no-save --rate 100 --duration 500ms --warmup 0s");

@@ -62,11 +62,7 @@ pub fn describe(report: &Report) -> Document {
         sections.push(Section::with_table("Calls over another transport", table));
     }
     summary.extend(shared_tables::sentence(&report.to, &report.shared_tables));
-    sections.extend(shared_tables::section(
-        &report.to,
-        &report.shared_tables,
-        report.traces,
-    ));
+    sections.extend(shared_tables::section(&report.to, &report.shared_tables));
     let notes: Vec<String> = report.notes.iter().map(|note| format!("note: {note}")).collect();
     if !notes.is_empty() {
         sections.push(Section::with_paragraphs("Accuracy", notes));
@@ -279,7 +275,6 @@ mod tests {
             }],
             transports: Vec::new(),
             shared_tables: Vec::new(),
-            traces: 1_000,
             notes: vec!["1,000 requests".to_owned()],
             interrupted: false,
         }

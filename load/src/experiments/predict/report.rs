@@ -40,10 +40,7 @@ pub struct Report {
     /// Source of the cost of calls, for each transport that the prediction uses.
     pub transports: Vec<TransportRow>,
     /// Tables that handlers on different nodes of the predicted placement use.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub shared_tables: Vec<SharedTable>,
-    /// Number of traces that were searched for them.
-    pub traces: u64,
     /// Reasons to distrust the result.
     pub notes: Vec<String>,
     /// True if the user stopped the run, so that the measurement is missing.
@@ -144,7 +141,6 @@ impl Report {
             edges: estimate.edges,
             warnings: Vec::new(),
             shared_tables: Vec::new(),
-            traces: 0,
             notes: Vec::new(),
             interrupted: false,
         }

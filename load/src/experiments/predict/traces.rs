@@ -51,10 +51,7 @@ pub async fn read(api: &Api, times: &Range<u64>, requests_max: usize, stop: &Sto
                 continue;
             };
             let mut messages = api.message_traces(&trace, Instant::now()).await;
-            messages
-                .iter()
-                .chain([&trace])
-                .for_each(|trace| stored.statements.add(trace));
+            stored.statements.add_request(&trace, &messages);
             for request in Request::all_of(&trace) {
                 match request {
                     // A long trace of a caller can continue in the next placement.

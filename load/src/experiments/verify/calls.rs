@@ -25,11 +25,8 @@ pub(super) async fn read(api: &Api, exchanges: &mut [Exchange], statements: &mut
             continue;
         };
         exchange.calls = Some(count(&trace));
-        statements.add(&trace);
         // A consumer that has not run by now must not use up the time of the other requests.
-        for message in api.message_traces(&trace, Instant::now()).await {
-            statements.add(&message);
-        }
+        statements.add_request(&trace, &api.message_traces(&trace, Instant::now()).await);
     }
 }
 

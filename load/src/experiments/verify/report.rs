@@ -1,5 +1,7 @@
 //! `VerifyReport`: the result of a verification, as JSON (schema 1) or as a document.
 
+use std::collections::BTreeMap;
+
 use serde::Serialize;
 
 use super::finding::{Finding, FindingKind};
@@ -33,20 +35,10 @@ pub struct VerifyReport {
     pub requests: usize,
     /// Differences, the most harmful first.
     pub findings: Vec<Finding>,
-    /// Placements in which handlers on different nodes use the same tables. That changes no answer, so it is no finding.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub shared_tables: Vec<PlacementTables>,
+    /// Tables that handlers on different nodes use, by placement. They change no answer, so they are no finding.
+    pub shared_tables: BTreeMap<String, Vec<SharedTable>>,
     /// Remarks that limit the validity of the result.
     pub notes: Vec<String>,
-}
-
-/// The shared tables of one placement.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct PlacementTables {
-    pub placement: String,
-    /// Number of traces that were searched.
-    pub traces: u64,
-    pub tables: Vec<SharedTable>,
 }
 
 impl VerifyReport {
@@ -86,10 +78,9 @@ impl VerifyReport {
             .map(|(index, finding)| self.section(index + 1, finding))
             .collect();
         let mut summary = vec![summary.to_owned()];
-        for shared in &self.shared_tables {
-            let placement = format!("`{}`", shared.placement);
-            summary.extend(shared_tables::sentence(&placement, &shared.tables));
-            sections.extend(shared_tables::section(&placement, &shared.tables, shared.traces));
+        for (placement, tables) in &self.shared_tables {
+            summary.extend(shared_tables::sentence(placement, tables));
+            sections.extend(shared_tables::section(placement, tables));
         }
         if !self.notes.is_empty() {
             sections.push(Section::with_paragraphs("Notes", self.notes.clone()));

@@ -2,7 +2,7 @@
 
 use protocol::api::traces::{SpanRow, TraceSummary};
 use protocol::span::Value;
-use protocol::{SpanKind, SpanStatus, Transport};
+use protocol::{SpanId, SpanKind, SpanStatus, Transport};
 
 use super::*;
 
@@ -108,7 +108,7 @@ fn loop_has_its_average_over_the_calls_that_have_it() {
         traces: 2,
         trace_id: TraceId(2),
     };
-    assert_eq!((statements.loops(), statements.traces()), (vec![expected], 4));
+    assert_eq!((statements.loops(), statements.traces), (vec![expected], 4));
 }
 
 #[test]

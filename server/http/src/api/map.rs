@@ -1,12 +1,10 @@
 //! `map` and `edges/history`: the map's layout, now or at a time in the last hour, and the history of that hour.
 
-use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::State;
-use protocol::api::edges::Edge;
 use protocol::api::handlers::Handler;
 use protocol::api::history::{History, HistoryQuery};
 use protocol::api::map::{HandlerBox, MapLayout, MapQuery, Rect};
@@ -21,8 +19,6 @@ use crate::map::{LayoutInput, PlacedHandler};
 
 /// Allowed widths in pixels, from a phone to a video wall.
 const WIDTHS: std::ops::RangeInclusive<u32> = 200..=8_000;
-/// Maximum number of databases and TCP servers. They share one column.
-const EXTERNALS_MAX: usize = 50;
 const MINUTES_MAX: u32 = 60;
 
 pub(super) async fn show(
@@ -127,11 +123,27 @@ fn layout_input(
     for place in &mut places {
         place.is_entry = entries.contains(&place.handler);
     }
+    let counted = edges
+        .iter()
+        .map(|edge| (&edge.caller, edge.callee.clone(), edge.calls));
+    let mut links = Vec::from_iter(counted);
+    for handler in handlers {
+        links.extend(
+            handler
+                .declared_callees()
+                .map(|callee| (&handler.name, callee, 0)),
+        );
+    }
     let shown: BTreeSet<&HandlerName> = places.iter().map(|place| &place.handler).collect();
-    let mut links = links(handlers, &edges);
     links.retain(|(caller, callee, _)| shown.contains(caller) && *caller != callee);
-    places.extend(busiest_externals(&links));
+    let externals = links.iter().filter(|(_, callee, _)| callee.is_external());
+    places.extend(externals.map(|(_, callee, _)| PlacedHandler {
+        handler: callee.clone(),
+        node: None,
+        is_entry: false,
+    }));
     places.sort_by(|a, b| a.handler.cmp(&b.handler));
+    places.dedup();
     let at = |name: &HandlerName| places.binary_search_by(|place| place.handler.cmp(name)).ok();
     let mut calls: BTreeMap<(usize, usize), u64> = BTreeMap::new();
     for (caller, callee, count) in &links {
@@ -140,35 +152,6 @@ fn layout_input(
         }
     }
     LayoutInput::new(places, &calls, width)
-}
-
-/// Caller, callee and number of calls.
-type Link<'a> = (&'a HandlerName, HandlerName, u64);
-
-fn links<'a>(handlers: &'a [Handler], edges: &'a [Edge]) -> Vec<Link<'a>> {
-    let counted = edges
-        .iter()
-        .map(|edge| (&edge.caller, edge.callee.clone(), edge.calls));
-    let declared = handlers.iter().flat_map(|handler| {
-        let callees = handler.declared_callees();
-        callees.map(|callee| (&handler.name, callee, 0))
-    });
-    counted.chain(declared).collect()
-}
-
-fn busiest_externals(links: &[Link<'_>]) -> Vec<PlacedHandler> {
-    let mut calls: BTreeMap<&HandlerName, u64> = BTreeMap::new();
-    for (_, callee, count) in links.iter().filter(|(_, callee, _)| callee.is_external()) {
-        *calls.entry(callee).or_default() += count;
-    }
-    let mut calls = Vec::from_iter(calls);
-    calls.sort_by_key(|(_, count)| Reverse(*count));
-    let place = |(name, _): (&HandlerName, u64)| PlacedHandler {
-        handler: name.clone(),
-        node: None,
-        is_entry: false,
-    };
-    calls.into_iter().take(EXTERNALS_MAX).map(place).collect()
 }
 
 /// Returns the pseudo node for handlers that no node serves: rejected ones, or those with missing imports.

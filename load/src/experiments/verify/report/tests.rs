@@ -15,7 +15,7 @@ fn report(findings: Vec<Finding>) -> VerifyReport {
         visits: 20,
         requests: 120,
         findings,
-        shared_tables: Vec::new(),
+        shared_tables: BTreeMap::new(),
         notes: vec!["a remark".to_owned()],
     }
 }

@@ -119,11 +119,16 @@ fn names<T>(view: MapState, read: impl Fn(&MapLayout) -> Vec<T>) -> Vec<T> {
 }
 
 fn handler_rect(view: MapState, name: &HandlerName) -> Rect {
-    view.layout.with(|layout| {
-        let handlers = layout.ready().map_or(&[][..], |layout| &layout.handlers);
-        let found = handlers.iter().find(|handler| handler.name == *name);
-        found.map(|handler| handler.rect).unwrap_or_default()
-    })
+    view.layout
+        .with(|layout| {
+            let layout = layout.ready()?;
+            let handler = layout.handlers.iter().find(|known| known.name == *name);
+            let external = layout.externals.iter().find(|known| known.name == *name);
+            handler
+                .map(|found| found.rect)
+                .or(external.map(|found| found.rect))
+        })
+        .unwrap_or_default()
 }
 
 /// Keeps `width` in sync with the width of the frame.

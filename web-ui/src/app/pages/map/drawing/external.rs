@@ -4,7 +4,7 @@ use leptos::prelude::*;
 use protocol::HandlerName;
 
 use super::super::{MapState, side_panel};
-use super::{css_rect, names};
+use super::{css_rect, handler_rect, names};
 use crate::activity::Subject;
 use crate::format;
 
@@ -29,13 +29,7 @@ fn external_box(view: MapState, name: HandlerName) -> AnyView {
     );
     let name = StoredValue::new(name);
     let is_own = move |other: &HandlerName| name.with_value(|name| name == other);
-    let rect = Memo::new(move |_| {
-        view.layout.with(|layout| {
-            let mut externals = layout.ready().into_iter().flat_map(|layout| &layout.externals);
-            let found = externals.find(|external| is_own(&external.name));
-            css_rect(found.map(|external| external.rect).unwrap_or_default())
-        })
-    });
+    let rect = Memo::new(move |_| name.with_value(|name| css_rect(handler_rect(view, name))));
     let is_failing = move || {
         view.health_issues
             .with(|all| all.iter().any(|issue| is_own(&issue.handler)))
