@@ -94,11 +94,10 @@ pub struct ImportedFunction {
 }
 
 impl Artifact {
-    /// Returns the functions that the component imports from supported interfaces whose names begin with `prefix`.
+    /// Returns the functions that the component imports from interfaces whose names begin with `prefix`.
     pub(super) fn imported<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a FunctionPath> {
         let imports = self.imports.iter();
         imports
-            .filter(|import| import.kind != ImportKind::Unsupported)
             .filter(move |import| import.name.as_str().starts_with(prefix))
             .flat_map(|import| import.functions.iter().map(|function| &*function.path))
     }
