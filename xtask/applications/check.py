@@ -25,6 +25,7 @@ from typing import Any
 from urllib.parse import urlencode
 
 BINARY, FOLDER, *COMPONENTS = (Path(argument).resolve() for argument in sys.argv[1:])
+HERE = Path(__file__).resolve().parent
 BUILT = {component.stem for component in COMPONENTS}
 SECRET_KEY = "a key for this test only"
 TIMEOUT_S = 600
@@ -39,16 +40,17 @@ timeout = "5min"
 "/hono" = "hono-files"
 
 [handler.python-settings]
-settings = {{ GREETING = "Ahoy" }}
+settings = {{ GREETING = "Ahoy", MARK = "?" }}
 
 [handler.flask-starlette]
-settings = {{ GREETING = "Ahoy", REDIS_PORT = "{redis}", OTHER_URL = "http://127.0.0.1:{other}/" }}
+settings = {{ GREETING = "Ahoy", REDIS_PORT = "{redis}", OTHER = "127.0.0.1:{other}" }}
 secrets = {{ SECRET_KEY = "env:SECRET_KEY" }}
 sockets = ["127.0.0.1:{redis}", "127.0.0.1:{other}"]
+hosts = ["127.0.0.1:{other}"]
 data_folder = "64MiB"
 
 [handler.django-admin]
-settings = {{ LANGUAGE_CODE = "de" }}
+settings = {{ DJANGO_SETTINGS_MODULE = "mysite.settings", LANGUAGE_CODE = "de" }}
 secrets = {{ SECRET_KEY = "env:SECRET_KEY" }}
 data_folder = "64MiB"
 temp_folder = "64MiB"
@@ -114,7 +116,7 @@ class Applications(unittest.TestCase):
 
     @needs("python-settings")
     def test_functions_have_settings_and_late_imports(self) -> None:
-        for name, expected in (("Ada", "Ahoy, Ada!"), ("20240229", "Thursday")):
+        for name, expected in (("Ada", "Ahoy, Ada?"), ("20240229", "Thursday")):
             self.assertIn(expected, cleave("call", "local:python-settings/greeter", "greet", json.dumps([name])))
 
     def test_components_have_no_hidden_files(self) -> None:
@@ -187,7 +189,13 @@ class Applications(unittest.TestCase):
         self.assertEqual(json.loads(text("/flask/fetch")), ["other", "other"])
 
     @needs("flask-starlette")
-    def test_sqlite_file_survives_a_trap_and_several_instances(self) -> None:
+    def test_documented_function_sends_a_request(self) -> None:
+        self.assertEqual(json.loads(text("/flask/send")), [200, "other"])
+        function = (HERE / "flask-starlette/outgoing.py").read_text()
+        self.assertIn(function, (HERE / "../../docs/handlers/python.md").read_text())
+
+    @needs("flask-starlette")
+    def test_sqlite_file_survives_a_trap_and_concurrent_requests(self) -> None:
         rows, _ = json.loads(text("/flask/rows", b""))
         self.assertEqual(send("/flask/rows?trap", b"")[0].status, 502)
         with ThreadPoolExecutor(4) as threads:
@@ -251,7 +259,7 @@ def wait_until_ready(node: subprocess.Popen[bytes]) -> None:
 def main() -> None:
     other = http.server.HTTPServer(("127.0.0.1", 0), OtherServer)
     threading.Thread(target=other.serve_forever, daemon=True).start()
-    config = CONFIG.format(redis=REDIS, other=other.server_port, here=Path(__file__).resolve().parent)
+    config = CONFIG.format(redis=REDIS, other=other.server_port, here=HERE)
     (FOLDER / "data/handlers").mkdir(parents=True, exist_ok=True)
     (FOLDER / "cleave.toml").write_text(config)
     for component in COMPONENTS:

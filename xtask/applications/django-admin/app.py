@@ -1,13 +1,10 @@
 """The component: passes each HTTP request to Django."""
 
-import os
-
 from cleave.wsgi import serve
 from django.core.wsgi import get_wsgi_application
 from wit_world import exports
 from wit_world.imports.http_types import IncomingRequest, ResponseOutparam
 
-os.environ["DJANGO_SETTINGS_MODULE"] = "mysite.settings"
 app = get_wsgi_application()
 
 

@@ -12,6 +12,7 @@ from contextlib import closing
 from datetime import datetime
 from typing import Any
 
+import outgoing
 import requests  # It opens a socket when it is imported.
 from flask import Blueprint, Flask, Response, render_template, request
 from redis import Redis
@@ -91,8 +92,15 @@ def redis() -> list[Any]:
 
 @pages.get("/fetch")
 def fetch() -> list[str]:
-    with urllib.request.urlopen(os.environ["OTHER_URL"]) as response:
-        return [response.read().decode(), requests.get(os.environ["OTHER_URL"]).text]
+    url = f"http://{os.environ['OTHER']}/"
+    with urllib.request.urlopen(url) as response:
+        return [response.read().decode(), requests.get(url).text]
+
+
+@pages.get("/send")
+def send() -> list[Any]:
+    status, body = outgoing.send("GET", os.environ["OTHER"], "/", {"accept": "text/plain"})
+    return [status, body.decode()]
 
 
 @pages.post("/rows")

@@ -17,6 +17,8 @@ pub(super) struct Sample {
     pub(super) language: &'static str,
     /// True for a web service, false for a handler with a function.
     pub(super) is_http: bool,
+    /// The value of `--import`.
+    import: &'static str,
     /// Packages of npm or PyPI that the template does not have.
     packages: &'static [&'static str],
     /// Files that replace those of the template, with their paths.
@@ -28,19 +30,23 @@ pub(super) struct Sample {
 /// Applications with the needs of ordinary ones, and the script that uses them.
 pub(super) const APPLICATIONS_FOLDER: &str = "xtask/applications";
 
+const SHOP_IMPORT: &str = "shop:catalog/catalog";
+
 const fn sample(name: &'static str, language: &'static str, is_http: bool) -> Sample {
     Sample {
         name,
         language,
         is_http,
+        import: SHOP_IMPORT,
         packages: &[],
         changes: &[],
         is_application: false,
     }
 }
 
-const fn application(template: Sample, packages: &'static [&'static str]) -> Sample {
+const fn application(template: Sample, import: &'static str, packages: &'static [&'static str]) -> Sample {
     Sample {
+        import,
         packages,
         // The script checks that this is not in the component.
         changes: &[("src/.env", "KEY=a secret of the build\n")],
@@ -54,6 +60,7 @@ const ITTY_ROUTER: Sample = Sample {
     name: "itty-router",
     language: "js",
     is_http: true,
+    import: SHOP_IMPORT,
     packages: &["itty-router@5"],
     changes: &[
         // The test of the template calls a function of Hono.
@@ -79,14 +86,19 @@ pub(super) static SAMPLES: [Sample; 17] = [
     sample("js-function", "js", false),
     sample("hono", "js", true),
     ITTY_ROUTER,
-    application(sample("hono-files", "js", true), &[]),
+    application(sample("hono-files", "js", true), "cleave:state/store", &[]),
     sample("ts-function", "ts", false),
     sample("ts-service", "ts", true),
     sample("python-function", "python", false),
     sample("flask", "python", true),
-    application(sample("python-settings", "python", false), &[]),
+    application(
+        sample("python-settings", "python", false),
+        "wasi:clocks/monotonic-clock@0.3.0",
+        &["./src/.library"],
+    ),
     application(
         sample("flask-starlette", "python", true),
+        "wasi:http/outgoing-handler",
         &[
             "starlette~=1.0",
             "python-multipart",
@@ -96,6 +108,7 @@ pub(super) static SAMPLES: [Sample; 17] = [
     ),
     application(
         sample("django-admin", "python", true),
+        "cleave:state/store",
         &["Django~=5.2.0", "tzdata"],
     ),
     sample("c-function", "c", false),
@@ -140,7 +153,7 @@ impl Sample {
         let mut new = command::program(&cleave);
         new.current_dir(folder)
             .args(["new", self.name, "--lang", self.language]);
-        new.args((!self.is_application).then_some("--import=shop:catalog/catalog"))
+        new.args(["--import", self.import])
             .args(self.is_http.then_some("--http"));
         command::capture_stdout(&mut new)?;
         if self.is_application {

@@ -26,7 +26,7 @@ TOOLS = {"componentize_py", "pip", "setuptools", "pkg_resources", "wheel", "pyte
 def files(path: Path, left_out: list[str]) -> Iterator[Path]:
     if path.is_dir():
         for child in sorted(path.iterdir()):
-            if not any(fnmatch.fnmatchcase(child.name, pattern) for pattern in left_out):
+            if child.name == ".well-known" or not any(fnmatch.fnmatchcase(child.name, pattern) for pattern in left_out):
                 yield from files(child, left_out)
     else:
         yield path

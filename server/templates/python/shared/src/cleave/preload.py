@@ -3,10 +3,12 @@
 import ast
 import contextlib
 import errno
+import gc
 import os
 import pkgutil
 import socket
 import sys
+import traceback
 from collections.abc import Iterator
 from typing import NoReturn
 
@@ -14,18 +16,23 @@ import wit_world
 
 from .bundle import PACKAGES, PROJECT, project_files
 
-# Variables that libraries have read during the build, which has none of the handler's settings.
-variables_read: set[str] = set()
-ALL_VARIABLES = "*"
+# Modules with the variables that they have read during the build, which has none of the handler's settings.
+# `None` stands for all variables.
+variables_read: set[tuple[str, str | None]] = set()
+
+
+def record_read(variable: str | None) -> None:
+    frames = (frame for frame, _ in traceback.walk_stack(sys._getframe()) if frame.f_code.co_name == "<module>")
+    variables_read.add((next(frames).f_globals.get("__name__", ""), variable))
 
 
 class WatchedEnvironment(os._Environ):  # type: ignore[type-arg]
     def __getitem__(self, name: str) -> object:
-        variables_read.add(name)
+        record_read(name)
         return super().__getitem__(name)
 
     def __iter__(self) -> Iterator[str]:
-        variables_read.add(ALL_VARIABLES)
+        record_read(None)
         return super().__iter__()
 
 
@@ -81,7 +88,12 @@ def try_import(name: str, members: list[str]) -> None:
 
 def forget_if_configured() -> None:
     """Let packages be imported again if one has read a variable that is set now."""
-    if variables_read & os.environ.keys() or (ALL_VARIABLES in variables_read and os.environ):
-        for name, module in list(sys.modules.items()):
-            if str(getattr(module, "__dict__", {}).get("__file__")).startswith(f"{PACKAGES}/"):
-                del sys.modules[name]
+    readers = [module for module, name in variables_read if (name in os.environ if name else os.environ)]
+    if any(map(is_from_package, readers)):
+        for module in list(filter(is_from_package, sys.modules)):
+            del sys.modules[module]
+        gc.collect()
+
+
+def is_from_package(module: str) -> bool:
+    return str(getattr(sys.modules.get(module), "__dict__", {}).get("__file__")).startswith(f"{PACKAGES}/")
