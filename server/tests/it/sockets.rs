@@ -173,7 +173,6 @@ fn each_denial_is_logged_once_with_the_line_that_allows_it() {
         client.wait_log(&[
             line(&format!("127.0.0.1:{port}")),
             line(&format!("127.0.0.1:{other_port}")),
-            line(&format!("localhost:{other_port}")),
             line("other.localhost:PORT"),
             "listening on it is denied".to_owned(),
             "UDP is denied".to_owned(),

@@ -27,11 +27,10 @@ fn get(home: &Home, path: &str, headers: &[(&'static str, &str)]) -> Response {
     home.ingress.send(headers.iter().fold(Req::get(path), with))
 }
 
-#[test]
-fn serves_files_and_nothing_outside_of_their_folder() {
-    let directory = tempfile::tempdir().unwrap();
-    let public = directory.path().join("public");
-    write(directory.path(), "secret.txt", "secret");
+/// Creates the folder `public` with files that are served, and with some that must not be.
+fn fill(directory: &Path) {
+    let public = directory.join("public");
+    write(directory, "secret.txt", "secret");
     for name in [
         "index.html",
         "a b/index.html",
@@ -52,15 +51,48 @@ fn serves_files_and_nothing_outside_of_their_folder() {
         ("env", ".env"),
         ("loop", "loop"),
     ] {
-        symlink(target, public.join(name)).unwrap();
+        symlink(target, public.join(name)).expect("the folder is writable");
     }
     assert!(
         std::process::Command::new("mkfifo")
             .arg(public.join("pipe"))
             .status()
-            .unwrap()
+            .expect("mkfifo runs")
             .success()
     );
+}
+
+fn assert_hidden_files_are_not_found(home: &Home) {
+    let long = "a".repeat(5_000);
+    for name in [
+        "missing",
+        "plain/",
+        "app.css/",
+        ".env",
+        "%2Eenv",
+        ".git/config",
+        "env",
+        "../secret.txt",
+        "%2e%2e/secret.txt",
+        "..%2Fsecret.txt",
+        "out.txt",
+        "up/secret.txt",
+        "up/",
+        "loop",
+        "pipe",
+        "/app.css",
+        "app.css%00",
+        "%ff",
+        &long,
+    ] {
+        assert_eq!(get(home, &format!("/assets/{name}"), &[]).status, 404, "{name}");
+    }
+}
+
+#[test]
+fn serves_files_and_nothing_outside_of_their_folder() {
+    let directory = tempfile::tempdir().unwrap();
+    fill(directory.path());
     let routes = "root = \"http-echo\"\nroutes = { \"/assets/api\" = \"http-echo\" }";
     let home = start(directory.path(), &["guests/http-echo"], routes);
     home.wait_serving("http-echo");
@@ -97,30 +129,7 @@ fn serves_files_and_nothing_outside_of_their_folder() {
     ] {
         assert_eq!(get(&home, path, &[]).header("location"), to);
     }
-    let long = "a".repeat(5_000);
-    for name in [
-        "missing",
-        "plain/",
-        "app.css/",
-        ".env",
-        "%2Eenv",
-        ".git/config",
-        "env",
-        "../secret.txt",
-        "%2e%2e/secret.txt",
-        "..%2Fsecret.txt",
-        "out.txt",
-        "up/secret.txt",
-        "up/",
-        "loop",
-        "pipe",
-        "/app.css",
-        "app.css%00",
-        "%ff",
-        &long,
-    ] {
-        assert_eq!(get(&home, &format!("/assets/{name}"), &[]).status, 404, "{name}");
-    }
+    assert_hidden_files_are_not_found(&home);
     let refused = home.ingress.send(Req::new(Method::PUT, "/assets/app.css"));
     assert_eq!(
         (refused.status.as_u16(), refused.header("allow")),

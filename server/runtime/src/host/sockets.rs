@@ -20,7 +20,7 @@ use protocol::HostGrant;
 use rustc_hash::FxHashMap;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use wasmtime::StoreContextMut;
-use wasmtime::component::{Linker, Resource};
+use wasmtime::component::{Linker, LinkerInstance, Resource, ResourceType};
 use wasmtime_wasi::p3::bindings::sockets::ip_name_lookup::ErrorCode as LookupError;
 use wasmtime_wasi::sockets::{SocketAddrUse, WasiSocketsCtx, WasiSocketsCtxView};
 use wasmtime_wasi::{TrappableError, WasiCtx};
@@ -152,13 +152,18 @@ fn create<S: 'static, E: std::error::Error + Send + Sync + 'static>(
     to_guest(socket.inspect(|socket| _ = permits.insert(socket.rep(), Arc::new(permit))))
 }
 
-/// Drops a resource of type `R`, and what is known about it.
-fn close<R: 'static>(mut store: Store<'_>, index: u32) -> wasmtime::Result<()> {
-    let guest = store.data_mut();
-    guest.table.delete(Resource::<R>::new_own(index))?;
-    guest.sockets.permits.remove(&index);
-    guest.sockets.connections.remove(&index);
-    Ok(())
+/// Defines a resource whose destructor also releases its permit and its connection.
+fn define_resource<R: 'static>(
+    interface: &mut LinkerInstance<'_, StoreState>,
+    name: &str,
+) -> wasmtime::Result<()> {
+    interface.resource(name, ResourceType::host::<R>(), |mut store, index| {
+        let guest = store.data_mut();
+        guest.table.delete(Resource::<R>::new_own(index))?;
+        guest.sockets.permits.remove(&index);
+        guest.sockets.connections.remove(&index);
+        Ok(())
+    })
 }
 
 /// Counts a socket or a lookup, unless the handler has too many on this node.
@@ -197,9 +202,9 @@ fn begin_connect(guest: &mut StoreState, to: SocketAddr) -> Option<Connection> {
     let to = SocketAddr::new(to.ip(), port);
     let known = guest.sockets.resolved.iter().filter(|(ip, _)| *ip == to.ip());
     let mut names = known.map(|(_, name)| name.clone()).peekable();
-    let missing = names
-        .peek()
-        .map_or_else(|| to.to_string(), |name| format!("{name}:{port}"));
+    // The guest may have used the address and not the name. For loopback, a grant of the address suits both.
+    let name = names.peek().filter(|_| !to.ip().is_loopback());
+    let missing = name.map_or_else(|| to.to_string(), |name| format!("{name}:{port}"));
     let by_name = names.find_map(|name| Some((policy.grants.find_socket(&name, port)?, name)));
     let by_address = policy
         .grants

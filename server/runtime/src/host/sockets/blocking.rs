@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use wasmtime::component::{Linker, Resource, ResourceType};
+use wasmtime::component::{Linker, Resource};
 use wasmtime_wasi::async_trait;
 use wasmtime_wasi::p2::bindings::sockets::network::{ErrorCode, IpAddress, IpAddressFamily, IpSocketAddress};
 use wasmtime_wasi::p2::bindings::sockets::{tcp::HostTcpSocket as _, tcp_create_socket::Host as _};
@@ -39,11 +39,7 @@ pub(super) fn add_to_linker(linker: &mut Linker<StoreState>, enter: HostCallHook
     })?;
 
     let mut tcp = linker.instance("wasi:sockets/tcp@0.2.12")?;
-    tcp.resource(
-        "tcp-socket",
-        ResourceType::host::<TcpSocket>(),
-        super::close::<TcpSocket>,
-    )?;
+    super::define_resource::<TcpSocket>(&mut tcp, "tcp-socket")?;
     // Only a bound socket can listen.
     tcp.func_wrap("[method]tcp-socket.start-bind", |store, _: AddressParams| {
         refuse::<(), _>(store, NO_LISTENING, ErrorCode::AccessDenied)
@@ -59,11 +55,7 @@ pub(super) fn add_to_linker(linker: &mut Linker<StoreState>, enter: HostCallHook
     })?;
 
     let mut names = linker.instance("wasi:sockets/ip-name-lookup@0.2.12")?;
-    names.resource(
-        "resolve-address-stream",
-        ResourceType::host::<Addresses>(),
-        super::close::<Addresses>,
-    )?;
+    super::define_resource::<Addresses>(&mut names, "resolve-address-stream")?;
     names.func_wrap_async(
         "resolve-addresses",
         move |mut store, params: (Resource<Network>, String)| {
@@ -91,10 +83,8 @@ async fn start_connect(guest: &mut StoreState, (socket, network, to): AddressPar
     let mut connection = super::begin_connect(guest, to.into()).ok_or(ErrorCode::AccessDenied)?;
     let started = guest.sockets().start_connect(socket, network, to);
     started.inspect_err(|error| connection.end(Some(&error.to_string())))?;
-    guest
-        .sockets
-        .connections
-        .insert(index, Arc::new(Mutex::new(connection)));
+    let connection = Arc::new(Mutex::new(connection));
+    guest.sockets.connections.insert(index, connection);
     // The guest would wait for wasmtime's pollable, which has no deadline.
     if deadline.is_some() {
         let socket = guest.table.get_mut(&Resource::<TcpSocket>::new_borrow(index))?;

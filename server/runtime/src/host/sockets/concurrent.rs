@@ -9,7 +9,7 @@ use std::task::{Context, Poll};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use wasmtime::AsContextMut as _;
 use wasmtime::component::{
-    Access, Accessor, FutureConsumer, FutureReader, Linker, Resource, ResourceType, Source, StreamReader,
+    Access, Accessor, FutureConsumer, FutureReader, Linker, Resource, Source, StreamReader,
 };
 use wasmtime_wasi::p3::bindings::sockets::types::{
     ErrorCode, HostTcpSocket as _, HostTcpSocketWithStore as _, IpAddress, IpAddressFamily, IpSocketAddress,
@@ -26,11 +26,7 @@ type Outcome = Result<(), ErrorCode>;
 
 pub(super) fn add_to_linker(linker: &mut Linker<StoreState>) -> wasmtime::Result<()> {
     let mut types = linker.instance("wasi:sockets/types@0.3.0")?;
-    types.resource(
-        "tcp-socket",
-        ResourceType::host::<TcpSocket>(),
-        super::close::<TcpSocket>,
-    )?;
+    super::define_resource::<TcpSocket>(&mut types, "tcp-socket")?;
     types.func_wrap("[static]tcp-socket.create", |mut store, (family,)| {
         enter_current_call(&mut store)?;
         let refusal = ErrorCode::Other(Some("too many open sockets".to_owned()));
