@@ -166,12 +166,13 @@ impl Span {
         self.kind == SpanKind::Server && self.handler == HandlerName::ingress()
     }
 
-    /// Returns true for a statement of a database, or a TCP connection.
+    /// Returns true for a statement of a database, and for the spans of a TCP connection.
     pub fn is_external(&self) -> bool {
         self.transport == Some(Transport::External)
     }
 
-    /// Returns true for a TCP connection. Instances keep them, so their number is not a property of a request.
+    /// Returns true for the spans of a TCP connection. Instances keep connections, so equal requests differ in their
+    /// number.
     pub fn is_connection(&self) -> bool {
         self.is_external()
             && self

@@ -45,7 +45,7 @@ pub struct MapLayout {
     pub nodes: Vec<NodeBox>,
     /// Boxes of handlers, sorted by name.
     pub handlers: Vec<HandlerBox>,
-    /// Boxes of databases and TCP servers, sorted by name. If there are too many, only the busiest have one.
+    /// Boxes of databases and TCP servers, sorted by name.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub externals: Vec<ExternalBox>,
     /// Lines, sorted by caller and callee. If there are too many edges, only the busiest have one.
