@@ -27,6 +27,9 @@ use crate::store_state::StoreState;
 use mounts::{Mounts, Problem};
 pub(crate) use source::{FolderSource, TEMPORARY, remove_abandoned};
 
+/// The maximum number of unfinished operations and output streams of an instance. Each can hold data in the host.
+const OPERATIONS_MAX: usize = 1_024;
+
 type Handle = Resource<Descriptor>;
 /// An operation that has started.
 type Pending<T> = AbortOnDropJoinHandle<T>;
@@ -88,6 +91,10 @@ impl Target {
             .mounts
             .clone()
             .expect("a descriptor belongs to a folder");
+        wasmtime::ensure!(
+            Arc::strong_count(&mounts) <= OPERATIONS_MAX,
+            "an instance can have only {OPERATIONS_MAX} unfinished operations on files"
+        );
         Ok(Self { descriptor, mounts })
     }
 
