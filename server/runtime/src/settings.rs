@@ -12,12 +12,14 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use cleave_core::dispatch::{Call, Dispatcher};
 use cleave_core::telemetry::{Secrets, unsampled_context};
+use cleave_sql::Pools;
 use protocol::builtin::settings::{HandlerSettings, INTERFACE, LOAD};
 use protocol::{CallError, ErrorCode, FunctionPath, Grants, HandlerName, InterfaceName};
 use tokio::sync::OnceCell;
 use tokio::time::{sleep, timeout_at};
 
 use super::host::TlsClient;
+use super::host::sql::GrantedDatabase;
 
 /// Pause before home is asked again. It can be unreachable while a node joins.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
@@ -29,6 +31,9 @@ pub(super) struct Settings {
     values: Vec<(String, String)>,
     secrets: Secrets,
     tls: TlsClient,
+    /// The path of the data folder on this machine, or empty.
+    pub(super) data_folder: String,
+    pub(super) databases: Vec<Arc<GrantedDatabase>>,
 }
 
 impl Settings {
@@ -72,6 +77,8 @@ impl From<HandlerSettings> for Settings {
             values,
             secrets,
             tls: TlsClient::new(loaded.roots),
+            data_folder: loaded.data_folder,
+            databases: Vec::new(),
         }
     }
 }
@@ -88,6 +95,7 @@ pub(super) struct SettingsSource {
     router: Dispatcher,
     /// The secrets of all handlers, if this node knows them.
     all_secrets: Secrets,
+    pools: Arc<Pools>,
     loaded: OnceCell<Arc<Settings>>,
 }
 
@@ -98,6 +106,7 @@ impl SettingsSource {
         grants: &Grants,
         router: &Dispatcher,
         all_secrets: &Secrets,
+        pools: &Arc<Pools>,
     ) -> Arc<Self> {
         let loaded = if grants.settings {
             OnceCell::new()
@@ -111,6 +120,7 @@ impl SettingsSource {
             handler: handler.clone(),
             router: Arc::clone(router),
             all_secrets: all_secrets.clone(),
+            pools: Arc::clone(pools),
             loaded,
         })
     }
@@ -155,7 +165,13 @@ impl SettingsSource {
                 Ok(reply) => {
                     let loaded = HandlerSettings::decode(&reply.value)
                         .map_err(|error| self.load_error(ErrorCode::Internal, &error.to_string()))?;
-                    let mut settings = Settings::from(loaded);
+                    let databases = loaded.databases.iter();
+                    let mut settings = Settings {
+                        databases: databases
+                            .filter_map(|database| GrantedDatabase::new(&self.pools, database))
+                            .collect(),
+                        ..Settings::from(loaded)
+                    };
                     if !self.all_secrets.is_empty() {
                         settings.secrets = self.all_secrets.clone();
                     }
@@ -218,7 +234,7 @@ mod tests {
             settings: true,
             ..Grants::default()
         };
-        let source = SettingsSource::new(&mailer, &grants, &router, &Secrets::NONE);
+        let source = SettingsSource::new(&mailer, &grants, &router, &Secrets::NONE, &Arc::default());
         for _ in 0..2 {
             let settings = source.load(deadline).await.unwrap();
             assert_eq!(settings.get("user"), Some("mailer"));
@@ -232,6 +248,7 @@ mod tests {
             &Grants::default(),
             &router,
             &Secrets::new(["of another"]),
+            &Arc::default(),
         );
         let none = none.load(deadline).await.unwrap();
         assert!(none.environment().is_empty());

@@ -1,4 +1,4 @@
-//! `Connector` and `Connection`: the choice between SQLite and Postgres.
+//! `Connection` and `Connector`: the choice between SQLite and Postgres.
 
 use messaging::postgres::ApplicationServer;
 use protocol::builtin::settings::DatabaseSettings;

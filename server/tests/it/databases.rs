@@ -262,6 +262,21 @@ fn postgres_serves_all_versions_and_is_used_when_it_returns() {
         wait_for_answer(&home, &query, "[[Int64(0)]]");
     }
 
+    check_values(&home);
+    check_transactions(&home, "postgres orders", "SELECT pg_sleep(3600)");
+    let read = run_async(
+        &home,
+        "postgres",
+        &[
+            "INSERT INTO items VALUES (1, 'a'), (2, 'b')",
+            "SELECT id FROM items",
+        ],
+    );
+    assert_eq!(read, r#"["id"] [[Int64(1)], [Int64(2)]] changes 2"#);
+}
+
+/// Checks that the values of Postgres reach a guest, and return as its parameters.
+fn check_values(home: &Home) {
     let values = [
         ("bool", "true", "Boolean(true)"),
         ("int2", "1", "Int16(1)"),
@@ -302,30 +317,17 @@ fn postgres_serves_all_versions_and_is_used_when_it_returns() {
     let echo = format!("echo SELECT {}", parameters.collect::<Vec<_>>().join(", "));
     let row = format!("[[{}]]", values.map(|(.., shown)| shown).join(", "));
     assert_eq!(
-        run(&home, &["postgres orders", &literals, &echo]),
+        run(home, &["postgres orders", &literals, &echo]),
         format!("{row}\n{row}")
     );
-    let old = run(
-        &home,
-        &[
-            "postgres3 orders",
-            "SELECT $1::int2, $2, NULL, 1.5 | 1 | a",
-            "SELECT 1 / 0",
-        ],
-    );
-    assert!(
-        old.starts_with("[[Int16(1), Str(\"a\"), DbNull, Unsupported]]") && old.contains("(22012)"),
-        "{old}"
-    );
-
-    check_transactions(&home, "postgres orders", "SELECT pg_sleep(3600)");
-    let read = run_async(
-        &home,
-        "postgres",
-        &[
-            "INSERT INTO items VALUES (1, 'a'), (2, 'b')",
-            "SELECT id FROM items",
-        ],
-    );
-    assert_eq!(read, r#"["id"] [[Int64(1)], [Int64(2)]] changes 2"#);
+    for open in ["postgres2 orders", "postgres3 orders"] {
+        let old = run(
+            home,
+            &[open, "SELECT $1::int2, $2, NULL, 1.5 | 1 | a", "SELECT 1 / 0"],
+        );
+        assert!(
+            old.starts_with("[[Int16(1), Str(\"a\"), DbNull, Unsupported]]") && old.contains("(22012)"),
+            "{old}"
+        );
+    }
 }

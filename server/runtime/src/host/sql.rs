@@ -29,10 +29,16 @@ mod bindings {
         inline: "package cleave:host;
             world sql {
                 import spin:sqlite/sqlite@3.0.0;
+                import fermyon:spin/postgres@2.0.0;
                 import spin:postgres/postgres@3.0.0;
                 import spin:postgres/postgres@4.0.0;
             }",
-        path: ["../templates/deps/spin-sqlite", "../templates/deps/spin-postgres", "wit"],
+        path: [
+            "../templates/deps/spin-sqlite",
+            "../templates/deps/spin-postgres",
+            "wit/fermyon-spin-2.wit",
+            "wit/spin-postgres-3.wit",
+        ],
     });
 }
 

@@ -1,8 +1,8 @@
-//! `spin:postgres` 3 and 4.
+//! `spin:postgres` 3 and 4, and `fermyon:spin/postgres` 2.
 //!
 //! The address of a guest only selects one of its databases. Server, user and TLS are those of `cleave.toml`.
 
-mod version_3;
+mod older_versions;
 mod version_4;
 
 use std::future::ready;
@@ -17,10 +17,10 @@ use crate::engine::EngineKind;
 use crate::host::host_call_hook;
 use crate::host::interface::Interface;
 use crate::store_state::StoreState;
-use version_3::Version3;
+use older_versions::{Version2, Version3};
 use version_4::Version4;
 
-pub(super) const INTERFACES: [&str; 2] = [Version3::INTERFACE, Version4::INTERFACE];
+pub(super) const INTERFACES: [&str; 3] = [Version2::INTERFACE, Version3::INTERFACE, Version4::INTERFACE];
 
 /// The types of one major version of the interface.
 trait Version: 'static {
@@ -41,6 +41,7 @@ type Execution<V> = (Resource<Connection>, String, Vec<<V as Version>::Parameter
 struct Builder(String);
 
 pub(super) fn link(linker: &mut Linker<StoreState>, engine: EngineKind) -> wasmtime::Result<()> {
+    define::<Version2>(linker, engine)?;
     define::<Version3>(linker, engine)?;
     let mut interface = define::<Version4>(linker, engine)?;
     interface.resource::<Builder>("connection-builder")?;

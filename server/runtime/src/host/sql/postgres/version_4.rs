@@ -1,4 +1,4 @@
-//! `Version4`: converts the values and errors of `spin:postgres` 4. Pure.
+//! Converts the values and errors of `spin:postgres` 4. Pure.
 
 use cleave_sql::{Bound, Column, DataType, Error, Rows, Value};
 

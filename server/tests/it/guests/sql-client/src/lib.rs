@@ -1,8 +1,8 @@
 //! Runs the lines in the body of an HTTP request, and answers with one line for each statement. The status is 500 if one
 //! has failed.
 //!
-//! - `sqlite NAME`, `sqlite2 NAME`, `postgres ADDRESS` and `postgres3 ADDRESS` open a further connection. The instance
-//!   keeps the last one for its next request.
+//! - `sqlite NAME`, `sqlite2 NAME`, `postgres ADDRESS`, `postgres2 ADDRESS` and `postgres3 ADDRESS` open a further
+//!   connection. The instance keeps the last one for its next request.
 //! - `call HANDLER` sends the remaining lines to another handler, and `trap` traps.
 //! - `repeat N STATEMENT` runs a statement several times.
 //! - `reopen N KIND NAME STATEMENT` does so with a new connection each time.
@@ -18,6 +18,7 @@ mod component {
             world sql-client {
                 import spin:sqlite/sqlite@3.0.0;
                 import fermyon:spin/sqlite@2.0.0;
+                import fermyon:spin/postgres@2.0.0;
                 import spin:postgres/postgres@3.0.0;
                 import spin:postgres/postgres@4.0.0;
                 import wasi:http/outgoing-handler@0.2.12;
@@ -27,8 +28,8 @@ mod component {
             "../../../../../handlers/wit",
             "../../../../templates/deps/spin-sqlite",
             "../../../../templates/deps/spin-postgres",
-            "../../../../runtime/wit",
-            "wit",
+            "../../../../runtime/wit/fermyon-spin-2.wit",
+            "../../../../runtime/wit/spin-postgres-3.wit",
         ],
         generate_all,
     });
@@ -37,7 +38,7 @@ mod component {
     use std::fmt::Debug;
 
     use exports::wasi::http::incoming_handler::Guest;
-    use fermyon::spin::sqlite as sqlite2;
+    use fermyon::spin::{postgres as postgres2, sqlite as sqlite2};
     use spin::postgres3_0_0::postgres as postgres3;
     use spin::postgres4_0_0::postgres;
     use spin::sqlite::sqlite;
@@ -51,6 +52,7 @@ mod component {
         Sqlite(sqlite::Connection),
         Sqlite2(sqlite2::Connection),
         Postgres(postgres::Connection),
+        Postgres2(postgres2::Connection),
         Postgres3(postgres3::Connection),
     }
 
@@ -92,6 +94,7 @@ mod component {
                 "sqlite" => Connection::Sqlite(sqlite::Connection::open(rest).map_err(failed)?),
                 "sqlite2" => Connection::Sqlite2(sqlite2::Connection::open(rest).map_err(failed)?),
                 "postgres" => Connection::Postgres(postgres::Connection::open(rest).map_err(failed)?),
+                "postgres2" => Connection::Postgres2(postgres2::Connection::open(rest).map_err(failed)?),
                 "postgres3" => Connection::Postgres3(postgres3::Connection::open(rest).map_err(failed)?),
                 "trap" => panic!("the request says so"),
                 "echo" => return self.echo(rest).map(Some),
@@ -159,6 +162,10 @@ mod component {
                     let shown = show(&rows);
                     self.last_row = rows.into_iter().next().unwrap_or_default();
                     shown
+                }
+                Connection::Postgres2(connection) => {
+                    use fermyon::spin::rdbms_types::ParameterValue::{Str, Uint64};
+                    show(&run!(connection.query, line, Uint64, Str).rows)
                 }
                 Connection::Postgres3(connection) => {
                     use postgres3::ParameterValue::{Int64, Str};
