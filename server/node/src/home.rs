@@ -37,6 +37,7 @@ use futures_util::FutureExt as _;
 use futures_util::future::LocalBoxFuture;
 use protocol::NodeName;
 use protocol::api::placement::Placement;
+use protocol::builtin::settings::DatabaseSettings;
 use protocol::control::Control;
 use tokio::sync::mpsc;
 
@@ -242,10 +243,7 @@ impl Home {
         cluster_home: Option<Arc<ClusterHome>>,
     ) -> anyhow::Result<Arc<Self>> {
         let clock = Clock::system();
-        let mut settings = config.read_settings()?;
-        config.locate_data_folders(&mut settings, data)?;
-        let databases = config.locate_databases(&mut settings, data)?;
-        let settings = SettingsDispatch::new(settings);
+        let (settings, databases) = read_settings(&config, data)?;
         let authority = CertificateAuthority::open(&data.join("identity"), &clock)?;
         let last = Origin::read(data)?;
         let directory = last
@@ -573,4 +571,12 @@ fn log_unfinished(tasks: &str, within: Duration, outcome: Result<(), Vec<&'stati
     if let Err(names) = outcome {
         tracing::warn!("{tasks} still running after {within:?}: {}", names.join(", "));
     }
+}
+
+/// Returns the service with the settings of all handlers, and the addresses of the databases.
+fn read_settings(config: &Config, data: &Path) -> anyhow::Result<(SettingsDispatch, Vec<DatabaseSettings>)> {
+    let mut settings = config.read_settings()?;
+    config.locate_data_folders(&mut settings, data)?;
+    let databases = config.locate_databases(&mut settings, data)?;
+    Ok((SettingsDispatch::new(settings), databases))
 }

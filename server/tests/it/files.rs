@@ -164,7 +164,34 @@ fn no_path_or_link_leads_out_of_a_folder() {
     assert_eq!(fs::read_to_string(outside).unwrap(), "secret");
 }
 
-/// The quota has 65,536 bytes, and each name counts 4,096.
+/// Commands for the folder `@` with their results. The quota has 65,536 bytes, and each name counts 4,096.
+const QUOTA_SCRIPT: [(&str, &str); 24] = [
+    ("write @:a 61440 0", "ok"),
+    ("append @:a 1", FULL),
+    ("write @:a 1 61440", FULL),
+    ("write @:a 9000 100", "ok"),
+    ("write @:b 0 0", FULL),
+    ("mkdir @:a.lock", "ok"),
+    ("rmdir @:a.lock", "ok"),
+    ("size @:a", "61440"),
+    ("truncate @:a", "ok"),
+    ("write @:a 1 61440", FULL),
+    ("resize @:a 18446744073709551615", FULL),
+    ("resize @:a 20000", "ok"),
+    ("link @:a @:b", "ok"),
+    ("link @:a @:c", FULL),
+    ("resize @:b 28673", FULL),
+    ("resize @:b 28672", "ok"),
+    ("delete @:b", "ok"),
+    ("write @:b 28672 0", "ok"),
+    ("rename @:b @:a", "ok"),
+    ("keep @:a", "ok"),
+    ("delete @:a", "ok"),
+    ("resize @:b 28673", FULL),
+    ("close", "ok"),
+    ("append @:b 61440", "ok"),
+];
+
 #[test]
 fn quota_is_exact_after_every_kind_of_change_and_a_restart() {
     let mut home =
@@ -173,33 +200,7 @@ fn quota_is_exact_after_every_kind_of_change_and_a_restart() {
         .into_iter()
         .flat_map(|guest| [(guest, "/data"), (guest, "/scratch")])
     {
-        let script = [
-            ("write @:a 61440 0", "ok"),
-            ("append @:a 1", FULL),
-            ("write @:a 1 61440", FULL),
-            ("write @:a 9000 100", "ok"),
-            ("write @:b 0 0", FULL),
-            ("mkdir @:a.lock", "ok"),
-            ("rmdir @:a.lock", "ok"),
-            ("size @:a", "61440"),
-            ("truncate @:a", "ok"),
-            ("write @:a 1 61440", FULL),
-            ("resize @:a 18446744073709551615", FULL),
-            ("resize @:a 20000", "ok"),
-            ("link @:a @:b", "ok"),
-            ("link @:a @:c", FULL),
-            ("resize @:b 28673", FULL),
-            ("resize @:b 28672", "ok"),
-            ("delete @:b", "ok"),
-            ("write @:b 28672 0", "ok"),
-            ("rename @:b @:a", "ok"),
-            ("keep @:a", "ok"),
-            ("delete @:a", "ok"),
-            ("resize @:b 28673", FULL),
-            ("close", "ok"),
-            ("append @:b 61440", "ok"),
-        ];
-        let script = script.map(|(command, result)| (command.replace('@', folder), result));
+        let script = QUOTA_SCRIPT.map(|(command, result)| (command.replace('@', folder), result));
         check(
             &home,
             guest,
@@ -263,6 +264,11 @@ fn trap_removes_the_temporary_folder_and_the_locks_of_sqlite() {
             &[("list /data:.", "db db-journal own.lock"), ("list /tmp:.", "")],
         );
     }
+    let refused = cleave(&["scale", "files=2", "--server", &home.url()]).stderr;
+    assert!(
+        refused.contains("only one instance can use its `data_folder`"),
+        "{refused}"
+    );
     wait_for("the removal of the folders of trapped instances", || {
         let names = names_in(&home.data().join("code/temporary"));
         if names.len() == 3 { Ok(()) } else { Err(format!("{names:?}")) }
@@ -270,18 +276,19 @@ fn trap_removes_the_temporary_folder_and_the_locks_of_sqlite() {
 }
 
 /// A second instance would find the folder `busy`, or lose a byte of the count.
+const ROUND: [&str; 4] = [
+    "mkdir /data:busy",
+    "append /data:a 1",
+    "append /data:b 1",
+    "rmdir /data:busy",
+];
+
 #[test]
 fn one_instance_has_the_data_folder_through_deployments_moves_and_backups() {
     let site = site();
     let home = with_keys(&(files_key(site.path()) + "data_folder = \"1MiB\"")).start();
     let backup = home.data().with_file_name("backup.tar.gz");
     let (is_done, rounds) = (AtomicBool::new(false), GUESTS.map(|_| AtomicU64::new(0)));
-    let round = [
-        "mkdir /data:busy",
-        "append /data:a 1",
-        "append /data:b 1",
-        "rmdir /data:busy",
-    ];
     let advance = || {
         for rounds in &rounds {
             let before = rounds.load(Ordering::Relaxed);
@@ -299,7 +306,7 @@ fn one_instance_has_the_data_folder_through_deployments_moves_and_backups() {
             for _ in 0..if *guest == "files" { 3 } else { 1 } {
                 scope.spawn(move || {
                     while !is_done.load(Ordering::Relaxed) {
-                        assert_eq!(run(home, guest, &round), ["ok"; 4]);
+                        assert_eq!(run(home, guest, &ROUND), ["ok"; 4]);
                         rounds.fetch_add(1, Ordering::Relaxed);
                         std::thread::sleep(PAUSE);
                     }
@@ -317,13 +324,6 @@ fn one_instance_has_the_data_folder_through_deployments_moves_and_backups() {
                 home.wait_handler(guest, "replaced", |handler| handler.version != before);
             }
             advance();
-            let refused = cleave(&["scale", "files=2", "--server", &home.url()]);
-            assert!(
-                refused
-                    .stderr
-                    .contains("only one instance can use its `data_folder`"),
-                "{refused:?}"
-            );
             cleave(&["backup", backup.to_str().unwrap(), "--server", &home.url()]).ok();
             home.place(&json!({"mode": "together"}));
             advance();
