@@ -143,7 +143,7 @@ pub fn sentence(
         Transport::Quic => Some("QUIC"),
         Transport::Tcp => Some("TCP with TLS"),
         Transport::Uds => Some("A Unix socket"),
-        Transport::Direct | Transport::Codec | Transport::Queue => None,
+        Transport::Direct | Transport::Codec | Transport::Queue | Transport::External => None,
     };
     let handing_over = match transport {
         Transport::Codec => "encoding and decoding the values",

@@ -104,7 +104,7 @@ impl TypicalTimes {
         let (mode, remedy, transport) = match span.transport? {
             Transport::Quic | Transport::Uds | Transport::Tcp => ("together", "Together", Transport::Direct),
             Transport::Direct | Transport::Codec => ("apart", "Apart", Transport::Quic),
-            Transport::Queue => return None,
+            Transport::Queue | Transport::External => return None,
         };
         Some(Self {
             mode,
