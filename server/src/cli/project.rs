@@ -181,9 +181,20 @@ impl Build {
         self.root.join(&self.dev.component)
     }
 
-    /// Returns the files and folders whose changes start a build.
+    /// Returns the files and folders whose changes start a build. Folders in that of the component are output of the
+    /// build, so they would start the next one.
     pub(super) fn watched(&self) -> impl Iterator<Item = PathBuf> {
-        let paths = self.dev.watch.iter().chain(self.dev.files.values());
+        let output = self
+            .dev
+            .component
+            .parent()
+            .filter(|folder| folder.file_name().is_some());
+        let is_source = move |folder: &&PathBuf| output.is_none_or(|output| !folder.starts_with(output));
+        let paths = self
+            .dev
+            .watch
+            .iter()
+            .chain(self.dev.files.values().filter(is_source));
         paths.map(|path| self.root.join(path))
     }
 
