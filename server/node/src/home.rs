@@ -30,14 +30,12 @@ use cleave_placement::{ChildEvent, PlacementController};
 use cleave_router::Router;
 use cleave_router::edges::Edges;
 use cleave_runtime::folder::Folder;
-use cleave_runtime::host::settings::service::SettingsDispatch;
 use cleave_storage::queue::{ConsumerConfig, Consumers, QueueEdge, ScheduleRunner};
 use cleave_transport::CertificateAuthority;
 use futures_util::FutureExt as _;
 use futures_util::future::LocalBoxFuture;
 use protocol::NodeName;
 use protocol::api::placement::Placement;
-use protocol::builtin::settings::DatabaseSettings;
 use protocol::control::Control;
 use tokio::sync::mpsc;
 
@@ -50,7 +48,7 @@ use super::nodes::NodeRegistry;
 use super::origin::{self, Directory, Origin};
 use super::otlp::{OtlpEndpoints, OtlpListeners};
 use super::queued_edges::error_formatter;
-use super::services::Services;
+use super::services::{Services, read_settings};
 use super::stores::Stores;
 use super::{browser, code_cleanup, placement_events};
 use crate::cluster::home::ClusterHome;
@@ -571,12 +569,4 @@ fn log_unfinished(tasks: &str, within: Duration, outcome: Result<(), Vec<&'stati
     if let Err(names) = outcome {
         tracing::warn!("{tasks} still running after {within:?}: {}", names.join(", "));
     }
-}
-
-/// Returns the service with the settings of all handlers, and the addresses of the databases.
-fn read_settings(config: &Config, data: &Path) -> anyhow::Result<(SettingsDispatch, Vec<DatabaseSettings>)> {
-    let mut settings = config.read_settings()?;
-    config.locate_data_folders(&mut settings, data)?;
-    let databases = config.locate_databases(&mut settings, data)?;
-    Ok((SettingsDispatch::new(settings), databases))
 }

@@ -10,6 +10,7 @@ use cleave_runtime::host::settings::service::SettingsDispatch;
 use cleave_storage::queue::{QueueDispatch, QueueEdge};
 use cleave_storage::state::StateDispatch;
 use cleave_transport::ExportEntry;
+use protocol::builtin::settings::DatabaseSettings;
 use protocol::{CallError, ErrorCode, FunctionPath, HandlerName, TypeHash, builtin};
 
 use super::stores::Stores;
@@ -85,4 +86,16 @@ pub(super) fn built_in_exports() -> Vec<ExportEntry> {
         type_hash: TypeHash([0; 16]),
     };
     service_functions().map(export).collect()
+}
+
+/// Returns the service with the settings of all handlers, and the addresses of the databases.
+pub(super) fn read_settings(
+    config: &Config,
+    data: &Path,
+) -> anyhow::Result<(SettingsDispatch, Vec<DatabaseSettings>)> {
+    config.check_static_folders(data)?;
+    let mut settings = config.read_settings()?;
+    config.locate_data_folders(&mut settings, data)?;
+    let databases = config.locate_databases(&mut settings, data)?;
+    Ok((SettingsDispatch::new(settings), databases))
 }

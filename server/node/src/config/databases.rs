@@ -162,3 +162,36 @@ impl Config {
         Ok(all)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn settings_without_effect_and_unknown_databases_are_refused() {
+        for (text, reason) in [
+            (
+                "[database.a]\nurl = \"env:URL\"\nsize = \"1GiB\"",
+                "only a SQLite file",
+            ),
+            ("[database.a]\nprivileged = true", "only with `url`"),
+            ("[database.a]\nurl = \"redis://:hunter2@db\"", "only Postgres"),
+            ("[database.A]", "not a database name"),
+            (
+                "[database.orders]\n[handler.a]\ndatabases = [\"order\"]",
+                "did you mean `orders`",
+            ),
+            (
+                "[handler.a]\ndatabases = [\"orders\"]",
+                "add the line `[database.orders]`",
+            ),
+        ] {
+            let problems = Config::parse(text).unwrap_err();
+            let shown = problems[0].to_string();
+            assert!(
+                problems.len() == 1 && shown.contains(reason) && !shown.contains("hunter2"),
+                "{problems:?}"
+            );
+        }
+    }
+}

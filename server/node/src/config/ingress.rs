@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use cleave_http::{IngressRoutes, IpNetwork, RoutePattern};
@@ -12,7 +12,7 @@ use protocol::HandlerName;
 
 use super::sections::{HOUR, MILLISECOND, add_handler_ref, handler_name};
 use super::settings::Origin;
-use super::{CertificatePaths, Config, Problem, listeners, loopback, quantity};
+use super::{CertificatePaths, Config, Error, listeners, loopback, quantity};
 
 /// Maximum size of a request body in bytes.
 const BODY_BYTES: std::ops::RangeInclusive<u64> = 64 << 10..=1 << 40;
@@ -74,8 +74,9 @@ impl Config {
         IngressRoutes::new(root, routes, keep_prefix).with_folders(folders)
     }
 
-    /// Reports the folders of `static` that cannot be served.
-    pub(super) fn check_static_folders(&self, problems: &mut Vec<Problem>) {
+    /// Fails if a folder of `static` cannot be served. `data` is the data directory.
+    pub(crate) fn check_static_folders(&self, data: &Path) -> Result<(), Error> {
+        let (data, mut problems) = (data.canonicalize().ok(), Vec::new());
         let file = self.file.as_ref().and_then(|(file, _)| file.canonicalize().ok());
         for (_, folder, origin) in &self.ingress.folders {
             let folder = self.resolve_path(folder);
@@ -85,10 +86,14 @@ impl Config {
                     "everyone could read this configuration file; name a folder with only public files"
                         .to_owned()
                 }
+                Ok(folder) if data.as_ref().is_some_and(|data| data.starts_with(&folder)) => {
+                    "everyone could read the data directory; name a folder with only public files".to_owned()
+                }
                 Ok(_) => continue,
             };
             problems.push(origin.problem(reason));
         }
+        self.check_problems(problems)
     }
 }
 

@@ -180,7 +180,6 @@ impl Config {
     pub fn read_settings(&self) -> Result<BTreeMap<HandlerName, HandlerSettings>, Error> {
         let mut problems = Vec::new();
         let roots = self.read_roots(&mut problems);
-        self.check_static_folders(&mut problems);
         let mut all = BTreeMap::new();
         for handler in self.handlers.keys().filter(|name| self.grants(name).settings) {
             let mut settings = Vec::new();
