@@ -16,6 +16,8 @@ pub const URL_FULL: &str = "url.full";
 pub const SERVER_ADDRESS: &str = "server.address";
 /// The port of an outgoing request.
 pub const SERVER_PORT: &str = "server.port";
+/// `tcp`, for the connections of sockets.
+pub const NETWORK_TRANSPORT: &str = "network.transport";
 /// The path of the request.
 pub const URL_PATH: &str = "url.path";
 /// Always `http`.

@@ -32,7 +32,7 @@ impl Connection {
             attributes: [
                 (fields::SERVER_ADDRESS.into(), Value::Text(host.into())),
                 (fields::SERVER_PORT.into(), Value::Int(port.into())),
-                ("network.transport".into(), Value::Text("tcp".into())),
+                (fields::NETWORK_TRANSPORT.into(), Value::Text("tcp".into())),
             ],
             active: None,
         };
