@@ -294,22 +294,10 @@ async fn migrations_run_once_and_name_their_problems() {
     assert_eq!(Client::new(&database).value("SELECT v FROM t").await, text("ab"));
 }
 
-#[tokio::test]
-#[ignore = "needs postgres"]
-async fn postgres_values_equal_their_literals() {
-    let (_server, database) = postgres().await;
-    let mut client = Client::new(&database);
-    client.ok("CREATE TYPE mood AS ENUM ('glad')").await;
+/// Returns types of Postgres, each with a literal and its value.
+fn literals() -> Vec<(&'static str, &'static str, Value)> {
     let range = |lower, upper| Value::Range(Box::new([lower, upper]));
-    let decimals = [
-        "0",
-        "0.00",
-        "-12345.6700",
-        "0.000001234",
-        "100000000",
-        "99999999999999999999999999999.5",
-        "NaN",
-    ];
+    let decimals = "0 0.00 -12345.6700 0.000001234 100000000 99999999999999999999999999999.5 NaN".split(' ');
     let uuid = "a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11";
     let others = [
         ("bool", "true", Value::Boolean(true)),
@@ -364,11 +352,19 @@ async fn postgres_values_equal_their_literals() {
             range(Some((text("1.5"), false)), Some((text("2"), true))),
         ),
     ];
-    for (ty, literal, value) in decimals
+    decimals
         .map(|number| ("numeric", number, text(number)))
-        .into_iter()
         .chain(others)
-    {
+        .collect()
+}
+
+#[tokio::test]
+#[ignore = "needs postgres"]
+async fn postgres_values_equal_their_literals() {
+    let (_server, database) = postgres().await;
+    let mut client = Client::new(&database);
+    client.ok("CREATE TYPE mood AS ENUM ('glad')").await;
+    for (ty, literal, value) in literals() {
         let query = format!("SELECT '{literal}'::{ty}, $1::{ty}::text = '{literal}'::{ty}::text, $2::{ty}");
         let result = client.run(&query, &[value.clone(), Value::Null]).await;
         assert_eq!(

@@ -72,12 +72,16 @@ fn client_sends_its_body_when_the_handler_reads() {
 /// Returns all that the ingress sends for a path. Repeats the request if a busy machine misses the timeout for the head.
 fn receive_all(home: &Home, path: &str) -> String {
     wait_for("the head of a response", || {
-        let mut stream = TcpStream::connect(home.ingress.address()).unwrap();
-        stream.set_read_timeout(Some(WATCHDOG)).unwrap();
+        let mut stream = TcpStream::connect(home.ingress.address()).expect("the ingress listens");
+        stream
+            .set_read_timeout(Some(WATCHDOG))
+            .expect("the timeout is valid");
         let head = format!("GET {path} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n");
-        stream.write_all(head.as_bytes()).unwrap();
+        stream.write_all(head.as_bytes()).expect("the ingress reads");
         let mut received = String::new();
-        stream.read_to_string(&mut received).unwrap();
+        stream
+            .read_to_string(&mut received)
+            .expect("the response is text");
         if received.contains("before\n") { Ok(received) } else { Err(received) }
     })
 }

@@ -31,79 +31,82 @@ fn text_has_no_values() {
     }
 }
 
+/// Statements with their summaries, and the numbers of tables that they change.
+const TABLES: &[(&str, &str, usize)] = &[
+    (
+        "select * from Orders o, public.items i where o.a = 1 order by a, b",
+        "SELECT orders items",
+        0,
+    ),
+    (
+        r#"SELECT 1 FROM "A" JOIN b USING (id, x) LEFT JOIN s.c ON f(x, y), d"#,
+        "SELECT A b s.c d",
+        0,
+    ),
+    (
+        "SELECT (SELECT 1 FROM a), x FROM (SELECT y, z FROM b) q, (c JOIN d ON true)",
+        "SELECT a b c d",
+        0,
+    ),
+    (
+        "SELECT extract(year FROM day), a IS DISTINCT FROM b FROM t FOR UPDATE OF t",
+        "SELECT t",
+        0,
+    ),
+    (
+        "SELECT * FROM generate_series(1, n), LATERAL unnest(x) WITH ORDINALITY",
+        "SELECT",
+        0,
+    ),
+    (
+        "WITH RECURSIVE a(n) AS (SELECT 1 FROM t), b AS (SELECT 1 FROM a) SELECT x, y FROM b, u",
+        "SELECT t u",
+        0,
+    ),
+    (
+        "WITH gone AS (DELETE FROM a RETURNING x, y) INSERT INTO b SELECT * FROM gone",
+        "INSERT a b",
+        2,
+    ),
+    (
+        "INSERT INTO a (x, y) SELECT x, y FROM b ON CONFLICT (x) DO UPDATE SET y = 1, z = 2",
+        "INSERT a b",
+        1,
+    ),
+    (
+        "INSERT OR REPLACE INTO a VALUES (1, 2), (x, y) RETURNING p, q",
+        "INSERT a",
+        1,
+    ),
+    (
+        "UPDATE OR IGNORE a SET x = (SELECT max(x) FROM a), y = z FROM b, c WHERE true",
+        "UPDATE a b c",
+        1,
+    ),
+    (
+        "DELETE FROM ONLY a USING b, c WHERE a.from = 1",
+        "DELETE a b c",
+        1,
+    ),
+    (
+        "MERGE INTO a USING b ON true WHEN MATCHED THEN UPDATE SET x = 1, y = 2",
+        "MERGE a b",
+        1,
+    ),
+    (
+        "CREATE TABLE IF NOT EXISTS a (t timestamp WITH time zone, u int)",
+        "CREATE a",
+        1,
+    ),
+    ("ALTER TABLE a ADD x int, ADD y int", "ALTER a", 1),
+    ("TRUNCATE TABLE a, b", "TRUNCATE a b", 2),
+    ("begin", "BEGIN", 0),
+    ("", "SQL", 0),
+];
+
 #[test]
 fn tables_are_found_with_their_use() {
-    for (statement, summary, written) in [
-        (
-            "select * from Orders o, public.items i where o.a = 1 order by a, b",
-            "SELECT orders items",
-            0,
-        ),
-        (
-            r#"SELECT 1 FROM "A" JOIN b USING (id, x) LEFT JOIN s.c ON f(x, y), d"#,
-            "SELECT A b s.c d",
-            0,
-        ),
-        (
-            "SELECT (SELECT 1 FROM a), x FROM (SELECT y, z FROM b) q, (c JOIN d ON true)",
-            "SELECT a b c d",
-            0,
-        ),
-        (
-            "SELECT extract(year FROM day), a IS DISTINCT FROM b FROM t FOR UPDATE OF t",
-            "SELECT t",
-            0,
-        ),
-        (
-            "SELECT * FROM generate_series(1, n), LATERAL unnest(x) WITH ORDINALITY",
-            "SELECT",
-            0,
-        ),
-        (
-            "WITH RECURSIVE a(n) AS (SELECT 1 FROM t), b AS (SELECT 1 FROM a) SELECT x, y FROM b, u",
-            "SELECT t u",
-            0,
-        ),
-        (
-            "WITH gone AS (DELETE FROM a RETURNING x, y) INSERT INTO b SELECT * FROM gone",
-            "INSERT a b",
-            2,
-        ),
-        (
-            "INSERT INTO a (x, y) SELECT x, y FROM b ON CONFLICT (x) DO UPDATE SET y = 1, z = 2",
-            "INSERT a b",
-            1,
-        ),
-        (
-            "INSERT OR REPLACE INTO a VALUES (1, 2), (x, y) RETURNING p, q",
-            "INSERT a",
-            1,
-        ),
-        (
-            "UPDATE OR IGNORE a SET x = (SELECT max(x) FROM a), y = z FROM b, c WHERE true",
-            "UPDATE a b c",
-            1,
-        ),
-        (
-            "DELETE FROM ONLY a USING b, c WHERE a.from = 1",
-            "DELETE a b c",
-            1,
-        ),
-        (
-            "MERGE INTO a USING b ON true WHEN MATCHED THEN UPDATE SET x = 1, y = 2",
-            "MERGE a b",
-            1,
-        ),
-        (
-            "CREATE TABLE IF NOT EXISTS a (t timestamp WITH time zone, u int)",
-            "CREATE a",
-            1,
-        ),
-        ("ALTER TABLE a ADD x int, ADD y int", "ALTER a", 1),
-        ("TRUNCATE TABLE a, b", "TRUNCATE a b", 2),
-        ("begin", "BEGIN", 0),
-        ("", "SQL", 0),
-    ] {
+    for &(statement, summary, written) in TABLES {
         let description = Statement::new(statement, Postgres).describe();
         let found = (description.summary(), description.written.len());
         assert_eq!(found, (summary.to_owned(), written), "{statement}");

@@ -147,10 +147,13 @@ pub(super) async fn freeze_and_release(page: &mut Page, handler: &str) {
     page.wait_for(&frozen).await;
     assert!(page.text(&frozen).await.contains("frozen"));
     page.wait_for(".fault-card [data-action='end-faults']").await;
-    page.click(&format!(
-        "{panel} [data-fault='{handler}'] [data-action='end-fault']"
-    ))
-    .await;
+    // By keyboard, because the live figures of the panel can move the button away from the pointer.
+    let end = format!("{panel} [data-fault='{handler}'] [data-action='end-fault']");
+    page.wait_for(&end).await;
+    page.evaluate(&format!("document.querySelector({end:?}).focus()"))
+        .await;
+    page.press_key("Enter", ENTER).await;
+    page.type_char('\r').await;
     page.wait_until(
         "the end of the fault",
         "!document.querySelector('.faulty') && !document.querySelector('.fault-card')",
