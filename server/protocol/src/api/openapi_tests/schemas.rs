@@ -11,7 +11,8 @@ use syn::ext::IdentExt as _;
 use syn::{Attribute, Expr, Fields, GenericArgument, Item, Lit, PathArguments, Type, UseTree};
 
 /// Types that macros define. They are strings in JSON.
-const STRING_TYPES: [&str; 8] = [
+const STRING_TYPES: [&str; 9] = [
+    "DatabaseName",
     "HandlerName",
     "InterfaceName",
     "MachineName",
