@@ -391,7 +391,7 @@ fn routes_of_another_release_may_have_more_or_fewer_limits_and_grants() {
     let start = old.windows(fixed.len()).position(|bytes| bytes == fixed).unwrap();
     let named = (
         r#"{"warm":3,"sockets_max":9}"#,
-        r#"{"databases":["orders"],"queues":["mail"]}"#,
+        r#"{"printers":["office"],"queues":["mail"]}"#,
     );
     let named = postcard::to_stdvec(&named).unwrap();
     let body = [&old[..start], &named[..], &old[start + fixed.len()..]].concat();
