@@ -1,6 +1,7 @@
 """Imports the libraries of the project during the build, so that an instance starts quickly."""
 
 import ast
+import codecs
 import contextlib
 import errno
 import gc
@@ -63,6 +64,8 @@ def import_libraries() -> None:
     # The bindings exist only during the build.
     for module in pkgutil.walk_packages(wit_world.__path__, "wit_world."):
         __import__(module.name)
+    # Host names need this codec, which each instance would compile.
+    codecs.lookup("idna")
     own = {file.parts[2].removesuffix(".py") for file in project_files() if file.suffix == ".py"}
     with (
         replaced(sys, "path", [folder for folder in sys.path if folder != str(PROJECT)]),
