@@ -18,6 +18,10 @@ impl Connector {
     pub(crate) fn new(settings: &DatabaseSettings) -> Self {
         if settings.address.starts_with('/') {
             Self::Sqlite
+        } else if settings.address.is_empty() {
+            let reason = "this node is a copy, and does not use the server of its original; name another one, and \
+                          delete `identity/origin.json`";
+            Self::Postgres(Err(reason.to_owned()))
         } else {
             Self::Postgres(ApplicationServer::new(&settings.address).map(Box::new))
         }
@@ -66,14 +70,14 @@ impl Connection {
         parameters: Vec<Value>,
     ) -> Result<Rows, Error> {
         match self {
-            Self::Sqlite(connection) => connection.execute(settings, statement, parameters).await,
+            Self::Sqlite(connection) => connection.execute(statement, parameters).await,
             Self::Postgres(connection) => connection.execute(settings, statement, &parameters).await,
         }
     }
 
     pub(crate) fn is_in_transaction(&self) -> bool {
         match self {
-            Self::Sqlite(connection) => connection.is_in_transaction,
+            Self::Sqlite(connection) => connection.is_in_transaction(),
             Self::Postgres(connection) => connection.is_in_transaction,
         }
     }

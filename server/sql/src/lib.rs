@@ -6,7 +6,7 @@
 //! - A connection returns to its pool only as it was when it was new. If that is not certain, it is closed, which also
 //!   rolls back its transaction.
 //! - Dropping the future of a statement ends the statement.
-//! - A session that has lost its connection in a transaction runs no further statement.
+//! - A session that has lost its transaction runs no further statement before `ROLLBACK`.
 //! - A statement reaches only its own database, and its result has a limit.
 //!
 //! Not here: the interfaces of guests, grants and spans (`cleave-runtime`), and `cleave.toml` (`cleave-node`).
@@ -63,6 +63,9 @@ pub enum Error {
     /// The statement tries to reach something else than the application's data.
     #[error("{0}")]
     Denied(String),
+    /// The driver cannot run the statement.
+    #[error("{0}")]
+    Unsupported(String),
     /// The parameters do not fit the statement.
     #[error("{0}")]
     Parameter(String),

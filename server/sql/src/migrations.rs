@@ -10,12 +10,13 @@ use std::time::Duration;
 
 use protocol::builtin::settings::DatabaseSettings;
 use sqlx::migrate::{Migrate, MigrateError, Migration, MigrationType, Migrator};
-use sqlx::sqlite::SqliteJournalMode;
-use sqlx::{AssertSqlSafe, ConnectOptions as _, Connection, SqlSafeStr as _};
+use sqlx::sqlite::SqliteConnectOptions;
+use sqlx::{AssertSqlSafe, ConnectOptions as _, Connection, Executor as _, SqlSafeStr as _};
 
 use crate::connection::Connector;
 use crate::postgres::{self, PostgresConnection};
-use crate::{Error, sqlite};
+use crate::statement::has_commit;
+use crate::{Error, System, sqlite};
 
 /// The table in which sqlx records the applied migrations.
 pub(crate) const MIGRATIONS_TABLE: &str = "_sqlx_migrations";
@@ -23,6 +24,8 @@ pub(crate) const MIGRATIONS_TABLE: &str = "_sqlx_migrations";
 const FILE_BYTES_MAX: u64 = 16 << 20;
 /// The first line of a file whose statement cannot run in a transaction.
 const NO_TRANSACTION: &str = "-- no-transaction";
+/// Lines with which other tools begin the part of a file that reverts it.
+const DOWN_MARKERS: [&str; 3] = ["-- migrate:down", "-- +goose Down", "-- +migrate Down"];
 /// Time for which a migration waits for the transactions of handlers in SQLite.
 const LOCK_WAIT_MAX: Duration = Duration::from_secs(30);
 
@@ -68,14 +71,21 @@ impl Migrations {
                 create_file(Path::new(&settings.address)).map_err(|error| {
                     Error::Misconfigured(format!("`{}` cannot be created: {error}", settings.address))
                 })?;
-                let options = sqlite::options(settings).busy_timeout(LOCK_WAIT_MAX);
-                let connected = options.journal_mode(SqliteJournalMode::Wal).connect().await;
-                let connection = connected.map_err(|error| sqlite::explain(settings, &error))?;
-                self.apply_on(connection, settings, sqlite::explain).await
+                let options = SqliteConnectOptions::new().filename(&settings.address);
+                let options = options.busy_timeout(LOCK_WAIT_MAX).disable_statement_logging();
+                let mut connection = options
+                    .connect()
+                    .await
+                    .map_err(|error| explain_sqlite(settings, &error))?;
+                let prepared = connection
+                    .execute(AssertSqlSafe(sqlite::store::migration_settings(settings)))
+                    .await;
+                prepared.map_err(|error| explain_sqlite(settings, &error))?;
+                self.apply_on(connection, settings, System::Sqlite).await
             }
             Connector::Postgres(server) => {
                 let connection = PostgresConnection::open(&server, settings).await?;
-                self.apply_on(connection.into_driver(), settings, postgres::explain)
+                self.apply_on(connection.into_driver(), settings, System::Postgres)
                     .await
             }
         }
@@ -85,9 +95,10 @@ impl Migrations {
         &self,
         mut connection: C,
         settings: &DatabaseSettings,
-        explain: fn(&DatabaseSettings, &sqlx::Error) -> Error,
+        system: System,
     ) -> Result<(), Error> {
-        let applied = self.apply_new(&mut connection, &settings.name).await;
+        let explain = if system == System::Sqlite { explain_sqlite } else { postgres::explain };
+        let applied = self.apply_new(&mut connection, &settings.name, system).await;
         let _ = connection.close().await;
         let file = |number| self.0.get(&number).map_or("", |(name, _)| name.as_str());
         let name = &settings.name;
@@ -109,7 +120,12 @@ impl Migrations {
         })
     }
 
-    async fn apply_new(&self, connection: &mut impl Migrate, database: &str) -> Result<(), MigrateError> {
+    async fn apply_new(
+        &self,
+        connection: &mut impl Migrate,
+        database: &str,
+        system: System,
+    ) -> Result<(), MigrateError> {
         if self.is_empty() {
             return Ok(());
         }
@@ -125,11 +141,38 @@ impl Migrations {
                 );
             }
         }
-        let files = self.0.values().map(|(_, migration)| migration.clone());
+        let files = self
+            .0
+            .values()
+            .map(|(_, migration)| complete(migration.clone(), system));
         let mut migrator = Migrator::with_migrations(files.collect());
         // An older version of the application may be deployed again.
         migrator.set_ignore_missing(true);
         migrator.run_direct(None, connection, false).await
+    }
+}
+
+/// Adds what a file needs in its database. The checksum stays that of the file.
+fn complete(mut migration: Migration, system: System) -> Migration {
+    let text = migration.sql.as_str();
+    let completed = match system {
+        System::Sqlite => sqlite::store::complete_migration(text),
+        // Postgres runs several statements in one transaction.
+        System::Postgres if migration.no_tx => return migration,
+        System::Postgres => postgres::store::complete_migration(text),
+    };
+    migration.no_tx |= has_commit(text, system);
+    migration.sql = AssertSqlSafe(completed).into_sql_str();
+    migration
+}
+
+fn explain_sqlite(settings: &DatabaseSettings, error: &sqlx::Error) -> Error {
+    match error.as_database_error() {
+        Some(refusal) => {
+            let code = refusal.code().and_then(|code| code.parse().ok());
+            sqlite::explain_code(settings, code.unwrap_or_default(), refusal.message())
+        }
+        None => Error::Misconfigured(error.to_string()),
     }
 }
 
@@ -141,6 +184,11 @@ fn read_file(path: &Path, name: &str) -> Result<Migration, String> {
     let text = File::open(path).map_err(cleave_core::text::Error::Read);
     let text = text.and_then(|file| cleave_core::text::read(file, FILE_BYTES_MAX));
     let text = text.map_err(|error| format!("cannot be read: {error}"))?;
+    if let Some(marker) = DOWN_MARKERS.iter().find(|marker| text.contains(**marker)) {
+        return Err(format!(
+            "has a part `{marker}`, which would run too; move it to a file that ends with `.down.sql`"
+        ));
+    }
     let description = description.trim_end_matches(".sql").to_owned().into();
     // Git can change the line ends of a file, which must not change its checksum.
     let unix_text = AssertSqlSafe(text.replace("\r\n", "\n")).into_sql_str();
@@ -166,7 +214,9 @@ fn create_file(path: &Path) -> std::io::Result<()> {
         .mode(0o600)
         .open(path)
     {
-        Err(error) if error.kind() != std::io::ErrorKind::AlreadyExists => Err(error),
-        _ => Ok(()),
+        Ok(_) => tracing::info!("created the empty database `{}`", path.display()),
+        Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => {}
+        Err(error) => return Err(error),
     }
+    Ok(())
 }

@@ -43,6 +43,8 @@ impl Pools {
             pools.push(Arc::downgrade(&pool));
             pool
         });
+        // A new version follows its migrations, and these connections have statements for the tables before them.
+        pool.idle.lock().clear();
         Database {
             pool,
             permits: Arc::new(Semaphore::new(settings.connections_max as usize)),
@@ -143,8 +145,12 @@ impl Database {
     /// Returns a connection without a transaction to the pool.
     pub(crate) fn release(&self, lease: Lease) {
         let Lease { connection, _permit } = lease;
-        let Connection::Postgres(mut connection) = connection else {
-            return self.pool.put(connection);
+        let mut connection = match connection {
+            Connection::Postgres(connection) => connection,
+            Connection::Sqlite(mut connection) => {
+                connection.reset();
+                return self.pool.put(Connection::Sqlite(connection));
+            }
         };
         // Any statement can change the session, through a function or a trigger. The caller does not wait for this.
         let pool = Arc::clone(&self.pool);

@@ -6,15 +6,17 @@
 mod decimal;
 mod decode;
 mod encode;
-mod store;
+pub(crate) mod store;
 mod types;
+
+use std::sync::Arc;
 
 use futures_util::TryStreamExt as _;
 use messaging::postgres::{ApplicationServer, Obstacle};
 use protocol::builtin::settings::DatabaseSettings;
 use sqlx::postgres::{PgArguments, PgColumn, PgConnection, PgDatabaseError, PgRow, PgSeverity};
 use sqlx::{Arguments as _, Column as _, Connection as _, Either, Executor as _, Row as _};
-use sqlx::{Statement as _, TypeInfo as _, ValueRef as _};
+use sqlx::{AssertSqlSafe, SqlSafeStr as _, Statement as _, TypeInfo as _, ValueRef as _};
 
 use crate::statement::{TransactionChange, check_parameter_count};
 use crate::value::ResultLimit;
@@ -85,18 +87,20 @@ impl PostgresConnection {
         parameters: &[Value],
     ) -> Result<Rows, Error> {
         let mut outcome = self.fetch(settings, statement, parameters).await;
-        if matches!(&outcome, Err(Error::Refused(refusal)) if refusal.code == OUTDATED_STATEMENT) {
+        // A migration may have changed the types of a prepared statement.
+        let is_unsent = matches!(outcome, Err(Error::Parameter(_)));
+        if is_unsent || matches!(&outcome, Err(Error::Refused(refusal)) if refusal.code == OUTDATED_STATEMENT)
+        {
             let cleared = self.driver.clear_cached_statements().await;
             cleared.map_err(|error| explain(settings, &error))?;
-            // The error has ended a transaction, which only the handler can repeat.
-            if !self.is_in_transaction {
+            // An error of the server has ended a transaction, which only the handler can repeat.
+            if is_unsent || !self.is_in_transaction {
                 outcome = Box::pin(self.fetch(settings, statement, parameters)).await;
             }
         }
-        match (statement.transaction, &outcome) {
-            (Some(TransactionChange::Begins), Ok(_)) => self.is_in_transaction = true,
-            (Some(TransactionChange::Ends), Ok(_)) => self.is_in_transaction = false,
-            _ => {}
+        if outcome.is_ok() {
+            self.is_in_transaction |= statement.transaction == Some(TransactionChange::Begins);
+            self.is_in_transaction &= !statement.ends_transaction();
         }
         outcome
     }
@@ -108,7 +112,8 @@ impl PostgresConnection {
         parameters: &[Value],
     ) -> Result<Rows, Error> {
         let failed = |error| explain(settings, &error);
-        let prepared = self.driver.prepare(statement.sql()).await.map_err(failed)?;
+        let text = AssertSqlSafe(Arc::clone(&statement.text)).into_sql_str();
+        let prepared = self.driver.prepare(text).await.map_err(failed)?;
         let types = prepared.parameters().and_then(Either::left).unwrap_or_default();
         check_parameter_count(types.len(), parameters.len())?;
         let mut arguments = PgArguments::default();
@@ -189,7 +194,13 @@ pub(crate) fn explain(settings: &DatabaseSettings, error: &sqlx::Error) -> Error
     };
     let refusal = error.as_database_error();
     let Some(error) = refusal.and_then(|refusal| refusal.try_downcast_ref::<PgDatabaseError>()) else {
-        return lost(error);
+        if matches!(error, sqlx::Error::Io(_) | sqlx::Error::Tls(_)) {
+            return lost(error);
+        }
+        return Error::Unsupported(format!(
+            "the driver of the database `{name}` cannot run the statement: {error}; do not use `COPY`, and convert \
+             rare types with `::text`"
+        ));
     };
     if matches!(error.severity(), PgSeverity::Fatal | PgSeverity::Panic) {
         return lost(&error.message());

@@ -1,7 +1,7 @@
 //! `Session`: the statements of one user, on one connection. It takes the connection with the first statement.
 
 use crate::pool::Lease;
-use crate::statement::Effect;
+use crate::statement::{Effect, TransactionChange};
 use crate::{Database, Error, Rows, Statement, Value};
 
 /// Statements that share transactions and settings. Dropping it rolls back and forgets these.
@@ -31,10 +31,15 @@ impl Session {
 
     /// Runs a statement and returns its whole result.
     pub async fn execute(&mut self, statement: &Statement, parameters: Vec<Value>) -> Result<Rows, Error> {
-        statement.check(parameters.len())?;
+        statement.check()?;
+        let is_rollback = statement.transaction == Some(TransactionChange::RollsBack);
         // The future owns the connection, so that dropping the future closes it.
         let mut lease = match self.lease.take() {
             Some(lease) => lease,
+            None if self.is_in_transaction && is_rollback => {
+                self.is_in_transaction = false;
+                return Ok(Rows::default());
+            }
             // Otherwise the rest of a transaction would be committed statement by statement.
             None if self.is_in_transaction || self.effect != Effect::None => return Err(self.lost()),
             None => self.database.acquire().await?,
@@ -42,22 +47,22 @@ impl Session {
         self.effect = self.effect.max(statement.effect);
         let settings = self.database.settings();
         let outcome = lease.connection.execute(settings, statement, parameters).await;
+        let is_in_transaction = lease.connection.is_in_transaction();
         match &outcome {
             Err(Error::Unreachable(_)) => self.database.report_lost_connection(),
             // The database would send the rest of the result.
-            Err(Error::TooLarge(_)) => {}
-            _ => {
-                self.is_in_transaction = lease.connection.is_in_transaction();
-                self.lease = Some(lease);
-            }
+            Err(Error::TooLarge(_) | Error::Unsupported(_)) => {}
+            // SQLite rolls back after some errors, such as a full file.
+            Err(_) if self.is_in_transaction && !is_in_transaction && !statement.ends_transaction() => {}
+            _ => (self.is_in_transaction, self.lease) = (is_in_transaction, Some(lease)),
         }
         outcome
     }
 
     fn lost(&self) -> Error {
         Error::Unreachable(format!(
-            "the connection to the database `{}` was closed, which has ended its transaction and its settings; open \
-             another one and begin again",
+            "an earlier error of the database `{}` has ended the transaction and the settings of this connection; \
+             open another one and begin again",
             self.database.name()
         ))
     }

@@ -137,7 +137,9 @@ async fn check_transactions_and_limits(database: &Database, many_rows: &str) {
     client.ok("BEGIN").await;
     client.error(many_rows).await;
     let after_loss = client.error("INSERT INTO t VALUES (2, 'a')").await;
-    assert!(after_loss.contains("has ended its transaction"), "{after_loss}");
+    assert!(after_loss.contains("has ended the transaction"), "{after_loss}");
+    client.ok("ROLLBACK").await;
+    client.ok("SELECT 1").await;
     drop(client);
     assert_eq!(count().await, Value::Integer(1));
 }
@@ -166,7 +168,7 @@ async fn sqlite_reaches_only_its_own_file_and_keeps_no_setting() {
         format!("ATTACH '{}' AS other", other.display()),
         format!("SELECT 1; VACUUM INTO '{}'", other.display()),
         "PRAGMA max_page_count = 1000000".to_owned(),
-        "PRAGMA journal_mode = off".to_owned(),
+        format!("ATTACH '{}' || '' AS other", other.display()),
         "PRAGMA hard_heap_limit = 1".to_owned(),
         "DELETE FROM '_sqlx_migrations'".to_owned(),
     ] {
@@ -178,6 +180,17 @@ async fn sqlite_reaches_only_its_own_file_and_keeps_no_setting() {
     }
     assert!(!other.exists());
     client.error("SELECT load_extension('x')").await;
+    client
+        .ok("PRAGMA journal_mode = off; PRAGMA busy_timeout = 1; ANALYZE; PRAGMA optimize")
+        .await;
+    assert_eq!(client.value("PRAGMA journal_mode").await, text("wal"));
+    client
+        .ok("CREATE VIRTUAL TABLE f USING fts5(a); INSERT INTO f VALUES ('red lamp')")
+        .await;
+    assert_eq!(
+        client.value("SELECT sqrt(4) FROM f WHERE f MATCH 'lamp'").await,
+        Value::Float(2.0)
+    );
     client
         .ok("PRAGMA foreign_keys = off; CREATE TEMP TABLE mine (a)")
         .await;
@@ -215,8 +228,87 @@ async fn sqlite_returns_its_values_and_recovers_from_a_full_file() {
         matches!(&full, Error::Full(reason) if reason.contains("256KiB")),
         "{full:?}"
     );
+    client.ok("BEGIN").await;
+    client.error("INSERT INTO t VALUES (100, zeroblob(60000))").await;
+    assert!(
+        client
+            .error("DELETE FROM t")
+            .await
+            .contains("has ended the transaction")
+    );
+    client.ok("ROLLBACK").await;
     client.ok("DELETE FROM t").await;
     client.ok("INSERT INTO t VALUES (1, zeroblob(30000))").await;
+    drop(client);
+    let next = Client::new(&database).ok("SELECT last_insert_rowid()").await;
+    assert_eq!(
+        (&next.rows[0][0], next.last_insert_id, next.changes),
+        (&Value::Integer(0), 0, 0)
+    );
+}
+
+#[tokio::test]
+async fn sqlite_notices_changed_columns_and_a_lost_file() {
+    let (folder, database) = sqlite().await;
+    Client::new(&database).ok("INSERT INTO t VALUES (1, 'a')").await;
+    for (number, (change, expected)) in [
+        ("SELECT 1", "id v"),
+        ("ALTER TABLE t ADD w", "id v w"),
+        ("ALTER TABLE t RENAME w TO x", "id v x"),
+        ("ALTER TABLE t DROP v", "id x"),
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        let file = format!("1{number}_change.sql");
+        migrate(database.settings(), &[(&file, change.as_bytes())])
+            .await
+            .unwrap();
+        let result = Client::new(&database).ok("SELECT * FROM t").await;
+        let names: Vec<&str> = result.columns.iter().map(|column| column.name.as_str()).collect();
+        assert_eq!(
+            (names.join(" ").as_str(), result.rows[0].len()),
+            (expected, names.len())
+        );
+    }
+    let (present, away) = (folder.path().join("databases"), folder.path().join("away"));
+    std::fs::rename(&present, &away).unwrap();
+    for _ in 0..2 {
+        let lost = Client::new(&database).error("DELETE FROM t").await;
+        assert!(lost.contains("check `databases/orders.db`"), "{lost}");
+    }
+    std::fs::rename(&away, &present).unwrap();
+    assert_eq!(
+        Client::new(&database).value("SELECT count(*) FROM t").await,
+        Value::Integer(1)
+    );
+}
+
+#[tokio::test]
+async fn sqlite_migration_waits_for_writers_and_keeps_rows_that_refer_to_a_rebuilt_table() {
+    let (_folder, database) = sqlite().await;
+    let children = "BEGIN; CREATE TABLE c (id REFERENCES t ON DELETE CASCADE); INSERT INTO t VALUES (1, 'a');
+        INSERT INTO c VALUES (1); COMMIT; PRAGMA foreign_keys = on";
+    let rebuild =
+        "PRAGMA foreign_keys = off; CREATE TABLE n (id PRIMARY KEY); INSERT INTO n SELECT id FROM t;
+        DROP TABLE t; ALTER TABLE n RENAME TO t -- done";
+    let files = [("2_a.sql", children.as_bytes()), ("3_b.sql", rebuild.as_bytes())];
+    migrate(database.settings(), &files).await.unwrap();
+    let mut writer = Client::new(&database);
+    writer.ok("BEGIN IMMEDIATE").await;
+    let orphans = [("4_c.sql", &b"SELECT * FROM t; DELETE FROM t"[..])];
+    let (refused, _) = tokio::join!(migrate(database.settings(), &orphans), async {
+        sleep(Duration::from_millis(300)).await;
+        writer.ok("COMMIT").await
+    });
+    assert!(
+        refused.as_ref().unwrap_err().contains("violate a foreign key"),
+        "{refused:?}"
+    );
+    assert_eq!(
+        writer.value("SELECT count(*) FROM c JOIN t USING (id)").await,
+        Value::Integer(1)
+    );
 }
 
 #[tokio::test]
@@ -285,6 +377,7 @@ async fn migrations_run_once_and_name_their_problems() {
             ("11_c.sql", b"DELETE FROM t; oops"),
             "`11_c.sql` of the database `orders` has failed",
         ),
+        (("12_d.sql", b"-- migrate:down\nDROP TABLE t"), "would run too"),
         (("init.sql", b""), "has no number"),
         (("10_c.sql", b""), "the same number"),
     ] {
@@ -363,7 +456,16 @@ fn literals() -> Vec<(&'static str, &'static str, Value)> {
 async fn postgres_values_equal_their_literals() {
     let (_server, database) = postgres().await;
     let mut client = Client::new(&database);
-    client.ok("CREATE TYPE mood AS ENUM ('glad')").await;
+    let dump = b"SELECT set_config('search_path', '', false); CREATE TYPE public.mood AS ENUM ('glad');";
+    migrate(database.settings(), &[("2_dump.sql", dump)])
+        .await
+        .unwrap();
+    assert!(
+        Client::new(&database)
+            .error("COPY t FROM STDIN")
+            .await
+            .contains("do not use `COPY`")
+    );
     for (ty, literal, value) in literals() {
         let query = format!("SELECT '{literal}'::{ty}, $1::{ty}::text = '{literal}'::{ty}::text, $2::{ty}");
         let result = client.run(&query, &[value.clone(), Value::Null]).await;
@@ -414,6 +516,12 @@ async fn postgres_session_leaves_nothing_on_its_connection() {
     let clean = client.value(state).await;
     client.ok("SELECT * FROM t").await;
     client.ok("ALTER TABLE t ADD w int").await;
+    let (query, large) = ("SELECT id FROM t WHERE w = $1", [Value::Integer(1 << 40)]);
+    client.run(query, &large).await.unwrap_err();
+    client.ok("ALTER TABLE t ALTER w TYPE bigint").await;
+    client.run(query, &large).await.unwrap();
+    client.ok("SELECT * FROM t").await;
+    client.ok("ALTER TABLE t ALTER w TYPE int").await;
     assert_eq!(
         client.ok("SELECT * FROM t").await.columns.len(),
         3,

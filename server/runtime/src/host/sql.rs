@@ -256,7 +256,7 @@ fn status(outcome: &Result<Rows, Error>) -> SpanStatus {
         Err(Error::Refused(_) | Error::Parameter(_) | Error::Conversion(_)) => return SpanStatus::Err,
         Err(Error::Unreachable(message) | Error::Misconfigured(message)) => (ErrorCode::Unreachable, message),
         Err(Error::Busy(message) | Error::Full(message)) => (ErrorCode::Overloaded, message),
-        Err(Error::TooLarge(message)) => (ErrorCode::Invalid, message),
+        Err(Error::TooLarge(message) | Error::Unsupported(message)) => (ErrorCode::Invalid, message),
         Err(Error::Denied(message)) => (ErrorCode::Rejected, message),
     };
     SpanStatus::Failed {

@@ -44,3 +44,8 @@ pub(super) async fn reset(connection: &mut PgConnection, checks_client: bool) ->
 pub(super) async fn privilege(connection: &mut PgConnection) -> sqlx::Result<Option<String>> {
     sqlx::query_scalar(PRIVILEGE).fetch_one(connection).await
 }
+
+/// Returns a migration that restores the settings. A dump empties `search_path`, which sqlx needs for its own table.
+pub(crate) fn complete_migration(text: &str) -> String {
+    format!("{text}\n; RESET ALL")
+}

@@ -1,16 +1,14 @@
 //! `Guard`: confines a SQLite connection to its own file, and ends its statement when the connection is dropped.
-//!
-//! sqlx has no functions for most of this, so it uses the C interface.
 
-#![expect(unsafe_code, reason = "calls of SQLite's C interface")]
-
-use std::ffi::{CStr, c_char, c_int, c_void};
+use std::cell::RefCell;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use libsqlite3_sys as ffi;
-use sqlx::sqlite::LockedSqliteHandle;
+use rusqlite::config::DbConfig;
+use rusqlite::hooks::{AuthAction, AuthContext, Authorization};
+use rusqlite::limits::Limit;
+use rusqlite::{Connection, ffi};
 
 use crate::migrations::MIGRATIONS_TABLE;
 use crate::pool::WAIT_MAX;
@@ -23,7 +21,7 @@ const LOCK_PAUSE: Duration = Duration::from_millis(1);
 const HEAP_BYTES_MAX: i64 = 1 << 30;
 
 /// Pragmas that may have an argument. They concern only the connection or the application's data.
-const PRAGMAS: [&str; 18] = [
+const PRAGMAS: [&str; 19] = [
     "application_id",
     "case_sensitive_like",
     "defer_foreign_keys",
@@ -42,97 +40,109 @@ const PRAGMAS: [&str; 18] = [
     "table_list",
     "table_xinfo",
     "user_version",
+    "wal_checkpoint",
+];
+/// Pragmas with which applications tune a connection. They succeed, and Cleave's values stay.
+const TUNING_PRAGMAS: [&str; 8] = [
+    "busy_timeout",
+    "cache_size",
+    "journal_mode",
+    "journal_size_limit",
+    "mmap_size",
+    "synchronous",
+    "temp_store",
+    "wal_autocheckpoint",
 ];
 
-/// Stops the statement of its connection when it is dropped.
-pub(super) struct Guard {
-    is_dropped: Arc<AtomicBool>,
+/// True if a connection was dropped.
+pub(super) type Flag = Arc<AtomicBool>;
+
+thread_local! {
+    /// The flag of the connection that this thread uses, for the busy handler, which cannot have data.
+    static CURRENT: RefCell<Flag> = RefCell::default();
 }
 
+/// Sets its flag when it is dropped.
+#[derive(Default)]
+pub(super) struct Guard(Flag);
+
 impl Guard {
-    pub(super) fn install(handle: &mut LockedSqliteHandle<'_>, value_bytes_max: u64) -> Self {
-        let is_dropped = Arc::new(AtomicBool::new(false));
-        let flag = Arc::clone(&is_dropped);
-        handle.set_progress_handler(STEPS_PER_CHECK, move || !flag.load(Ordering::Relaxed));
-        // A short statement that has waited for its turn would not reach the progress handler.
-        let flag = Arc::clone(&is_dropped);
-        handle.set_commit_hook(move || !flag.load(Ordering::Relaxed));
-        let database = handle.as_raw_handle().as_ptr();
-        let value_bytes_max = c_int::try_from(value_bytes_max).unwrap_or(c_int::MAX);
-        let data = Arc::into_raw(Arc::clone(&is_dropped)).cast_mut().cast::<c_void>();
-        // SAFETY: the lock gives exclusive use of the open connection. The connection owns `data`, and frees it when
-        // it closes, after its last use of the busy handler.
-        unsafe {
-            ffi::sqlite3_set_clientdata(database, c"cleave".as_ptr(), data, Some(free_flag));
-            ffi::sqlite3_busy_handler(database, Some(wait_for_lock), data);
-            ffi::sqlite3_set_authorizer(database, Some(authorize), std::ptr::null_mut());
-            ffi::sqlite3_db_config(
-                database,
-                ffi::SQLITE_DBCONFIG_DEFENSIVE,
-                1,
-                std::ptr::null_mut::<c_int>(),
-            );
-            ffi::sqlite3_limit(database, ffi::SQLITE_LIMIT_LENGTH, value_bytes_max);
-            ffi::sqlite3_hard_heap_limit64(HEAP_BYTES_MAX);
-        }
-        Self { is_dropped }
+    pub(super) fn flag(&self) -> Flag {
+        Arc::clone(&self.0)
     }
 }
 
 impl Drop for Guard {
     fn drop(&mut self) {
-        self.is_dropped.store(true, Ordering::Relaxed);
+        self.0.store(true, Ordering::Relaxed);
     }
 }
 
-pub(super) fn is_in_transaction(handle: &mut LockedSqliteHandle<'_>) -> bool {
-    // SAFETY: the lock gives exclusive use of the open connection.
-    unsafe { ffi::sqlite3_get_autocommit(handle.as_raw_handle().as_ptr()) == 0 }
-}
-
-unsafe extern "C" fn free_flag(data: *mut c_void) {
-    // SAFETY: `Guard::install` has made the pointer from an `Arc`, and SQLite calls this once.
-    drop(unsafe { Arc::from_raw(data.cast::<AtomicBool>()) });
-}
-
-/// Returns 1 if SQLite should try the lock again. It runs on the connection's own thread.
-unsafe extern "C" fn wait_for_lock(data: *mut c_void, attempts: c_int) -> c_int {
-    // SAFETY: the connection owns the flag, see `Guard::install`.
-    let is_dropped = unsafe { &*data.cast::<AtomicBool>() };
-    if LOCK_PAUSE * attempts.unsigned_abs() >= WAIT_MAX {
-        return 0;
+pub(super) fn install(driver: &Connection, is_dropped: &Flag, value_bytes_max: u64) -> rusqlite::Result<()> {
+    let must_stop = || {
+        let is_dropped = Arc::clone(is_dropped);
+        Some(move || is_dropped.load(Ordering::Relaxed))
+    };
+    driver.progress_handler(STEPS_PER_CHECK, must_stop())?;
+    // A short statement that has waited for its turn would not reach the progress handler.
+    driver.commit_hook(must_stop())?;
+    driver.busy_handler(Some(wait_for_lock))?;
+    driver.authorizer(Some(authorize))?;
+    driver.set_db_config(DbConfig::SQLITE_DBCONFIG_DEFENSIVE, true)?;
+    driver.set_limit(
+        Limit::SQLITE_LIMIT_LENGTH,
+        value_bytes_max.try_into().unwrap_or(i32::MAX),
+    )?;
+    #[expect(unsafe_code, reason = "rusqlite has no function for this")]
+    // SAFETY: it takes no pointer, and can be called at any time.
+    unsafe {
+        ffi::sqlite3_hard_heap_limit64(HEAP_BYTES_MAX);
     }
+    Ok(())
+}
+
+/// Notes which connection this thread is about to use.
+pub(super) fn select(is_dropped: &Flag) {
+    CURRENT.set(Arc::clone(is_dropped));
+}
+
+/// Hides the last row of the previous session.
+#[expect(unsafe_code, reason = "rusqlite has no function for this")]
+pub(super) fn forget_last_insert(driver: &Connection) {
+    // SAFETY: the connection is open, and only this thread uses it.
+    unsafe { ffi::sqlite3_set_last_insert_rowid(driver.handle(), 0) }
+}
+
+/// Returns true if SQLite should try the lock again.
+fn wait_for_lock(attempts: i32) -> bool {
     std::thread::sleep(LOCK_PAUSE);
-    c_int::from(!is_dropped.load(Ordering::Relaxed))
+    LOCK_PAUSE * attempts.unsigned_abs() < WAIT_MAX
+        && !CURRENT.with_borrow(|flag| flag.load(Ordering::Relaxed))
 }
 
-unsafe extern "C" fn authorize(
-    _: *mut c_void,
-    action: c_int,
-    first: *const c_char,
-    second: *const c_char,
-    _database: *const c_char,
-    _trigger: *const c_char,
-) -> c_int {
-    // SAFETY: SQLite passes null, or a text with a terminator that lasts for this call.
-    let text = |text: *const c_char| (!text.is_null()).then(|| unsafe { CStr::from_ptr(text) }.to_bytes());
-    if is_allowed(action, text(first), text(second)) {
-        ffi::SQLITE_OK
-    } else {
-        ffi::SQLITE_DENY
-    }
-}
-
-fn is_allowed(action: c_int, first: Option<&[u8]>, second: Option<&[u8]>) -> bool {
-    let is =
-        |text: Option<&[u8]>, name: &str| text.is_some_and(|text| text.eq_ignore_ascii_case(name.as_bytes()));
-    match action {
-        // `VACUUM` attaches a file too.
-        ffi::SQLITE_ATTACH => false,
-        // It shows the path of the file.
-        ffi::SQLITE_PRAGMA if is(first, "database_list") => false,
-        ffi::SQLITE_PRAGMA if is(first, "journal_mode") && is(second, "wal") => true,
-        ffi::SQLITE_PRAGMA => second.is_none() || PRAGMAS.iter().any(|pragma| is(first, pragma)),
-        _ => !is(first, MIGRATIONS_TABLE) && !is(second, MIGRATIONS_TABLE),
-    }
+fn authorize(context: AuthContext<'_>) -> Authorization {
+    let is_one_of = |name: &str, names: &[&str]| names.iter().any(|other| name.eq_ignore_ascii_case(other));
+    let is_allowed = match context.action {
+        // `VACUUM` attaches a file too. An action is unknown if the name of the file is an expression.
+        AuthAction::Attach { .. } | AuthAction::Unknown { .. } => false,
+        AuthAction::Pragma {
+            pragma_name,
+            pragma_value,
+        } => match pragma_value {
+            Some(_) if is_one_of(pragma_name, &TUNING_PRAGMAS) => return Authorization::Ignore,
+            Some(_) => is_one_of(pragma_name, &PRAGMAS),
+            // It shows the path of the file.
+            None => !is_one_of(pragma_name, &["database_list"]),
+        },
+        AuthAction::Read { table_name, .. }
+        | AuthAction::Insert { table_name }
+        | AuthAction::Update { table_name, .. }
+        | AuthAction::Delete { table_name }
+        | AuthAction::DropTable { table_name }
+        | AuthAction::AlterTable { table_name, .. }
+        | AuthAction::CreateIndex { table_name, .. }
+        | AuthAction::CreateTrigger { table_name, .. } => !is_one_of(table_name, &[MIGRATIONS_TABLE]),
+        _ => true,
+    };
+    if is_allowed { Authorization::Allow } else { Authorization::Deny }
 }

@@ -12,8 +12,13 @@ const SUMMARY_BYTES_MAX: usize = 255;
 /// Maximum length of an operation. A longer first word is none.
 const OPERATION_BYTES_MAX: usize = 16;
 
-/// What precedes a value. SQLite takes a word in double quotes for a text if no column has that name.
-const BEFORE_VALUES: [&str; 9] = ["=", "<", ">", "|", "VALUES", "IN", "LIKE", "THEN", "ELSE"];
+/// What stands between a column and a value. SQLite takes a word in double quotes for a text if no column has that name.
+const OPERATORS: [&str; 11] = [
+    "=", "<", ">", "!", "IS", "IN", "NOT", "LIKE", "GLOB", "MATCH", "BETWEEN",
+];
+/// Further words after which there are values, and those after which there are names.
+const BEFORE_VALUES: [&str; 4] = ["VALUES", "THEN", "ELSE", "|"];
+const BEFORE_NAMES: [&str; 8] = ["SELECT", "AS", "FROM", "JOIN", "BY", "RETURNING", "CONFLICT", ";"];
 
 /// What a span says about a statement.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -72,12 +77,14 @@ fn without_values(tokens: &[Token<'_>], system: System) -> String {
     let mut text = String::new();
     let (mut end, mut expects_value) = (0, false);
     for (at, token) in tokens.iter().enumerate() {
-        let is_column = || tokens.get(at + 1).is_some_and(|next| next.is_any(&[".", "="]));
+        let is_column = || {
+            let next = tokens.get(at + 1);
+            text.ends_with('.') || next.is_some_and(|next| next.is(".") || next.is_any(&OPERATORS))
+        };
         let is_value = token.kind == Kind::Literal
             || system == System::Sqlite && expects_value && token.text.starts_with('"') && !is_column();
-        if !is_value && token.kind != Kind::Parameter && !token.is_any(&["(", ")", ",", "-"]) {
-            expects_value = token.is_any(&BEFORE_VALUES);
-        }
+        expects_value |= token.is_any(&OPERATORS) || token.is_any(&BEFORE_VALUES);
+        expects_value &= !token.is_any(&BEFORE_NAMES);
         let shown = if is_value { "?" } else { token.text };
         if token.start > end && !text.is_empty() {
             text.push(' ');

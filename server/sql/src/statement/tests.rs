@@ -25,6 +25,16 @@ fn text_has_no_values() {
             r"SELECT E'hun\'ter2', $a$hun$b$ter2$a$, $$hunter2$$, $1::text, a[1] /* /* a */ hunter2 */ FROM 表",
             "SELECT ?, ?, ?, $1::text, a[?] FROM 表",
         ),
+        (
+            Sqlite,
+            r#"INSERT INTO "t" ("a") VALUES (NULL, lower("hunter2")) RETURNING "a""#,
+            r#"INSERT INTO "t" ("a") VALUES (NULL, lower(?)) RETURNING "a""#,
+        ),
+        (
+            Sqlite,
+            r#"SELECT "a" FROM "t" WHERE "b" BETWEEN "hunter2" AND "hunter3" AND "c" IS NULL ORDER BY "d""#,
+            r#"SELECT "a" FROM "t" WHERE "b" BETWEEN ? AND ? AND "c" IS NULL ORDER BY "d""#,
+        ),
         (Postgres, "SELECT 'hunter2", "SELECT ?"),
     ] {
         assert_eq!(Statement::new(statement, system).describe().text, expected);
@@ -111,16 +121,6 @@ fn tables_are_found_with_their_use() {
         let found = (description.summary(), description.written.len());
         assert_eq!(found, (summary.to_owned(), written), "{statement}");
     }
-}
-
-#[test]
-fn named_parameters_get_the_numbers_of_sqlite() {
-    let statement = Statement::new("SELECT :a, ?, ':b', @c, :a, ?7, $2, $d", Sqlite);
-    assert_eq!(
-        statement.sql().as_str(),
-        "SELECT ?1, ?2, ':b', ?3, ?1, ?7, ?2, ?8"
-    );
-    assert_eq!(statement.parameters, Some(8));
 }
 
 #[test]

@@ -72,9 +72,10 @@ impl Version for Version4 {
             }
             Error::Parameter(reason) => wit::Error::BadParameter(reason),
             Error::Conversion(reason) => wit::Error::ValueConversionFailed(reason),
-            Error::Full(reason) | Error::TooLarge(reason) | Error::Denied(reason) => {
-                wit::Error::QueryFailed(wit::QueryError::Text(reason))
-            }
+            Error::Full(reason)
+            | Error::TooLarge(reason)
+            | Error::Denied(reason)
+            | Error::Unsupported(reason) => wit::Error::QueryFailed(wit::QueryError::Text(reason)),
             Error::Refused(refusal) => wit::Error::QueryFailed(wit::QueryError::DbError(wit::DbError {
                 as_text: format!("{}: {} ({})", refusal.severity, refusal.message, refusal.code),
                 severity: refusal.severity,
