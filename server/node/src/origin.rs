@@ -116,9 +116,7 @@ impl Origin {
         let is_copied = last.directory(data) == Directory::Copied;
         let servers = servers(config);
         for server in last.servers.difference(&servers) {
-            tracing::warn!(
-                "cleave.toml no longer names {server}; messages, state and machines that are stored there are not used"
-            );
+            tracing::warn!("cleave.toml no longer names {server}; what is stored there is not used");
         }
         if is_copied && let Some(server) = last.servers.intersection(&servers).next() {
             tracing::warn!(
@@ -132,7 +130,10 @@ impl Origin {
         Self {
             folder: if stays_copy { last.folder } else { FolderId::read(data) },
             is_copy: last.is_copy,
-            raises_ids: last.raises_ids || is_copied || is_database_lost || !servers.is_empty(),
+            raises_ids: last.raises_ids
+                || is_copied
+                || is_database_lost
+                || queue_servers(config).next().is_some(),
             servers,
         }
     }
@@ -171,6 +172,10 @@ pub(crate) fn check_restored(data: &Path, config: &mut Config) -> anyhow::Result
     }
     config.store = None;
     config.machines.clear();
+    config
+        .databases
+        .values_mut()
+        .for_each(|database| database.is_withheld = true);
     config.queue.engine = EngineAddress::Sqlite;
     let consumers = config.queue.consumers.values_mut();
     consumers.for_each(|queue| queue.engine = None);
@@ -179,11 +184,15 @@ pub(crate) fn check_restored(data: &Path, config: &mut Config) -> anyhow::Result
 
 /// Returns all servers that store data of the node.
 fn servers(config: &Config) -> BTreeSet<String> {
+    queue_servers(config).chain(config.database_servers()).collect()
+}
+
+fn queue_servers(config: &Config) -> impl Iterator<Item = String> {
     let consumers = config.queue.consumers.values();
     let engines = consumers.filter_map(|queue| queue.engine.as_ref());
     let store = config.store.iter().map(|store| &store.engine);
     let all = engines.chain([&config.queue.engine]).chain(store);
-    all.filter_map(EngineAddress::server).collect()
+    all.filter_map(EngineAddress::server)
 }
 
 #[cfg(test)]
@@ -234,5 +243,24 @@ mod tests {
         origin.restored(true).write(data.path()).unwrap();
         check_restored(data.path(), &mut config).unwrap();
         assert!(servers(&config).is_empty());
+    }
+
+    #[tokio::test]
+    async fn copy_does_not_reach_the_database_of_handlers() {
+        let data = tempfile::tempdir().unwrap();
+        fs::create_dir(data.path().join("identity")).unwrap();
+        let mut config =
+            Config::parse("[database.orders]\nurl = \"postgres://ann:hidden@db.invalid/orders\"").unwrap();
+        let origin = start(data.path(), &config);
+        assert_eq!(Vec::from_iter(&origin.servers), ["postgres://db.invalid/orders"]);
+        assert!(!origin.raises_ids);
+        origin.restored(true).write(data.path()).unwrap();
+        check_restored(data.path(), &mut config).unwrap();
+        let databases = config
+            .locate_databases(&mut Default::default(), data.path())
+            .unwrap();
+        let migrations = cleave_sql::migrations::Migrations::default();
+        let refusal = migrations.apply(&databases[0]).await.unwrap_err().to_string();
+        assert!(refusal.contains("this node is a copy"), "{refusal}");
     }
 }

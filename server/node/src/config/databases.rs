@@ -32,6 +32,8 @@ pub struct Database {
     result_bytes: u64,
     file_bytes: u64,
     is_privileged: bool,
+    /// True if this node is a copy, which must not use the server.
+    pub(crate) is_withheld: bool,
     /// The line of `url`, or of the section.
     line: usize,
 }
@@ -60,6 +62,7 @@ pub(super) fn read(root: &mut Section<'_, '_>, config: &mut Config) {
             migrations: section
                 .find("migrations", string)
                 .map(|folder| folder.value.into()),
+            is_withheld: false,
             connections: 8,
             result_bytes: 16 << 20,
             file_bytes: size.map_or(1 << 30, |size| size.value),
@@ -111,6 +114,13 @@ impl Config {
             .any(|database| database.url.is_none())
     }
 
+    /// Returns the servers of the databases, without users and settings.
+    pub(crate) fn database_servers(&self) -> impl Iterator<Item = String> {
+        self.databases
+            .values()
+            .filter_map(|database| database.url.as_ref()?.server())
+    }
+
     /// Returns the folder with the migrations of a database.
     pub fn migrations_folder(&self, name: &DatabaseName) -> Option<PathBuf> {
         Some(self.resolve_path(self.databases.get(name)?.migrations.as_ref()?))
@@ -129,6 +139,7 @@ impl Config {
         let (mut all, mut problems) = (Vec::new(), Vec::new());
         for (name, database) in &self.databases {
             let address = match &database.url {
+                Some(_) if database.is_withheld => Ok(String::new()),
                 Some(url) => url.postgres_url().map(|url| url.as_str().to_owned()),
                 None => (folder.join(format!("{name}.db")).into_os_string().into_string())
                     .map_err(|_| "the path of the data folder is not UTF-8; rename the folder".to_owned()),
