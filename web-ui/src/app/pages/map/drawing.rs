@@ -126,7 +126,7 @@ fn handler_rect(view: MapState, name: &HandlerName) -> Rect {
             let external = layout.externals.iter().find(|known| known.name == *name);
             handler
                 .map(|found| found.rect)
-                .or(external.map(|found| found.rect))
+                .or_else(|| external.map(|found| found.rect))
         })
         .unwrap_or_default()
 }
