@@ -53,7 +53,7 @@ pub fn build_compact(project: &Project) -> Result<PathBuf> {
 /// none if there is no `lld`. rustup installs it with the compiler, but not for every machine.
 ///
 /// Merged functions have the same address. Rust never promises different ones. SQLite compares the addresses of some
-/// functions, but the result changes only for virtual tables of its full-text search, which is not compiled.
+/// functions, but that changes only the message with which it refuses `fts5vocab` as the name of a table.
 /// Constants, such as vtables, are not merged.
 fn folding_arguments(project: &Project) -> Result<Vec<String>> {
     let rustc = || {
