@@ -94,6 +94,7 @@ pub(super) fn read_settings(
     data: &Path,
 ) -> anyhow::Result<(SettingsDispatch, Vec<DatabaseSettings>)> {
     config.check_static_folders(data)?;
+    config.check_handler_files(data)?;
     let mut settings = config.read_settings()?;
     config.locate_data_folders(&mut settings, data)?;
     let databases = config.locate_databases(&mut settings, data)?;

@@ -221,6 +221,8 @@ fn answers_conditions_and_ranges() {
 fn start_reports_folders_and_sockets_that_cannot_work() {
     let directory = tempfile::tempdir().unwrap();
     write(directory.path(), "site/public/index.html", "");
+    write(directory.path(), "var/data/files/web/public/a", "");
+    write(directory.path(), "var/data/identity/a", "");
     for (rules, expected) in [
         (
             "[ingress.static]\n\"/a\" = \"public\"\n\"/b\" = \"gone\"",
@@ -229,6 +231,24 @@ fn start_reports_folders_and_sockets_that_cannot_work() {
         (
             "[ingress]\nstatic = { \"/a\" = \".\" }",
             ["line 2", "could read this configuration file"],
+        ),
+        (
+            "[ingress]\nstatic = { \"/a\" = \"../var\" }",
+            ["line 2", "could read the data directory"],
+        ),
+        (
+            "[ingress]\nstatic = { \"/a\" = \"../var/data/identity\" }",
+            ["line 2", "could read the data directory"],
+        ),
+        // The ingress may serve the data folder of a handler, so the start gets as far as `files`.
+        (
+            "[ingress]\nstatic = { \"/a\" = \"../var/data/files/web\" }\n\
+             [handler.web]\nfiles = { \"/a\" = \"../var/data/databases\" }",
+            ["`web` could read the data directory", "data/databases"],
+        ),
+        (
+            "[handler.web]\nfiles = { \"/a\" = \"../var\" }",
+            ["`web` could read the data directory", "../var"],
         ),
         (
             "[ingress]\nroutes = { \"/a\" = \"web\" }\nstatic = { \"/a/\" = \"public\" }",
@@ -252,7 +272,7 @@ fn start_reports_folders_and_sockets_that_cannot_work() {
             "up",
             "--ui=127.0.0.1:0",
             "--ingress=127.0.0.1:0",
-            "--data=data",
+            "--data=var/data",
             "--config=site/cleave.toml",
         ];
         let stderr = cleave_in(directory.path(), &arguments).failed(1).stderr;

@@ -112,6 +112,19 @@ pub(super) fn check_local_data(root: &Section<'_, '_>, config: &mut Config) {
     }
 }
 
+/// Returns true if a folder is in a data directory, but not in the data folder of a handler. It need not exist yet.
+pub(super) fn is_private(folder: &Path, data: &Path) -> bool {
+    let folder = folder.ancestors().find_map(|folder| folder.canonicalize().ok());
+    folder
+        .zip(data.canonicalize().ok())
+        .is_some_and(|(folder, data)| {
+            let is_of_handler = folder
+                .parent()
+                .is_some_and(|parent| parent.starts_with(data.join(DATA_FOLDERS)));
+            folder.starts_with(data) && !is_of_handler
+        })
+}
+
 impl Config {
     /// Returns true if a handler has data in files on home's machine.
     fn has_local_data(&self, handler: &HandlerName) -> bool {
@@ -141,6 +154,26 @@ impl Config {
                 let path = path.into_os_string().into_string();
                 settings.data_folder =
                     path.map_err(|_| io::Error::other("the path of the data directory is not UTF-8"))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Fails if `files` of a handler would give it the keys or databases in a data directory.
+    pub(crate) fn check_handler_files(&self, data: &Path) -> anyhow::Result<()> {
+        // Hidden folders are left out.
+        let contains_data = |folder: &Path| {
+            let data = data.canonicalize().ok()?;
+            let mut names = data.strip_prefix(folder.canonicalize().ok()?).ok()?.iter();
+            Some(names.all(|name| !name.as_encoded_bytes().starts_with(b".")))
+        };
+        for handler in self.files.keys() {
+            for folder in self.folder_sources(handler).values() {
+                anyhow::ensure!(
+                    !is_private(folder, data) && contains_data(folder) != Some(true),
+                    "`{handler}` could read the data directory through `{}`; change `files` in [handler.{handler}]",
+                    folder.display()
+                );
             }
         }
         Ok(())

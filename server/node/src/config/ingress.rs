@@ -10,6 +10,7 @@ use common::toml_document::values::{string, text};
 use common::toml_document::{Located, Section};
 use protocol::HandlerName;
 
+use super::folders::is_private;
 use super::sections::{HOUR, MILLISECOND, add_handler_ref, handler_name};
 use super::settings::Origin;
 use super::{CertificatePaths, Config, Error, listeners, loopback, quantity};
@@ -86,7 +87,11 @@ impl Config {
                     "everyone could read this configuration file; name a folder with only public files"
                         .to_owned()
                 }
-                Ok(folder) if data.as_ref().is_some_and(|data| data.starts_with(&folder)) => {
+                Ok(folder)
+                    if data
+                        .as_ref()
+                        .is_some_and(|data| data.starts_with(&folder) || is_private(&folder, data)) =>
+                {
                     "everyone could read the data directory; name a folder with only public files".to_owned()
                 }
                 Ok(_) => continue,
