@@ -16,6 +16,7 @@ use super::codec::TypeMismatch;
 use super::deployed::HandlerContext;
 use super::engine::STACK_BYTES;
 use super::guest_exception::GuestException;
+use super::host::filesystem::FolderTaken;
 use super::imports::FailedCall;
 use super::instance_stats::TerminationReason;
 use super::memory_limiter::DeniedGrowth;
@@ -50,6 +51,14 @@ fn explain_call_error(
     }
     if let Some(failed) = error.downcast_ref::<FailedCall>() {
         return callee_error(handler, what, guest, failed);
+    }
+    if error.is::<FolderTaken>() {
+        // A repetition would take the folder back.
+        guest.call.has_called = true;
+        return CallError::new(
+            ErrorCode::Unreachable,
+            format!("`{handler}` did not finish `{what}`: {error}"),
+        );
     }
     let trap = error.downcast_ref::<Trap>();
     if trap == Some(&Trap::Interrupt) {

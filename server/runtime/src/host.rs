@@ -13,6 +13,7 @@ mod keyvalue;
 mod logging;
 mod messaging;
 pub mod names;
+pub(crate) mod open_files;
 mod outgoing_http;
 mod queue;
 pub mod settings;

@@ -23,7 +23,6 @@ use super::failure;
 use super::guest_response::{ActiveRequest, HandledRequest};
 use super::incoming_http::{self, Abandoned, IncomingRequest};
 use super::instance_stats::TerminationReason;
-use super::kill_switch::KillSwitch;
 use super::line_recorder::SpanLogs;
 use super::program;
 use super::scheduling::{self, CpuPermit, FIRST_TICKS};
@@ -47,6 +46,8 @@ pub(super) struct FailedStart {
     /// True if the cause may be outside of the component: its settings or folders are not available, or it has called
     /// something.
     pub(super) may_be_external: bool,
+    /// True if the guest has asked for its folders.
+    pub(super) has_used_folders: bool,
 }
 
 impl From<CallError> for FailedStart {
@@ -55,6 +56,7 @@ impl From<CallError> for FailedStart {
         Self {
             error,
             may_be_external: true,
+            has_used_folders: false,
         }
     }
 }
@@ -141,15 +143,7 @@ impl Instance {
         let cpu_permit = Arc::clone(&store.data().cpu_permit);
         let made = {
             let made = pin!(deployed.pre.instantiate_async(&mut store));
-            run_until_deadline(
-                executor,
-                &deadline,
-                false,
-                &cpu_permit,
-                &deployed.kill_switch,
-                made,
-            )
-            .await
+            run_until_deadline(executor, &deadline, false, &cpu_permit, deployed, made).await
         };
         let error = match made {
             Some(Ok(instance)) => {
@@ -168,6 +162,7 @@ impl Instance {
         Err(FailedStart {
             error,
             may_be_external: store.data().has_called(),
+            has_used_folders: store.data().folders.are_used(),
         })
     }
 
@@ -231,7 +226,7 @@ impl Instance {
                 &deadline,
                 since.is_some(),
                 &self.cpu_permit,
-                &deployed.kill_switch,
+                deployed,
                 called,
             )
             .await
@@ -314,7 +309,7 @@ impl Instance {
                 &deadline,
                 since.is_some(),
                 &self.cpu_permit,
-                &deployed.kill_switch,
+                deployed,
                 handled,
             )
             .await
@@ -373,16 +368,17 @@ impl Instance {
 ///
 /// The timer is registered when the future first waits. A waiting guest releases its CPU permit. A failed guest keeps
 /// the permit until its instance is dropped, which may take as long as the call.
-async fn run_until_deadline<F: Future>(
+async fn run_until_deadline<T, F: Future<Output = wasmtime::Result<T>>>(
     executor: &Executor,
     deadline: &MovingDeadline,
     is_timed: bool,
     cpu_permit: &CpuPermit,
-    kill_switch: &KillSwitch,
+    deployed: &Deployed,
     mut future: Pin<&mut F>,
 ) -> Option<F::Output> {
     let mut moment = deadline.time();
     let mut timer = executor.deadline_timer(moment);
+    let mut taken = deployed.folders.taken();
     std::future::poll_fn(|context| {
         // With a permit that came just now, the guest would run until the next tick, and delay the end of others.
         if cpu_permit.is_preempted() && Instant::now() >= deadline.time() {
@@ -395,6 +391,9 @@ async fn run_until_deadline<F: Future>(
             return Poll::Ready(Some(output));
         }
         cpu_permit.release();
+        if let Some(Poll::Ready(error)) = taken.as_mut().map(|taken| taken.as_mut().poll(context)) {
+            return Poll::Ready(Some(Err(error.into())));
+        }
         while timer.poll(context).is_ready() {
             let current = deadline.time();
             if current <= moment {
@@ -404,7 +403,7 @@ async fn run_until_deadline<F: Future>(
             timer = executor.deadline_timer(moment);
         }
         // Checked last, because the switch wakes only the tasks whose timers are registered.
-        if kill_switch.is_killed() { Poll::Ready(None) } else { Poll::Pending }
+        if deployed.kill_switch.is_killed() { Poll::Ready(None) } else { Poll::Pending }
     })
     .await
 }

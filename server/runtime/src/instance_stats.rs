@@ -1,12 +1,13 @@
 //! Counts the created and terminated instances of a handler, over all of its versions.
 
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use protocol::control::{InstanceEnds, InstanceMetrics};
 use protocol::{CallError, ErrorCode};
-use tokio::sync::Semaphore;
+
+use crate::host::open_files::OpenFiles;
 
 /// The reason why an instance was dropped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -71,8 +72,8 @@ pub(super) struct InstanceStats {
     /// The time that sampled calls spent in guest code, and the number of these calls.
     run_ns: AtomicU64,
     run_calls: AtomicU64,
-    /// The permits for the sockets of all instances. Created with the first socket.
-    pub(super) sockets: OnceLock<Arc<Semaphore>>,
+    /// The limits for files and sockets without a grant, and with one. Each is created with its first use.
+    pub(super) open_files: [OnceLock<OpenFiles>; 2],
 }
 
 impl Default for InstanceStats {
@@ -85,7 +86,7 @@ impl Default for InstanceStats {
             memory_bytes: AtomicU64::default(),
             run_ns: AtomicU64::default(),
             run_calls: AtomicU64::default(),
-            sockets: OnceLock::new(),
+            open_files: Default::default(),
         }
     }
 }

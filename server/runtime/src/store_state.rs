@@ -341,6 +341,7 @@ impl StoreState {
 
     /// Logs once per version that `object` is denied: "the database `orders`". `line` is the line of `cleave.toml` that
     /// would allow it.
+    #[track_caller]
     pub(super) fn deny(&mut self, object: &str, line: &str) {
         let object = self
             .settings
@@ -351,6 +352,7 @@ impl StoreState {
     }
 
     /// Logs a warning for the current call and for the node, unless this version has logged it before.
+    #[track_caller]
     pub(super) fn warn_once(&mut self, message: &str) {
         let message = self.settings.secrets().redact_and_cut(message, LOG_BYTES_MAX);
         if self.denials.insert(&message) {
@@ -376,7 +378,7 @@ impl StoreState {
     pub(super) fn end_output(&mut self) {
         self.call.has_called = self.has_called();
         Sessions::end_call(self);
-        filesystem::log_problem(self);
+        filesystem::log_problems(self);
         self.sockets.end_call();
         if let Some(printed) = self.stdio.end_call() {
             self.call.logs.merge(printed.logs);

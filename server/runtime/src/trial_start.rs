@@ -49,7 +49,9 @@ impl Runtime {
             }
             // The node may be full, or another host may be down. The version can be correct.
             Some(Err(failed))
-                if lacks_data || failed.may_be_external || failed.error.code == ErrorCode::Overloaded =>
+                if (lacks_data && failed.has_used_folders)
+                    || failed.may_be_external
+                    || failed.error.code == ErrorCode::Overloaded =>
             {
                 tracing::warn!(handler = %name, "deploying `{name}` without a successful trial: {}", failed.error);
                 Ok(())
@@ -130,7 +132,13 @@ mod tests {
             ("unreachable", Some("could not start")),
             (grow, Some("`memory`")),
         ] {
-            match (try_start(&harness, start, HandlerPolicy::default()).await, reason) {
+            // A start that does not use its data folder cannot fail for lack of it.
+            let mut policy = HandlerPolicy::default();
+            policy.grants.data_folder = Some(protocol::FolderGrant {
+                path: "/data".to_owned(),
+                bytes_max: 1 << 20,
+            });
+            match (try_start(&harness, start, policy).await, reason) {
                 (Ok(()), None) => {}
                 (Err(rejection), Some(reason)) => {
                     assert!(rejection.reason.contains(reason), "{start}: {rejection}");

@@ -117,10 +117,9 @@ fn no_path_or_link_leads_out_of_a_folder() {
             ("write /data:link 1 0", DENIED),
             ("mkdir /data:../other", DENIED),
             ("rename /data:a /data:../a", DENIED),
-            ("link /data:../../queue.db /data:queue", DENIED),
+            ("link /data:a /data:b", "unsupported"),
             ("symlink /data:up ..", "unsupported"),
             ("rename /data:a /tmp:a", "crossdevice"),
-            ("link /app:pages/index /data:index", "crossdevice"),
             ("write /app:pages/new 1 0", DENIED),
             ("append /app:pages/index 2", DENIED),
             ("truncate /app:pages/index", DENIED),
@@ -130,13 +129,10 @@ fn no_path_or_link_leads_out_of_a_folder() {
             ("read /app:pages/index", "one"),
         ];
         check(&home, guest, &script);
-        check(&home, guest, &[("write /app:pages/other 1 0", DENIED)]);
-        check(&home, guest, &[("write /:var/notes/a 1 0", DENIED)]);
-        assert_logged_once(&home, guest, "writing in `/var/notes` is denied");
         assert_logged_once(
             &home,
             guest,
-            "`data_folder = { size = \"1GiB\", path = \"/app/pages\" }`",
+            "writing in `/app/pages` instead of `/data` or `/tmp` is denied\n",
         );
 
         let nested = |depth| format!("/data:{}", vec![deep.as_str(); depth].join("/"));
@@ -156,16 +152,15 @@ fn no_path_or_link_leads_out_of_a_folder() {
             (&format!("list {}", nested(4)), ""),
         ];
         check(&home, guest, &script);
-        // Four of the 256 are the folders themselves.
-        let results = run(&home, guest, &["keep /data:a"; 253]);
-        assert_eq!(results[251..], ["ok", "insufficientmemory"]);
+        let results = run(&home, guest, &["keep /data:a"; 257]);
+        assert_eq!(results[255..], ["ok", "insufficientmemory"]);
         check(&home, guest, &[("close", "ok"), ("size /data:a", "3")]);
     }
     assert_eq!(fs::read_to_string(outside).unwrap(), "secret");
 }
 
 /// Commands for the folder `@` with their results. The quota has 65,536 bytes, and each name counts 4,096.
-const QUOTA_SCRIPT: [(&str, &str); 24] = [
+const QUOTA_SCRIPT: [(&str, &str); 21] = [
     ("write @:a 61440 0", "ok"),
     ("append @:a 1", FULL),
     ("write @:a 1 61440", FULL),
@@ -178,10 +173,7 @@ const QUOTA_SCRIPT: [(&str, &str); 24] = [
     ("write @:a 1 61440", FULL),
     ("resize @:a 18446744073709551615", FULL),
     ("resize @:a 20000", "ok"),
-    ("link @:a @:b", "ok"),
-    ("link @:a @:c", FULL),
-    ("resize @:b 28673", FULL),
-    ("resize @:b 28672", "ok"),
+    ("resize @:b 37345", FULL),
     ("delete @:b", "ok"),
     ("write @:b 28672 0", "ok"),
     ("rename @:b @:a", "ok"),
@@ -200,6 +192,17 @@ fn quota_is_exact_after_every_kind_of_change_and_a_restart() {
         .into_iter()
         .flat_map(|guest| [(guest, "/data"), (guest, "/scratch")])
     {
+        // Many denials do not hide a full folder, neither in the same call nor later.
+        for round in 0..5 {
+            let commands: Vec<_> = (0..17)
+                .map(|number| format!("write /:{round}/{number}/a 1 0"))
+                .collect();
+            let full = format!("resize {folder}:a {}", if round == 4 { 1 << 20 } else { 0 });
+            let commands: Vec<_> = commands.iter().chain([&full]).map(String::as_str).collect();
+            run(&home, guest, &commands);
+        }
+        let full = format!("the folder `{folder}` is full: it holds at most 64KiB");
+        assert_logged_once(&home, guest, &full);
         let script = QUOTA_SCRIPT.map(|(command, result)| (command.replace('@', folder), result));
         check(
             &home,
@@ -209,11 +212,7 @@ fn quota_is_exact_after_every_kind_of_change_and_a_restart() {
                 .map(|(command, result)| (command.as_str(), *result)),
         );
         check(&home, guest, &[(&format!("append {folder}:b 1"), FULL)]);
-        assert_logged_once(
-            &home,
-            guest,
-            &format!("the folder `{folder}` is full: it holds at most 64KiB"),
-        );
+        assert_logged_once(&home, guest, &full);
     }
     let temporary = home.data().join("code/temporary");
     let abandoned = names_in(&temporary);
@@ -258,6 +257,19 @@ fn trap_removes_the_temporary_folder_and_the_locks_of_sqlite() {
         ]
         .concat();
         assert!(call(&home, guest, &commands).text().contains("trapped"));
+        let folder = home.data().join("files").join(guest);
+        let backup = pause(&folder);
+        home.call_within(&format!("test:{guest}/script"), "run", &json!([[]]), Some(200));
+        assert!(folder.join("db.lock").exists(), "nothing changes during a backup");
+        drop(backup);
+        wait_for("an instance", || {
+            let answer = call(&home, guest, &[]);
+            answer
+                .status
+                .is_success()
+                .then_some(())
+                .ok_or_else(|| answer.text())
+        });
         check(
             &home,
             guest,
@@ -273,6 +285,104 @@ fn trap_removes_the_temporary_folder_and_the_locks_of_sqlite() {
         let names = names_in(&home.data().join("code/temporary"));
         if names.len() == 3 { Ok(()) } else { Err(format!("{names:?}")) }
     });
+}
+
+/// Makes changes in a data folder wait, as a backup does.
+fn pause(folder: &Path) -> fs::File {
+    let folder = fs::File::open(folder).expect("the folder exists");
+    folder.lock().expect("a lock");
+    folder
+}
+
+#[test]
+fn long_call_ends_when_another_instance_waits_for_the_data_folder() {
+    let home = with_keys("data_folder = \"1MiB\"").start();
+    let hand_over = |guest: &str| {
+        check(&home, guest, &[("write /data:a 1 0", "ok")]);
+        let files = home.data().join("files");
+        let backup = pause(&files.join(guest));
+        let waiting = fs::File::open(files.join(format!(".{guest}.waiting"))).unwrap();
+        waiting.lock_shared().unwrap();
+        let ended = call(&home, guest, &["write /data:a 1 0"]).text();
+        assert!(
+            ended.contains("a new one has waited 3 s for the data folder"),
+            "{ended}"
+        );
+        drop(waiting);
+        // The write that waits keeps the folder locked, as a frozen process would.
+        wait_for("the reason", || {
+            let interface = format!("test:{guest}/script");
+            let failed = home
+                .call_within(&interface, "run", &json!([[]]), Some(300))
+                .text();
+            failed
+                .contains("an earlier instance still has")
+                .then_some(())
+                .ok_or(failed)
+        });
+        drop(backup);
+        check(&home, guest, &[("size /data:a", "1")]);
+    };
+    std::thread::scope(|scope| {
+        scope.spawn(|| hand_over(GUESTS[0]));
+        hand_over(GUESTS[1]);
+    });
+}
+
+#[test]
+fn denials_suggest_only_lines_that_work() {
+    let rules = "[handler.files-async]\ntemp_folder = { size = \"1MiB\", path = \"/var/lib/notes\" }";
+    let home = Home::with(&["guests/files", "guests/files-async"])
+        .more_rules(rules)
+        .start();
+    let writes = [
+        "write /:tmp/a 1 0",
+        "write /:srv/./a 1 0",
+        "write /:../../etc/a 1 0",
+    ];
+    assert_eq!(run(&home, "files", &writes), [DENIED; 3]);
+    for line in [
+        "write `temp_folder = \"64MiB\"`",
+        "write `data_folder = { size = \"1GiB\", path = \"/srv\" }`",
+        "(`/` is read-only, use `/data`) is denied",
+    ] {
+        assert_logged_once(&home, "files", line);
+    }
+    let results = run(&home, "files", &["keep /:."; 9]);
+    assert_eq!(results[7..], ["ok", "insufficientmemory"], "it has no folder");
+
+    let script = [
+        ("mkdir /:var", "exist"),
+        ("mkdir /:var/lib/", "exist"),
+        ("mkdir /var/lib/notes:.", "exist"),
+        ("write /:tmp/a 1 0", DENIED),
+    ];
+    check(&home, "files-async", &script);
+    let line = "`/tmp` instead of `/var/lib/notes` is denied; to allow it, write `data_folder";
+    assert_logged_once(&home, "files-async", line);
+}
+
+#[test]
+fn open_files_are_limited_for_all_instances_and_all_handlers() {
+    let rules = GUESTS.map(|guest| format!("[handler.{guest}]\ntemp_folder = \"1MiB\"\n"));
+    let launcher = ["sh", "-c", "ulimit -n 512; exec \"$@\"", "sh"].map(str::to_owned);
+    let home = Home::with(&["guests/files", "guests/files-async", "guests/tcp-client"])
+        .more_rules(&rules.concat())
+        .launcher(launcher.into())
+        .start();
+    for guest in GUESTS {
+        let commands = [&["write /tmp:a 1 0"][..], &["keep /tmp:a"; 129]].concat();
+        assert_eq!(run(&home, guest, &commands)[128..], ["ok", "insufficientmemory"]);
+        assert_logged_once(&home, guest, "has its limit of 128 on this node");
+    }
+    let serve = || {
+        home.call_within("test:tcp/client", "serve", &json!([]), CALL_TIMEOUT_MS)
+            .text()
+    };
+    assert!(serve().contains("newsocketlimit"));
+    assert_logged_once(&home, "tcp-client", "half of its limit of open files");
+    check(&home, "files", &[("close", "ok")]);
+    assert!(serve().contains("accessdenied accessdenied"));
 }
 
 /// A second instance would find the folder `busy`, or lose a byte of the count.

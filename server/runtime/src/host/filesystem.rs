@@ -21,11 +21,13 @@ use wasmtime_wasi::p3::bindings::filesystem::types::ErrorCode as AsyncErrorCode;
 use wasmtime_wasi::runtime::{AbortOnDropJoinHandle, spawn, spawn_blocking};
 
 use super::Capability;
+use super::open_files::OpenFiles;
 use crate::artifact::Artifact;
 use crate::engine::EngineKind;
 use crate::store_state::StoreState;
 use mounts::{Mounts, Problem};
-pub(crate) use source::{FolderSource, TEMPORARY, remove_abandoned};
+use quota::Quota;
+pub(crate) use source::{FolderSource, FolderTaken, TEMPORARY, remove_abandoned};
 
 /// The maximum number of unfinished operations and output streams of an instance. Each can hold data in the host.
 const OPERATIONS_MAX: usize = 1_024;
@@ -70,10 +72,28 @@ impl Capability for Filesystem {
 #[derive(Default)]
 pub(crate) struct Folders {
     preopens: Vec<(Dir, String)>,
+    /// True if the handler has a folder besides the empty `/`.
+    is_granted: bool,
+    /// The source of the empty `/`, until the guest asks for its folders. Most guests never do.
+    source: Option<Arc<FolderSource>>,
     /// `None` without folders. The lock lets an instance use only one blocking thread at a time.
     mounts: Option<Arc<Mutex<Mounts>>>,
     /// Has one more reference for each listing of WASI 0.3.
     listings: Option<Arc<()>>,
+}
+
+impl Folders {
+    /// Returns true if the guest has asked for its folders.
+    pub(crate) fn are_used(&self) -> bool {
+        self.source.is_none()
+    }
+
+    fn add(&mut self, dir: Dir, path: &str, quota: Option<Quota>) {
+        let mounts = Arc::get_mut(self.mounts.get_or_insert_default());
+        let mounts = mounts.expect("the guest has no descriptor yet").get_mut();
+        mounts.add(&dir, path, quota);
+        self.preopens.push((dir, path.to_owned()));
+    }
 }
 
 /// An open file or folder, for operations that do not need the store.
@@ -110,13 +130,16 @@ impl Target {
     }
 }
 
-/// Logs the first denial or exceeded limit of the call that ends.
-pub(crate) fn log_problem(guest: &mut StoreState) {
+/// Logs the denials and exceeded limits of the call that ends.
+pub(crate) fn log_problems(guest: &mut StoreState) {
     let mounts = guest.folders.mounts.as_ref();
-    match mounts.and_then(|mounts| mounts.try_lock().ok()?.problem.take()) {
-        Some(Problem::Denied { object, line }) => guest.deny(&object, &line),
-        Some(Problem::Limit(message)) => guest.warn_once(&message),
-        None => {}
+    let problems = mounts.and_then(|mounts| Some(mounts.try_lock().ok()?.end_call()));
+    for problem in problems.into_iter().flatten() {
+        match problem {
+            Problem::Denied(object, Some(line)) => guest.deny(&object, &line),
+            Problem::Denied(object, None) => guest.warn_once(&format!("{object} is denied")),
+            Problem::Limit(message) => guest.warn_once(&message),
+        }
     }
 }
 
@@ -136,6 +159,11 @@ impl<'l> Types<'l> {
         let mut preopens = linker.instance(&format!("wasi:filesystem/preopens@{version}"))?;
         preopens.func_wrap("get-directories", |mut store, (): ()| {
             let StoreState { folders, table, .. } = store.data_mut();
+            if let Some(root) = folders.source.take().and_then(|source| source.empty_root())
+                && folders.preopens.iter().all(|(_, path)| path != "/")
+            {
+                folders.add(root, "/", None);
+            }
             let handles = folders.preopens.iter().cloned();
             let handles = handles.map(|(dir, path)| Ok((table.push(Descriptor::Dir(dir))?, path)));
             Ok((handles.collect::<wasmtime::Result<Vec<_>>>()?,))
@@ -145,7 +173,8 @@ impl<'l> Types<'l> {
         types.define(
             "open-at",
             |guest, (at, follow, path, open, mode): (Handle, PathFlags, String, OpenFlags, DescriptorFlags)| {
-                Ok(Target::new(guest, &at)?.start(move |all, at| all.open(at, follow, &path, open, mode)))
+                let limit = OpenFiles::of(guest, guest.folders.is_granted).clone();
+                Ok(Target::new(guest, &at)?.start(move |all, at| all.open(at, follow, &path, open, mode, &limit)))
             },
             |guest, opened| Ok(guest.table.push(opened)?),
         )?;
@@ -168,13 +197,10 @@ impl<'l> Types<'l> {
                 Ok(Target::new(guest, &at)?.start(move |all, at| all.rename(at, &old, &to, &new)))
             },
         )?;
-        types.change(
-            "link-at",
-            |guest, (at, follow, old, to, new): (Handle, PathFlags, String, Handle, String)| {
-                let to = guest.table.get(&to)?.clone();
-                Ok(Target::new(guest, &at)?.start(move |all, at| all.link(at, follow, &old, &to, &new)))
-            },
-        )?;
+        // Each name of a file would have to count for the quota, because a backup copies it.
+        types.change("link-at", |_, _: (Handle, PathFlags, String, Handle, String)| {
+            Ok(spawn(async { Err(ErrorCode::Unsupported.into()) }))
+        })?;
         // Wasmtime would not follow such a link outside, but programs of the host might.
         types.change("symlink-at", |_, _: (Handle, String, String)| {
             Ok(spawn(async { Err(ErrorCode::Unsupported.into()) }))

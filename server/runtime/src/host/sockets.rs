@@ -13,12 +13,10 @@ use std::collections::VecDeque;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _};
 use std::sync::{Arc, LazyLock};
 
-use cleave_core::open_files;
 use futures_util::future::{BoxFuture, ready};
 use parking_lot::Mutex;
 use protocol::HostGrant;
 use rustc_hash::FxHashMap;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use wasmtime::StoreContextMut;
 use wasmtime::component::{Linker, LinkerInstance, Resource, ResourceType};
 use wasmtime_wasi::p3::bindings::sockets::ip_name_lookup::ErrorCode as LookupError;
@@ -27,6 +25,7 @@ use wasmtime_wasi::{TrappableError, WasiCtx};
 
 use self::connection::Connection;
 use super::external::ExternalCaller;
+use super::open_files::{OpenFiles, Permit};
 use super::outgoing_http::may_reach;
 use super::{Capability, host_call_hook};
 use crate::engine::EngineKind;
@@ -37,10 +36,6 @@ type Store<'s> = StoreContextMut<'s, StoreState>;
 type Returned<T, E> = wasmtime::Result<(Result<T, E>,)>;
 type Lookup = Result<Vec<IpAddr>, LookupError>;
 
-/// The number of open sockets that a handler may have on a node, for each instance that it may have.
-const SOCKETS_PER_INSTANCE: u64 = 4;
-/// The lowest such limit, because one instance can serve many calls.
-const SOCKET_LIMIT_MIN: u64 = 256;
 /// The number of looked-up addresses that an instance remembers. A wildcard grants any number of names.
 const ADDRESSES_MAX: usize = 1_024;
 
@@ -76,7 +71,7 @@ impl Capability for Tcp {
 /// The sockets of one instance. The keys are their indexes in the resource table.
 #[derive(Default)]
 pub(crate) struct Sockets {
-    permits: FxHashMap<u32, Arc<OwnedSemaphorePermit>>,
+    permits: FxHashMap<u32, Arc<Permit>>,
     /// The connections of WASI 0.2, and the call for their streams, which cannot reach the store.
     connections: FxHashMap<u32, Arc<Mutex<Connection>>>,
     current_call: Option<streams::CurrentCall>,
@@ -167,21 +162,9 @@ fn define_resource<R: 'static>(
 }
 
 /// Counts a socket or a lookup, unless the handler has too many on this node.
-fn admit(guest: &mut StoreState) -> Option<OwnedSemaphorePermit> {
-    let wanted = SOCKETS_PER_INSTANCE * u64::from(guest.policy.limits.instances_max);
-    let limit = || wanted.max(SOCKET_LIMIT_MIN).min(open_files::limit() / 4);
-    let permits = &guest.limiter.stats().sockets;
-    let permits = permits.get_or_init(|| Arc::new(Semaphore::new(limit() as usize)));
-    let permit = Arc::clone(permits).try_acquire_owned().ok();
-    if permit.is_none() {
-        guest.warn_once(&format!(
-            "a new socket is refused, because the handler has its limit of {} on this node; close unused connections, \
-             or raise `instances` under [handler.{}] in cleave.toml and the limit of open files",
-            limit(),
-            guest.handler
-        ));
-    }
-    permit
+fn admit(guest: &mut StoreState) -> Option<Permit> {
+    let permit = OpenFiles::of(guest, !guest.policy.grants.sockets.is_empty()).admit();
+    permit.inspect_err(|message| guest.warn_once(message)).ok()
 }
 
 /// Logs a denial, with the present grants and the `missing` one.

@@ -3,13 +3,15 @@
 //! All calls run in one `run_concurrent`, whose error ends the store. The ticker runs only while the store is polled,
 //! so an instance whose calls all wait uses no CPU time.
 
+use std::panic::AssertUnwindSafe;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
-use futures_util::StreamExt as _;
+use futures_util::future::OptionFuture;
 use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt as _, StreamExt as _};
 use protocol::{CallError, ErrorCode};
 use tokio::sync::mpsc;
 use wasmtime::component::{Accessor, GuestTaskId};
@@ -54,18 +56,25 @@ impl InstanceTask {
 
     /// Creates the instance and runs it until it is retired and its calls have ended.
     pub(super) async fn run(mut self, deadline: Instant) {
-        let pool = Arc::clone(&self.pool);
-        let end = match self.instantiate(deadline).await {
-            Ok((mut store, instance)) => {
-                self.state.is_ready.store(true, Ordering::Release);
-                self.serve_jobs(&mut store, &instance).await
-            }
-            Err(error) => {
-                self.reject_waiting(&error);
-                TerminationReason::StartFailed
-            }
+        let running = async {
+            let (mut store, instance) = self.instantiate(deadline).await?;
+            self.state.is_ready.store(true, Ordering::Release);
+            Ok::<_, CallError>(self.serve_jobs(&mut store, &instance).await)
         };
-        pool.instance_ended(self.id, end);
+        // After a panic, the pool must still learn that it can start another instance.
+        let outcome = AssertUnwindSafe(running)
+            .catch_unwind()
+            .await
+            .unwrap_or_else(|_| {
+                let message = format!("the instance of `{}` was lost", self.pool.spec.handler);
+                tracing::error!("{message}, because its task panicked");
+                Err(CallError::new(ErrorCode::Internal, message))
+            });
+        let end = outcome.unwrap_or_else(|error| {
+            self.reject_waiting(&error);
+            TerminationReason::StartFailed
+        });
+        self.pool.instance_ended(self.id, end);
         // Return the jobs that were assigned before the instance retired but did not start.
         self.jobs.close();
         while let Ok(assigned) = self.jobs.try_recv() {
@@ -163,10 +172,15 @@ impl InstanceTask {
                 }
             }
         });
-        let outcome = with_ticker(&pool, serving).await;
+        // Outside of the store, which a function of WASI 0.2 can block.
+        let outcome = tokio::select! {
+            biased;
+            outcome = with_ticker(&pool, serving) => outcome.map(|()| None),
+            Some(taken) = OptionFuture::from(pool.spec.folders.taken()) => Ok(Some(wasmtime::Error::from(taken))),
+        };
         match outcome {
-            Ok(()) => {
-                end_killed(&pool, store);
+            Ok(taken) => {
+                end_killed(&pool, store.data_mut(), taken.as_ref());
                 TerminationReason::Undeployed
             }
             Err(error) => end_all(&pool, id, store, &error),
@@ -330,10 +344,14 @@ fn finish(
     (grown > GROWTH_BYTES_MAX).then_some(TerminationReason::MemoryGrowth)
 }
 
-/// Fails the calls that are still active because their handler was killed.
-fn end_killed(pool: &PoolState, store: &mut Store<StoreState>) {
-    for (_, active_call) in active_calls::take_all(store.data_mut()) {
-        let error = failure::interrupted(pool.spec.context(), &active_call.name.to_text());
+/// Fails the calls that are still active because their handler was killed, or its data folder was `taken`.
+fn end_killed(pool: &PoolState, guest: &mut StoreState, taken: Option<&wasmtime::Error>) {
+    for (_, active_call) in active_calls::take_all(guest) {
+        let (context, what) = (pool.spec.context(), active_call.name.to_text());
+        let error = match taken {
+            Some(taken) => failure::call_error(context, &what, guest, taken),
+            None => failure::interrupted(context, &what),
+        };
         send_result(active_call, Err(error), None, false);
     }
 }

@@ -132,6 +132,21 @@ async fn trap_fails_all_calls_of_its_instance() {
 }
 
 #[tokio::test]
+async fn panic_of_an_instance_frees_its_place() {
+    let harness = Harness::new(|_| panic!("a fault of the host"));
+    let (artifact, _) = harness.runtime.compile(&guests::gate()).unwrap();
+    let mut policy = HandlerPolicy::from(single_instance());
+    // The task of the instance asks the router for them.
+    policy.grants.settings = true;
+    harness.runtime.deploy(&name("gate"), &artifact, policy).unwrap();
+    for _ in 0..3 {
+        let error = harness.call(gate("double", 1)).await.unwrap_err();
+        assert_eq!(error.code, ErrorCode::Internal, "{error}");
+    }
+    assert_eq!(harness.instance_stats().created, 3);
+}
+
+#[tokio::test]
 async fn unsupported_async_function_fails_only_its_call() {
     let permits = Arc::new(Semaphore::new(0));
     let harness = Harness::new(doubling_router(&permits));

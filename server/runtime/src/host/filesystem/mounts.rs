@@ -5,8 +5,8 @@
 use std::fs::{self, File};
 use std::io;
 use std::os::fd::AsRawFd as _;
-use std::os::unix::fs::{FileExt as _, MetadataExt as _};
-use std::path::Path;
+use std::os::unix::fs::FileExt as _;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 
 use futures_util::FutureExt as _;
@@ -22,17 +22,21 @@ use wasmtime_wasi::p2::bindings::filesystem::types::{
 
 use super::Handle;
 use super::quota::{NAMES_MAX, Quota, Usage};
+use crate::files::check_guest_path;
+use crate::host::open_files::{OpenFiles, Permit};
 
-/// The maximum number of open files and folders of an instance.
-const OPEN_MAX: usize = 256;
+/// The maximum number of denials that one call logs.
+const DENIALS_MAX: usize = 16;
 /// The maximum length of the path of a folder in bytes. Programs of the host fail in much deeper ones.
 const FOLDER_PATH_BYTES_MAX: usize = 1_024;
 /// The number of folders that may exceed a quota. SQLite creates one even to read.
 const FOLDERS_RESERVE: u64 = 4;
 
 /// A reason for a log line.
+#[derive(PartialEq)]
 pub(super) enum Problem {
-    Denied { object: String, line: String },
+    /// What is denied, and the line of `cleave.toml` that allows it, if there is one.
+    Denied(String, Option<String>),
     Limit(String),
 }
 
@@ -41,14 +45,35 @@ pub(super) struct Mounts {
     /// The path of each folder in the guest, with its quota if it is writable.
     all: Vec<(String, Option<Quota>)>,
     /// The open files, with the index of their folder. Streams keep a file open after its descriptor is dropped.
-    open: Vec<(Weak<File>, usize)>,
-    pub(super) problem: Option<Problem>,
+    open: Vec<(Weak<File>, usize, Option<Permit>)>,
+    problems: Vec<Problem>,
 }
 
 impl Mounts {
     pub(super) fn add(&mut self, dir: &Dir, path: &str, quota: Option<Quota>) {
-        self.open.push((Arc::downgrade(&dir.dir), self.all.len()));
+        self.open.push((Arc::downgrade(&dir.dir), self.all.len(), None));
         self.all.push((path.to_owned(), quota));
+    }
+
+    /// Releases the permits of closed files, and returns the problems of the call.
+    pub(super) fn end_call(&mut self) -> Vec<Problem> {
+        self.open.retain(|(file, ..)| file.strong_count() > 0);
+        std::mem::take(&mut self.problems)
+    }
+
+    fn report(&mut self, problem: Problem) {
+        let has_room = self.problems.len() < DENIALS_MAX || matches!(problem, Problem::Limit(_));
+        if has_room && !self.problems.contains(&problem) {
+            self.problems.push(problem);
+        }
+    }
+
+    fn admit(&mut self, limit: &OpenFiles) -> Result<Permit, ErrorCode> {
+        self.open.retain(|(file, ..)| file.strong_count() > 0);
+        limit.admit().map_err(|message| {
+            self.report(Problem::Limit(message));
+            ErrorCode::InsufficientMemory
+        })
     }
 
     pub(super) fn open(
@@ -58,34 +83,25 @@ impl Mounts {
         path: &str,
         open: OpenFlags,
         mode: DescriptorFlags,
+        limit: &OpenFiles,
     ) -> FsResult<Descriptor> {
-        self.open.retain(|(file, _)| file.strong_count() > 0);
-        if self.open.len() >= OPEN_MAX {
-            let message = format!(
-                "an instance can have only {OPEN_MAX} open files; close those that it no longer needs"
-            );
-            self.problem.get_or_insert(Problem::Limit(message));
-            return Err(ErrorCode::InsufficientMemory.into());
-        }
         let run = || open_at(at, follow, path, open, mode);
         let creates = open.contains(OpenFlags::CREATE);
-        let opened = if creates || open.contains(OpenFlags::TRUNCATE) || mode.contains(DescriptorFlags::WRITE)
-        {
-            let names = u64::from(creates && size_at(at, path).is_err());
-            self.change(
-                at,
-                path,
-                Usage {
-                    names,
-                    content_bytes: 0,
-                },
-                0,
-                run,
-            )?
+        let (opened, permit);
+        if creates || open.contains(OpenFlags::TRUNCATE) || mode.contains(DescriptorFlags::WRITE) {
+            let cost = Usage {
+                names: u64::from(creates && !exists(at, path)),
+                content_bytes: 0,
+            };
+            permit = self.admit(limit)?;
+            opened = self.change(at, path, cost, 0, run)?;
         } else {
-            run()?
-        };
-        self.open.push((Arc::downgrade(file(&opened)), self.index(at)));
+            // A search for files that do not exist needs no permits.
+            opened = run()?;
+            permit = self.admit(limit)?;
+        }
+        self.open
+            .push((Arc::downgrade(file(&opened)), self.index(at), Some(permit)));
         Ok(opened)
     }
 
@@ -103,7 +119,14 @@ impl Mounts {
     }
 
     pub(super) fn create_folder(&mut self, at: &Descriptor, path: &str) -> FsResult<()> {
-        if size_at(at, path).is_ok() {
+        // Programs create the parents of a folder before they use it.
+        let (folder, quota) = &self.all[self.index(at)];
+        let new = Path::new(folder).join(path);
+        let is_parent = self
+            .all
+            .iter()
+            .any(|(other, _)| Path::new(other).starts_with(&new));
+        if (quota.is_none() && is_parent) || exists(at, path) {
             return Err(ErrorCode::Exist.into());
         }
         let cost = Usage {
@@ -134,7 +157,10 @@ impl Mounts {
     }
 
     pub(super) fn rename(&mut self, at: &Descriptor, old: &str, to: &Descriptor, new: &str) -> FsResult<()> {
-        self.check_same_folder(at, to)?;
+        // As for two disks, so that programs copy the file instead.
+        if self.index(at) != self.index(to) {
+            return Err(ErrorCode::CrossDevice.into());
+        }
         let rename = |at, old: &str, to, new: &str| {
             call([at, to], async |host, [at, to]| {
                 host.rename_at(at, old.into(), to, new.into()).await
@@ -142,32 +168,6 @@ impl Mounts {
         };
         self.change(to, new, Usage::default(), 0, || rename(at, old, to, new))?;
         self.check_depth(to, new, |_| rename(to, new, at, old))
-    }
-
-    pub(super) fn link(
-        &mut self,
-        at: &Descriptor,
-        follow: PathFlags,
-        old: &str,
-        to: &Descriptor,
-        new: &str,
-    ) -> FsResult<()> {
-        self.check_same_folder(at, to)?;
-        let content_bytes = size_at(at, old)?;
-        self.change(
-            to,
-            new,
-            Usage {
-                names: 1,
-                content_bytes,
-            },
-            0,
-            || {
-                call([at, to], async |host, [at, to]| {
-                    host.link_at(at, follow, old.into(), to, new.into()).await
-                })
-            },
-        )
     }
 
     /// Makes a change, if the folder of a descriptor is writable and has room for it.
@@ -184,19 +184,19 @@ impl Mounts {
         let Some(quota) = quota else {
             // Python tries to cache each module that it imports, and works without that.
             if !path.contains("__pycache__") {
-                self.problem.get_or_insert_with(|| denial(folder, path));
+                self.report(self.denial(index, path));
             }
             return Err(io::Error::from(Errno::PERM).into());
         };
-        let open = self.open.iter().filter(|(_, folder)| *folder == index);
-        if !quota.charge(cost, reserve, open.filter_map(|(file, _)| file.upgrade()))? {
+        let open = self.open.iter().filter(|(_, folder, _)| *folder == index);
+        if !quota.charge(cost, reserve, open.filter_map(|(file, ..)| file.upgrade()))? {
             let key = if quota.changes.is_some() { "data_folder" } else { "temp_folder" };
             let message = format!(
                 "the folder `{folder}` is full: it holds at most {} in {NAMES_MAX} files; delete files, or raise `{key}` \
                  in cleave.toml and restart Cleave",
                 format_size(quota.bytes_max)
             );
-            self.problem.get_or_insert(Problem::Limit(message));
+            self.report(Problem::Limit(message));
             return Err(io::Error::from(Errno::NOSPC).into());
         }
         quota.changes.as_ref().map_or(Ok(()), File::lock_shared)?;
@@ -237,18 +237,45 @@ impl Mounts {
         undo(self).and(Err(ErrorCode::NameTooLong.into()))
     }
 
-    /// Fails as for two disks, so that programs copy the file instead.
-    fn check_same_folder(&self, one: &Descriptor, other: &Descriptor) -> Result<(), ErrorCode> {
-        if self.index(one) == self.index(other) {
-            Ok(())
-        } else {
-            Err(ErrorCode::CrossDevice)
+    /// Describes an attempt to write at `path` in the read-only folder with an index.
+    fn denial(&self, index: usize, path: &str) -> Problem {
+        let folder = self.all[index].0.as_str();
+        let file: PathBuf = Path::new(folder).join(path).components().collect();
+        let parent = file
+            .parent()
+            .filter(|parent| parent.starts_with(folder))
+            .and_then(Path::to_str);
+        let parent = parent
+            .filter(|parent| check_guest_path(parent).is_ok())
+            .unwrap_or(folder);
+        let is_free = |path: &str| self.all.iter().all(|(taken, _)| taken != path);
+        let quotas = || {
+            self.all
+                .iter()
+                .filter_map(|(path, quota)| Some((path, quota.as_ref()?)))
+        };
+        let lacks = |is_data: bool| quotas().all(|(_, quota)| quota.changes.is_some() != is_data);
+        let writable: Vec<_> = quotas().map(|(path, _)| format!("`{path}`")).collect();
+        let mut object = format!("writing in `{parent}`");
+        if !writable.is_empty() {
+            object = format!("{object} instead of {}", writable.join(" or "));
         }
+        let line = if Path::new(parent).starts_with("/tmp") && is_free("/tmp") && lacks(false) {
+            Some("temp_folder = \"64MiB\"".to_owned())
+        } else if is_free(parent) && lacks(true) {
+            Some(format!("data_folder = {{ size = \"1GiB\", path = {parent:?} }}"))
+        } else if is_free("/data") && writable.is_empty() {
+            object = format!("writing files (`{parent}` is read-only, use `/data`)");
+            Some("data_folder = \"1GiB\"".to_owned())
+        } else {
+            None
+        };
+        Problem::Denied(object, line)
     }
 
     fn index(&self, descriptor: &Descriptor) -> usize {
         let mut open = self.open.iter();
-        let found = open.find(|(open, _)| open.as_ptr() == Arc::as_ptr(file(descriptor)));
+        let found = open.find(|(open, ..)| open.as_ptr() == Arc::as_ptr(file(descriptor)));
         found.expect("each descriptor was opened here").1
     }
 }
@@ -261,34 +288,11 @@ pub(super) fn list(folder: &Descriptor) -> FsResult<Vec<DirectoryEntry>> {
     })
 }
 
-/// Describes an attempt to write at `path` in a read-only folder.
-fn denial(folder: &str, path: &str) -> Problem {
-    let file = Path::new(folder).join(path);
-    let parent = file
-        .parent()
-        .filter(|parent| parent.starts_with(folder) && *parent != Path::new(folder));
-    let (object, line) = match parent.and_then(Path::to_str) {
-        _ if file.starts_with("/tmp") => ("in `/tmp`".to_owned(), "temp_folder = \"64MiB\"".to_owned()),
-        Some(parent) => (
-            format!("in `{parent}`"),
-            format!("data_folder = {{ size = \"1GiB\", path = {parent:?} }}"),
-        ),
-        None => (
-            format!("files (`{folder}` is read-only, use `/data`)"),
-            "data_folder = \"1GiB\"".to_owned(),
-        ),
-    };
-    let object = format!("writing {object}");
-    Problem::Denied { object, line }
-}
-
 /// Returns the cost of making a file at least this long.
 fn growth(file: &fs::Metadata, size: u64) -> Usage {
     Usage {
         names: 0,
-        content_bytes: size
-            .saturating_sub(file.len())
-            .saturating_mul(file.nlink().max(1)),
+        content_bytes: size.saturating_sub(file.len()),
     }
 }
 
@@ -299,11 +303,11 @@ fn file(descriptor: &Descriptor) -> &Arc<File> {
     }
 }
 
-fn size_at(at: &Descriptor, path: &str) -> FsResult<u64> {
+fn exists(at: &Descriptor, path: &str) -> bool {
     let stat = call([at], async |host, [at]| {
         host.stat_at(at, PathFlags::empty(), path.into()).await
     });
-    Ok(stat?.size)
+    stat.is_ok()
 }
 
 fn open_at(

@@ -32,7 +32,7 @@ impl Usage {
         }
     }
 
-    /// Returns the usage of one name. Holes count, and so does each hard link, because a backup has neither.
+    /// Returns the usage of one name. Holes count, because a backup has none.
     fn of(file: &Metadata) -> Self {
         // A folder keeps its size when its files are deleted.
         let included_bytes = if file.is_dir() { NAME_BYTES } else { 0 };
@@ -69,23 +69,27 @@ impl Quota {
 
     /// Measures a data folder, and removes the locks that an earlier instance has left.
     pub(super) fn data(root: PathBuf, bytes_max: u64, lock: File) -> io::Result<Self> {
-        let changes = Some(File::open(&root)?);
+        let changes = File::open(&root)?;
         let mut used = Usage::default();
         for entry in WalkDir::new(&root).min_depth(1).contents_first(true) {
             let entry = entry?;
             // WASI has no file locks, so SQLite creates an empty folder `FILE.lock`.
             let locked = entry.path().to_str().and_then(|path| path.strip_suffix(".lock"));
             let is_lock = locked.is_some_and(|path| fs::metadata(path).is_ok_and(|file| file.is_file()));
+            if is_lock {
+                changes.lock_shared()?;
+            }
             if !(is_lock && fs::remove_dir(entry.path()).is_ok()) {
                 used = used.plus(Usage::of(&entry.metadata()?));
             }
         }
+        changes.unlock()?;
         Ok(Self {
             root,
             bytes_max,
             used,
             _lock: lock,
-            changes,
+            changes: Some(changes),
         })
     }
 

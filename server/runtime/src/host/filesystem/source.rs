@@ -1,7 +1,8 @@
 //! `FolderSource`: opens the folders of each new instance of a version.
 //!
 //! WASI has no file locks, so only one instance in all processes has the data folder. It locks `.HANDLER.lock` beside
-//! the folder. One that waits has a shared lock on `.HANDLER.waiting`, for which idle instances are dropped.
+//! the folder. One that waits has a shared lock on `.HANDLER.waiting`, for which idle instances are dropped,
+//! and busy ones after a time.
 
 use std::fs::{self, DirBuilder, File, TryLockError};
 use std::io;
@@ -10,13 +11,13 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
+use futures_util::future::BoxFuture;
 use protocol::{CallError, ErrorCode, HandlerName};
-use tokio::sync::{Mutex, oneshot};
+use tokio::sync::oneshot;
 use wasmtime_wasi::filesystem::Dir;
 use wasmtime_wasi::{FsPerms, OpenMode};
 
 use super::Folders;
-use super::mounts::Mounts;
 use super::quota::Quota;
 use crate::HandlerPolicy;
 use crate::artifact::Artifact;
@@ -28,6 +29,17 @@ pub(crate) const TEMPORARY: &str = "temporary";
 const ROOT: &str = "root";
 /// The pause between two attempts to lock the data folder.
 const LOCK_PAUSE: Duration = Duration::from_millis(5);
+/// The time before its deadline at which a call gives up on the data folder, so that its caller still gets the reason.
+const ANSWER_TIME: Duration = Duration::from_millis(100);
+/// The interval at which a busy instance checks whether another one waits for the data folder.
+const BUSY_INTERVAL: Duration = Duration::from_millis(250);
+/// The time for which it lets others wait. It is below the default timeout, so that their calls still succeed.
+const GRACE: Duration = Duration::from_secs(3);
+
+/// The error of calls whose instance had to give up the data folder.
+#[derive(Debug, thiserror::Error)]
+#[error("its instance was ended, because a new one has waited {} s for the data folder", GRACE.as_secs())]
+pub(crate) struct FolderTaken;
 
 pub(crate) struct FolderSource {
     handler: HandlerName,
@@ -36,6 +48,9 @@ pub(crate) struct FolderSource {
     temporary: PathBuf,
     /// The file that waiting instances lock, once an instance of this version has had the data folder.
     waiting: OnceLock<File>,
+    /// The read-only folders and the empty `/`. All instances share them, so that they need no open files of their own.
+    read_only: OnceLock<Vec<Dir>>,
+    root: OnceLock<Option<Dir>>,
 }
 
 impl FolderSource {
@@ -52,6 +67,8 @@ impl FolderSource {
             policy: Arc::clone(policy),
             temporary: code.join(TEMPORARY),
             waiting: OnceLock::new(),
+            read_only: OnceLock::new(),
+            root: OnceLock::new(),
         })
     }
 
@@ -66,24 +83,26 @@ impl FolderSource {
             && grants.temp_folder.is_none()
             && grants.data_folder.is_none()
         {
-            return Ok(Folders::default());
+            return Ok(self.without_folders());
         }
         let (source, data) = (Arc::clone(self), PathBuf::from(&settings.data_folder));
         let (sender, opened) = oneshot::channel();
         tokio::task::spawn_blocking(move || {
-            let opened = source.open_all(&data, &|| sender.is_closed());
+            let opened = source.open_all(&data, &|| {
+                sender.is_closed() || Instant::now() + ANSWER_TIME >= deadline
+            });
             drop(sender.send(opened));
         });
         let (code, reason) = match Box::pin(tokio::time::timeout_at(deadline.into(), opened)).await {
             Ok(Ok(Ok(folders))) => return Ok(folders),
+            Ok(Ok(Err(error))) if error.kind() == io::ErrorKind::WouldBlock => (
+                ErrorCode::Deadline,
+                "an earlier instance still has the data folder; try again, and end its process if that is frozen"
+                    .to_owned(),
+            ),
             Ok(Ok(Err(error))) => (
                 ErrorCode::Internal,
                 format!("{error}; check the disk of the data directory"),
-            ),
-            _ if grants.data_folder.is_some() => (
-                ErrorCode::Deadline,
-                "an earlier instance still has the data folder; try again when its calls have ended"
-                    .to_owned(),
             ),
             _ => (ErrorCode::Deadline, "the disk did not answer in time".to_owned()),
         };
@@ -99,16 +118,52 @@ impl FolderSource {
         waiting.is_some_and(|waiting| waiting.try_lock().is_err() || waiting.unlock().is_err())
     }
 
-    fn open_all(&self, data: &Path, is_cancelled: &dyn Fn() -> bool) -> io::Result<Folders> {
-        let grants = &self.policy.grants;
-        let read_only = self.artifact.files.folders.iter();
-        let mut all: Vec<_> = read_only
-            .map(|folder| (folder.path.as_str(), folder.directory.clone(), None))
-            .collect();
+    /// If there is a data folder, returns a future that resolves when the instance that has it must end.
+    pub(crate) fn taken(&self) -> Option<BoxFuture<'_, FolderTaken>> {
+        self.policy.grants.data_folder.as_ref()?;
+        Some(Box::pin(async move {
+            // A sum, because calls with short timeouts do not wait without a break.
+            let mut waited = Duration::ZERO;
+            while waited < GRACE {
+                tokio::time::sleep(BUSY_INTERVAL).await;
+                waited += BUSY_INTERVAL * u32::from(self.is_wanted());
+            }
+            tracing::warn!(handler = %self.handler, "`{}`: {FolderTaken}", self.handler);
+            FolderTaken
+        }))
+    }
+
+    /// Returns the empty `/`, unless the disk is read-only.
+    pub(super) fn empty_root(&self) -> Option<Dir> {
+        let open = || open_dir(&create_private(&self.temporary.join(ROOT))?, false);
+        self.root.get_or_init(|| open().ok()).clone()
+    }
+
+    fn without_folders(self: &Arc<Self>) -> Folders {
+        Folders {
+            source: Some(Arc::clone(self)),
+            ..Folders::default()
+        }
+    }
+
+    fn open_all(self: &Arc<Self>, data: &Path, is_cancelled: &dyn Fn() -> bool) -> io::Result<Folders> {
+        let (grants, read_only) = (&self.policy.grants, &self.artifact.files.folders);
+        let mut folders = self.without_folders();
+        folders.is_granted = true;
+        if self.read_only.get().is_none() {
+            let dirs = read_only.iter().map(|folder| open_dir(&folder.directory, false));
+            let _ = self.read_only.set(dirs.collect::<io::Result<_>>()?);
+        }
+        for (dir, folder) in self.read_only.get().into_iter().flatten().zip(read_only) {
+            folders.add(dir.clone(), &folder.path, None);
+        }
         if let Some(grant) = &grants.data_folder {
-            let root = create_private(data)?;
-            let quota = Quota::data(root.clone(), grant.bytes_max, self.lock_data(data, is_cancelled)?)?;
-            all.push((&grant.path, root, Some(quota)));
+            let quota = Quota::data(
+                create_private(data)?,
+                grant.bytes_max,
+                self.lock_data(data, is_cancelled)?,
+            )?;
+            folders.add(open_dir(&quota.root, true)?, &grant.path, Some(quota));
         }
         if let Some(grant) = &grants.temp_folder {
             // So that no process takes the folder for abandoned before it is locked.
@@ -117,26 +172,9 @@ impl FolderSource {
             let root = create_private(&self.temporary.join(format!("{:016x}", rand::random::<u64>())))?;
             let lock = File::open(&root)?;
             lock.lock()?;
-            all.push((
-                &grant.path,
-                root.clone(),
-                Some(Quota::temporary(root, grant.bytes_max, lock)),
-            ));
+            let quota = Quota::temporary(root, grant.bytes_max, lock);
+            folders.add(open_dir(&quota.root, true)?, &grant.path, Some(quota));
         }
-        if all.iter().all(|(path, ..)| *path != "/") {
-            all.push(("/", create_private(&self.temporary.join(ROOT))?, None));
-        }
-        let (mut folders, mut mounts) = (Folders::default(), Mounts::default());
-        for (path, directory, quota) in all {
-            let (perms, mode) = match quota {
-                Some(_) => (FsPerms::ReadWrite, OpenMode::READ | OpenMode::WRITE),
-                None => (FsPerms::ReadOnly, OpenMode::READ),
-            };
-            let dir = Dir::new(File::open(directory)?, perms, mode, false);
-            mounts.add(&dir, path, quota);
-            folders.preopens.push((dir, path.to_owned()));
-        }
-        folders.mounts = Some(Arc::new(Mutex::new(mounts)));
         Ok(folders)
     }
 
@@ -167,6 +205,15 @@ pub(crate) fn remove_abandoned(code: &Path) -> io::Result<()> {
         }
     }
     Ok(())
+}
+
+fn open_dir(path: &Path, is_writable: bool) -> io::Result<Dir> {
+    let (perms, mode) = if is_writable {
+        (FsPerms::ReadWrite, OpenMode::READ | OpenMode::WRITE)
+    } else {
+        (FsPerms::ReadOnly, OpenMode::READ)
+    };
+    Ok(Dir::new(File::open(path)?, perms, mode, false))
 }
 
 /// Creates a folder if it is missing. Returns its absolute path without links.

@@ -6,7 +6,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use tokio::sync::{OwnedSemaphorePermit, oneshot};
+use tokio::sync::oneshot;
 use wasmtime::AsContextMut as _;
 use wasmtime::component::{
     Access, Accessor, FutureConsumer, FutureReader, Linker, Resource, Source, StreamReader,
@@ -17,6 +17,7 @@ use wasmtime_wasi::p3::bindings::sockets::types::{
 use wasmtime_wasi::sockets::{TcpSocket, UdpSocket, WasiSockets, WasiSocketsView as _};
 
 use super::{LookupError, NO_LISTENING, NO_UDP, Returned, Store, refuse, to_guest};
+use crate::host::open_files::Permit;
 use crate::shared::active_calls::{enter_current_call, switch_to};
 use crate::store_state::StoreState;
 
@@ -109,7 +110,7 @@ fn keep_permit(
 }
 
 /// Passes the outcome of a stream on.
-struct StreamEnd(Option<(Arc<OwnedSemaphorePermit>, oneshot::Sender<Outcome>)>);
+struct StreamEnd(Option<(Arc<Permit>, oneshot::Sender<Outcome>)>);
 
 impl FutureConsumer<StoreState> for StreamEnd {
     type Item = Outcome;
