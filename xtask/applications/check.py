@@ -202,6 +202,12 @@ class Applications(unittest.TestCase):
             list(threads.map(lambda _: text("/flask/rows", b""), range(4)))
         self.assertEqual(json.loads(text("/flask/rows", b"")), [rows + 10_000, "ok"])
 
+    @needs("flask-starlette")
+    def test_request_that_has_changed_a_file_is_not_repeated(self) -> None:
+        marks = int(text("/flask/marks", b""))
+        self.assertEqual(send("/flask/marks?trap", b"")[0].status, 502)
+        self.assertEqual(int(text("/flask/marks", b"")), marks + 2)
+
     def test_random_numbers_differ_between_instances(self) -> None:
         for prefix in prefixes("flask", "hono"):
             numbers = set()

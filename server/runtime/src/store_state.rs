@@ -145,8 +145,8 @@ pub(super) struct CallContext {
     /// The last logged error, and the last lines on stderr. They explain a trap.
     pub(super) last_error: Option<String>,
     pub(super) error_lines: VecDeque<String>,
-    /// True if the guest has called a handler, the queue or the state, or has sent a request to another host. The call
-    /// must then not be retried.
+    /// True if the guest has called a handler, the queue, the state or another server, or has changed its data folder.
+    /// The call must then not be retried.
     pub(super) has_called: bool,
     /// The handler that the guest has selected for its next call, or the reason why there cannot be one.
     pub(super) callee: Option<Box<Result<HandlerName, CallError>>>,
@@ -378,7 +378,7 @@ impl StoreState {
     pub(super) fn end_output(&mut self) {
         self.call.has_called = self.has_called();
         Sessions::end_call(self);
-        filesystem::log_problems(self);
+        filesystem::end_call(self);
         self.sockets.end_call();
         if let Some(printed) = self.stdio.end_call() {
             self.call.logs.merge(printed.logs);

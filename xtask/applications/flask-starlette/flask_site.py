@@ -103,6 +103,16 @@ def send() -> list[Any]:
     return [status, body.decode()]
 
 
+@pages.post("/marks")
+def add_mark() -> str:
+    """Add a byte to a file, and return its length. With `?trap`, the instance ends instead."""
+    with open(f"{DATABASE}.marks", "ab", buffering=0) as file:
+        file.write(b"x")
+        if "trap" in request.args:
+            os.abort()
+        return str(file.tell())
+
+
 @pages.post("/rows")
 def add_rows() -> list[Any]:
     """Add 2,000 rows, and return the state of the table. With `?trap`, the instance ends before the commit."""

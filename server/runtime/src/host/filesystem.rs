@@ -130,11 +130,17 @@ impl Target {
     }
 }
 
-/// Logs the denials and exceeded limits of the call that ends.
-pub(crate) fn log_problems(guest: &mut StoreState) {
-    let mounts = guest.folders.mounts.as_ref();
-    let problems = mounts.and_then(|mounts| Some(mounts.try_lock().ok()?.end_call()));
-    for problem in problems.into_iter().flatten() {
+/// Logs the denials and exceeded limits of the call that ends. One that may have changed the data folder is not repeated.
+pub(crate) fn end_call(guest: &mut StoreState) {
+    let Some(mounts) = guest.folders.mounts.clone() else {
+        return;
+    };
+    let Ok(mut mounts) = mounts.try_lock() else {
+        guest.call.has_called = true;
+        return;
+    };
+    guest.call.has_called |= std::mem::take(&mut mounts.has_changed_data);
+    for problem in mounts.end_call() {
         match problem {
             Problem::Denied(object, Some(line)) => guest.deny(&object, &line),
             Problem::Denied(object, None) => guest.warn_once(&format!("{object} is denied")),
