@@ -136,6 +136,9 @@ pub fn run(project: &Project, options: &Options) -> Result<()> {
     let mut cargo = project.cargo();
     cargo
         .args(["bench", "--profile", "release", "--workspace"])
+        // The benchmarks belong to the package of the command line, which is otherwise not optimized. That would slow
+        // down the baselines, whose generic code is compiled there.
+        .args(["--config", "profile.release.package.cleave.opt-level=2"])
         .args(["--bench", "benchmarks", "--", name])
         .args(arguments(options))
         .env("CLEAVE_BENCH_DIR", project.target.join("bench"))
