@@ -192,12 +192,19 @@ impl HomeConfig {
             self.cluster,
         )
         .await?;
-        home.start_access().await?;
-        let ui = http::Listener {
-            proxy_socket,
-            ..home.ui_listener(self.ui, ui_certificate)?
+        let opening = async {
+            home.start_access().await?;
+            let ui = http::Listener {
+                proxy_socket,
+                ..home.ui_listener(self.ui, ui_certificate)?
+            };
+            home.open(ui, ingress, otlp).await
         };
-        home.open(ui, ingress, otlp).await?;
+        if let Err(error) = Box::pin(opening).await {
+            // The threads of the writers would panic if they outlived the async runtime.
+            home.stores.close().await;
+            return Err(error);
+        }
         Ok(home)
     }
 }

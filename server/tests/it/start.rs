@@ -20,6 +20,7 @@ fn start_expecting_failure(directory: &Path, arguments: &[&str]) -> CommandOutpu
     ];
     let ran = cleave_in(directory, &[&free[..], arguments].concat()).failed(1);
     assert_eq!(ran.stdout, "", "what is wrong goes to stderr");
+    assert!(!ran.stderr.contains("panicked"), "{}", ran.stderr);
     ran
 }
 
