@@ -180,7 +180,7 @@ pub(super) fn start_error(
     error: &wasmtime::Error,
 ) -> CallError {
     let handler = context.handler;
-    guest.end_output();
+    guest.end_call();
     if error.downcast_ref::<Trap>() == Some(&Trap::Interrupt) {
         return interrupted(context, "its start");
     }

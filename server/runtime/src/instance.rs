@@ -233,7 +233,7 @@ impl Instance {
         };
         deployed.load_score.record_call(&self.cpu_permit);
         let end = since.map(|_| Instant::now());
-        self.store.data_mut().end_output();
+        self.store.data_mut().end_call();
         match outcome {
             Some(Ok(lifted)) => {
                 self.cpu_permit.release();
@@ -316,7 +316,7 @@ impl Instance {
         };
         deployed.load_score.record_call(&self.cpu_permit);
         let ran = since.map(|_| Instant::now());
-        self.store.data_mut().end_output();
+        self.store.data_mut().end_call();
         match outcome {
             Some(Ok(mut handled)) => {
                 self.cpu_permit.release();

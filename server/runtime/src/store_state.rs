@@ -374,8 +374,8 @@ impl StoreState {
         self.is_stdio_current = false;
     }
 
-    /// Adds the output on stdout and stderr to the current call, which has ended.
-    pub(super) fn end_output(&mut self) {
+    /// Ends the current call: closes its SQL sessions, records its use of files and sockets, and adds its output to it.
+    pub(super) fn end_call(&mut self) {
         self.call.has_called = self.has_called();
         Sessions::end_call(self);
         filesystem::end_call(self);

@@ -308,7 +308,7 @@ fn finish(
     let (active_call, grown) = accessor.with(|mut access| {
         let guest = access.data_mut();
         active_calls::switch_to(guest, Some(started.task));
-        guest.end_output();
+        guest.end_call();
         if let Err(error) = &output
             && error.code != ErrorCode::Cancelled
         {
@@ -371,7 +371,7 @@ fn end_all(
     let guest = store.data_mut();
     let culprit = guest.active_calls.culprit.or(running);
     active_calls::switch_to(guest, culprit);
-    guest.end_output();
+    guest.end_call();
     let named = culprit.and_then(|task| guest.active_calls.get_mut(task));
     let what = named.map_or_else(
         || "a task without a call".to_owned(),
