@@ -19,6 +19,7 @@ impl Connector {
         if settings.address.starts_with('/') {
             Self::Sqlite
         } else if settings.address.is_empty() {
+            // Home withholds the URL.
             let reason = "this node is a copy, and does not use the server of its original; name another one, and \
                           delete `identity/origin.json`";
             Self::Postgres(Err(reason.to_owned()))
