@@ -229,19 +229,29 @@ fn every_split_of_one_or_two_handlers_of_the_shop_is_readable() {
     }
 }
 
-#[test]
-fn random_applications_on_random_nodes_are_readable() {
+/// Returns a function that gives a random number below its argument. The sequence is always the same.
+fn seeded_numbers() -> impl FnMut(usize) -> usize {
     let mut state = 0u64;
-    let mut below = move |end: usize| {
+    move |end| {
         state = state.wrapping_add(splitmix64::INCREMENT);
         splitmix64::mix(state) as usize % end
-    };
+    }
+}
+
+/// Returns the name of a node. The nodes are spread over the machines in turn.
+fn node_on_machine(at: usize, machine_count: usize) -> String {
+    match at % machine_count {
+        0 => format!("n{at}"),
+        machine => format!("n{at}@m{machine}"),
+    }
+}
+
+#[test]
+fn random_applications_on_random_nodes_are_readable() {
+    let mut below = seeded_numbers();
     for seed in 0..90 {
         let (count, node_count, machine_count) = (1 + below(16), 1 + below(6), 1 + below(3));
-        let node = |at: usize| match at % machine_count {
-            0 => format!("n{at}"),
-            machine => format!("n{at}@m{machine}"),
-        };
+        let node = |at| node_on_machine(at, machine_count);
         let nodes: Vec<String> = (0..count).map(|_| node(below(node_count))).collect();
         let has_cycles = seed % 3 == 0;
         // Edges without cycles lead to a higher rank.
@@ -264,17 +274,10 @@ fn random_applications_on_random_nodes_are_readable() {
 
 #[test]
 fn external_callees_are_outside_of_all_nodes_and_machines() {
-    let mut state = 0u64;
-    let mut below = move |end: usize| {
-        state = state.wrapping_add(splitmix64::INCREMENT);
-        splitmix64::mix(state) as usize % end
-    };
+    let mut below = seeded_numbers();
     for _ in 0..40 {
         let (count, externals, machine_count) = (1 + below(8), 1 + below(4), 1 + below(3));
-        let node = |at: usize| match at % machine_count {
-            0 => format!("n{at}"),
-            machine => format!("n{at}@m{machine}"),
-        };
+        let node = |at| node_on_machine(at, machine_count);
         let mut nodes = vec![String::new(); externals];
         nodes.extend((0..count).map(|_| node(below(4))));
         let mut callees = Vec::from_iter(0..externals);
