@@ -192,6 +192,9 @@ fn statements_have_spans_without_values_and_are_counted() {
         .find(|edge| edge.callee.as_str() == "db:orders")
         .unwrap();
     assert_eq!((edge.caller.as_str(), edge.calls, edge.errors), ("front", 5, 0));
+    // The texts have 39, 3 × 53 and 37 bytes. A number counts 8, and both names have 7.
+    let sent = (39 + 8) + 3 * (53 + 8 + 7) + 37;
+    assert_eq!((edge.bytes_in, edge.bytes_out), (sent, 3 * 7));
 
     let denied = send(
         &home,
