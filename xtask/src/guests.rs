@@ -13,6 +13,7 @@ use anyhow::{Context, Result, bail};
 use wit_component::ComponentEncoder;
 
 use crate::command;
+use crate::comments::add_comments;
 use crate::progress::print_detail;
 use crate::project::{Package, Project, write_if_changed};
 use crate::wasm_std::{TARGET, WasmStd};
@@ -95,8 +96,12 @@ fn componentize(project: &Project, package: &Package, kind: GuestKind) -> Result
         .join(PROFILE)
         .join(format!("{module}.wasm"));
     let core = std::fs::read(&core_path).with_context(|| format!("read {}", core_path.display()))?;
-    let component =
+    let mut component =
         encode(&core).with_context(|| format!("convert package `{}` to a component", package.name))?;
+    if kind == GuestKind::Handler {
+        add_comments(&mut component, &project.root.join("handlers/wit"))
+            .context("add the comments of the WIT")?;
+    }
     let path = folder(project, kind).join(format!("{}.wasm", package.name));
     let changed = write_if_changed(&path, &component)?;
     let state = if changed { "new" } else { "unchanged" };

@@ -15,6 +15,9 @@
 mod bench;
 mod build;
 mod command;
+// The runtime would have to be compiled before any command can start.
+#[path = "../../server/runtime/src/comments/section.rs"]
+mod comments;
 mod debian;
 mod dist;
 mod embedded;

@@ -18,6 +18,7 @@ mod queues;
 mod sections;
 mod settings;
 mod store;
+mod websocket;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -69,6 +70,8 @@ pub struct Config {
     pub settings: BTreeMap<HandlerName, Vec<SettingSource>>,
     /// `files` in `[handler.NAME]`. Use [`Config::folder_sources`], which resolves the paths.
     files: BTreeMap<HandlerName, FolderSources>,
+    /// `wit` in `[handler.NAME]`. Use [`Config::wit_folder`], which resolves the path.
+    wit_folders: BTreeMap<HandlerName, PathBuf>,
     /// `affinity` in `[handler.NAME]`: the parameter whose value selects the replica for a call.
     pub affinities: BTreeMap<HandlerName, Affinity>,
     /// `machines` in `[handler.NAME]`: the machines on which the handler may run. Others may run on all.
@@ -78,6 +81,7 @@ pub struct Config {
     /// `[interface."NAME"]`: the handler that serves an interface if several export it.
     pub interfaces: BTreeMap<InterfaceName, HandlerName>,
     pub ingress: Ingress,
+    pub websocket: cleave_http::WebSocketLimits,
     pub ui: Ui,
     pub otlp: Otlp,
     pub traces: Traces,

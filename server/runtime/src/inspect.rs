@@ -5,13 +5,17 @@
 //! steps can rely on both.
 
 mod contract;
+mod exports;
 mod release_candidate;
 mod remotable;
 mod unsupported;
 
 use std::borrow::Cow;
+use std::path::Path;
+use std::sync::Arc;
 
 use cleave_core::rejection::Rejection;
+use cleave_core::wit_interface;
 use protocol::api::handlers::ImportKind;
 use protocol::api::wit::Interface;
 use protocol::builtin::program::is_run;
@@ -20,6 +24,7 @@ use wit_component::{DecodedWasm, WitPrinter};
 use wit_parser::{Function, Resolve, WorldId, WorldItem, WorldKey};
 
 use super::artifact::{Artifact, PLAIN_FUNCTIONS};
+use super::comments;
 use super::componentize::componentize;
 use super::describe::Docs;
 use super::engine::EngineKind;
@@ -39,25 +44,29 @@ pub struct Inspected<'a> {
     pub wit: String,
     /// The same interfaces as structured data.
     pub interfaces: Vec<Interface>,
+    /// The exported interfaces, with all their types.
+    pub exports: Vec<Arc<wit_interface::Interface>>,
     /// The documentation of the functions.
     pub docs: Docs,
 }
 
 /// Checks a file's bytes and extracts the component and its WIT.
 pub fn inspect(bytes: &[u8]) -> Result<Inspected<'_>, Rejection> {
+    inspect_with_comments(bytes, None)
+}
+
+/// Does the same, and takes the comments of the WIT from a folder.
+pub(crate) fn inspect_with_comments<'a>(
+    bytes: &'a [u8],
+    wit_folder: Option<&Path>,
+) -> Result<Inspected<'a>, Rejection> {
     let mut component = match detect_format(bytes)? {
         Encoding::Component => Cow::Borrowed(bytes),
         Encoding::Module => Cow::Owned(componentize(bytes, None)?),
     };
     check_sections(&component)?;
     release_candidate::rename(&mut component);
-    let (wit, interfaces, docs) = extract_wit(&component)?;
-    Ok(Inspected {
-        component,
-        wit,
-        interfaces,
-        docs,
-    })
+    extract_wit(component, wit_folder)
 }
 
 /// Rejects components that compile and link but cannot be called.
@@ -169,13 +178,16 @@ fn check_option(option: &CanonicalOption) -> Result<(), Rejection> {
     }
 }
 
-fn extract_wit(component: &[u8]) -> Result<(String, Vec<Interface>, Docs), Rejection> {
-    let decoded = wit_component::decode(component).map_err(|error| {
+fn extract_wit<'a>(component: Cow<'a, [u8]>, wit_folder: Option<&Path>) -> Result<Inspected<'a>, Rejection> {
+    let mut decoded = wit_component::decode(&component).map_err(|error| {
         Rejection::new(
             format!("its WIT cannot be read: {error:#}"),
             "copy or build it again",
         )
     })?;
+    if let DecodedWasm::Component(resolve, _) = &mut decoded {
+        comments::restore(resolve, &component, wit_folder)?;
+    }
     let DecodedWasm::Component(resolve, world) = &decoded else {
         return Err(Rejection::new(
             "the file is a WIT package, not a component",
@@ -196,11 +208,13 @@ fn extract_wit(component: &[u8]) -> Result<(String, Vec<Interface>, Docs), Rejec
         Ok(()) => printer.output.to_string(),
         Err(error) => format!("// The WIT of this component cannot be printed: {error:#}\n"),
     };
-    Ok((
+    Ok(Inspected {
+        component,
         wit,
-        contract::interfaces(resolve, *world),
-        documentation(resolve, *world),
-    ))
+        interfaces: contract::interfaces(resolve, *world),
+        exports: exports::interfaces(resolve, *world),
+        docs: documentation(resolve, *world),
+    })
 }
 
 /// Returns the first line of each function's documentation.

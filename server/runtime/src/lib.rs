@@ -16,6 +16,7 @@ pub mod cache;
 pub mod catalog;
 mod code_cleanup;
 mod codec;
+pub mod comments;
 pub mod compile_queue;
 mod component_store;
 pub mod componentize;
@@ -69,9 +70,10 @@ use cleave_core::dispatch::Dispatcher;
 use cleave_core::faults::Faults;
 use cleave_core::shutdown::Tasks;
 use cleave_core::telemetry::Recorder;
+use cleave_core::wit_type::FunctionType;
 use parking_lot::Mutex;
-use protocol::HandlerName;
 use protocol::control::{InstanceMetrics, InstancePolicy};
+use protocol::{FunctionPath, HandlerName, TypeHash};
 use rustc_hash::FxHashMap;
 use tokio::sync::Notify;
 use wasmtime::component::Linker;
@@ -277,6 +279,22 @@ impl Runtime {
         let mut artifact = Artifact::from_component(engine, kind, component, hash.to_owned());
         artifact.files = Unpacked::open(&self.cache, hash).ok()?;
         Some(self.register_artifact(artifact))
+    }
+
+    /// Returns the type of a function for a callee that has no component. It is that of the caller if that is deployed
+    /// here. Otherwise any component in use has it: the sender of a queued call, or an older version of the caller.
+    pub fn function_type(
+        &self,
+        caller: &HandlerName,
+        path: &FunctionPath,
+        hash: Option<TypeHash>,
+    ) -> Option<FunctionType> {
+        let own = self.deployed().into_iter().find(|(name, ..)| name == caller);
+        let mut others = Vec::from_iter(self.artifacts.lock().values().filter_map(Weak::upgrade));
+        // Without a hash, each search must still find the same type.
+        others.sort_by(|a, b| a.hash.cmp(&b.hash));
+        let mut artifacts = own.map(|(_, artifact, _)| artifact).into_iter().chain(others);
+        artifacts.find_map(|artifact| artifact.function_type(path, hash))
     }
 
     /// Makes an artifact available to [`cached_artifact`](Self::cached_artifact) while it is in use.

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use cleave_core::rejection::{FILE_BYTES_MAX, Rejection};
+use cleave_core::wit_interface;
 use protocol::HandlerName;
 use protocol::api::wit::Interface;
 
@@ -19,7 +20,7 @@ use super::compile_queue::CompileProgress;
 use super::describe::Docs;
 use super::files::{FolderSources, add_folders};
 use super::grants::{self, HandlerPolicy};
-use super::inspect::{Inspected, check_servable, inspect, link_rejection};
+use super::inspect::{Inspected, check_servable, inspect_with_comments, link_rejection};
 use super::{Error, Runtime};
 
 /// A component that can be deployed.
@@ -30,6 +31,8 @@ pub struct LoadedComponent {
     pub wit: String,
     /// The same interfaces as structured data.
     pub interfaces: Vec<Interface>,
+    /// The exported interfaces, with all their types.
+    pub exports: Vec<Arc<wit_interface::Interface>>,
     /// The documentation of the functions.
     pub docs: Docs,
     /// The size of the file, in bytes.
@@ -47,13 +50,20 @@ pub struct ComponentFile {
     progress: Option<Arc<CompileProgress>>,
     wit: String,
     interfaces: Vec<Interface>,
+    exports: Vec<Arc<wit_interface::Interface>>,
     docs: Docs,
     size_bytes: u64,
 }
 
 impl ComponentFile {
-    /// Reads a file, adds read-only folders to it, and looks for its code in the cache.
-    pub fn read(runtime: &Runtime, path: &Path, folders: &FolderSources) -> Result<Self, Rejection> {
+    /// Reads a file, adds read-only folders to it, and looks for its code in the cache. `wit_folder` has the comments
+    /// of its WIT.
+    pub fn read(
+        runtime: &Runtime,
+        path: &Path,
+        folders: &FolderSources,
+        wit_folder: Option<&Path>,
+    ) -> Result<Self, Rejection> {
         let unreadable = |error| {
             Rejection::new(
                 format!("the file cannot be read: {error}"),
@@ -69,8 +79,9 @@ impl ComponentFile {
             component,
             wit,
             interfaces,
+            exports,
             docs,
-        } = inspect(&bytes)?;
+        } = inspect_with_comments(&bytes, wit_folder)?;
         let converted = match component {
             Cow::Borrowed(_) => None,
             Cow::Owned(component) => Some(component),
@@ -88,6 +99,7 @@ impl ComponentFile {
             progress,
             wit,
             interfaces,
+            exports,
             docs,
             size_bytes,
         })
@@ -130,6 +142,7 @@ impl ComponentFile {
             artifact,
             wit: self.wit,
             interfaces: self.interfaces,
+            exports: self.exports,
             docs: self.docs,
             size_bytes: self.size_bytes,
             compile_ms,

@@ -140,7 +140,8 @@ fn check_file(runtime: &Runtime, file: &Path, config: &Config) -> Result<ValidCo
         limits: config.limits(&name),
         grants: config.grants(&name),
     };
-    let component = ComponentFile::read(runtime, file, &config.folder_sources(&name))?;
+    let (folders, wit) = (config.folder_sources(&name), config.wit_folder(&name));
+    let component = ComponentFile::read(runtime, file, &folders, wit.as_deref())?;
     let accepted = component.compile(runtime, &name, terms.clone())?;
     Ok(ValidComponent {
         name,

@@ -39,7 +39,11 @@ impl Part {
     /// Returns its source files and folders.
     fn sources(self) -> &'static [&'static str] {
         match self {
-            Self::Shop => &["handlers", "xtask/src/guests.rs"],
+            Self::Shop => &[
+                "handlers",
+                "server/runtime/src/comments/section.rs",
+                "xtask/src/guests.rs",
+            ],
             Self::Labs => &[
                 "examples/labs",
                 "handlers/sdk",

@@ -186,6 +186,13 @@ impl Config {
             .map(|(path, folder)| (path.clone(), self.resolve_path(folder)))
             .collect()
     }
+
+    /// Returns the folder whose WIT has the comments for the component of a handler.
+    pub fn wit_folder(&self, handler: &HandlerName) -> Option<PathBuf> {
+        self.wit_folders
+            .get(handler)
+            .map(|folder| self.resolve_path(folder))
+    }
 }
 
 #[cfg(test)]

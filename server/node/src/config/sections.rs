@@ -81,6 +81,7 @@ pub(super) fn read(file: &str) -> Result<Config, Vec<Problem>> {
         edges(root, &mut config);
         interfaces(root, &mut config);
         listeners(root, &mut config);
+        super::websocket::read(root, &mut config.websocket);
         otlp(root, &mut config);
         if let Some(mut section) = root.section("traces") {
             let traces = &mut config.traces;
@@ -221,6 +222,7 @@ fn handlers(root: &mut Section<'_, '_>, config: &mut Config) {
         let grants = grants(&mut section, config);
         let settings = settings::read_handler(&mut section);
         let files = folders::read_only(&mut section);
+        let wit = section.find("wit", text(|folder| Ok(folder.to_owned())));
         section.report_unknown_keys();
         match handler_name(&name.value) {
             Ok(handler) => {
@@ -248,6 +250,9 @@ fn handlers(root: &mut Section<'_, '_>, config: &mut Config) {
                 }
                 if !files.is_empty() {
                     config.files.insert(handler.clone(), files);
+                }
+                if let Some(folder) = wit.filter(|found| !found.value.is_empty()) {
+                    config.wit_folders.insert(handler.clone(), folder.value.into());
                 }
                 if keep_prefix {
                     config.ingress.keep_prefix.insert(handler.clone());

@@ -113,8 +113,8 @@ impl Handlers {
     async fn read(&self, path: &Path, name: &HandlerName) -> Result<ComponentFile, Rejection> {
         let _permit = self.reads.acquire().await;
         let (runtime, path) = (Arc::clone(&self.runtime), path.to_owned());
-        let folders = self.config.folder_sources(name);
-        let read = spawn_blocking(move || ComponentFile::read(&runtime, &path, &folders));
+        let (folders, wit) = (self.config.folder_sources(name), self.config.wit_folder(name));
+        let read = spawn_blocking(move || ComponentFile::read(&runtime, &path, &folders, wit.as_deref()));
         read.await.unwrap_or_else(|_| Err(unexpected_failure()))
     }
 

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use cleave_runtime::comments::add_comments;
 use cleave_runtime::componentize::componentize;
 use cleave_runtime::files::add_folders;
 use tokio::process::Command;
@@ -43,7 +44,8 @@ pub(super) async fn run(build: &Build) -> Result<(), Error> {
     }
 }
 
-/// Reads the result of the last build. A module is completed to a component, and the folders in `files` are added.
+/// Reads the result of the last build. A module is completed to a component. The comments of the WIT and the folders in
+/// `files` are added.
 pub(super) fn component(build: &Build) -> Result<Vec<u8>, Error> {
     let (dev, wit) = (&build.dev, build.wit());
     let mut bytes = std::fs::read(build.output()).map_err(|error| {
@@ -56,6 +58,10 @@ pub(super) fn component(build: &Build) -> Result<Vec<u8>, Error> {
         let world = dev.world.as_deref().map(|world| (wit.as_path(), world));
         bytes = componentize(&bytes, world)
             .map_err(|error| Error::Failed(format!("`{}`: {error}", dev.component.display())))?;
+    }
+    if wit.exists() {
+        add_comments(&mut bytes, &wit)
+            .map_err(|error| Error::Failed(format!("`{}`: {error}", dev.wit.display())))?;
     }
     add_folders(&mut bytes, &dev.files, &build.root, &build.output())
         .map_err(|error| Error::Failed(error.to_string()))?;
