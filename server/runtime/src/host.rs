@@ -22,6 +22,7 @@ pub(crate) mod sql;
 mod stdio;
 pub(crate) mod unsupported;
 pub mod wasi;
+pub(crate) mod websocket;
 
 use cleave_core::rejection::Rejection;
 use protocol::{FunctionPath, Grants, HandlerName, InterfaceName};
@@ -30,7 +31,8 @@ use wasmtime::{Engine, StoreContextMut};
 
 pub(super) use self::messaging::{Message, add_message};
 pub(super) use denials::Denials;
-pub(super) use outgoing_http::{OutgoingHttp, TlsClient};
+pub use outgoing_http::client_config as tls_client_config;
+pub(super) use outgoing_http::{ConnectionPool, OutgoingHttp, TlsClient};
 pub(super) use sockets::Sockets;
 pub(super) use stdio::Stdio;
 
@@ -50,6 +52,7 @@ pub(super) const CAPABILITIES: &[&dyn Capability] = &[
     &settings::Config,
     &queue::Queue,
     &messaging::Messaging,
+    &websocket::WebSocket,
     &logging::Logging,
     &names::Names,
     &unsupported::Unsupported,

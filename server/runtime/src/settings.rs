@@ -18,8 +18,8 @@ use protocol::{CallError, ErrorCode, FunctionPath, Grants, HandlerName, Interfac
 use tokio::sync::OnceCell;
 use tokio::time::{sleep, timeout_at};
 
-use super::host::TlsClient;
 use super::host::sql::GrantedDatabase;
+use super::host::{ConnectionPool, TlsClient};
 
 /// Pause before home is asked again. It can be unreachable while a node joins.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
@@ -31,6 +31,8 @@ pub(super) struct Settings {
     values: Vec<(String, String)>,
     secrets: Secrets,
     tls: TlsClient,
+    /// The idle connections of outgoing requests.
+    pub(super) connections: ConnectionPool,
     /// The path of the data folder on this machine, or empty.
     pub(super) data_folder: String,
     pub(super) databases: Vec<Arc<GrantedDatabase>>,
@@ -77,6 +79,7 @@ impl From<HandlerSettings> for Settings {
             values,
             secrets,
             tls: TlsClient::new(loaded.roots),
+            connections: ConnectionPool::default(),
             data_folder: loaded.data_folder,
             databases: Vec::new(),
         }

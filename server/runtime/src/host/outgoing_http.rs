@@ -1,7 +1,7 @@
 //! `wasi:http/outgoing-handler`: requests to other handlers, and over HTTP and HTTPS to the hosts that were granted.
 //!
-//! - A request and its connection end at the deadline of the call that sent it, which moves while the call streams a
-//!   body. There is one connection per request.
+//! - A request ends at the deadline of the call that sent it, which moves while the call streams a body. Its connection
+//!   is then closed. That of a complete request is kept for the next one, see `pool.rs`.
 //! - A request continues the trace of its call.
 //! - Bodies are passed on while they are sent, so they have no size limit.
 //! - Private addresses need a grant that names them, see `connect.rs`.
@@ -9,7 +9,9 @@
 
 mod concurrent;
 mod connect;
+mod connection_use;
 mod limits;
+mod pool;
 mod tls;
 mod to_handler;
 mod to_host;
@@ -19,6 +21,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cleave_core::dispatch::Dispatcher;
+use cleave_core::shutdown::Tasks;
 use cleave_core::telemetry::Recorder;
 use futures_util::future::BoxFuture;
 use http::Uri;
@@ -43,8 +46,11 @@ use crate::settings::Settings;
 use crate::store_state::{CallContext, MovingDeadline, StoreState};
 
 pub(super) use connect::may_reach;
+use connect::{Destination, Transport};
 use limits::RequestLimits;
+pub(crate) use pool::ConnectionPool;
 pub(crate) use tls::TlsClient;
+pub use tls::client_config;
 use to_handler::HandlerRequest;
 use to_host::HostRequest;
 
@@ -129,6 +135,7 @@ pub(crate) struct OutgoingHttp {
     denials: Arc<Denials>,
     router: Dispatcher,
     recorder: Arc<Recorder>,
+    tasks: Tasks,
     /// The log lines for the span of the active call.
     denial_logs: Vec<String>,
     /// The deadline of the active call.
@@ -164,6 +171,7 @@ impl OutgoingHttp {
             denials: Arc::clone(context.denials),
             router,
             recorder,
+            tasks: context.tasks.clone(),
             denial_logs: Vec::new(),
             deadline: call.moving_deadline(),
             trace: call.trace,
@@ -215,9 +223,13 @@ impl OutgoingHttp {
         };
         let prepared = HostRequest {
             grant,
-            host: host.to_owned(),
-            port,
-            settings: is_https(request.uri()).then(|| Arc::clone(&self.settings)),
+            destination: Destination {
+                host: host.to_owned(),
+                port,
+                transport: Transport::of(&request),
+            },
+            settings: Arc::clone(&self.settings),
+            tasks: self.tasks.clone(),
             limits: self.admit(options)?,
         };
         let span = ClientSpan::begin(&self.recorder, &self.trace, &self.handler, &mut request);

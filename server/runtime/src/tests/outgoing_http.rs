@@ -154,27 +154,56 @@ fn serve_web_with(harness: &Harness, hosts: &[String], effect: &str, limits: Lim
     harness.runtime.deploy(&name("web"), &artifact, policy).unwrap();
 }
 
-/// Starts a server that records its requests. Returns its address and the requests.
+/// Starts a server that records its requests, each after the number of its connection. Returns its address and them.
 async fn start_test_server(answer: Option<&'static str>, tasks: &Tasks) -> (String, Arc<Mutex<Vec<String>>>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let asked = Arc::<Mutex<Vec<String>>>::default();
-    let received = Arc::clone(&asked);
+    let (received, connections) = (Arc::clone(&asked), tasks.clone());
     tasks.spawn("test-server", async move {
-        let mut connections = Vec::new();
-        while let Ok((mut stream, _)) = listener.accept().await {
-            let mut head = vec![0; 4096];
-            let len = stream.read(&mut head).await.unwrap();
-            received
-                .lock()
-                .push(String::from_utf8_lossy(&head[..len]).into_owned());
-            if let Some(answer) = answer {
-                stream.write_all(answer.as_bytes()).await.unwrap();
-            }
-            connections.push(stream);
+        for number in 1_u32.. {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            let received = Arc::clone(&received);
+            connections.spawn("test-connection", async move {
+                let mut head = vec![0; 4096];
+                while let Ok(len @ 1..) = stream.read(&mut head).await {
+                    let head = String::from_utf8_lossy(&head[..len]).into_owned();
+                    received.lock().push(format!("{number} {head}"));
+                    let _ = stream.write_all(answer.unwrap_or_default().as_bytes()).await;
+                }
+            });
         }
     });
     (address, asked)
+}
+
+#[tokio::test]
+async fn calls_share_connections_but_handlers_and_versions_do_not() {
+    let tasks = Tasks::new();
+    let harness = Harness::without_router();
+    for effect in ["", "async"] {
+        let (host, asked) = start_test_server(Some("HTTP/1.1 204 No Content\r\n\r\n"), &tasks).await;
+        let (artifact, _) = harness.runtime.compile(&web(effect)).unwrap();
+        let mut policy = HandlerPolicy::default();
+        policy.grants.hosts = vec![HostGrant::parse(&host).unwrap()];
+        for (connection, handler) in [(1, "web"), (2, "other"), (3, "web")] {
+            harness
+                .runtime
+                .deploy(&name(handler), &artifact, policy.clone())
+                .unwrap();
+            // More than an instance may have at a time. The guest never drops a response.
+            for _ in 0..20 {
+                let call = Call {
+                    handler: Some(name(handler)),
+                    ..fetch(&host)
+                };
+                assert_eq!(harness.value(call).await, encode_u64(1_204));
+                let head = asked.lock().remove(0);
+                assert!(head.starts_with(&format!("{connection} GET")), "{head}");
+            }
+        }
+    }
+    tasks.cancel();
 }
 
 #[tokio::test]
@@ -187,7 +216,7 @@ async fn sends_requests_only_to_granted_hosts() {
     serve_web(&harness, std::slice::from_ref(&granted));
     assert_eq!(harness.value(fetch(&granted)).await, encode_u64(1_204));
     let head = asked.lock().remove(0);
-    assert!(head.starts_with("GET /orders HTTP/1.1\r\n"), "{head}");
+    assert!(head.starts_with("1 GET /orders HTTP/1.1\r\n"), "{head}");
     assert!(head.contains(&format!("host: {granted}")), "{head}");
     // The trace continues even if it is not recorded here.
     assert!(

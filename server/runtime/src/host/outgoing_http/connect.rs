@@ -1,7 +1,7 @@
-//! `connect`: opens the connection of one outgoing request, over TCP or TLS, with HTTP/1.1 or HTTP/2.
+//! `connect`: opens a connection for outgoing requests, over TCP or TLS, with HTTP/1.1 or HTTP/2.
 //!
 //! The resolved address is checked before connecting, so a public name cannot lead to a private address. Everything
-//! that a connection does is part of its `driver`, so it ends when that is dropped.
+//! that a connection does is part of one task, which ends when the connection is dropped.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::pin::Pin;
@@ -9,95 +9,160 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
+use cleave_core::shutdown::Tasks;
 use futures_util::future::{BoxFuture, FusedFuture as _};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
-use http::{Request, Response, Uri};
+use http::header::CONTENT_TYPE;
+use http::{Request, Response};
 use hyper::body::Incoming;
-use hyper::client::conn::{http1, http2};
+use hyper::client::conn::{TrySendError, http1, http2};
 use hyper::rt::Executor;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use protocol::HostGrant;
 use tokio::net::TcpStream;
+use tokio::sync::oneshot;
 use wasmtime_wasi_http::{Error, WasiBody};
 
-use super::RequestError;
 use super::tls::{HTTP_2, TlsClient};
+use super::{RequestError, is_https};
 
 /// Time after which the next address is tried beside one that has not answered yet (RFC 8305, section 5).
 const NEXT_ADDRESS_DELAY: Duration = Duration::from_millis(250);
 
-/// A connection that is ready for its request.
-pub(super) struct Connection {
-    pub(super) sender: Sender,
-    /// Moves the data. The response arrives only while this is polled.
-    pub(super) driver: Driver,
+/// The server of a request, and the way to reach it.
+#[derive(Clone, PartialEq, Eq)]
+pub(super) struct Destination {
+    pub(super) host: String,
+    pub(super) port: u16,
+    pub(super) transport: Transport,
 }
 
-/// The work of a connection until it is closed.
-pub(super) type Driver = BoxFuture<'static, Result<(), hyper::Error>>;
-
-/// Sends the request.
-pub(super) enum Sender {
-    Http1(http1::SendRequest<WasiBody>),
-    Http2(http2::SendRequest<WasiBody>),
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Transport {
+    Http1,
+    /// HTTP/2 with prior knowledge, without TLS.
+    Http2,
+    /// TLS, in which the server selects the protocol.
+    Tls,
 }
 
-impl Sender {
-    /// Sends a request with an absolute URI and returns the head of its response.
-    pub(super) async fn send(
-        self,
-        mut request: Request<WasiBody>,
-    ) -> Result<Response<Incoming>, RequestError> {
-        match self {
-            Self::Http1(mut sender) => {
-                // Only a request to a proxy has scheme and authority in its first line. The `host` header is set.
-                let path = request.uri().path_and_query().map_or("/", |path| path.as_str());
-                let path: Uri = path.parse().map_err(|_| Error::HttpRequestUriInvalid)?;
-                *request.uri_mut() = path;
-                Ok(sender.send_request(request).await?)
-            }
-            Self::Http2(mut sender) => {
-                // `:authority` replaces it.
-                request.headers_mut().remove(http::header::HOST);
-                Ok(sender.send_request(request).await?)
-            }
+impl Transport {
+    /// Returns the transport of a request. gRPC needs HTTP/2; gRPC-Web does not.
+    pub(super) fn of<B>(request: &Request<B>) -> Self {
+        let content_type = request.headers().get(CONTENT_TYPE);
+        match content_type.and_then(|text| text.as_bytes().strip_prefix(b"application/grpc")) {
+            _ if is_https(request.uri()) => Self::Tls,
+            Some([] | [b'+' | b';', ..]) => Self::Http2,
+            _ => Self::Http1,
         }
     }
 }
 
-/// Connects to the first allowed address of a host that accepts. Opens a TLS session if `tls` is set.
+/// An open connection. Dropping it closes it.
+pub(super) struct Connection {
+    pub(super) destination: Destination,
+    sender: Sender,
+    /// Gets the error of the driver, whose task ends when this is dropped.
+    error: oneshot::Receiver<hyper::Error>,
+}
+
+/// The work of a connection until it is closed.
+type Driver = BoxFuture<'static, Result<(), hyper::Error>>;
+
+enum Sender {
+    Http1(http1::SendRequest<WasiBody>),
+    Http2(http2::SendRequest<WasiBody>),
+}
+
+impl Connection {
+    /// Sends a request with an absolute URI and returns the head of its response.
+    pub(super) async fn send(
+        &mut self,
+        mut request: Request<WasiBody>,
+    ) -> Result<Response<Incoming>, TrySendError<Request<WasiBody>>> {
+        match &mut self.sender {
+            Sender::Http1(sender) => {
+                // Only a request to a proxy has scheme and authority in its first line. The `host` header is set.
+                let path = request.uri().path_and_query().map(|path| path.as_str().parse());
+                *request.uri_mut() = path.and_then(Result::ok).unwrap_or_default();
+                sender.try_send_request(request).await
+            }
+            Sender::Http2(sender) => {
+                // `:authority` replaces it.
+                request.headers_mut().remove(http::header::HOST);
+                sender.try_send_request(request).await
+            }
+        }
+    }
+
+    /// Waits until hyper has finished the last request. Returns false if the connection is closed.
+    pub(super) async fn is_usable(&mut self) -> bool {
+        match &mut self.sender {
+            Sender::Http1(sender) => sender.ready().await.is_ok(),
+            Sender::Http2(sender) => sender.ready().await.is_ok(),
+        }
+    }
+
+    pub(super) fn is_http1(&self) -> bool {
+        matches!(self.sender, Sender::Http1(_))
+    }
+
+    /// Returns the error with which the connection has failed.
+    pub(super) fn take_error(&mut self) -> Option<hyper::Error> {
+        self.error.try_recv().ok()
+    }
+}
+
+/// Connects to the first allowed address of a host that accepts, and starts the task of the connection.
 pub(super) async fn connect(
     grant: &HostGrant,
-    (host, port): (&str, u16),
-    tls: Option<&TlsClient>,
+    destination: &Destination,
+    tls: &TlsClient,
+    tasks: &Tasks,
 ) -> Result<Connection, RequestError> {
-    let stream = connect_tcp(grant, (host, port)).await?;
-    let Some(tls) = tls else {
-        return start_http1(TokioIo::new(stream)).await;
+    let stream = connect_tcp(grant, (&destination.host, destination.port)).await?;
+    // Otherwise a body would wait for the delayed acknowledgement of its head.
+    stream.set_nodelay(true).map_err(Error::Connect)?;
+    let (sender, mut driver) = if destination.transport == Transport::Tls {
+        let stream = tls.connect(stream, &destination.host).await?;
+        let is_http2 = stream.get_ref().1.alpn_protocol() == Some(HTTP_2);
+        handshake(TokioIo::new(stream), is_http2).await?
+    } else {
+        handshake(TokioIo::new(stream), destination.transport == Transport::Http2).await?
     };
-    let stream = tls.connect(stream, host).await?;
-    if stream.get_ref().1.alpn_protocol() != Some(HTTP_2) {
-        return start_http1(TokioIo::new(stream)).await;
-    }
-    let background = BackgroundTasks::default();
-    let (sender, connection) = http2::handshake(background.clone(), TokioIo::new(stream)).await?;
+    let ((mut failed, error), stopping) = (oneshot::channel(), tasks.token());
+    tasks.spawn("outgoing-connection", async move {
+        tokio::select! {
+            biased;
+            () = stopping.cancelled() => {}
+            () = failed.closed() => {}
+            ended = &mut driver => {
+                if let Err(error) = ended {
+                    let _ = failed.send(error);
+                }
+            }
+        }
+    });
     Ok(Connection {
-        sender: Sender::Http2(sender),
-        driver: background.run_with(connection.boxed()),
+        destination: destination.clone(),
+        sender,
+        error,
     })
 }
 
-async fn start_http1<I>(stream: I) -> Result<Connection, RequestError>
+async fn handshake<I>(stream: I, is_http2: bool) -> Result<(Sender, Driver), hyper::Error>
 where
     I: hyper::rt::Read + hyper::rt::Write + Send + Unpin + 'static,
 {
-    let (sender, connection) = http1::handshake(stream).await?;
-    Ok(Connection {
-        sender: Sender::Http1(sender),
-        driver: connection.boxed(),
-    })
+    if !is_http2 {
+        let (sender, connection) = http1::handshake(stream).await?;
+        return Ok((Sender::Http1(sender), connection.boxed()));
+    }
+    let background = BackgroundTasks::default();
+    let (sender, connection) = http2::handshake(background.clone(), stream).await?;
+    Ok((Sender::Http2(sender), background.run_with(connection.boxed())))
 }
 
 async fn connect_tcp(grant: &HostGrant, (host, port): (&str, u16)) -> Result<TcpStream, Error> {

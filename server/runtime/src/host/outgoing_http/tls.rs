@@ -61,7 +61,8 @@ async fn load_config(roots: RootCertificates) -> Result<Arc<ClientConfig>, Reque
     }
 }
 
-fn client_config(roots: &RootCertificates) -> Result<Arc<ClientConfig>, rustls::Error> {
+/// Returns the TLS configuration of a client that trusts these authorities.
+pub fn client_config(roots: &RootCertificates) -> Result<Arc<ClientConfig>, rustls::Error> {
     static SYSTEM_ROOTS: LazyLock<Arc<RootCertStore>> = LazyLock::new(|| Arc::new(load_system_roots()));
     let mut trusted = if roots.system {
         Arc::clone(&SYSTEM_ROOTS)

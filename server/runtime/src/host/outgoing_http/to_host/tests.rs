@@ -1,12 +1,12 @@
-//! Tests of single requests, with servers on this machine.
+//! Tests of requests and their connections, with servers on this machine.
 
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use cleave_core::shutdown::Tasks;
-use http_body_util::Full;
-use hyper::body::Incoming;
+use http_body::Frame;
+use http_body_util::{Full, StreamBody};
 use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
@@ -16,11 +16,14 @@ use rcgen::{
 };
 use rustls::ServerConfig;
 use rustls::pki_types::PrivateKeyDer;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpListener;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, watch};
 use tokio_rustls::TlsAcceptor;
 
 use super::*;
+use crate::host::outgoing_http::connect::Transport;
+use crate::host::outgoing_http::pool::{IDLE_MAX, IDLE_TIMEOUT};
 use crate::host::outgoing_http::tls::{HTTP_1_1, HTTP_2};
 
 const WATCHDOG: Duration = Duration::from_secs(60);
@@ -59,97 +62,302 @@ fn acceptor(authority: &Authority, protocol: &[u8], (name, year): (&str, i32)) -
     TlsAcceptor::from(Arc::new(config))
 }
 
-async fn describe(request: http::Request<Incoming>) -> Result<http::Response<Full<Bytes>>, hyper::Error> {
+/// A server that describes its requests. It never answers `/silent`, and never ends the body of `/endless`. With `/lost`
+/// it closes a connection that had a request before.
+struct Server {
+    address: SocketAddr,
+    has_tls: bool,
+    /// The numbers of accepted and of closed connections.
+    counts: watch::Receiver<(usize, usize)>,
+}
+
+async fn describe(request: Request<Incoming>, is_reused: bool) -> Result<Response<WasiBody>, Error> {
     let (version, path) = (request.version(), request.uri().path().to_owned());
     let body = request.into_body().collect().await?.to_bytes();
-    let description = format!("{version:?} {path} {}", body.len());
-    Ok(http::Response::new(Full::from(description)))
+    match path.as_str() {
+        "/silent" => std::future::pending().await,
+        "/endless" => Ok(Response::new(endless())),
+        "/lost" if is_reused => Err(Error::ConnectionTerminated),
+        _ => Ok(Response::new(full(format!("{version:?} {path} {}", body.len())))),
+    }
 }
 
-/// Starts a server that describes its requests.
-async fn serve(acceptor: TlsAcceptor, protocol: &'static [u8], tasks: &Tasks) -> SocketAddr {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap();
-    tasks.spawn("test-server", async move {
-        while let Ok((stream, _)) = listener.accept().await {
-            let Ok(stream) = acceptor.accept(stream).await else {
-                continue;
-            };
-            let (stream, service) = (TokioIo::new(stream), service_fn(describe));
-            let _ = if protocol == HTTP_2 {
-                let server = http2::Builder::new(TokioExecutor::new());
-                server.serve_connection(stream, service).await
-            } else {
-                http1::Builder::new().serve_connection(stream, service).await
-            };
+fn full(bytes: impl Into<Bytes>) -> WasiBody {
+    Full::new(bytes.into())
+        .map_err(|never| match never {})
+        .boxed_unsync()
+}
+
+fn endless() -> WasiBody {
+    StreamBody::new(futures_util::stream::pending::<Result<Frame<Bytes>, Error>>()).boxed_unsync()
+}
+
+async fn serve_connection(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static, protocol: &[u8]) {
+    let is_reused = AtomicBool::new(false);
+    let service = service_fn(move |request| describe(request, is_reused.swap(true, Ordering::Relaxed)));
+    let _ = if protocol == HTTP_2 {
+        let server = http2::Builder::new(TokioExecutor::new());
+        server.serve_connection(TokioIo::new(stream), service).await
+    } else {
+        let server = http1::Builder::new();
+        server.serve_connection(TokioIo::new(stream), service).await
+    };
+}
+
+impl Server {
+    async fn start(acceptor: Option<TlsAcceptor>, protocol: &'static [u8]) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let (counter, counts) = watch::channel((0, 0));
+        let server = Self {
+            address: listener.local_addr().unwrap(),
+            has_tls: acceptor.is_some(),
+            counts,
+        };
+        Tasks::new().spawn("test-server", async move {
+            while let Ok((stream, _)) = listener.accept().await {
+                counter.send_modify(|(accepted, _)| *accepted += 1);
+                let (acceptor, counter) = (acceptor.clone(), counter.clone());
+                Tasks::new().spawn("test-connection", async move {
+                    if let Some(acceptor) = acceptor {
+                        let Ok(stream) = acceptor.accept(stream).await else {
+                            return;
+                        };
+                        serve_connection(stream, protocol).await;
+                    } else {
+                        serve_connection(stream, protocol).await;
+                    }
+                    counter.send_modify(|(_, closed)| *closed += 1);
+                });
+            }
+        });
+        server
+    }
+
+    fn accepted(&self) -> usize {
+        self.counts.borrow().0
+    }
+
+    async fn wait_until_closed(&self, count: usize) {
+        let mut counts = self.counts.clone();
+        let closed = tokio::time::timeout(WATCHDOG, counts.wait_for(|(_, closed)| *closed >= count));
+        assert!(closed.await.is_ok(), "{count} connections are closed");
+    }
+
+    fn request(&self, method: Method, path: &str, body: WasiBody) -> Request<WasiBody> {
+        let scheme = if self.has_tls { "https" } else { "http" };
+        let request = Request::builder().method(method);
+        let request = request.uri(format!("{scheme}://{}{path}", self.address));
+        request
+            .header("host", self.address.to_string())
+            .body(body)
+            .unwrap()
+    }
+
+    fn get(&self, path: &str) -> Request<WasiBody> {
+        self.request(Method::GET, path, WasiBody::default())
+    }
+}
+
+/// One version of a handler that trusts one authority.
+struct Handler {
+    settings: Arc<Settings>,
+    tasks: Tasks,
+}
+
+impl Handler {
+    fn new(trusted: &Authority) -> Self {
+        let roots = RootCertificates {
+            system: false,
+            others: vec![Bytes::copy_from_slice(trusted.certificate.der())],
+        };
+        let settings = Settings::from(HandlerSettings {
+            roots,
+            ..HandlerSettings::default()
+        });
+        Self {
+            settings: Arc::new(settings),
+            tasks: Tasks::new(),
         }
-    });
-    address
+    }
+
+    fn prepare(&self, request: &Request<WasiBody>) -> HostRequest {
+        let authority = request.uri().authority().unwrap();
+        HostRequest {
+            grant: HostGrant::parse(authority.as_str()).unwrap(),
+            destination: Destination {
+                host: authority.host().to_owned(),
+                port: authority.port_u16().unwrap(),
+                transport: Transport::of(request),
+            },
+            settings: Arc::clone(&self.settings),
+            tasks: self.tasks.clone(),
+            limits: RequestLimits {
+                permit: Arc::new(Semaphore::new(1)).try_acquire_owned().unwrap(),
+                deadline: (Instant::now() + 2 * WATCHDOG).into(),
+                connect: Duration::MAX,
+                first_byte: Duration::MAX,
+                between_bytes: None,
+            },
+        }
+    }
+
+    async fn send(&self, request: Request<WasiBody>) -> Result<ResponseWithIo, RequestError> {
+        Box::pin(self.prepare(&request).send(request)).await
+    }
+
+    /// Returns the body of the response.
+    async fn fetch(&self, request: Request<WasiBody>) -> Result<String, RequestError> {
+        let (response, rest) = self.send(request).await?;
+        let exchange = async { tokio::join!(response.into_body().collect(), Box::into_pin(rest)) };
+        let (body, ended) = tokio::time::timeout(WATCHDOG, exchange)
+            .await
+            .expect("the request ends with its response");
+        ended.unwrap();
+        Ok(String::from_utf8(body.unwrap().to_bytes().into()).unwrap())
+    }
 }
 
-/// Sends 3 MB to a server, as a handler that trusts one authority. Returns the response.
-async fn post(address: SocketAddr, trusted: &Authority) -> Result<String, RequestError> {
-    let roots = RootCertificates {
-        system: false,
-        others: vec![Bytes::copy_from_slice(trusted.certificate.der())],
-    };
-    let settings = Settings::from(HandlerSettings {
-        roots,
-        ..HandlerSettings::default()
-    });
-    let prepared = HostRequest {
-        grant: HostGrant::parse(&address.to_string()).unwrap(),
-        host: address.ip().to_string(),
-        port: address.port(),
-        settings: Some(Arc::new(settings)),
-        limits: RequestLimits {
-            permit: Arc::new(Semaphore::new(1)).try_acquire_owned().unwrap(),
-            deadline: (Instant::now() + 2 * WATCHDOG).into(),
-            connect: Duration::MAX,
-            first_byte: Duration::MAX,
-            between_bytes: None,
-        },
-    };
-    let body = Full::from(vec![7; 3_000_000]).map_err(|never| match never {});
-    let request = http::Request::post(format!("https://{address}/orders"));
-    let request = request.header("host", address.to_string());
-    let (response, rest) = Box::pin(prepared.send(request.body(body.boxed_unsync()).unwrap())).await?;
-    let exchange = async { tokio::join!(response.into_body().collect(), Box::into_pin(rest)) };
-    let (body, ended) = tokio::time::timeout(WATCHDOG, exchange)
-        .await
-        .expect("the connection closes after the response");
-    ended.unwrap();
-    Ok(String::from_utf8(body.unwrap().to_bytes().into()).unwrap())
+/// Returns a server for each protocol, with the name of that.
+async fn servers(trusted: &Authority) -> [(Server, &'static str); 3] {
+    let tls = |protocol| Some(acceptor(trusted, protocol, ("127.0.0.1", 4_000)));
+    [
+        (Server::start(None, HTTP_1_1).await, "HTTP/1.1"),
+        (Server::start(tls(HTTP_1_1), HTTP_1_1).await, "HTTP/1.1"),
+        (Server::start(tls(HTTP_2), HTTP_2).await, "HTTP/2.0"),
+    ]
 }
 
 #[tokio::test]
-async fn https_uses_the_protocol_of_the_server() {
-    let tasks = Tasks::new();
+async fn requests_share_a_connection_with_the_protocol_of_the_server() {
     let trusted = authority("trusted");
-    for (protocol, expected) in [
-        (HTTP_1_1, "HTTP/1.1 /orders 3000000"),
-        (HTTP_2, "HTTP/2.0 /orders 3000000"),
-    ] {
-        let server = acceptor(&trusted, protocol, ("127.0.0.1", 4_000));
-        let address = serve(server, protocol, &tasks).await;
-        assert_eq!(post(address, &trusted).await.unwrap(), expected);
+    let handler = Handler::new(&trusted);
+    for (server, protocol) in servers(&trusted).await {
+        for bytes in [3_000_000, 0, 5] {
+            let request = server.request(Method::POST, "/orders", full(vec![7; bytes]));
+            assert_eq!(
+                handler.fetch(request).await.unwrap(),
+                format!("{protocol} /orders {bytes}")
+            );
+        }
+        assert_eq!(server.accepted(), 1, "{protocol}");
     }
-    tasks.cancel();
+}
+
+#[tokio::test]
+async fn grpc_without_tls_uses_http_2() {
+    let handler = Handler::new(&authority("trusted"));
+    for (content_type, protocol, expected) in [
+        ("application/grpc", HTTP_2, "HTTP/2.0 /call 1"),
+        ("application/grpc+proto", HTTP_2, "HTTP/2.0 /call 1"),
+        ("application/grpc-web", HTTP_1_1, "HTTP/1.1 /call 1"),
+    ] {
+        let server = Server::start(None, protocol).await;
+        for _ in 0..2 {
+            let mut request = server.request(Method::POST, "/call", full("x"));
+            request
+                .headers_mut()
+                .insert("content-type", content_type.parse().unwrap());
+            assert_eq!(handler.fetch(request).await.unwrap(), expected);
+        }
+        assert_eq!(server.accepted(), 1);
+    }
+}
+
+#[tokio::test]
+async fn unfinished_request_closes_its_connection() {
+    let trusted = authority("trusted");
+    let handler = Handler::new(&trusted);
+    for (server, _) in servers(&trusted).await {
+        handler.fetch(server.get("/")).await.unwrap();
+        let silent = server.get("/silent");
+        let mut prepared = handler.prepare(&silent);
+        prepared.limits.first_byte = Duration::from_millis(1);
+        let late = Box::pin(prepared.send(silent)).await.err().unwrap();
+        assert!(matches!(late.error, Error::HttpResponseTimeout), "{late}");
+        server.wait_until_closed(1).await;
+        // While one response is not complete, the next request gets another connection.
+        let (_response, rest) = handler.send(server.get("/endless")).await.unwrap();
+        handler.fetch(server.get("/")).await.unwrap();
+        assert_eq!(server.accepted(), 3);
+        drop(rest);
+        server.wait_until_closed(2).await;
+        handler.fetch(server.get("/")).await.unwrap();
+        assert_eq!(server.accepted(), 3);
+    }
+}
+
+#[tokio::test]
+async fn lost_request_is_repeated_only_if_that_is_safe() {
+    let trusted = authority("trusted");
+    for (method, body, is_repeated) in [
+        (Method::GET, "", true),
+        (Method::POST, "", false),
+        (Method::PUT, "x", false),
+    ] {
+        for (server, _) in servers(&trusted).await {
+            let handler = Handler::new(&trusted);
+            handler.fetch(server.get("/")).await.unwrap();
+            let answer = handler
+                .fetch(server.request(method.clone(), "/lost", full(body)))
+                .await;
+            assert_eq!(
+                (answer.is_ok(), server.accepted()),
+                (is_repeated, 1 + usize::from(is_repeated))
+            );
+        }
+    }
+}
+
+#[tokio::test]
+async fn request_that_was_not_sent_moves_to_a_new_connection() {
+    let (server, mut handler) = (
+        Server::start(None, HTTP_1_1).await,
+        Handler::new(&authority("trusted")),
+    );
+    handler.fetch(server.get("/")).await.unwrap();
+    // The task of the connection runs next when the request waits for it, and then ends.
+    std::mem::take(&mut handler.tasks).cancel();
+    let answer = handler
+        .fetch(server.request(Method::POST, "/pay", full("cents")))
+        .await;
+    assert_eq!((&*answer.unwrap(), server.accepted()), ("HTTP/1.1 /pay 5", 2));
+}
+
+#[tokio::test]
+async fn idle_connections_have_a_limit_and_a_timeout_and_leave_no_task() {
+    let (server, handler) = (
+        Server::start(None, HTTP_1_1).await,
+        Handler::new(&authority("trusted")),
+    );
+    let mut unread = Vec::new();
+    for _ in 0..IDLE_MAX + 3 {
+        unread.push(handler.send(server.get("/")).await.unwrap());
+    }
+    for (response, _rest) in unread {
+        response.into_body().collect().await.unwrap();
+    }
+    server.wait_until_closed(3).await;
+    assert_eq!(*server.counts.borrow(), (IDLE_MAX + 3, 3));
+    tokio::time::pause();
+    tokio::time::advance(IDLE_TIMEOUT).await;
+    tokio::time::resume();
+    server.wait_until_closed(IDLE_MAX + 3).await;
+    // Only the server still has a task.
+    let metrics = tokio::runtime::Handle::current().metrics();
+    assert_eq!(metrics.num_alive_tasks(), 1);
 }
 
 #[tokio::test]
 async fn invalid_certificates_are_refused_with_a_reason() {
-    let tasks = Tasks::new();
     let (trusted, other) = (authority("trusted"), authority("other"));
     for (issuer, names, reason) in [
         (&trusted, ("example.org", 4_000), "not valid for name"),
         (&trusted, ("127.0.0.1", 2_000), "expired"),
         (&other, ("127.0.0.1", 4_000), "`roots` under [tls]"),
     ] {
-        let address = serve(acceptor(issuer, HTTP_1_1, names), HTTP_1_1, &tasks).await;
-        let refused = post(address, &trusted).await.unwrap_err();
+        let server = Server::start(Some(acceptor(issuer, HTTP_1_1, names)), HTTP_1_1).await;
+        let refused = Handler::new(&trusted).fetch(server.get("/")).await.unwrap_err();
         assert!(matches!(refused.error, Error::TlsCertificateError), "{refused:?}");
         assert!(refused.to_string().contains(reason), "{refused}");
     }
-    tasks.cancel();
 }
