@@ -32,6 +32,7 @@ mod place;
 mod placement_summary;
 mod predict;
 mod project;
+mod proto;
 mod queue;
 mod run;
 mod scale;
@@ -99,6 +100,8 @@ enum Command {
     Dev(dev::DevArgs),
     /// Inspect components: exports, imports and problems. Does not start a node
     Check(check::CheckArgs),
+    /// Write the `.proto` files of public interfaces, for gRPC clients
+    Proto(proto::ProtoArgs),
     /// List handlers, nodes, edges or queues
     Ls(ls::LsArgs),
     /// Call any function from the command line, with JSON in and out
@@ -212,6 +215,7 @@ pub fn run() -> ExitCode {
         Command::Predict(args) => run_multi_threaded(predict::run(args)),
         Command::Dev(args) => dev::run(args),
         Command::New(args) => run_single_threaded("new", async move { new::run(&args).await }),
+        Command::Proto(args) => run_single_threaded("proto", async move { proto::run(&args).await }),
         Command::Check(args) => run_single_threaded("check", async move { check::run(&args).await }),
         Command::Ls(args) => run_single_threaded("ls", async move { ls::run(&args).await }),
         Command::Call(args) => run_single_threaded("call", async move { call::run(&args).await }),

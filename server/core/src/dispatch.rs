@@ -92,12 +92,16 @@ pub struct Reply {
     pub value: Bytes,
     /// True if the result is the callee's own `err`.
     pub is_err: bool,
+    /// The number of the status with which a gRPC service answered. 0 for all other callees.
+    pub grpc_status: u8,
     /// The callee's stages, if the trace is sampled.
     pub stages: Option<CalleeStages>,
     /// The duration of step 2 in ns, measured by the sending node until the frame was written. 0 for a local call.
     pub sent_ns: u64,
     /// The time in ns for which the call waited until its connection was open. It is not part of `sent_ns`.
     pub connect_ns: u64,
+    /// The length of the frame's head that was sent before the arguments. 0 unless the callee is on another node.
+    pub call_head_bytes: u8,
     /// The caller's span. It ends when it is dropped, so keep it until the caller has lowered the value.
     pub span: Option<OpenSpan>,
     /// The body that follows the value. Dropping it cancels the call.
@@ -110,9 +114,11 @@ impl Reply {
         Self {
             value,
             is_err: false,
+            grpc_status: 0,
             stages: None,
             sent_ns: 0,
             connect_ns: 0,
+            call_head_bytes: 0,
             span: None,
             body: None,
         }
@@ -173,6 +179,9 @@ pub trait Dispatch: Send + Sync + 'static {
     ) -> Option<Dispatcher> {
         None
     }
+
+    /// Adds to the caller's span what only this dispatcher knows about a call that has ended.
+    fn annotate(&self, _call: &Call, _outcome: &Result<Reply, CallError>, _span: &mut Span) {}
 
     /// Counts a call on its edge that the caller's node made itself, and adds the edge to its span.
     fn record_external(&self, _call: ExternalCall<'_>) {}

@@ -1,4 +1,5 @@
-//! Converts between JSON and the value encoding, by a function's type, for manual calls and queue messages.
+//! Converts between JSON and the value encoding, by a function's type, for manual calls, queue messages and public
+//! functions.
 //!
 //! record → object; tuple, list → array; enum → string; variant → `"case"` or `{"case": v}`; option → null or value
 //! (nested: `{"some": v}`); result → `{"ok": v}` / `{"err": v}`; flags → array of names; 64-bit integers → number,
@@ -17,6 +18,15 @@ use serde_json::{Map, Value};
 
 use super::wit_type::{FunctionType, WitType};
 
+/// The forms that a value can have.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Style {
+    /// For people: several forms are accepted.
+    Lenient,
+    /// For programs with a schema: each value has one form. 64-bit integers and `list<u8>` are always strings.
+    Strict,
+}
+
 /// An error for JSON that does not match a type.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
@@ -31,7 +41,7 @@ pub struct JsonError {
 /// for none.
 pub fn encode_arguments(ty: &FunctionType, json: &Value) -> Result<Bytes, JsonError> {
     let mut out = Vec::new();
-    let mut path = read::JsonPath::default();
+    let mut path = read::JsonPath::new(Style::Lenient);
     match json {
         Value::Null if ty.params.is_empty() => {}
         Value::Array(values) if values.len() == ty.params.len() => {
@@ -75,24 +85,42 @@ fn is_single_record(ty: &FunctionType, object: &Map<String, Value>) -> bool {
     }
 }
 
+/// Encodes arguments from an object by parameter name, in the strict style.
+pub fn encode_named_arguments(ty: &FunctionType, json: &Value) -> Result<Bytes, JsonError> {
+    let mut out = Vec::new();
+    let mut path = read::JsonPath::new(Style::Strict);
+    let expected = "an object with the parameters by name";
+    let object = json
+        .as_object()
+        .ok_or_else(|| path.type_mismatch(&expected, json))?;
+    read::fields(&ty.params, object, &mut path, &mut out)?;
+    Ok(out.into())
+}
+
 /// Decodes arguments to an object by parameter name.
 pub fn decode_arguments(ty: &FunctionType, bytes: &[u8]) -> Result<Value, ValueError> {
-    let mut reader = Reader::new(bytes);
-    let mut object = Map::new();
-    for (name, ty) in &ty.params {
-        object.insert(name.clone(), write::value(ty, &mut reader)?);
-    }
-    reader.finish()?;
-    Ok(Value::Object(object))
+    decode(&WitType::Record(ty.params.clone()), bytes, Style::Lenient)
 }
 
 /// Decodes a result. Returns `null` if the function returns nothing.
 pub fn decode_result(ty: &FunctionType, bytes: &[u8]) -> Result<Value, ValueError> {
-    let mut reader = Reader::new(bytes);
-    let value = match &ty.result {
-        Some(ty) => write::value(ty, &mut reader)?,
-        None => Value::Null,
-    };
-    reader.finish()?;
-    Ok(value)
+    match &ty.result {
+        Some(ty) => decode(ty, bytes, Style::Lenient),
+        None => Reader::new(bytes).finish().map(|()| Value::Null),
+    }
+}
+
+/// Decodes a value.
+pub fn decode(ty: &WitType, bytes: &[u8], style: Style) -> Result<Value, ValueError> {
+    write::Source::convert(ty, bytes, style, |value| serde_json::to_value(value))
+}
+
+/// Decodes a value to the text of its JSON, in the strict style.
+pub fn decode_to_text(ty: &WitType, bytes: &[u8]) -> Result<Vec<u8>, ValueError> {
+    // Names and quotes take about as much as the values.
+    let mut text = Vec::with_capacity(2 * bytes.len() + 64);
+    write::Source::convert(ty, bytes, Style::Strict, |value| {
+        serde_json::to_writer(&mut text, value)
+    })?;
+    Ok(text)
 }

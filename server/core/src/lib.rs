@@ -26,4 +26,5 @@ pub mod shutdown;
 pub mod shutdown_signals;
 pub mod telemetry;
 pub mod text;
+pub mod wit_interface;
 pub mod wit_type;

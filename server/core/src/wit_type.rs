@@ -6,6 +6,7 @@
 use std::fmt::Write as _;
 
 use protocol::TypeHash;
+use protocol::encoding_layout::EncodingLayout;
 
 /// The maximum depth of nested types.
 pub const DEPTH_MAX: usize = 32;
@@ -119,6 +120,14 @@ impl FunctionType {
         matches!(self.result, Some(WitType::Result(..)))
     }
 
+    /// Returns the type of the value after a success, and the type of the function's own error.
+    pub fn outcomes(&self) -> (Option<&WitType>, Option<&WitType>) {
+        match &self.result {
+            Some(WitType::Result(ok, err)) => (ok.as_deref(), err.as_deref()),
+            other => (other.as_ref(), None),
+        }
+    }
+
     /// Finds the case `call-failed` of the error, by its name and the structure of its payload.
     pub fn call_failed(&self) -> Option<CallFailed> {
         let Some(WitType::Result(_, Some(error))) = &self.result else {
@@ -213,6 +222,40 @@ impl WitType {
             Self::Flags(names) => names.len().div_ceil(8),
             _ => 1,
         }
+    }
+
+    /// Returns the layout of the encoded values, or `None` if the type cannot be encoded.
+    pub fn layout(&self) -> Option<EncodingLayout> {
+        let all = |types: Vec<&Self>| types.into_iter().map(Self::layout).collect::<Option<Vec<_>>>();
+        let case = |ty: Option<&Self>| match ty {
+            None => Some(None),
+            Some(ty) => ty.layout().map(Some),
+        };
+        Some(match self {
+            Self::Bool | Self::U8 | Self::S8 => EncodingLayout::Fixed(1),
+            Self::U16 | Self::S16 | Self::U32 | Self::S32 | Self::U64 | Self::S64 => EncodingLayout::Leb,
+            Self::F32 => EncodingLayout::Fixed(4),
+            Self::F64 => EncodingLayout::Fixed(8),
+            Self::Char => EncodingLayout::Char,
+            Self::String => EncodingLayout::Bytes,
+            Self::List(element) => match element.layout()? {
+                EncodingLayout::Fixed(1) => EncodingLayout::Bytes,
+                element => EncodingLayout::List(Box::new(element)),
+            },
+            Self::Record(fields) => EncodingLayout::Record(all(fields.iter().map(|(_, ty)| ty).collect())?),
+            Self::Tuple(types) => EncodingLayout::Record(all(types.iter().collect())?),
+            Self::Variant(cases) => {
+                let cases = cases.iter().map(|(_, ty)| case(ty.as_ref()));
+                EncodingLayout::Variant(cases.collect::<Option<_>>()?)
+            }
+            Self::Enum(names) => EncodingLayout::Variant(vec![None; names.len()]),
+            Self::Option(some) => EncodingLayout::Variant(vec![None, Some(some.layout()?)]),
+            Self::Result(ok, err) => {
+                EncodingLayout::Variant(vec![case(ok.as_deref())?, case(err.as_deref())?])
+            }
+            Self::Flags(names) => EncodingLayout::Fixed(names.len().div_ceil(8) as u32),
+            Self::StoreBound(_) | Self::Unsupported(_) => return None,
+        })
     }
 
     /// Writes the type as WIT, with the structure of named types.

@@ -140,6 +140,7 @@ fn queue_routes() -> Router<AppState> {
         .serve(endpoints::START_CONSUMER, work::start)
         .serve(endpoints::STOP_CONSUMER, work::stop)
         .serve(endpoints::TOPICS, topics::list)
+        .serve(endpoints::PROTOS, calls::protos)
         .serve(endpoints::SCHEDULES, schedules::list)
         .serve(endpoints::MESSAGES, messages::list)
         .serve(endpoints::SEND_MESSAGE, send::enqueue)

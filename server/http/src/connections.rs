@@ -303,7 +303,9 @@ pub(super) async fn serve_requests<S, B>(
         .max_header_size(HEADERS_BYTES_MAX)
         .max_buf_size(READ_BYTES_MAX)
         .half_close(true)
-        .serve_connection(stream, service);
+        .serve_connection(stream, service)
+        // An upgraded connection ends here, and counts towards the limits of `websocket` from then on.
+        .with_upgrades();
     let finished = drive_to_completion(connection, close_requested, |connection| {
         connection.graceful_shutdown()
     });

@@ -18,7 +18,7 @@ pub(super) async fn edge_list(context: &Context) -> Vec<Edge> {
     }
     let listing = context.queues.sample().await;
     for edge in edges.iter_mut().filter(|edge| edge.transport == Transport::Queue) {
-        let name = format!("{}.{}", edge.caller, edge.callee);
+        let name = edge.caller.queue_to(edge.callee.as_str());
         let queue = listing.queues.iter().find(|queue| queue.name.as_str() == name);
         let is_unknown = queue.map_or(listing.is_partial, |queue| queue.uncounted);
         let depth = queue.map_or(0, |queue| queue.ready + queue.delayed + queue.leased);

@@ -6,6 +6,8 @@ use cleave_core::dispatch::BodyError;
 use cleave_core::json::JsonError;
 use cleave_core::rejection::Rejection;
 use cleave_core::telemetry::new_span_id;
+use cleave_grpc::Code;
+use cleave_grpc::errors::HandlerError;
 use cleave_placement as placement;
 use cleave_placement::cluster::{self, access};
 use cleave_storage::queue;
@@ -26,6 +28,23 @@ pub(super) const PROBLEM_JSON: &str = "application/problem+json";
 /// Statuses of requests for static files. Their responses have no body, because their headers say it all.
 pub(super) const PRECONDITION_FAILED: StatusCode = StatusCode::PRECONDITION_FAILED;
 pub(super) const RANGE_NOT_SATISFIABLE: StatusCode = StatusCode::RANGE_NOT_SATISFIABLE;
+/// Status of a request for another version of WebSocket. A header of the response names the supported one.
+pub(super) const UPGRADE_REQUIRED: StatusCode = StatusCode::UPGRADE_REQUIRED;
+
+/// Returns the status of a public function's own error. Most are 409, so that 400 always means that nothing ran.
+pub(super) fn handler_error_status(code: Code) -> StatusCode {
+    match code {
+        Code::NotFound => StatusCode::NOT_FOUND,
+        Code::Unauthenticated => StatusCode::UNAUTHORIZED,
+        Code::PermissionDenied => StatusCode::FORBIDDEN,
+        Code::ResourceExhausted => StatusCode::TOO_MANY_REQUESTS,
+        Code::Internal | Code::Unknown | Code::DataLoss => StatusCode::INTERNAL_SERVER_ERROR,
+        Code::Unimplemented => StatusCode::NOT_IMPLEMENTED,
+        Code::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
+        Code::DeadlineExceeded => StatusCode::GATEWAY_TIMEOUT,
+        _ => StatusCode::CONFLICT,
+    }
+}
 
 /// Error response to a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -61,6 +80,12 @@ impl Failure {
             ErrorCode::Internal => (StatusCode::INTERNAL_SERVER_ERROR, "Internal error"),
         };
         Self::new(status, error.code.as_str(), title, error.message.clone())
+    }
+
+    /// Converts a public function's own error.
+    pub(super) fn from_handler_error(error: &HandlerError<'_>) -> Self {
+        let (status, code) = (handler_error_status(error.code), error.case.unwrap_or("err"));
+        Self::new(status, code, "The function returned an error", &error.message)
     }
 
     /// Returns 404 for a missing resource.
@@ -307,6 +332,28 @@ impl Failure {
             "Too many event streams",
             detail,
         )
+    }
+
+    /// Returns 503 if the maximum number of WebSocket connections is open. `limit` names what sets it.
+    pub(super) fn too_many_websockets(count_max: usize, limit: &str) -> Self {
+        let detail =
+            format!("{count_max} WebSocket connections are open, which is the maximum; raise {limit}");
+        Self::new(
+            StatusCode::SERVICE_UNAVAILABLE,
+            "overloaded",
+            "Too many connections",
+            detail,
+        )
+    }
+
+    /// Returns the status with which a handler refuses a WebSocket connection.
+    pub(super) fn refused_websocket(status: u16, reason: String) -> Self {
+        match StatusCode::from_u16(status) {
+            Ok(code) if (400..600).contains(&status) => {
+                Self::new(code, "rejected", "Connection refused", reason)
+            }
+            _ => Self::bad_gateway(format!("the refusal has the status {status}; use 400 to 599")),
+        }
     }
 
     /// Returns 503 if the maximum number of foreground consumers is running.

@@ -1,7 +1,7 @@
 //! Ingress: turns each HTTP request into a call of `cleave:http/exchange` and the reply into the response.
 //!
 //! `routes` selects the handler, or a folder for `static_files`. `/~ingress/traces/ID` leads to the trace in the web UI,
-//! so that pages of handlers can link to their trace.
+//! so that pages of handlers can link to their trace. `functions` answers the requests to public functions.
 //!
 //! Invariants: every response has its trace id in `x-trace-id`, and every handler gets it in `traceparent`. One
 //! deadline covers the time from the first byte to the response; it moves while a streamed body makes progress. An
@@ -9,18 +9,22 @@
 //! call.
 
 mod error_page;
+mod functions;
+mod origins;
 mod request;
 mod response;
 mod routes;
 mod shutdown_responder;
 mod static_files;
+mod upgrade;
 
 use std::sync::Arc;
 use std::time::Instant;
 
-use cleave_core::dispatch::{Call, Dispatch, Reply};
+use cleave_core::dispatch::{Call, Dispatch, Reply, boxed_in_place};
 use cleave_core::shutdown::Tasks;
 use cleave_core::telemetry::{OpenSpan, fields, propagation, redact_error, status_from_http};
+use functions::{Exchange, Protocol};
 use http::header::{LOCATION, RETRY_AFTER};
 use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode};
 use hyper::body::Incoming;
@@ -33,12 +37,14 @@ use request::{
 };
 use response::{HandlerResponse, ResponseBody};
 use routes::{Target, X_FORWARDED_PREFIX, outer_prefix};
+use upgrade::Upgrade;
 
 use super::Context;
 use super::connections::Peer;
 use super::error::Failure;
 use super::{forwarded, request_guard};
 
+pub use origins::Origins;
 pub use routes::{IngressRoutes, RoutePattern};
 pub(super) use shutdown_responder::{duplicate_listener, refuse_connections};
 
@@ -53,6 +59,8 @@ const SPAN_PATH_BYTES_MAX: usize = 1_024;
 enum RequestOutcome {
     Answered(HandlerResponse),
     File(Response<ResponseBody>),
+    /// The answer of a public function.
+    Function(functions::Answer),
     /// The path leads to another one.
     Redirected(String),
     /// The path leads to a trace in the web UI.
@@ -68,7 +76,7 @@ impl From<Failure> for RequestOutcome {
 
 /// Handles one request. `tasks` finish bodies that nobody wants any more.
 pub(super) async fn respond(
-    context: &Context,
+    context: &Arc<Context>,
     tasks: &Tasks,
     request: Request<Incoming>,
 ) -> Response<ResponseBody> {
@@ -83,13 +91,28 @@ pub(super) async fn respond(
     let (parts, body) = request.into_parts();
     let request = Request::from_parts(parts, ());
     let is_head = *request.method() == Method::HEAD;
-    let outcome = forward_to_handler(context, tasks, (&request, body), trace, began).await;
+    // The first two are boxed, so that they do not enlarge the future of every request.
+    let outcome = if let Some(protocol) = Protocol::of(context, &request) {
+        let exchange = Exchange {
+            context,
+            tasks,
+            request: &request,
+            trace,
+            began,
+        };
+        RequestOutcome::Function(boxed_in_place(|| exchange.respond(protocol, body)).await)
+    } else if let Some(upgrade) = Upgrade::find(context, &request) {
+        Box::pin(upgrade.respond(context, tasks, &request, trace)).await
+    } else {
+        forward_to_handler(context, tasks, (&request, body), trace, began).await
+    };
     let (mut response, failed) = match outcome {
         RequestOutcome::Answered(answer) => match answer.build(is_head, tasks) {
             Ok(response) => (response, None),
             Err(failure) => (error_response(context, &request, &failure, trace), None),
         },
         RequestOutcome::File(response) => (response, None),
+        RequestOutcome::Function((response, status)) => (response, Some(status)),
         RequestOutcome::Redirected(to) => (redirect(StatusCode::PERMANENT_REDIRECT, &to), None),
         RequestOutcome::Trace(id) => (redirect_to_trace(context, is_local(&request), id), None),
         RequestOutcome::Failed(failure, error) => {

@@ -49,15 +49,17 @@ mod tests;
 #[cfg(test)]
 mod tls_tests;
 mod trace_search;
+mod websocket;
 mod work_streams;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-pub use ingress::{IngressRoutes, RoutePattern};
+pub use ingress::{IngressRoutes, Origins, RoutePattern};
 pub use ip_network::IpNetwork;
 pub use listener::Listener;
 pub use otlp::{OtlpReceiver, serve_otlp};
+pub use websocket::{WebSocketLimits, WebSockets};
 
 use bytes::Bytes;
 use cleave_core::dispatch::boxed_in_place;
@@ -65,6 +67,7 @@ use cleave_core::rejection::Rejection;
 use cleave_core::shutdown::Tasks;
 use cleave_core::telemetry::{Recorder, Sampler};
 use cleave_core::wit_type::FunctionType;
+use cleave_grpc::public::PublicApi;
 use cleave_placement::PlacementController;
 use cleave_placement::cluster;
 use cleave_placement::cluster::access::Access;
@@ -129,6 +132,12 @@ pub struct Context {
     pub ingress_timeout: Duration,
     /// Maximum size of a request body at the ingress.
     pub ingress_body_bytes_max: u64,
+    /// Other sites whose pages may call public functions and open WebSockets.
+    pub origins: Origins,
+    /// True if `cleave.toml` lists any interface as public.
+    pub has_public_interfaces: bool,
+    /// The WebSocket connections of the ingress.
+    pub websockets: Arc<WebSockets>,
 }
 
 /// A function that the API can call.
@@ -159,6 +168,9 @@ pub trait HomeApi: Send + Sync + 'static {
         interface: &InterfaceName,
         function: &str,
     ) -> Option<CallableFunction>;
+
+    /// Returns the functions that other programs may call at the ingress.
+    fn public_api(&self) -> Arc<PublicApi>;
 
     /// Returns all nodes, home first.
     fn nodes(&self) -> Vec<Node>;

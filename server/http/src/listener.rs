@@ -29,7 +29,7 @@ impl Listener {
                 tls,
                 proxies: Arc::clone(&self.proxies),
             })),
-            None => Protocol::Http1,
+            None => Protocol::Plain,
         };
         let proxied = Protocol::Proxied(self.proxies);
         let sockets = self.sockets.into_iter().map(|socket| (socket, protocol.clone()));

@@ -58,6 +58,7 @@ pub(super) async fn show(State(shared): State<AppState>, headers: HeaderMap) -> 
     edges(&mut text, &shared);
     queues::write(&mut text, &shared).await;
     handlers(&mut text, &shared);
+    websockets(&mut text, &shared);
     let mut response = text.finish().into_response();
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static(format.media_type()));
@@ -303,6 +304,14 @@ fn bucket_exemplar<'e>(
     bound_ns: u64,
 ) -> Option<&'e Exemplar> {
     std::iter::from_fn(|| exemplars.next_if(|one| one.latency_ns <= bound_ns)).last()
+}
+
+fn websockets(text: &mut MetricsWriter, shared: &AppState) {
+    let help = "Open WebSocket connections of a handler.";
+    text.family("cleave_websocket_connections", MetricKind::Gauge, "", help);
+    for (handler, count) in shared.context.websockets.counts() {
+        text.sample("", &[("handler", handler.as_str())], count as f64);
+    }
 }
 
 fn handlers(text: &mut MetricsWriter, shared: &AppState) {

@@ -188,8 +188,13 @@ pub async fn serve_otlp(listener: TcpListener, receiver: Arc<OtlpReceiver>, is_g
             Ok::<_, Infallible>(response)
         }
     });
-    let protocol = if is_grpc { Protocol::Http2 } else { Protocol::Http1 };
-    connections::serve(vec![(listener, protocol)], service, ClientKind::External, tasks).await;
+    connections::serve(
+        vec![(listener, Protocol::Plain)],
+        service,
+        ClientKind::External,
+        tasks,
+    )
+    .await;
 }
 
 fn request_encoding(headers: &HeaderMap) -> Option<Encoding> {

@@ -166,6 +166,10 @@ impl FakeHome {
 }
 
 impl HomeApi for FakeHome {
+    fn public_api(&self) -> Arc<cleave_grpc::public::PublicApi> {
+        Arc::default()
+    }
+
     fn handlers(&self) -> Vec<Handler> {
         vec![self.till_handler()]
     }
@@ -408,6 +412,7 @@ impl Harness {
         let ingress = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let context = Arc::new(Context {
             router,
+            websockets: Arc::new(crate::WebSockets::new(Default::default(), Arc::clone(&recorder))),
             recorder,
             sampler: Arc::new(Sampler::new(Sampling::All)),
             traces,
@@ -430,6 +435,8 @@ impl Harness {
             intake: Arc::new(SpanConverter::new(clock)),
             ingress_routes: IngressRoutes::new(name("till"), Vec::new(), BTreeSet::new()),
             ingress_timeout,
+            origins: Default::default(),
+            has_public_interfaces: false,
             ingress_body_bytes_max: BODY_BYTES_MAX,
         });
         let addresses = [&ui, &ingress].map(|listener| format!("http://{}", listener.local_addr().unwrap()));

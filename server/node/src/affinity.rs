@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cleave_core::wit_type::{FunctionType, WitType};
+use cleave_core::wit_type::FunctionType;
 use cleave_runtime::artifact::Artifact;
 use protocol::HandlerName;
 use protocol::control::Affinity;
@@ -64,49 +64,14 @@ fn parameter_layouts(
     parameter: &str,
 ) -> Option<(Vec<EncodingLayout>, EncodingLayout)> {
     let at = function.params.iter().position(|(name, _)| name == parameter)?;
-    let mut layouts = function.params.iter().take(at + 1).map(|(_, ty)| type_layout(ty));
+    let mut layouts = function.params.iter().take(at + 1).map(|(_, ty)| ty.layout());
     let before = layouts.by_ref().take(at).collect::<Option<Vec<_>>>()?;
     Some((before, layouts.next()??))
 }
 
-/// Returns the layout of a type's encoded values, or `None` if the type cannot be encoded.
-fn type_layout(ty: &WitType) -> Option<EncodingLayout> {
-    let all = |types: Vec<&WitType>| types.into_iter().map(type_layout).collect::<Option<Vec<_>>>();
-    let case = |ty: Option<&WitType>| match ty {
-        None => Some(None),
-        Some(ty) => type_layout(ty).map(Some),
-    };
-    Some(match ty {
-        WitType::Bool | WitType::U8 | WitType::S8 => EncodingLayout::Fixed(1),
-        WitType::U16 | WitType::S16 | WitType::U32 | WitType::S32 | WitType::U64 | WitType::S64 => {
-            EncodingLayout::Leb
-        }
-        WitType::F32 => EncodingLayout::Fixed(4),
-        WitType::F64 => EncodingLayout::Fixed(8),
-        WitType::Char => EncodingLayout::Char,
-        WitType::String => EncodingLayout::Bytes,
-        WitType::List(element) => match type_layout(element)? {
-            EncodingLayout::Fixed(1) => EncodingLayout::Bytes,
-            element => EncodingLayout::List(Box::new(element)),
-        },
-        WitType::Record(fields) => EncodingLayout::Record(all(fields.iter().map(|(_, ty)| ty).collect())?),
-        WitType::Tuple(types) => EncodingLayout::Record(all(types.iter().collect())?),
-        WitType::Variant(cases) => {
-            let cases = cases.iter().map(|(_, ty)| case(ty.as_ref()));
-            EncodingLayout::Variant(cases.collect::<Option<_>>()?)
-        }
-        WitType::Enum(names) => EncodingLayout::Variant(vec![None; names.len()]),
-        WitType::Option(some) => EncodingLayout::Variant(vec![None, Some(type_layout(some)?)]),
-        WitType::Result(ok, err) => {
-            EncodingLayout::Variant(vec![case(ok.as_deref())?, case(err.as_deref())?])
-        }
-        WitType::Flags(names) => EncodingLayout::Fixed(names.len().div_ceil(8) as u32),
-        WitType::StoreBound(_) | WitType::Unsupported(_) => return None,
-    })
-}
-
 #[cfg(test)]
 mod tests {
+    use cleave_core::wit_type::WitType;
     use protocol::encoding_layout;
 
     use super::*;

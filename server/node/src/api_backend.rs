@@ -9,6 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use cleave_core::rejection::Rejection;
 use cleave_core::telemetry::Sampling;
+use cleave_grpc::public::PublicApi;
 use cleave_http::{CallableFunction, FaultFilter, HomeApi};
 use cleave_placement::PlacementController;
 use cleave_router::edges::Edges;
@@ -219,6 +220,10 @@ fn is_serving(handler: &Handler) -> bool {
 impl HomeApi for ApiBackend {
     fn handlers(&self) -> Vec<Handler> {
         self.add_live_stats(self.handlers.list())
+    }
+
+    fn public_api(&self) -> Arc<PublicApi> {
+        self.handlers.public_api()
     }
 
     fn handler(&self, name: &HandlerName) -> Option<HandlerDetail> {

@@ -19,6 +19,7 @@ use anyhow::{Context as _, Result, ensure};
 use protocol::format::size;
 
 use crate::config::{DATA_FOLDERS, DATABASES_FOLDER};
+use crate::handlers::public::PROTOS_FILE;
 
 pub use archive::{Content, Manifest};
 pub use create::{Destination, create};
@@ -37,7 +38,7 @@ const OBJECTS: &str = "blobs";
 
 /// Returns true for the names of other files in a backup.
 fn is_plain_file(name: &str) -> bool {
-    matches!(name, "handlers.seen" | "demo.b3sums") || name.starts_with("audit.log")
+    matches!(name, "handlers.seen" | "demo.b3sums" | PROTOS_FILE) || name.starts_with("audit.log")
 }
 
 /// Returns true for all names in a data directory that a backup can have.

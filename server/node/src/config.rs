@@ -11,6 +11,7 @@ mod cluster;
 mod databases;
 mod dev;
 mod folders;
+mod grpc;
 mod ingress;
 mod listeners;
 mod quantity;
@@ -45,6 +46,7 @@ pub(crate) use databases::DATABASES_FOLDER;
 pub use databases::Database;
 pub use dev::{Dev, Tool};
 pub(crate) use folders::DATA_FOLDERS;
+pub use grpc::PublicSections;
 pub use ingress::Ingress;
 pub use protocol::EdgeName;
 pub use settings::{SettingSource, Tls};
@@ -80,6 +82,8 @@ pub struct Config {
     pub edges: BTreeMap<EdgeName, EdgeRule>,
     /// `[interface."NAME"]`: the handler that serves an interface if several export it.
     pub interfaces: BTreeMap<InterfaceName, HandlerName>,
+    /// `[public."INTERFACE"]`. Use [`Config::public_sections`], which reads their files.
+    public: Vec<grpc::PublicSection>,
     pub ingress: Ingress,
     pub websocket: cleave_http::WebSocketLimits,
     pub ui: Ui,

@@ -8,6 +8,7 @@
 mod delivery;
 mod describe;
 mod loading;
+pub(crate) mod public;
 mod stop;
 mod upload;
 
@@ -17,6 +18,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use cleave_core::clock::Clock;
 use cleave_core::rejection::Rejection;
+use cleave_grpc::public::PublicApi;
 use cleave_placement::{DeployedHandler, Inventory, plan};
 use cleave_runtime::artifact::Artifact;
 use cleave_runtime::catalog::{self, Artifacts, Resolution, compat};
@@ -33,6 +35,7 @@ use super::databases::Databases;
 use super::event_log::EventLog;
 use crate::config::{Config, EdgeName, EdgeRule};
 use loading::{Loading, READS_MAX};
+use public::PublicInterfaces;
 
 /// A component that can be served.
 #[derive(Clone)]
@@ -181,6 +184,7 @@ pub(super) struct Handlers {
     /// Permits to read files.
     reads: Semaphore,
     databases: Databases,
+    public: PublicInterfaces,
 }
 
 impl Handlers {
@@ -190,6 +194,7 @@ impl Handlers {
         clock: Clock,
         event_log: Arc<EventLog>,
         databases: Databases,
+        public: PublicInterfaces,
     ) -> Self {
         let changes = watch::Sender::new(0);
         let edge_rules = RwLock::new(config.edges.clone());
@@ -200,6 +205,7 @@ impl Handlers {
             clock,
             event_log,
             databases,
+            public,
             table: RwLock::default(),
             changes,
             switched: Notify::new(),
@@ -229,8 +235,18 @@ impl Handlers {
     }
 
     fn resolve(&self) {
-        self.table.write().resolve(&self.config, &self.event_log);
+        self.resolve_table(&mut self.table.write());
         self.notify_changed();
+    }
+
+    fn resolve_table(&self, table: &mut HandlerTable) {
+        table.resolve(&self.config, &self.event_log);
+        self.public.update(table);
+    }
+
+    /// Returns the functions that other programs may call.
+    pub(super) fn public_api(&self) -> Arc<PublicApi> {
+        self.public.api()
     }
 
     /// Returns the names of all handlers.

@@ -42,6 +42,7 @@ use tokio::sync::mpsc;
 use super::data_lock::DataLock;
 use super::databases::Databases;
 use super::handlers::Handlers;
+use super::handlers::public::PublicInterfaces;
 use super::listen::{Addresses, Sockets, bind_for_proxies, open_certificate};
 use super::local_node::LocalNode;
 use super::nodes::NodeRegistry;
@@ -220,6 +221,7 @@ pub(super) struct Home {
     sampler: Arc<Sampler>,
     edges: Arc<Edges>,
     queue_edge: Arc<QueueEdge>,
+    websockets: Arc<http::WebSockets>,
     local_node: Arc<LocalNode>,
     handlers: Arc<Handlers>,
     nodes: Arc<NodeRegistry>,
@@ -249,11 +251,10 @@ impl Home {
     ) -> anyhow::Result<Arc<Self>> {
         let clock = Clock::system();
         let (settings, databases) = read_settings(&config, data)?;
+        let public = PublicInterfaces::open(&config, data)?;
         let authority = CertificateAuthority::open(&data.join("identity"), &clock)?;
         let last = Origin::read(data)?;
-        let directory = last
-            .as_ref()
-            .map_or(Directory::Unknown, |last| last.directory(data));
+        let directory = (last.as_ref()).map_or(Directory::Unknown, |last| last.directory(data));
         let cluster_store =
             open_cluster_store(data, &config, &authority, directory, cluster_home.as_ref()).await?;
         let origin = Origin::record(last.as_ref(), data, &config);
@@ -262,9 +263,9 @@ impl Home {
         stores.recorder.hide_secrets(settings.secrets());
         let background_tasks = Tasks::new();
         let edges = Arc::new(Edges::new(clock.clone()));
-        let queue_edge = QueueEdge::new(stores.queues.clone(), Arc::clone(&stores.recorder));
-        let queue_edge = Arc::new(queue_edge);
-        let services = Services::new(data, &config, &stores, settings, Arc::clone(&queue_edge));
+        let services = Services::new(data, &config, &stores, settings);
+        let queue_edge = Arc::clone(&services.queued_edges);
+        let websockets = Arc::clone(&services.websockets);
         let router = Router::new(Arc::clone(&stores.recorder), Arc::clone(&edges));
         let cluster_config = ClusterConfig {
             data,
@@ -288,6 +289,7 @@ impl Home {
             clock.clone(),
             Arc::clone(&cluster.nodes.event_log),
             Databases::new(&config, databases, background_tasks.clone()),
+            public,
         ));
         let listener_tasks = Tasks::new();
         let home = Arc::new(Self {
@@ -303,6 +305,7 @@ impl Home {
             stores,
             edges,
             queue_edge,
+            websockets,
             local_node: cluster.local_node,
             nodes: cluster.nodes,
             placement: cluster.placement,

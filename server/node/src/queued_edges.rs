@@ -77,7 +77,7 @@ pub(super) fn resolve_queued_edges(handlers: &Handlers) -> QueuedEdges {
             || interface_short_name(&import.name).to_owned(),
             |name| name.to_string(),
         );
-        let Ok(queue) = QueueName::parse(&format!("{caller}.{target}")) else {
+        let Ok(queue) = QueueName::parse(&caller.queue_to(&target)) else {
             continue;
         };
         for function in &import.functions {

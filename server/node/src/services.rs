@@ -4,6 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use cleave_core::dispatch::{Call, Dispatch, Dispatcher, ReplyFuture};
+use cleave_http::WebSockets;
 use cleave_runtime::host::blobstore::service::{self as blobs, BlobDispatch};
 use cleave_runtime::host::service_functions;
 use cleave_runtime::host::settings::service::SettingsDispatch;
@@ -20,29 +21,26 @@ use crate::config::Config;
 pub(super) struct Services {
     /// Each service with the name of its interface.
     services: Vec<(&'static str, Dispatcher)>,
-    queued_edges: Arc<QueueEdge>,
+    pub(super) queued_edges: Arc<QueueEdge>,
     /// The callee of queued edges.
     queue_name: HandlerName,
+    pub(super) websockets: Arc<WebSockets>,
 }
 
 impl Services {
-    pub(super) fn new(
-        data: &Path,
-        config: &Config,
-        stores: &Stores,
-        settings: SettingsDispatch,
-        queued_edges: Arc<QueueEdge>,
-    ) -> Self {
+    pub(super) fn new(data: &Path, config: &Config, stores: &Stores, settings: SettingsDispatch) -> Self {
         let recorder = || Arc::clone(&stores.recorder);
         let transactions = stores.queues.transactions().clone();
         let state = StateDispatch::new(stores.state.clone(), transactions, recorder());
         let blobs = BlobDispatch::new(data.join("blobs"), config.blobs.max_bytes, recorder());
         let queue = QueueDispatch::new(stores.queues.clone(), recorder(), config.grants.clone());
+        let websockets = Arc::new(WebSockets::new(config.websocket, recorder()));
         let services: Vec<(_, Dispatcher)> = vec![
             (builtin::state::INTERFACE, Arc::new(state)),
             (blobs::INTERFACE, Arc::new(blobs)),
             (builtin::settings::INTERFACE, Arc::new(settings)),
             (builtin::queue::INTERFACE, Arc::new(queue)),
+            (builtin::websocket::INTERFACE, Arc::clone(&websockets) as _),
         ];
         let is_started =
             |path: FunctionPath| services.iter().any(|(name, _)| *name == path.interface.as_str());
@@ -52,8 +50,9 @@ impl Services {
         );
         Self {
             services,
-            queued_edges,
+            queued_edges: Arc::new(QueueEdge::new(stores.queues.clone(), recorder())),
             queue_name: HandlerName::queue(),
+            websockets,
         }
     }
 }

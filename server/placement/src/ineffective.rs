@@ -62,6 +62,13 @@ fn check_edge(
     let Some(callees) = callee_nodes(edge, plan, inventory) else {
         return Some(format!("no handler provides `{}`", edge.interface));
     };
+    let mut routes = inventory
+        .interfaces
+        .iter()
+        .filter(|route| edge.interface.covers(&route.interface));
+    if let Some(service) = routes.find_map(|route| route.providers.iter().find(|name| name.is_external())) {
+        return Some(format!("its calls go to `{service}`"));
+    }
     let is_local = callers == callees;
     if is_local && concerns_remote_calls(options) {
         let node = callers.first().map_or("home", NodeName::as_str);

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use protocol::api::placement::Placement;
 use protocol::control::{
     Affinity, EdgeProvider, EdgeTimeout, EdgeTransport, HandlerRoute, InterfaceRoute, Limits, NodeRoute,
-    Permission, QueuedEdge, Routes,
+    Permission, QueuedEdge, Routes, ServiceRoute,
 };
 use protocol::{FunctionPath, Grants, HandlerName, InterfaceName, NodeName, builtin, http_call};
 
@@ -27,6 +27,8 @@ pub struct Inventory {
     pub edge_timeouts: Vec<EdgeTimeout>,
     /// Functions whose replica is selected by a parameter.
     pub affinities: Vec<Affinity>,
+    /// gRPC services, which no node runs.
+    pub services: Vec<ServiceRoute>,
 }
 
 /// The nodes that serve each handler.
@@ -122,7 +124,8 @@ pub fn build_routes(
             });
         }
     }
-    let served: BTreeSet<&HandlerName> = handlers.iter().map(|handler| &handler.name).collect();
+    let mut served: BTreeSet<&HandlerName> = handlers.iter().map(|handler| &handler.name).collect();
+    served.extend(inventory.services.iter().map(|service| &service.name));
     let mut interfaces = inventory.interfaces.clone();
     for interface in &mut interfaces {
         interface.providers.retain(|provider| served.contains(provider));
@@ -146,6 +149,7 @@ pub fn build_routes(
         transport: placement.transport_options().resolve(),
         edge_transports: edge_transports(placement, inventory),
         permissions: permissions(inventory),
+        services: inventory.services.clone(),
     }
 }
 

@@ -11,6 +11,7 @@ pub mod program;
 pub mod queue;
 pub mod settings;
 pub mod state;
+pub mod websocket;
 
 use std::sync::LazyLock;
 
@@ -18,12 +19,12 @@ use crate::error::{CallError, ErrorCode};
 use crate::name::HandlerName;
 use crate::value::{Reader, ValueError, put_leb, put_str};
 
-/// Returns the reserved handler that serves a built-in interface on home. Every service except the queue has its
-/// interface in the package `cleave:state`, so routes and permissions need no list of them.
+/// Returns the reserved handler that serves a built-in interface on home. Every service except the queue and the
+/// WebSocket connections has its interface in the package `cleave:state`, so routes and permissions need no list of them.
 pub fn provider(interface: &str) -> Option<&'static HandlerName> {
     static STATE: LazyLock<HandlerName> = LazyLock::new(HandlerName::state);
     static QUEUE: LazyLock<HandlerName> = LazyLock::new(HandlerName::queue);
-    if interface.starts_with("cleave:state/") {
+    if interface.starts_with("cleave:state/") || interface.starts_with("cleave:websocket/connections@") {
         Some(&STATE)
     } else {
         interface.starts_with("cleave:queue/queue@").then_some(&QUEUE)

@@ -98,9 +98,9 @@ impl std::fmt::Debug for Credentials {
 
 /// Routes of all calls. A call goes to the first provider of the interface that is not the caller itself.
 ///
-/// `H` is another type only for nodes of wire version 5.
+/// `H` and `S` are other types only for nodes of wire version 5.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Routes<H = HandlerRoute> {
+pub struct Routes<H = HandlerRoute, S = Vec<ServiceRoute>> {
     /// Number of the snapshot.
     pub generation: u64,
     /// Active mode, for spans: `together`, `apart` or `groups`.
@@ -124,6 +124,8 @@ pub struct Routes<H = HandlerRoute> {
     pub edge_transports: Vec<EdgeTransport>,
     /// Functions that handlers may call on other nodes. A handler without an entry may call none.
     pub permissions: Vec<Permission>,
+    /// gRPC services that provide interfaces. Every node calls them itself.
+    pub services: S,
 }
 
 impl Default for Routes {
@@ -141,8 +143,20 @@ impl Default for Routes {
             transport: TransportConfig::default(),
             edge_transports: Vec::new(),
             permissions: Vec::new(),
+            services: Vec::new(),
         }
     }
+}
+
+/// A gRPC service outside of Cleave. Only `cleave-grpc` reads the details. They contain no secrets.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ServiceRoute {
+    /// `grpc:NAME`.
+    pub name: HandlerName,
+    /// Address, trusted authorities and rules, in JSON. So nodes of different releases can exchange them.
+    pub settings: String,
+    /// A `FileDescriptorSet` of protobuf. Empty if the node gets it by reflection.
+    pub descriptors: Vec<u8>,
 }
 
 /// Functions that a handler may call on any node: its imports, as far as they are granted.

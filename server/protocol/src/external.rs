@@ -1,11 +1,15 @@
 //! Calls to external callees, which no node runs: the interfaces of their edges, and the attributes of their spans.
 //!
-//! The callee is `db:NAME` or `tcp:HOST:PORT`, see `HandlerName`. The keys follow OpenTelemetry's semantic conventions.
+//! The callee is `db:NAME`, `grpc:NAME` or `tcp:HOST:PORT`, see `HandlerName`. The keys follow OpenTelemetry's semantic
+//! conventions.
 
 /// Interface of the edges to databases. Each statement is one call.
 pub const SQL_INTERFACE: &str = "cleave:external/sql";
 /// Interface of the edges to servers that are reached by TCP.
 pub const TCP_INTERFACE: &str = "cleave:external/tcp";
+
+/// The name of the status with which a gRPC service answered: `NOT_FOUND`.
+pub const RPC_RESPONSE_STATUS_CODE: &str = "rpc.response.status_code";
 
 /// `sqlite` or `postgresql`.
 pub const DB_SYSTEM_NAME: &str = "db.system.name";

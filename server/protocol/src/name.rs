@@ -99,8 +99,8 @@ macro_rules! name {
 
 name!(
     /// Name of a handler, which is the stem of its file name. Reserved names are valid here, because they appear as
-    /// callers, but [`HandlerName::is_reserved`] prevents their deployment. So are external callees: `db:orders` and
-    /// `tcp:localhost:6379`.
+    /// callers, but [`HandlerName::is_reserved`] prevents their deployment. So are external callees: `db:orders`,
+    /// `grpc:currency` and `tcp:localhost:6379`.
     HandlerName,
     "a handler name",
     is_handler,
@@ -148,6 +148,7 @@ name!(
 pub const RESERVED: [&str; 5] = ["home", "ingress", "cli", "queue", "state"];
 
 const DATABASE_PREFIX: &str = "db:";
+const SERVICE_PREFIX: &str = "grpc:";
 const TCP_PREFIX: &str = "tcp:";
 
 impl HandlerName {
@@ -156,7 +157,7 @@ impl HandlerName {
         RESERVED.contains(&self.as_str()) || self.is_external()
     }
 
-    /// Returns true for a callee that no node runs: a database, or a server that is reached by TCP.
+    /// Returns true for a callee that no node runs: a database, a gRPC service, or a server that is reached by TCP.
     pub fn is_external(&self) -> bool {
         self.0.contains(':')
     }
@@ -171,11 +172,26 @@ impl HandlerName {
         self.0.strip_prefix(DATABASE_PREFIX)
     }
 
+    /// Returns the callee that stands for `[service.NAME]`, or `None` if the name is not valid.
+    pub fn service(name: &str) -> Option<Self> {
+        Self::parse(&format!("{SERVICE_PREFIX}{name}")).ok()
+    }
+
+    /// Returns the name of the gRPC service, if this is one.
+    pub fn as_service(&self) -> Option<&str> {
+        self.0.strip_prefix(SERVICE_PREFIX)
+    }
+
     /// Returns the callee of TCP connections. `address` is `HOST:PORT`. A long one loses its beginning.
     pub fn tcp(address: &str) -> Self {
         let address = address.to_ascii_lowercase().replace(|c| !is_address_char(c), "_");
         let excess = (TCP_PREFIX.len() + address.len()).saturating_sub(NAME_BYTES_MAX);
         Self(format!("{TCP_PREFIX}{}", &address[excess..]).into())
+    }
+
+    /// Returns the name of the queue of an edge from this handler: `checkout.email`, or `checkout.grpc-email`.
+    pub fn queue_to(&self, callee: &str) -> String {
+        format!("{self}.{}", callee.replace(':', "-"))
     }
 
     fn platform(name: &'static str) -> Self {
@@ -353,6 +369,7 @@ fn is_handler(text: &str) -> bool {
     let is_address = |address: &str| address.contains(':') && address.chars().all(is_address_char);
     is_plain(text)
         || text.strip_prefix(DATABASE_PREFIX).is_some_and(is_database)
+        || text.len() <= NAME_BYTES_MAX && text.strip_prefix(SERVICE_PREFIX).is_some_and(is_plain)
         || text.len() <= NAME_BYTES_MAX && text.strip_prefix(TCP_PREFIX).is_some_and(is_address)
 }
 
@@ -424,13 +441,22 @@ mod tests {
         let long = format!("{}.example.org:5432", "a".repeat(60));
         for external in [
             HandlerName::database(&"a_b".repeat(20).parse().unwrap()),
+            HandlerName::service("currency").unwrap(),
             HandlerName::tcp("[::1]:6379"),
             HandlerName::tcp(&long),
         ] {
             assert!(external.is_external() && external.is_reserved());
             assert_eq!(HandlerName::parse(external.as_str()), Ok(external));
         }
-        for invalid in ["db:", "db:../x", "tcp:", "tcp:a/b:1", "udp:a:1"] {
+        for invalid in [
+            "db:",
+            "db:../x",
+            "tcp:",
+            "tcp:a/b:1",
+            "udp:a:1",
+            "grpc:",
+            "grpc:a.b",
+        ] {
             assert!(HandlerName::parse(invalid).is_err(), "{invalid}");
         }
     }

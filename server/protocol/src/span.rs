@@ -166,7 +166,7 @@ impl Span {
         self.kind == SpanKind::Server && self.handler == HandlerName::ingress()
     }
 
-    /// Returns true for a statement of a database, and for the spans of a TCP connection.
+    /// Returns true for a statement of a database, a call to a gRPC service, and for the spans of a TCP connection.
     pub fn is_external(&self) -> bool {
         self.transport == Some(Transport::External)
     }
@@ -178,7 +178,7 @@ impl Span {
             && self
                 .peer
                 .as_ref()
-                .is_some_and(|peer| peer.as_database().is_none())
+                .is_some_and(|peer| peer.as_database().or(peer.as_service()).is_none())
     }
 
     /// Returns the time for which a call waited between steps 1 and 2, until its connection was open. It is 0 for most

@@ -263,6 +263,9 @@ impl Router {
         result: AttemptResult,
     ) -> Result<Reply, CallError> {
         let mut span = attempt.span.take();
+        if let Some(span) = &mut span {
+            (attempt.target.dispatcher).annotate(call, &result.outcome, span.span_mut());
+        }
         let span_fields = SpanFields {
             fault: attempt.fault.as_ref(),
             ..SpanFields::from_call(call)

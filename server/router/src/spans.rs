@@ -148,6 +148,10 @@ pub(super) fn close_span(
     if reply.is_err {
         record.status = SpanStatus::Err;
     }
+    // A gRPC service does not report its own time, so nothing tells the way from the work.
+    if record.is_external() {
+        return;
+    }
     record.stages = Some(Stages::Caller(CallerStages {
         lift: call.lift_ns,
         send: send_ns,

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use cleave_core::dispatch::Call;
+use cleave_core::dispatch::{Call, Dispatcher};
 use cleave_core::faults::ActiveFault;
 use parking_lot::Mutex;
 use protocol::control::Routes;
@@ -181,6 +181,23 @@ impl RouteTable {
         }
         table.apply_transport_overrides(routes, target);
         table
+    }
+
+    /// Adds gRPC services. This node calls them itself, so no transport settings apply to them.
+    #[must_use]
+    pub fn with_services(mut self, services: Vec<(HandlerName, Dispatcher)>) -> Self {
+        for (name, dispatcher) in services {
+            let transport = Transport::External;
+            let replicas = self.handlers.entry(name).or_default().replicas_mut();
+            replicas.push(
+                &NodeName::home(),
+                Target {
+                    dispatcher,
+                    transport,
+                },
+            );
+        }
+        self
     }
 
     /// Creates the dispatchers of edges with their own transport settings.

@@ -172,6 +172,20 @@ impl Artifact {
         self.exports.get(interface)?.functions.get(function)
     }
 
+    /// Returns the type with which the component imports or exports a function, if it has that hash.
+    pub(super) fn function_type(&self, path: &FunctionPath, hash: Option<TypeHash>) -> Option<FunctionType> {
+        let imports = self
+            .imports
+            .iter()
+            .filter(|import| import.name.is_compatible_with(&path.interface));
+        let mut imported = imports.flat_map(|import| &import.functions);
+        let imported = imported.find(|function| function.path.function == path.function);
+        let ty = imported
+            .map(|function| &function.ty)
+            .or_else(|| Some(&self.find_function(path)?.ty))?;
+        hash.is_none_or(|hash| hash == ty.hash()).then(|| ty.clone())
+    }
+
     /// Returns the index of the function's interface, and the index of the function within it.
     pub(super) fn function_position(&self, path: &FunctionPath) -> Option<(usize, usize)> {
         let positions = || {

@@ -3,13 +3,14 @@
 //! A provider exports the same interface in the same semver range. Among several providers, the best is the one that
 //! lacks the fewest of the imported functions. A function also counts as lacking if its type differs. With equal
 //! counts, the configured provider comes first, then the alphabetically first. A handler never serves itself.
+//! A configured gRPC service comes before all handlers, and is assumed to have every function.
 //!
 //! A missing function does not prevent its importer from being served, nor the callers of that importer. The rules for
 //! replacing a deployed version are in `compat`.
 
 pub mod compat;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use protocol::api::handlers::ImportKind;
@@ -19,11 +20,12 @@ use protocol::{HandlerName, InterfaceName};
 
 use super::artifact::{Artifact, ImportedFunction, ImportedInterface, PLAIN_FUNCTIONS};
 use super::host::names::NAMES;
+use super::host::websocket::is_events;
 use super::message_consumer::is_consumer;
 
 /// The artifacts of all handlers that could be read.
 pub type Artifacts = BTreeMap<HandlerName, Arc<Artifact>>;
-/// The setting `[interface."…"] handler = …`, by interface with or without version.
+/// The setting `[interface."…"] handler = …` and the gRPC services, by interface with or without version.
 pub type PreferredProviders = BTreeMap<InterfaceName, HandlerName>;
 
 /// The result of [`resolve`].
@@ -59,8 +61,14 @@ pub fn resolve(artifacts: &Artifacts, preferred: &PreferredProviders) -> Resolut
     let mut resolution = Resolution::default();
     let providers = providers(artifacts, preferred);
     for (range, names) in &providers {
-        let exporter = names.first().and_then(|name| artifacts.get(name));
-        let Some(exact) = exporter.and_then(|artifact| exported_name(artifact, range)) else {
+        let exporter = names.iter().find_map(|name| artifacts.get(name));
+        let exported = exporter.and_then(|artifact| exported_name(artifact, range));
+        let imported = || {
+            imported_names(artifacts)
+                .find(|name| name.semver_range() == *range)
+                .cloned()
+        };
+        let Some(exact) = exported.or_else(imported) else {
             continue;
         };
         resolution.interfaces.push(InterfaceRoute {
@@ -91,6 +99,11 @@ impl Resolution {
         importer: &HandlerName,
         import: &ImportedInterface,
     ) {
+        if let Some(service) = service(providers, import) {
+            self.served_by
+                .insert((importer.clone(), import.name.clone()), service.clone());
+            return;
+        }
         let candidates = candidates(providers, importer, import);
         let scored = candidates.filter_map(|name| {
             Some((
@@ -156,7 +169,10 @@ impl Resolution {
         let mut warnings = Vec::new();
         // Callers of these interfaces name the handler, so it does not matter which one of them comes first.
         let names_handler = |interface: &InterfaceName| {
-            is_consumer(interface) || is_run(interface) || interface.as_str() == PLAIN_FUNCTIONS
+            is_consumer(interface)
+                || is_events(interface)
+                || is_run(interface)
+                || interface.as_str() == PLAIN_FUNCTIONS
         };
         let exports = artifact
             .exports
@@ -214,7 +230,28 @@ fn providers(artifacts: &Artifacts, preferred: &PreferredProviders) -> Providers
             }
         }
     }
+    for (wanted, service) in preferred.iter().filter(|(_, provider)| provider.is_external()) {
+        let exports = artifacts.values().flat_map(|artifact| &artifact.exports);
+        let known = exports
+            .map(|export| &export.name)
+            .chain(imported_names(artifacts));
+        let covered = known.filter(|name| wanted.covers(name));
+        for range in BTreeSet::from_iter(covered.map(InterfaceName::semver_range)) {
+            providers.entry(range).or_default().insert(0, service.clone());
+        }
+    }
     providers
+}
+
+fn imported_names(artifacts: &Artifacts) -> impl Iterator<Item = &InterfaceName> {
+    let imports = artifacts.values().flat_map(|artifact| handler_imports(artifact));
+    imports.map(|import| &import.name)
+}
+
+/// Returns the gRPC service that provides an import, if there is one.
+fn service<'p>(providers: &'p Providers, import: &ImportedInterface) -> Option<&'p HandlerName> {
+    let first = providers.get(&import.name.semver_range())?.first();
+    first.filter(|provider| provider.is_external())
 }
 
 /// Returns the handlers that export an imported interface, except the importer, in order of preference.

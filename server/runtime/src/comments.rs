@@ -14,7 +14,10 @@ use wasmparser::{Parser, Payload};
 use wit_parser::Resolve;
 
 pub use section::add_comments;
-use section::{HEADER, SECTION, SECTION_BYTES_MAX, read_folder, visit};
+use section::{HEADER, SECTION, read_folder, visit};
+
+/// The maximum size of the section.
+const SECTION_BYTES_MAX: usize = 4 << 20;
 
 /// Gives the decoded WIT of a component the comments of its last section, and then those of a folder.
 pub(crate) fn restore(
@@ -54,7 +57,7 @@ pub(crate) fn restore(
     }
 }
 
-/// Returns the comments of a section by the names of their items, or `None` if it is damaged or too new.
+/// Returns the comments of a section by the names of their items, or `None` if it is damaged, too large or too new.
 fn parse(section: &[u8]) -> Option<BTreeMap<&str, &str>> {
     let text = str::from_utf8(section).ok()?.strip_prefix(HEADER)?;
     // WIT cannot have such characters, and a terminal would obey them.

@@ -64,16 +64,7 @@ impl ComponentFile {
         folders: &FolderSources,
         wit_folder: Option<&Path>,
     ) -> Result<Self, Rejection> {
-        let unreadable = |error| {
-            Rejection::new(
-                format!("the file cannot be read: {error}"),
-                "check its path, its owner and its permissions",
-            )
-        };
-        let metadata = std::fs::metadata(path).map_err(unreadable)?;
-        check_regular_file(&metadata.file_type())?;
-        check_size(metadata.len())?;
-        let bytes = std::fs::read(path).map_err(unreadable)?;
+        let bytes = read_file(path)?;
         let size_bytes = bytes.len() as u64;
         let Inspected {
             component,
@@ -148,6 +139,27 @@ impl ComponentFile {
             compile_ms,
         })
     }
+}
+
+/// Returns the interfaces that a file exports, without compiling it.
+pub fn exported_interfaces(
+    path: &Path,
+    wit_folder: Option<&Path>,
+) -> Result<Vec<Arc<wit_interface::Interface>>, Rejection> {
+    Ok(inspect_with_comments(&read_file(path)?, wit_folder)?.exports)
+}
+
+fn read_file(path: &Path) -> Result<Vec<u8>, Rejection> {
+    let unreadable = |error| {
+        Rejection::new(
+            format!("the file cannot be read: {error}"),
+            "check its path, its owner and its permissions",
+        )
+    };
+    let metadata = std::fs::metadata(path).map_err(unreadable)?;
+    check_regular_file(&metadata.file_type())?;
+    check_size(metadata.len())?;
+    std::fs::read(path).map_err(unreadable)
 }
 
 fn check_linkable(

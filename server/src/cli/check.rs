@@ -17,6 +17,7 @@ use cleave_core::clock::Clock;
 use cleave_core::dispatch::{Call, Dispatch, ReplyFuture};
 use cleave_core::rejection::Rejection;
 use cleave_core::telemetry::{Recorder, unsampled_context};
+use cleave_grpc::public::PublicApi;
 use cleave_node::config::Config;
 use cleave_runtime::catalog::{self, Artifacts};
 use cleave_runtime::load_component::{ComponentFile, LoadedComponent};
@@ -89,7 +90,16 @@ pub(super) async fn run(args: &CheckArgs) -> Result<(), Error> {
         .map(|good| (good.name.clone(), Arc::clone(&good.accepted.artifact)))
         .collect();
     let resolution = catalog::resolve(&known, &config.interfaces);
+    let sections = config
+        .public_sections()
+        .map_err(|error| Error::Failed(error.to_string()))?;
+    let good = checked.iter().filter_map(|checked| checked.outcome.as_ref().ok());
+    let exported = good.flat_map(|good| good.accepted.exports.iter().map(|wit| (&good.name, wit)));
     let report = Report {
+        public: &PublicApi::new(
+            &sections.select(&exported.collect::<Vec<_>>()),
+            Default::default(),
+        ),
         checked: &checked,
         resolution: &resolution,
         config: &config,
@@ -103,7 +113,7 @@ pub(super) async fn run(args: &CheckArgs) -> Result<(), Error> {
     if is_good { Ok(()) } else { Err(Error::AlreadyReported) }
 }
 
-fn configuration(path: Option<&Path>) -> Result<Config, Error> {
+pub(super) fn configuration(path: Option<&Path>) -> Result<Config, Error> {
     let default = Path::new("cleave.toml");
     let path = path.or_else(|| default.exists().then_some(default));
     let loaded = path.map(Config::load).transpose();

@@ -56,6 +56,7 @@ impl OpenCall {
         CallStart { began, connecting }: CallStart,
     ) -> Result<Result<Reply, CallError>, FrameIoError> {
         let head = std::mem::take(&mut self.head);
+        let call_head_bytes = head.len() as u8;
         match self.upload.write_call(head, call).await {
             // After a reset, the callee does not read the arguments. Its reply has the reason.
             Ok(()) | Err(FrameIoError::Reset) => {}
@@ -95,6 +96,7 @@ impl OpenCall {
             stages: head.stages,
             sent_ns,
             connect_ns: connecting.as_nanos() as u64,
+            call_head_bytes,
             body,
             ..Reply::new(value)
         }))

@@ -6,35 +6,46 @@ use protocol::suggest;
 use protocol::value::{put_bytes, put_char, put_leb, put_sleb};
 use serde_json::{Map, Value};
 
-use super::JsonError;
+use super::{JsonError, Style};
 use crate::wit_type::WitType;
 
-/// The current position in the JSON, as a list of keys and indexes.
-#[derive(Debug, Default)]
-pub(super) struct JsonPath(Vec<String>);
+/// The current position in the JSON, and the style that is expected there.
+#[derive(Debug)]
+pub(super) struct JsonPath {
+    /// Keys and indexes.
+    steps: Vec<String>,
+    is_strict: bool,
+}
 
 impl JsonPath {
+    pub(super) fn new(style: Style) -> Self {
+        Self {
+            steps: Vec::new(),
+            is_strict: style == Style::Strict,
+        }
+    }
+
     /// Runs `read` for a nested value.
     pub(super) fn descend<T>(
         &mut self,
         step: &str,
         read: impl FnOnce(&mut Self) -> Result<T, JsonError>,
     ) -> Result<T, JsonError> {
-        self.0.push(step.to_owned());
+        self.steps.push(step.to_owned());
         let outcome = read(self);
-        self.0.pop();
+        self.steps.pop();
         outcome
     }
 
     fn error(&self, message: String) -> JsonError {
         let escape = |step: &String| format!("/{}", step.replace('~', "~0").replace('/', "~1"));
         JsonError {
-            pointer: self.0.iter().map(escape).collect(),
+            pointer: self.steps.iter().map(escape).collect(),
             message,
         }
     }
 
-    fn type_mismatch(&self, expected: &dyn std::fmt::Display, found: &Value) -> JsonError {
+    pub(super) fn type_mismatch(&self, expected: &dyn std::fmt::Display, found: &Value) -> JsonError {
         let mut found = found.to_string();
         if found.len() > 60 {
             let end = (0..=60).rev().find(|at| found.is_char_boundary(*at)).unwrap_or(0);
@@ -55,14 +66,14 @@ pub(super) fn value(
         WitType::Bool => out.push(u8::from(
             json.as_bool().ok_or_else(|| path.type_mismatch(ty, json))?,
         )),
-        WitType::U8 => out.push(unsigned(ty, json, path, u64::from(u8::MAX))? as u8),
-        WitType::U16 => put_leb(out, unsigned(ty, json, path, u64::from(u16::MAX))?),
-        WitType::U32 => put_leb(out, unsigned(ty, json, path, u64::from(u32::MAX))?),
-        WitType::U64 => put_leb(out, unsigned(ty, json, path, u64::MAX)?),
-        WitType::S8 => out.push(signed(ty, json, path, 8)? as u8),
-        WitType::S16 => put_sleb(out, signed(ty, json, path, 16)?),
-        WitType::S32 => put_sleb(out, signed(ty, json, path, 32)?),
-        WitType::S64 => put_sleb(out, signed(ty, json, path, 64)?),
+        WitType::U8 => out.push(integer::<u8>(ty, json, path)?),
+        WitType::U16 => put_leb(out, integer::<u16>(ty, json, path)?.into()),
+        WitType::U32 => put_leb(out, integer::<u32>(ty, json, path)?.into()),
+        WitType::U64 => put_leb(out, integer(ty, json, path)?),
+        WitType::S8 => out.push(integer::<i8>(ty, json, path)? as u8),
+        WitType::S16 => put_sleb(out, integer::<i16>(ty, json, path)?.into()),
+        WitType::S32 => put_sleb(out, integer::<i32>(ty, json, path)?.into()),
+        WitType::S64 => put_sleb(out, integer(ty, json, path)?),
         WitType::F32 => out.extend_from_slice(&(float(ty, json, path)? as f32).to_le_bytes()),
         WitType::F64 => out.extend_from_slice(&float(ty, json, path)?.to_le_bytes()),
         WitType::Char => {
@@ -132,27 +143,25 @@ pub(super) fn fields(
     Ok(())
 }
 
-fn unsigned(ty: &WitType, json: &Value, path: &JsonPath, max: u64) -> Result<u64, JsonError> {
+fn integer<T: TryFrom<i128>>(ty: &WitType, json: &Value, path: &JsonPath) -> Result<T, JsonError> {
+    let is_text = path.is_strict && matches!(ty, WitType::U64 | WitType::S64);
     let number = match json {
-        Value::Number(number) => number.as_u64(),
-        Value::String(text) => text.parse().ok(),
+        Value::String(text) if is_text => text
+            .parse()
+            .ok()
+            .filter(|number: &i128| number.to_string() == *text),
+        _ if is_text => return Err(path.type_mismatch(&format!("{ty} as a string, such as \"12\""), json)),
+        // In JSON Schema, `1.0` is an integer.
+        Value::Number(number) if path.is_strict => {
+            let whole = number.as_f64().filter(|number| number.fract() == 0.0);
+            whole.map(|number| number as i128)
+        }
+        Value::Number(number) => number.as_i128(),
+        Value::String(text) if !path.is_strict => text.parse().ok(),
         _ => None,
     };
-    number
-        .filter(|number| *number <= max)
-        .ok_or_else(|| path.type_mismatch(ty, json))
-}
-
-fn signed(ty: &WitType, json: &Value, path: &JsonPath, bits: u32) -> Result<i64, JsonError> {
-    let number = match json {
-        Value::Number(number) => number.as_i64(),
-        Value::String(text) => text.parse().ok(),
-        _ => None,
-    };
-    let limit = i64::MAX >> (64 - bits);
-    number
-        .filter(|number| (-limit - 1..=limit).contains(number))
-        .ok_or_else(|| path.type_mismatch(ty, json))
+    let number = number.and_then(|number| T::try_from(number).ok());
+    number.ok_or_else(|| path.type_mismatch(ty, json))
 }
 
 fn float(ty: &WitType, json: &Value, path: &JsonPath) -> Result<f64, JsonError> {
@@ -166,9 +175,15 @@ fn float(ty: &WitType, json: &Value, path: &JsonPath) -> Result<f64, JsonError> 
 }
 
 fn list(element: &WitType, json: &Value, path: &mut JsonPath, out: &mut Vec<u8>) -> Result<(), JsonError> {
-    if *element == WitType::U8
-        && let Some(text) = json.get("base64").and_then(Value::as_str)
-    {
+    let base64 = if path.is_strict {
+        Some(json)
+    } else {
+        json.get("base64").filter(|text| text.is_string())
+    };
+    if let (WitType::U8, Some(text)) = (element, base64) {
+        let text = text
+            .as_str()
+            .ok_or_else(|| path.type_mismatch(&"a string in base64", json))?;
         let bytes = STANDARD
             .decode(text)
             .map_err(|error| path.error(format!("not base64: {error}")))?;
@@ -206,7 +221,8 @@ fn variant(
     };
     put_leb(out, case as u64);
     match (&cases[case].1, payload) {
-        (None, None | Some(Value::Null)) => Ok(()),
+        (None, None) => Ok(()),
+        (None, Some(Value::Null)) if !path.is_strict => Ok(()),
         (Some(ty), Some(payload)) => path.descend(name, |path| value(ty, payload, path, out)),
         (Some(ty), None) => Err(path.error(format!(
             "the case `{name}` has a payload of type {ty}: write {{\"{name}\": …}}"
@@ -230,7 +246,10 @@ fn option(inner: &WitType, json: &Value, path: &mut JsonPath, out: &mut Vec<u8>)
     }
     out.push(1);
     if matches!(inner, WitType::Option(_)) {
-        let Some(some) = json.get("some") else {
+        let object = json
+            .as_object()
+            .filter(|object| object.len() == 1 || !path.is_strict);
+        let Some(some) = object.and_then(|object| object.get("some")) else {
             return Err(path.type_mismatch(&"null or {\"some\": …}", json));
         };
         return path.descend("some", |path| value(inner, some, path, out));

@@ -2,7 +2,7 @@
 
 /// The handler, which is OpenTelemetry's service.
 pub const SERVICE_NAME: &str = "service.name";
-/// Always `cleave`.
+/// `cleave`, or `grpc` for a call to a gRPC service.
 pub const RPC_SYSTEM_NAME: &str = "rpc.system.name";
 /// The fully qualified name of the function.
 pub const RPC_METHOD: &str = "rpc.method";

@@ -12,14 +12,15 @@ use axum::extract::State;
 use cleave_core::dispatch::{Call, Dispatch};
 use cleave_core::json;
 use cleave_core::telemetry::{OpenSpan, redact_error, redact_json};
-use protocol::api::calls::{CallReply, CallRequest};
+use protocol::api::Page;
+use protocol::api::calls::{CallReply, CallRequest, ProtoFile};
 use protocol::api::handlers::Export;
 use protocol::{CallError, HandlerName, InterfaceName, SpanKind, SpanStatus, TraceContext, TraceId, suggest};
 use serde_json::Value;
 
-use super::AppState;
 use super::extract::{FunctionParam, JsonBody};
 use super::handlers::handler_not_found;
+use super::{AppState, single_page};
 use crate::error::Failure;
 use crate::{CallableFunction, Context};
 
@@ -70,6 +71,20 @@ pub(super) async fn call(
         trace_id: head.trace_id,
         duration_ns,
     }))
+}
+
+pub(super) async fn protos(State(shared): State<AppState>) -> Json<Page<ProtoFile>> {
+    let api = shared.context.home.public_api();
+    let is_served = |name: &str| {
+        api.services()
+            .any(|(_, service)| service.parent_file().name() == name)
+    };
+    let files = api
+        .generated
+        .clone()
+        .into_iter()
+        .filter(|(name, _)| is_served(name));
+    single_page(files.map(|(name, text)| ProtoFile { name, text }).collect())
 }
 
 async fn dispatch_call(

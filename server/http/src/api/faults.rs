@@ -46,8 +46,8 @@ pub(super) async fn post(
 
 async fn inject(shared: &AppState, faults: Vec<HandlerFault>) -> Result<(), Failure> {
     let home = &shared.context.home;
-    let handlers = home.handlers().into_iter().map(|handler| handler.name);
-    let handlers: BTreeSet<HandlerName> = handlers.collect();
+    let listed = home.handlers();
+    let handlers: BTreeSet<&HandlerName> = listed.iter().map(|handler| &handler.name).collect();
     for fault in &faults {
         fault
             .check()
@@ -57,7 +57,18 @@ async fn inject(shared: &AppState, faults: Vec<HandlerFault>) -> Result<(), Fail
             .caller
             .iter()
             .filter(|caller| !caller.is_reserved() || caller.is_external());
-        let mut named = std::iter::once(&fault.handler).chain(caller);
+        let mut providers = listed.iter().flat_map(|handler| handler.providers());
+        let is_service = fault.handler.is_external() && providers.any(|name| *name == fault.handler);
+        if is_service && fault.caller.is_none() {
+            return Err(Failure::invalid(format!(
+                "no node runs `{}`, so only the calls to it can have a fault; name their caller with `--from`",
+                fault.handler
+            )));
+        }
+        let mut named = Some(&fault.handler)
+            .filter(|_| !is_service)
+            .into_iter()
+            .chain(caller);
         if let Some(unknown) = named.find(|name| !handlers.contains(*name)) {
             return Err(handler_not_found(unknown));
         }

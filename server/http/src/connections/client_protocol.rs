@@ -6,6 +6,7 @@
 use std::convert::Infallible;
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use http::header::{COOKIE, HOST, LOCATION};
@@ -24,17 +25,19 @@ use crate::ip_network::{IpNetwork, any_contains};
 
 /// First byte of a TLS connection: the type of a handshake record. No HTTP method starts with it.
 const TLS_HANDSHAKE: u8 = 22;
+/// First bytes of a connection with HTTP/2. No method of HTTP/1.1 starts with them.
+const HTTP2_START: [u8; 4] = *b"PRI ";
+/// Pause until more of the first bytes may have arrived.
+const PEEK_PAUSE: Duration = Duration::from_millis(50);
 
 /// How clients speak to a listener.
 #[derive(Debug, Clone)]
 pub(crate) enum Protocol {
-    /// HTTP/1.1 without TLS.
-    Http1,
-    /// HTTP/2 with prior knowledge, as gRPC uses it without TLS.
-    Http2,
+    /// HTTP/1.1 without TLS, or HTTP/2 with prior knowledge, as gRPC uses it.
+    Plain,
     /// HTTP/1.1 or HTTP/2 over TLS.
     Https(Arc<Https>),
-    /// HTTP/1.1 from reverse proxies, which terminate TLS: from these, and from any on this machine.
+    /// Plain HTTP from reverse proxies, which terminate TLS: from these, and from any on this machine.
     Proxied(Arc<[IpNetwork]>),
 }
 
@@ -70,7 +73,7 @@ impl Peer {
     /// Adds the peer to a request. Requests over HTTP/2 also get `Host`, and all cookies in one header, like those over
     /// HTTP/1.1.
     pub(super) fn add_to(self, request: &mut Request<Incoming>) {
-        if self.is_tls && request.version() == Version::HTTP_2 {
+        if request.version() == Version::HTTP_2 {
             if !request.headers().contains_key(HOST)
                 && let Some(host) = request.uri().authority().map(Authority::as_str)
                 && let Ok(host) = HeaderValue::try_from(host)
@@ -97,12 +100,7 @@ impl Protocol {
             is_proxy: false,
         };
         match self {
-            Self::Http1 => Some(OpenConnection::plain(stream.into(), peer, false)),
-            Self::Http2 => {
-                // `http2::Builder` has no timeout for the first bytes. The caller has one.
-                stream.readable().await.ok()?;
-                Some(OpenConnection::plain(stream.into(), peer, true))
-            }
+            Self::Plain => OpenConnection::plain(stream, peer).await,
             // Boxed, because a TLS handshake needs much more memory than a connection without TLS.
             Self::Https(https) => Box::pin(https.open(stream, own, peer)).await,
             // A proxy on this machine is not a local program, because its clients are elsewhere.
@@ -112,7 +110,7 @@ impl Protocol {
                     is_proxy: peer.is_local || any_contains(proxies, ip),
                     ..peer
                 };
-                Some(OpenConnection::plain(stream.into(), peer, false))
+                OpenConnection::plain(stream, peer).await
             }
         }
     }
@@ -124,10 +122,10 @@ impl Https {
         if stream.peek(&mut first).await.ok()? == 0 {
             return None;
         }
-        let stream = SharedStream::from(stream);
         let is_proxy = !peer.is_local && any_contains(&self.proxies, peer.ip);
         let peer = Peer { is_proxy, ..peer };
         if first == [TLS_HANDSHAKE] {
+            let stream = SharedStream::from(stream);
             let socket = stream.socket();
             let accepted = self.tls.accept(stream, own).await;
             let stream = accepted
@@ -141,7 +139,7 @@ impl Https {
             });
         }
         if peer.is_local || peer.is_proxy {
-            return Some(OpenConnection::plain(stream, peer, false));
+            return OpenConnection::plain(stream, peer).await;
         }
         let service =
             service_fn(|request| async move { Ok::<_, Infallible>(redirect_to_https::<Incoming>(&request)) });
@@ -156,13 +154,24 @@ impl Https {
 }
 
 impl OpenConnection {
-    fn plain(stream: SharedStream, peer: Peer, is_http2: bool) -> Self {
-        Self {
+    /// Waits for the first bytes, which tell the version of HTTP.
+    async fn plain(stream: TcpStream, peer: Peer) -> Option<Self> {
+        let mut first = [0; HTTP2_START.len()];
+        loop {
+            let count = stream.peek(&mut first).await.ok().filter(|count| *count > 0)?;
+            if count == first.len() || !HTTP2_START.starts_with(&first[..count]) {
+                break;
+            }
+            // The socket stays readable, so there is nothing else to wait for.
+            tokio::time::sleep(PEEK_PAUSE).await;
+        }
+        let stream = SharedStream::from(stream);
+        Some(Self {
             socket: stream.socket(),
             stream: Box::new(stream),
             peer,
-            is_http2,
-        }
+            is_http2: first == HTTP2_START,
+        })
     }
 }
 

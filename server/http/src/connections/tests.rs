@@ -51,7 +51,7 @@ impl Harness {
 }
 
 async fn open(connections_max: u32, files_max: u64) -> (SocketAddr, Arc<Harness>, Tasks) {
-    open_with_protocol(Protocol::Http1, connections_max, files_max).await
+    open_with_protocol(Protocol::Plain, connections_max, files_max).await
 }
 
 async fn open_with_protocol(

@@ -157,6 +157,9 @@ enum Content {
     None,
     Streamed(Box<StreamedBody>),
     File(Box<ReaderStream<Take<tokio::fs::File>>>),
+    /// The message of a gRPC response until it is sent. The status OK follows it.
+    GrpcMessage(Option<Bytes>),
+    GrpcStream(tonic::body::Body),
 }
 
 /// A body that the handler is producing.
@@ -197,6 +200,14 @@ impl ResponseBody {
         ))))
     }
 
+    pub(super) fn grpc_message(message: Bytes) -> Self {
+        Self(Content::GrpcMessage(Some(message)))
+    }
+
+    pub(super) fn grpc_stream(body: tonic::body::Body) -> Self {
+        Self(Content::GrpcStream(body))
+    }
+
     /// Ends the span of the request with this body: now, unless the body is streamed.
     pub(super) fn end_span(&mut self, span: OpenSpan) {
         if let Content::Streamed(body) = &mut self.0 {
@@ -223,18 +234,33 @@ impl Body for ResponseBody {
                 let chunk = file.poll_next_unpin(cx).map_ok(Frame::data);
                 chunk.map_err(|error| BodyError::Incomplete(error.to_string().into()))
             }
+            Content::GrpcMessage(message) => {
+                let frame = message.take().map(Frame::data).unwrap_or_else(|| {
+                    self.0 = Content::None;
+                    let ok = (tonic::Status::GRPC_STATUS, HeaderValue::from_static("0"));
+                    Frame::trailers(HeaderMap::from_iter([ok]))
+                });
+                Poll::Ready(Some(Ok(frame)))
+            }
+            Content::GrpcStream(body) => Pin::new(body)
+                .poll_frame(cx)
+                .map_err(|status| BodyError::Incomplete(status.message().into())),
         }
     }
 
     fn is_end_stream(&self) -> bool {
-        matches!(&self.0, Content::Complete(body) if body.is_end_stream())
+        match &self.0 {
+            Content::Complete(body) => body.is_end_stream(),
+            Content::GrpcStream(body) => body.is_end_stream(),
+            _ => false,
+        }
     }
 
     fn size_hint(&self) -> SizeHint {
         match &self.0 {
             Content::Complete(body) => body.size_hint(),
             // The server then sends the declared length.
-            Content::None | Content::Streamed(_) | Content::File(_) => SizeHint::default(),
+            _ => SizeHint::default(),
         }
     }
 }

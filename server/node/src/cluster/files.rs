@@ -23,10 +23,11 @@ use parking_lot::Mutex;
 
 use super::cluster_document;
 use super::sealing_key::SealingKey;
+use crate::handlers::public::PROTOS_FILE;
 
 const AUTHORITY: &str = "identity/authority.pem";
 /// Files beside the handlers, in the data directory.
-const OTHER_FILES: [&str; 3] = [AUTHORITY, "handlers.seen", "schedules.sent"];
+const OTHER_FILES: [&str; 4] = [AUTHORITY, "handlers.seen", "schedules.sent", PROTOS_FILE];
 const HANDLERS: &str = "handlers/";
 /// Folder for handlers that the cluster does not have.
 const SET_ASIDE: &str = "handlers.old";

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use cleave_http::{IngressRoutes, IpNetwork, RoutePattern};
+use cleave_http::{IngressRoutes, IpNetwork, Origins, RoutePattern};
 use common::toml_document::values::{string, text};
 use common::toml_document::{Located, Section};
 use protocol::HandlerName;
@@ -39,6 +39,8 @@ pub struct Ingress {
     pub certificate: Option<CertificatePaths>,
     /// Proxies whose `X-Forwarded-*` headers are trusted.
     pub proxies: Vec<IpNetwork>,
+    /// Other sites whose pages may call public functions and open WebSockets.
+    pub origins: Origins,
 }
 
 impl Default for Ingress {
@@ -55,6 +57,7 @@ impl Default for Ingress {
             body_bytes_max: 128 << 20,
             certificate: None,
             proxies: Vec::new(),
+            origins: Origins::default(),
         }
     }
 }
@@ -125,6 +128,7 @@ pub(super) fn read(root: &mut Section<'_, '_>, config: &mut Config) -> Option<Lo
         &mut config.ingress.body_bytes_max,
         text(quantity::bytes(BODY_BYTES)),
     );
+    config.ingress.origins = Origins(section.names("origins", text(Origins::parse)));
     read_routes(&mut section, config);
     read_folders(&mut section, &mut config.ingress);
     section.report_unknown_keys();

@@ -48,6 +48,7 @@ impl Handlers {
             policy: entry.policy(self.config.limits(name)),
             ..listed
         };
+        handler.warnings.extend(self.public.api().notes(name).cloned());
         let artifact = entry.version.as_ref().map(Version::artifact);
         if artifact.is_some_and(|artifact| self.runtime.is_single_use(artifact)) {
             handler.policy = Some(InstancePolicy::Fresh);

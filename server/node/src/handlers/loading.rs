@@ -174,7 +174,7 @@ impl Handlers {
             }
         }
         // Under the same lock, so that nobody sees a loaded handler without its routes.
-        table.resolve(&self.config, &self.event_log);
+        self.resolve_table(&mut table);
         drop(table);
         self.notify_changed();
     }

@@ -40,6 +40,9 @@ impl Home {
             ingress_routes: self.config.ingress_routes(),
             ingress_timeout: self.config.ingress.timeout,
             ingress_body_bytes_max: self.config.ingress.body_bytes_max,
+            origins: self.config.ingress.origins.clone(),
+            has_public_interfaces: self.config.has_public_interfaces(),
+            websockets: Arc::clone(&self.websockets),
         })
     }
 

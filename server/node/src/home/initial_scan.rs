@@ -85,8 +85,14 @@ impl Home {
         let unknown = self.config.unknown_handlers(&placement, &known, &former, &folder);
         // A name without a similar one is not a typing error: its file was deleted, and the other handlers can run
         // without it.
-        let (mut problems, gone): (Vec<_>, Vec<_>) =
+        let (mut problems, mut gone): (Vec<_>, Vec<_>) =
             unknown.into_iter().partition(|problem| problem.nearest.is_some());
+        if self.handlers.loading().is_empty() {
+            let handlers = self.handlers.list();
+            let exported = handlers.iter().flat_map(|handler| &handler.exports);
+            let exported: Vec<_> = exported.map(|export| &export.interface).collect();
+            gone.extend(self.config.unknown_public_interfaces(&exported));
+        }
         let queued = resolve_queued_edges(&self.handlers).problems.into_iter();
         problems.extend(queued.map(|(edge, reason)| self.config.edge_problem(&edge, reason)));
         let unknown = resolve_affinities(&self.config, &self.handlers).unknown_parameters;

@@ -1,4 +1,4 @@
-//! `call/{interface}/{function}`: calls a function manually.
+//! `call/{interface}/{function}` calls a function manually, and `call-measurements` measures such a call.
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -47,4 +47,60 @@ pub struct RecordedCall {
     pub failed: bool,
     /// Arguments by parameter name.
     pub arguments: Value,
+}
+
+/// Protocol of a measured call.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum CallProtocol {
+    /// Cleave's binary RPC, from home to the callee in another process.
+    Rpc,
+    /// gRPC over HTTP/2 without TLS, to the ingress.
+    Grpc,
+    /// JSON over HTTP/1.1 without TLS, to the ingress.
+    Json,
+}
+
+/// `POST call-measurements`: a call to repeat.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct MeasurementRequest {
+    pub protocol: CallProtocol,
+    /// Interface, such as `shop:catalog/catalog`. It must be public, except for `rpc`.
+    pub interface: String,
+    pub function: String,
+    /// Arguments by parameter name. Absent for a function without parameters.
+    #[serde(default)]
+    pub args: Value,
+}
+
+/// Time and size of a call that was repeated on one connection, one after the other.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Measurement {
+    /// Number of calls before the measured ones.
+    pub warmup_calls: u32,
+    /// Number of measured calls.
+    pub calls: u32,
+    /// Median time from sending the encoded request to receiving the whole response.
+    pub median_ns: u64,
+    pub request: MessageSize,
+    pub response: MessageSize,
+}
+
+/// Median size of a request or a response.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MessageSize {
+    /// Size of the encoded arguments or result.
+    pub payload_bytes: u64,
+    /// Size with the headers and frames of the protocol, without those of TCP, QUIC and TLS.
+    pub framed_bytes: u64,
+}
+
+/// A `.proto` file that the node has generated for public interfaces.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ProtoFile {
+    /// File name, such as `shop_catalog_v0_1.proto`.
+    pub name: String,
+    /// Content.
+    pub text: String,
 }

@@ -98,6 +98,10 @@ endpoints! {
     /// Lists recorded calls. The slash in the interface is not encoded.
     RECORDED_CALLS_IN_PACKAGE: GET "/call/{package}/{interface}/{function}/recorded", View
         => Page<calls::RecordedCall>;
+    /// Repeats a call of this node with one protocol, and measures its time and bytes.
+    MEASURE_CALL: POST "/call-measurements", Operate, body calls::MeasurementRequest => calls::Measurement;
+    /// Lists the generated `.proto` files of the public interfaces.
+    PROTOS: GET "/protos", View => Page<calls::ProtoFile>;
 
     ["Edges"]
     /// Lists the edges with the counters of their calls.

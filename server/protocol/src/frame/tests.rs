@@ -323,6 +323,7 @@ fn full_routes() -> Routes {
             caller: web,
             functions: vec![function],
         }],
+        services: Vec::new(),
     }
 }
 
@@ -379,7 +380,42 @@ fn version_5_carries_all_its_limits_and_grants() {
     );
 }
 
-/// The bytes are those of version 5, except that limits and grants are two texts in JSON.
+#[test]
+fn version_5_gets_no_names_of_services() {
+    let name = HandlerName::service("rates").unwrap();
+    let mut routes = full_routes();
+    routes.interfaces.push(InterfaceRoute {
+        interface: InterfaceName::parse("a:b/rates").unwrap(),
+        providers: vec![name.clone(), HandlerName::parse("cart").unwrap()],
+    });
+    routes.services.push(crate::control::ServiceRoute {
+        name: name.clone(),
+        settings: "{}".into(),
+        descriptors: vec![7],
+    });
+    let routes = Control::Routes(Box::new(routes));
+    assert!(
+        encode_control(&routes)
+            .unwrap()
+            .ends_with(b"\x01\x0agrpc:rates\x02{}\x01\x07")
+    );
+    let without = Control::Routes(Box::new(full_routes()));
+    assert_eq!(v5::encode_routes(&routes), v5::encode_routes(&without));
+
+    let faults = |faults| Control::Faults {
+        generation: 1,
+        faults,
+    };
+    let injected = HandlerFault {
+        handler: name,
+        caller: None,
+        fault: Fault::default(),
+    };
+    let old = v5::encode_routes(&faults(vec![NumberedFault { number: 1, injected }]));
+    assert_eq!(old.unwrap(), encode_control(&faults(Vec::new())).ok());
+}
+
+/// The bytes are those of version 5, except that limits and grants are two texts in JSON, and that services follow.
 #[test]
 fn routes_of_another_release_may_have_more_or_fewer_limits_and_grants() {
     let mut expected = full_routes();
@@ -394,7 +430,7 @@ fn routes_of_another_release_may_have_more_or_fewer_limits_and_grants() {
         r#"{"printers":["office"],"queues":["mail"]}"#,
     );
     let named = postcard::to_stdvec(&named).unwrap();
-    let body = [&old[..start], &named[..], &old[start + fixed.len()..]].concat();
+    let body = [&old[..start], &named[..], &old[start + fixed.len()..], &[0]].concat();
     expected.handlers[0].limits.warm = 3;
     expected.handlers[0].grants.queues = vec![QueueName::parse("mail").unwrap()];
     assert_eq!(decode_control(&body), Ok(Control::Routes(Box::new(expected))));

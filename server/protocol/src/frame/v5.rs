@@ -1,5 +1,6 @@
 //! Routes for nodes of wire version 5, in which limits and grants have fixed positions. Never change these types.
 //!
+//! These nodes reject the names of gRPC services. So they get no routes to services, and no faults of them.
 //! All other frames and messages are the same as in version 6.
 
 use std::collections::HashSet;
@@ -39,14 +40,20 @@ struct Handler {
     hosts: Vec<HostGrant>,
 }
 
-/// Encodes a message with routes as a complete frame. Returns `None` for other messages.
+/// Encodes a message as a complete frame. Returns `None` if it is the same in version 6.
 pub fn encode_routes(control: &Control) -> Result<Option<Bytes>, FrameError> {
     let (tag, routes) = match control {
         Control::Routes(routes) => (ROUTES, routes),
         Control::Prepare(routes) => (PREPARE, routes),
+        Control::Faults { generation, faults } => {
+            let (generation, mut faults) = (*generation, faults.clone());
+            faults.retain(|fault| !fault.injected.handler.is_external());
+            return encode_message(&Control::Faults { generation, faults }).map(Some);
+        }
         _ => return Ok(None),
     };
-    let routes = map_handlers(Routes::clone(routes), Handler::from_route);
+    let mut routes = map_handlers(Routes::clone(routes), Handler::from_route, ());
+    (routes.interfaces).retain(|route| !route.providers.iter().any(HandlerName::is_external));
     encode_message(&(tag, routes)).map(Some)
 }
 
@@ -57,7 +64,7 @@ pub fn decode_control(bytes: &[u8]) -> Result<Control, FrameError> {
         [PREPARE, routes @ ..] => (Control::Prepare, routes),
         _ => return super::decode_control(bytes),
     };
-    let routes: Routes<Handler> = decode_message(routes)?;
+    let routes: Routes<Handler, ()> = decode_message(routes)?;
     // A handler has settings if its nodes may load them.
     let permissions = routes.permissions.iter();
     let with_settings: HashSet<HandlerName> = permissions
@@ -66,10 +73,11 @@ pub fn decode_control(bytes: &[u8]) -> Result<Control, FrameError> {
         })
         .map(|allowed| allowed.caller.clone())
         .collect();
-    Ok(message(Box::new(map_handlers(routes, |handler| {
+    let into_route = |handler: Handler| {
         let has_settings = with_settings.contains(&handler.name);
         handler.into_route(has_settings)
-    }))))
+    };
+    Ok(message(Box::new(map_handlers(routes, into_route, Vec::new()))))
 }
 
 impl Handler {
@@ -125,7 +133,7 @@ impl Handler {
     }
 }
 
-fn map_handlers<A, B>(routes: Routes<A>, convert: impl FnMut(A) -> B) -> Routes<B> {
+fn map_handlers<A, B, S, T>(routes: Routes<A, S>, convert: impl FnMut(A) -> B, services: T) -> Routes<B, T> {
     Routes {
         generation: routes.generation,
         placement: routes.placement,
@@ -139,5 +147,6 @@ fn map_handlers<A, B>(routes: Routes<A>, convert: impl FnMut(A) -> B) -> Routes<
         transport: routes.transport,
         edge_transports: routes.edge_transports,
         permissions: routes.permissions,
+        services,
     }
 }

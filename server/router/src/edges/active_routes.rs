@@ -51,16 +51,16 @@ impl ActiveRoutes {
 
     /// Returns the transport of the edge's next call. Returns `None` if its caller or callee has no node.
     pub(super) fn transport(&self, key: &EdgeKey) -> Option<Transport> {
-        if key.callee.is_external() {
-            return Some(Transport::External);
-        }
         let is_edge = |caller: &HandlerName, interface: &InterfaceName| {
             *caller == key.caller && interface.is_compatible_with(&key.interface)
         };
-        let queue = || format!("{}.{}", key.caller, key.callee);
+        let queue = || key.caller.queue_to(key.callee.as_str());
         let mut queued = self.routes.queued_edges.iter();
         if queued.any(|edge| is_edge(&edge.caller, &edge.interface) && edge.queue.as_str() == queue()) {
             return Some(Transport::Queue);
+        }
+        if key.callee.is_external() {
+            return Some(Transport::External);
         }
         let mut rules = self.routes.edge_transports.iter();
         let rule = rules.rfind(|edge| is_edge(&edge.caller, &edge.interface));

@@ -12,7 +12,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use cleave_core::rejection::Rejection;
 use protocol::{FunctionPath, HandlerName};
 
-use super::{Artifacts, PreferredProviders, Resolution, candidates, handler_imports, providers, resolve};
+use super::{
+    Artifacts, PreferredProviders, Resolution, candidates, handler_imports, providers, resolve, service,
+};
 use crate::artifact::{Artifact, ImportedInterface};
 
 /// Returns the newer versions that must not replace the deployed ones, with the reasons.
@@ -83,7 +85,7 @@ impl CompatCheck<'_> {
             .iter()
             .filter(|(name, _)| self.serving.contains_key(*name));
         for (importer, artifact) in served {
-            for import in handler_imports(artifact) {
+            for import in handler_imports(artifact).filter(|import| service(&providers, import).is_none()) {
                 let missing_functions = |name: &HandlerName| {
                     artifacts.get(name).map_or_else(
                         || all_functions_missing(import),

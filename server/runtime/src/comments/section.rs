@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use anyhow::{Result, anyhow, ensure};
+use anyhow::{Result, anyhow};
 use wasm_encoder::{ComponentSection as _, CustomSection};
 use wit_component::DecodedWasm;
 use wit_parser::{Docs, Resolve, TypeDefKind, TypeOwner, WorldItem};
@@ -13,8 +13,6 @@ use wit_parser::{Docs, Resolve, TypeDefKind, TypeOwner, WorldItem};
 pub(super) const SECTION: &str = "cleave:comments";
 /// The number of the format.
 pub(super) const HEADER: &str = "1\0";
-/// The maximum size of the section.
-pub(super) const SECTION_BYTES_MAX: usize = 4 << 20;
 
 /// Appends the comments that the WIT in a folder has for the items of a component. Blocks.
 pub fn add_comments(component: &mut Vec<u8>, folder: &Path) -> Result<()> {
@@ -29,11 +27,6 @@ pub fn add_comments(component: &mut Vec<u8>, folder: &Path) -> Result<()> {
             text.extend([&name, "\0", &comment, "\0"]);
         }
     });
-    ensure!(
-        text.len() <= SECTION_BYTES_MAX,
-        "the comments are larger than {} MiB",
-        SECTION_BYTES_MAX >> 20
-    );
     if text != HEADER {
         let (name, data) = (SECTION.into(), text.as_bytes().into());
         CustomSection { name, data }.append_to_component(component);

@@ -24,8 +24,8 @@ use cleave_core::dispatch::Dispatcher;
 use cleave_core::shutdown::Tasks;
 use cleave_core::telemetry::Recorder;
 use futures_util::future::BoxFuture;
-use http::Uri;
 use http::uri::Scheme;
+use http::{HeaderMap, Uri};
 use protocol::{FunctionPath, Grants, HandlerName, TraceContext, http_call};
 use tokio::sync::Semaphore;
 use wasmtime::StoreContextMut;
@@ -45,8 +45,8 @@ use crate::outgoing_time::OutgoingTime;
 use crate::settings::Settings;
 use crate::store_state::{CallContext, MovingDeadline, StoreState};
 
+use connect::Destination;
 pub(super) use connect::may_reach;
-use connect::{Destination, Transport};
 use limits::RequestLimits;
 pub(crate) use pool::ConnectionPool;
 pub(crate) use tls::TlsClient;
@@ -119,6 +119,13 @@ fn sends_requests(artifact: &Artifact) -> bool {
 /// Returns true if a request needs a TLS session.
 pub(super) fn is_https(uri: &Uri) -> bool {
     uri.scheme() == Some(&Scheme::HTTPS)
+}
+
+/// Returns true for the content types of gRPC, but not for those of gRPC-Web.
+fn is_grpc(headers: &HeaderMap) -> bool {
+    let content_type = headers.get(http::header::CONTENT_TYPE);
+    let suffix = content_type.and_then(|text| text.as_bytes().strip_prefix(b"application/grpc"));
+    matches!(suffix, Some([] | [b'+' | b';', ..]))
 }
 
 /// Returns the port to which a request goes.
@@ -226,7 +233,8 @@ impl OutgoingHttp {
             destination: Destination {
                 host: host.to_owned(),
                 port,
-                transport: Transport::of(&request),
+                is_https: is_https(request.uri()),
+                is_grpc: is_grpc(request.headers()),
             },
             settings: Arc::clone(&self.settings),
             tasks: self.tasks.clone(),

@@ -149,7 +149,7 @@ fn alias_source(resolve: &Resolve, owner: InterfaceId, kind: &TypeDefKind) -> Op
     }
 }
 
-fn docs(docs: &Docs) -> Option<String> {
+pub(super) fn docs(docs: &Docs) -> Option<String> {
     let text = docs.contents.as_deref()?.trim();
     (!text.is_empty()).then(|| text.to_owned())
 }

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cleave_grpc::public::PublicApi;
 use cleave_node::config::Config;
 use cleave_placement::plan::ineffective_groups;
 use cleave_runtime::catalog::Resolution;
@@ -24,6 +25,7 @@ pub(super) struct Report<'a> {
     pub(super) checked: &'a [Checked],
     pub(super) resolution: &'a Resolution,
     pub(super) config: &'a Config,
+    pub(super) public: &'a PublicApi,
 }
 
 impl<'a> Report<'a> {
@@ -112,7 +114,9 @@ impl<'a> Report<'a> {
             text.push_str(&format!("  runs      fresh: {}\n", describe::SINGLE_USE_NOTE));
         }
         for export in good.exports(resolution) {
-            text.push_str(&format!("  exports   {}\n", export.interface));
+            let is_public = self.public_interfaces(good).contains(&&export.interface);
+            let public = if is_public { "  public" } else { "" };
+            text.push_str(&format!("  exports   {}{public}\n", export.interface));
             for function in export.functions {
                 let bound = match function.reach {
                     Remotability::Routable => "",
@@ -170,6 +174,7 @@ impl<'a> Report<'a> {
                     "engine": good.accepted.artifact.engine,
                     "policy": good.policy(),
                     "exports": good.exports(resolution),
+                    "public": self.public_interfaces(good),
                     "imports": good.imports(resolution),
                     "waiting": missing.iter().map(|missing| &missing.interface).collect::<Vec<_>>(),
                     "missing": missing,
@@ -190,6 +195,15 @@ impl<'a> Report<'a> {
         Value::Array(files.collect())
     }
 
+    fn public_interfaces(self, good: &ValidComponent) -> Vec<&'a InterfaceName> {
+        let own = self
+            .public
+            .interfaces
+            .iter()
+            .filter(|interface| interface.handler == good.name);
+        own.map(|interface| &interface.wit.name).collect()
+    }
+
     /// Returns the imports that no file among the given ones serves.
     fn missing(self, good: &ValidComponent) -> Vec<MissingImport> {
         let is_queued = |interface: &InterfaceName| self.config.is_queued(&good.name, interface);
@@ -208,7 +222,8 @@ impl<'a> Report<'a> {
             Some(format!("messages in `{queue}` cannot be processed: {problem}"))
         });
         let warnings = warnings.cloned().chain(missing).chain(denied);
-        warnings.chain(unprocessed).collect()
+        let left_out = self.public.notes(&good.name).cloned();
+        warnings.chain(left_out).chain(unprocessed).collect()
     }
 }
 

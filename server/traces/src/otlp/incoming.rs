@@ -228,10 +228,12 @@ impl SpanConverter {
             });
         out.stages = stages(&span.attributes);
         out.link = first_link(span);
+        // The call of a gRPC service has these attributes itself.
+        let is_own = |key: &str| out.is_external() && key.starts_with("rpc.");
         let pairs = span
             .attributes
             .iter()
-            .filter(|pair| !DERIVED_KEYS.contains(&pair.key.as_str()));
+            .filter(|pair| !DERIVED_KEYS.contains(&pair.key.as_str()) || is_own(&pair.key));
         let pairs = pairs.filter(|pair| self.is_storable_name(pair));
         let mut attributes = BoundedAttributes::new(ATTRIBUTES_MAX);
         pairs.for_each(|pair| attributes.add("", pair));

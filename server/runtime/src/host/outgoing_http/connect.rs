@@ -1,32 +1,26 @@
 //! `connect`: opens a connection for outgoing requests, over TCP or TLS, with HTTP/1.1 or HTTP/2.
 //!
-//! The resolved address is checked before connecting, so a public name cannot lead to a private address. Everything
-//! that a connection does is part of one task, which ends when the connection is dropped.
+//! The resolved address is checked before connecting, so a public name cannot lead to a private address.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::pin::Pin;
-use std::sync::Arc;
-use std::task::Poll;
 use std::time::Duration;
 
 use cleave_core::shutdown::Tasks;
-use futures_util::future::{BoxFuture, FusedFuture as _};
+use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use futures_util::{FutureExt as _, StreamExt as _};
-use http::header::CONTENT_TYPE;
 use http::{Request, Response};
 use hyper::body::Incoming;
 use hyper::client::conn::{TrySendError, http1, http2};
 use hyper::rt::Executor;
 use hyper_util::rt::TokioIo;
-use parking_lot::Mutex;
 use protocol::HostGrant;
 use tokio::net::TcpStream;
 use tokio::sync::oneshot;
+use tokio_util::sync::{CancellationToken, DropGuard};
 use wasmtime_wasi_http::{Error, WasiBody};
 
+use super::RequestError;
 use super::tls::{HTTP_2, TlsClient};
-use super::{RequestError, is_https};
 
 /// Time after which the next address is tried beside one that has not answered yet (RFC 8305, section 5).
 const NEXT_ADDRESS_DELAY: Duration = Duration::from_millis(250);
@@ -36,42 +30,21 @@ const NEXT_ADDRESS_DELAY: Duration = Duration::from_millis(250);
 pub(super) struct Destination {
     pub(super) host: String,
     pub(super) port: u16,
-    pub(super) transport: Transport,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Transport {
-    Http1,
-    /// HTTP/2 with prior knowledge, without TLS.
-    Http2,
-    /// TLS, in which the server selects the protocol.
-    Tls,
-}
-
-impl Transport {
-    /// Returns the transport of a request. gRPC needs HTTP/2; gRPC-Web does not.
-    pub(super) fn of<B>(request: &Request<B>) -> Self {
-        let content_type = request.headers().get(CONTENT_TYPE);
-        match content_type.and_then(|text| text.as_bytes().strip_prefix(b"application/grpc")) {
-            _ if is_https(request.uri()) => Self::Tls,
-            Some([] | [b'+' | b';', ..]) => Self::Http2,
-            _ => Self::Http1,
-        }
-    }
+    pub(super) is_https: bool,
+    /// gRPC needs HTTP/2, so that is used with prior knowledge if there is no TLS.
+    pub(super) is_grpc: bool,
 }
 
 /// An open connection. Dropping it closes it.
 pub(super) struct Connection {
     pub(super) destination: Destination,
-    sender: Sender,
-    /// Gets the error of the driver, whose task ends when this is dropped.
-    error: oneshot::Receiver<hyper::Error>,
+    pub(super) sender: Sender,
+    /// Gets the error with which an HTTP/1.1 connection fails.
+    pub(super) error: oneshot::Receiver<hyper::Error>,
+    _tasks: DropGuard,
 }
 
-/// The work of a connection until it is closed.
-type Driver = BoxFuture<'static, Result<(), hyper::Error>>;
-
-enum Sender {
+pub(super) enum Sender {
     Http1(http1::SendRequest<WasiBody>),
     Http2(http2::SendRequest<WasiBody>),
 }
@@ -104,18 +77,9 @@ impl Connection {
             Sender::Http2(sender) => sender.ready().await.is_ok(),
         }
     }
-
-    pub(super) fn is_http1(&self) -> bool {
-        matches!(self.sender, Sender::Http1(_))
-    }
-
-    /// Returns the error with which the connection has failed.
-    pub(super) fn take_error(&mut self) -> Option<hyper::Error> {
-        self.error.try_recv().ok()
-    }
 }
 
-/// Connects to the first allowed address of a host that accepts, and starts the task of the connection.
+/// Connects to the first allowed address of a host that accepts, and starts the tasks of the connection.
 pub(super) async fn connect(
     grant: &HostGrant,
     destination: &Destination,
@@ -125,44 +89,38 @@ pub(super) async fn connect(
     let stream = connect_tcp(grant, (&destination.host, destination.port)).await?;
     // Otherwise a body would wait for the delayed acknowledgement of its head.
     stream.set_nodelay(true).map_err(Error::Connect)?;
-    let (sender, mut driver) = if destination.transport == Transport::Tls {
-        let stream = tls.connect(stream, &destination.host).await?;
-        let is_http2 = stream.get_ref().1.alpn_protocol() == Some(HTTP_2);
-        handshake(TokioIo::new(stream), is_http2).await?
+    let tasks = ConnectionTasks(tasks.token().child_token(), tasks.clone());
+    if !destination.is_https {
+        return handshake(TokioIo::new(stream), destination.is_grpc, destination, tasks).await;
+    }
+    let stream = tls.connect(stream, &destination.host).await?;
+    let is_http2 = stream.get_ref().1.alpn_protocol() == Some(HTTP_2);
+    handshake(TokioIo::new(stream), is_http2, destination, tasks).await
+}
+
+async fn handshake(
+    stream: impl hyper::rt::Read + hyper::rt::Write + Send + Unpin + 'static,
+    is_http2: bool,
+    destination: &Destination,
+    tasks: ConnectionTasks,
+) -> Result<Connection, RequestError> {
+    let (failed, error) = oneshot::channel();
+    let sender = if is_http2 {
+        let (sender, connection) = http2::handshake(tasks.clone(), stream).await?;
+        tasks.execute(connection);
+        Sender::Http2(sender)
     } else {
-        handshake(TokioIo::new(stream), destination.transport == Transport::Http2).await?
+        let (sender, mut connection) = http1::handshake(stream).await?;
+        // Borrowed, so that the error is there before the connection drops the body of its request.
+        tasks.execute(async move { (&mut connection).await.map_err(|error| failed.send(error)) });
+        Sender::Http1(sender)
     };
-    let ((mut failed, error), stopping) = (oneshot::channel(), tasks.token());
-    tasks.spawn("outgoing-connection", async move {
-        tokio::select! {
-            biased;
-            () = stopping.cancelled() => {}
-            () = failed.closed() => {}
-            ended = &mut driver => {
-                if let Err(error) = ended {
-                    let _ = failed.send(error);
-                }
-            }
-        }
-    });
     Ok(Connection {
         destination: destination.clone(),
         sender,
         error,
+        _tasks: tasks.0.drop_guard(),
     })
-}
-
-async fn handshake<I>(stream: I, is_http2: bool) -> Result<(Sender, Driver), hyper::Error>
-where
-    I: hyper::rt::Read + hyper::rt::Write + Send + Unpin + 'static,
-{
-    if !is_http2 {
-        let (sender, connection) = http1::handshake(stream).await?;
-        return Ok((Sender::Http1(sender), connection.boxed()));
-    }
-    let background = BackgroundTasks::default();
-    let (sender, connection) = http2::handshake(background.clone(), stream).await?;
-    Ok((Sender::Http2(sender), background.run_with(connection.boxed())))
 }
 
 async fn connect_tcp(grant: &HostGrant, (host, port): (&str, u16)) -> Result<TcpStream, Error> {
@@ -241,45 +199,14 @@ fn is_public(ip: IpAddr) -> bool {
     }
 }
 
-/// The futures that hyper starts for an HTTP/2 connection. They run as a part of its driver and not as tasks, so that
-/// they cannot outlive it.
-#[derive(Clone, Default)]
-struct BackgroundTasks(Arc<Mutex<Vec<BoxFuture<'static, ()>>>>);
+/// Starts the tasks of one connection, which end with the token.
+#[derive(Clone)]
+struct ConnectionTasks(CancellationToken, Tasks);
 
-impl<F: Future<Output = ()> + Send + 'static> Executor<F> for BackgroundTasks {
-    fn execute(&self, future: F) {
-        self.0.lock().push(Box::pin(future));
-    }
-}
-
-impl BackgroundTasks {
-    /// Returns a driver that also runs these futures. It ends with the last one.
-    fn run_with(self, connection: Driver) -> Driver {
-        let mut connection = connection.fuse();
-        let mut running = FuturesUnordered::<BoxFuture<'static, ()>>::new();
-        let mut result = Ok(());
-        let driver = std::future::poll_fn(move |context| {
-            loop {
-                if !connection.is_terminated()
-                    && let Poll::Ready(ended) = Pin::new(&mut connection).poll(context)
-                {
-                    result = ended;
-                }
-                while let Poll::Ready(Some(())) = running.poll_next_unpin(context) {}
-                // Each of them can start further ones, which must be polled before the first wait.
-                let started = std::mem::take(&mut *self.0.lock());
-                if started.is_empty() {
-                    break;
-                }
-                running.extend(started);
-            }
-            if connection.is_terminated() && running.is_empty() {
-                Poll::Ready(std::mem::replace(&mut result, Ok(())))
-            } else {
-                Poll::Pending
-            }
-        });
-        driver.boxed()
+impl<F: Future<Output: Send> + Send + 'static> Executor<F> for ConnectionTasks {
+    fn execute(&self, task: F) {
+        let Self(closed, tasks) = self.clone();
+        tasks.spawn("outgoing-connection", closed.run_until_cancelled_owned(task));
     }
 }
 

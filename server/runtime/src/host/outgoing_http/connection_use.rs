@@ -41,9 +41,9 @@ impl ConnectionUse {
 impl Drop for ConnectionUse {
     fn drop(&mut self) {
         if let Some((mut connection, failed)) = self.connection.get_mut().take() {
-            match connection.take_error() {
-                Some(error) => _ = failed.send(error),
-                None => self.pool.put(connection, &self.tasks),
+            match connection.error.try_recv() {
+                Ok(error) => _ = failed.send(error),
+                Err(_) => self.pool.put(connection, &self.tasks),
             }
         }
     }

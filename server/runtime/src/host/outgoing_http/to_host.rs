@@ -6,7 +6,6 @@
 use std::sync::{Arc, Weak};
 
 use cleave_core::shutdown::Tasks;
-use http::header::CONTENT_LENGTH;
 use http::{Method, Request, Response};
 use http_body::Body as _;
 use http_body_util::BodyExt as _;
@@ -16,7 +15,7 @@ use protocol::HostGrant;
 use tokio::sync::oneshot;
 use wasmtime_wasi_http::{Error, WasiBody};
 
-use super::connect::{Connection, Destination, connect};
+use super::connect::{Connection, Destination, Sender, connect};
 use super::connection_use::ConnectionUse;
 use super::limits::RequestLimits;
 use super::{RequestError, ResponseWithIo};
@@ -39,9 +38,8 @@ impl HostRequest {
             tasks: self.tasks.clone(),
             connection: Mutex::default(),
         });
-        let (response, connection) = self
-            .exchange_heads(request.map(|body| usage.attach(body)))
-            .await?;
+        let request = request.map(|body| usage.attach(body));
+        let (response, connection) = self.exchange_heads(request).await?;
         let (failed, ended) = oneshot::channel();
         *usage.connection.lock() = Some((connection, failed));
         let limits = self.limits;
@@ -69,11 +67,10 @@ impl HostRequest {
         let limits = &self.limits;
         let mut may_reuse = true;
         loop {
-            let connected = limits
-                .complete_within(limits.connect, self.connection(may_reuse))
-                .await;
+            let connecting = self.connection(may_reuse);
+            let connected = limits.complete_within(limits.connect, connecting).await;
             let (mut connection, is_reused) = connected.ok_or(Error::ConnectionTimeout)??;
-            let is_repeatable = is_repeatable(&request, &connection);
+            let is_repeatable = is_repeatable(&request, &connection.sender);
             let (head, body) = request.into_parts();
             let copy = is_reused.then(|| head.clone());
             let sending = connection.send(Request::from_parts(head, body));
@@ -102,11 +99,14 @@ impl HostRequest {
 }
 
 /// Returns true if a request can be sent again when the server may have received it (RFC 9110, section 9.2.2).
-fn is_repeatable(request: &Request<WasiBody>, connection: &Connection) -> bool {
-    let is_empty = match request.headers().get(CONTENT_LENGTH) {
+fn is_repeatable(request: &Request<WasiBody>, sender: &Sender) -> bool {
+    let is_empty = match request.headers().get(http::header::CONTENT_LENGTH) {
         Some(length) => length == "0",
         // With HTTP/1.1, hyper sends no body of unknown length for these methods.
-        None => connection.is_http1() && [Method::GET, Method::HEAD].contains(request.method()),
+        None => matches!(
+            (sender, request.method()),
+            (Sender::Http1(_), &Method::GET | &Method::HEAD)
+        ),
     };
     request.method().is_idempotent() && (is_empty || request.body().is_end_stream())
 }

@@ -22,9 +22,9 @@ use tokio::sync::{Semaphore, watch};
 use tokio_rustls::TlsAcceptor;
 
 use super::*;
-use crate::host::outgoing_http::connect::Transport;
 use crate::host::outgoing_http::pool::{IDLE_MAX, IDLE_TIMEOUT};
 use crate::host::outgoing_http::tls::{HTTP_1_1, HTTP_2};
+use crate::host::outgoing_http::{is_grpc, is_https};
 
 const WATCHDOG: Duration = Duration::from_secs(60);
 
@@ -187,7 +187,8 @@ impl Handler {
             destination: Destination {
                 host: authority.host().to_owned(),
                 port: authority.port_u16().unwrap(),
-                transport: Transport::of(request),
+                is_https: is_https(request.uri()),
+                is_grpc: is_grpc(request.headers()),
             },
             settings: Arc::clone(&self.settings),
             tasks: self.tasks.clone(),

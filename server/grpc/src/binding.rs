@@ -1,0 +1,259 @@
+//! `Binding`: a WIT function with its gRPC method, and the conversion of their messages in both directions.
+//!
+//! The parameters are the fields of the request, or the only parameter is the whole request. The value is the only
+//! field of the response, or a record that is the whole response. The function's own error is a status, see `errors`.
+
+mod types;
+
+use cleave_core::wit_type::{FunctionType, WitType};
+use prost::Message as _;
+use prost_reflect::prost_types::Any;
+use prost_reflect::{DescriptorPool, MessageDescriptor, MethodDescriptor, ServiceDescriptor};
+use protocol::InterfaceName;
+use tonic::Status;
+
+use crate::errors::{ErrorCases, HandlerError};
+use crate::rules::{Rules, key};
+use crate::transcode::{Error, Message};
+use types::{Binder, Flow};
+
+/// Maximum size of an error in the details of a status. Clients accept 8 KiB of headers.
+const DETAILS_BYTES_MAX: usize = 2_048;
+const TYPE_URL_PREFIX: &str = "type.googleapis.com/";
+
+/// The role of Cleave in the calls.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Side {
+    /// A handler answers gRPC clients.
+    Server,
+    /// A handler calls a gRPC service.
+    Client,
+}
+
+/// A function that is bound to a method.
+#[derive(Debug)]
+pub struct Binding {
+    path: String,
+    request: Message,
+    response: Message,
+    /// True if the value of the response is the `ok` of a result.
+    returns_result: bool,
+    errors: ErrorCases,
+    /// The message `METHODError` with its type URL, if the file has it. It carries the function's own error.
+    details: Option<(String, Message)>,
+}
+
+/// `google.rpc.Status`, the standard form of the details of a status.
+#[derive(prost::Message)]
+struct Details {
+    #[prost(int32, tag = "1")]
+    code: i32,
+    #[prost(string, tag = "2")]
+    message: String,
+    #[prost(message, repeated, tag = "3")]
+    details: Vec<Any>,
+}
+
+/// Returns the service of an interface: the configured one, one with a similar name, or the only one.
+pub fn find_service(
+    descriptors: &DescriptorPool,
+    configured: Option<&str>,
+    interface: &InterfaceName,
+) -> Result<ServiceDescriptor, String> {
+    let name = key(interface.unversioned().rsplit('/').next().unwrap_or_default());
+    let names = [format!("{name}service"), name];
+    let matching = descriptors.services().filter(|service| match configured {
+        Some(configured) => service.full_name() == configured || service.name() == configured,
+        None => descriptors.services().len() == 1 || names.contains(&key(service.name())),
+    });
+    if let [only] = matching.collect::<Vec<_>>().as_slice() {
+        return Ok(only.clone());
+    }
+    let all: Vec<String> = descriptors
+        .services()
+        .map(|one| format!("`{}`", one.full_name()))
+        .collect();
+    Err(match configured {
+        _ if all.is_empty() => "the descriptors have no service".to_owned(),
+        Some(configured) => format!(
+            "there is no service `{configured}`; set `service` to one of {}",
+            all.join(", ")
+        ),
+        None => format!(
+            "the service of `{interface}` is not clear; set `service` to one of {}",
+            all.join(", ")
+        ),
+    })
+}
+
+impl Binding {
+    /// Binds a function to the method with its name. The error says why that is not possible.
+    pub fn new(
+        service: &ServiceDescriptor,
+        function: &str,
+        ty: &FunctionType,
+        rules: &Rules,
+        side: Side,
+    ) -> Result<Self, String> {
+        if let Some(obstacle) = ty.remote_call_obstacle() {
+            return Err(format!("its type has {obstacle}, which cannot leave the process"));
+        }
+        let method = find_method(service, function, rules)?;
+        let (requests, responses) = match side {
+            Side::Server => (Flow::IncomingRequest, Flow::OutgoingResponse),
+            Side::Client => (Flow::OutgoingRequest, Flow::IncomingResponse),
+        };
+        let (requests, responses) = (Binder::new(rules, requests), Binder::new(rules, responses));
+        let (ok, err) = ty.outcomes();
+        let details = format!("{}.{}Error", service.package_name(), method.name());
+        let details = service
+            .parent_pool()
+            .get_message_by_name(details.trim_start_matches('.'));
+        // Status and text are enough for a client, so details that do not fit are left out.
+        let details = details.zip(err).and_then(|(message, err)| {
+            let url = format!("{TYPE_URL_PREFIX}{}", message.full_name());
+            Some((url, responses.wrapper(err, &message)?.ok()?))
+        });
+        Ok(Self {
+            path: format!("/{}/{}", service.full_name(), method.name()),
+            request: bind_request(requests, &ty.params, &method.input())?,
+            response: bind_response(responses, ok, &method.output())?,
+            returns_result: ty.returns_result(),
+            errors: ErrorCases::new(ty, rules),
+            details,
+        })
+    }
+
+    /// Returns the path of the method: `/package.Service/Method`.
+    pub fn path(&self) -> &str {
+        &self.path
+    }
+
+    /// Returns the arguments in a request.
+    pub fn decode_request(&self, message: &[u8]) -> Result<Vec<u8>, Error> {
+        let mut args = Vec::new();
+        self.request.decode(message, &mut args).map(|()| args)
+    }
+
+    /// Appends the request with these arguments.
+    pub fn encode_request(&self, args: &[u8], out: &mut Vec<u8>) -> Result<(), Error> {
+        self.request.encode(args, out)
+    }
+
+    /// Returns the function's result for a response.
+    pub fn decode_response(&self, message: &[u8]) -> Result<Vec<u8>, Error> {
+        let mut result = vec![0; usize::from(self.returns_result)];
+        self.response.decode(message, &mut result).map(|()| result)
+    }
+
+    /// Appends the response for a result that is no `err`.
+    pub fn encode_response(&self, result: &[u8], out: &mut Vec<u8>) -> Result<(), Error> {
+        let value = result.get(usize::from(self.returns_result)..);
+        self.response.encode(value.unwrap_or_default(), out)
+    }
+
+    /// Returns the status for the function's own error, with the value in its details if that is possible.
+    pub fn encode_error(&self, error: &HandlerError<'_>) -> Status {
+        let details = self
+            .details
+            .as_ref()
+            .zip(error.encoded)
+            .and_then(|((url, message), encoded)| {
+                let mut value = Vec::new();
+                message.encode(encoded, &mut value).ok()?;
+                let type_url = url.clone();
+                (value.len() <= DETAILS_BYTES_MAX).then_some(Any { type_url, value })
+            });
+        let details = details.map(|details| Details {
+            code: error.code.into(),
+            message: error.message.clone(),
+            details: vec![details],
+        });
+        let details = details.map(|details| details.encode_to_vec()).unwrap_or_default();
+        Status::with_details(error.code, &error.message, details.into())
+    }
+
+    /// Returns the function's result for a status, if its error can express the status.
+    pub fn decode_error(&self, status: &Status) -> Option<Vec<u8>> {
+        let typed = self.details.as_ref().and_then(|(url, message)| {
+            let details = Details::decode(status.details()).ok()?.details;
+            let value = details
+                .into_iter()
+                .find(|details| details.type_url == *url)?
+                .value;
+            let mut result = vec![1];
+            message.decode(&value, &mut result).ok().map(|()| result)
+        });
+        typed.or_else(|| self.errors.result_for(status))
+    }
+}
+
+fn find_method(
+    service: &ServiceDescriptor,
+    function: &str,
+    rules: &Rules,
+) -> Result<MethodDescriptor, String> {
+    let mut methods = service.methods();
+    match methods.find(|method| rules.key(service.name(), method.name()) == key(function)) {
+        Some(method) if method.is_client_streaming() || method.is_server_streaming() => Err(format!(
+            "`{}` streams, but only unary methods are supported",
+            method.full_name()
+        )),
+        Some(method) => Ok(method),
+        None => Err(format!(
+            "`{}` has no method of this name; add one, or list it in `rename`",
+            service.full_name()
+        )),
+    }
+}
+
+fn bind_request(
+    binder: Binder<'_>,
+    params: &[(String, WitType)],
+    request: &MessageDescriptor,
+) -> Result<Message, String> {
+    match params {
+        [(name, WitType::Record(fields))] if binder.partner(name, request).is_none() => {
+            binder.record(fields, request)
+        }
+        [(_, WitType::Record(fields))] => {
+            let by_parameter = binder.record(params, request);
+            by_parameter.or_else(|reason| binder.record(fields, request).or(Err(reason)))
+        }
+        _ => binder.record(params, request),
+    }
+}
+
+fn bind_response(
+    binder: Binder<'_>,
+    value: Option<&WitType>,
+    response: &MessageDescriptor,
+) -> Result<Message, String> {
+    let Some(ty) = value else {
+        return binder.record(&[], response);
+    };
+    match (ty, binder.wrapper(ty, response)) {
+        (WitType::Record(fields), None) => binder.record(fields, response),
+        // The only field of the response is one of the record, or has the same name by chance.
+        (WitType::Record(fields), Some(wrapped))
+            if fields
+                .iter()
+                .any(|(name, _)| binder.partner(name, response).is_some()) =>
+        {
+            let whole = binder.record(fields, response);
+            match wrapped {
+                Ok(wrapped) if fields.len() > 1 => Ok(wrapped),
+                wrapped => whole.or_else(|reason| wrapped.or(Err(reason))),
+            }
+        }
+        (_, Some(wrapped)) => wrapped,
+        (_, None) => Err(format!(
+            "`{}` has {} fields, so the function must return a record with them",
+            response.name(),
+            response.fields().len()
+        )),
+    }
+}
+
+#[cfg(test)]
+mod tests;

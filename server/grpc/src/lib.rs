@@ -1,0 +1,28 @@
+//! gRPC for WIT functions: those that handlers export to other programs, and those that an existing service provides.
+//!
+//! Invariants:
+//! - A function is bound to a method by names, never by positions. Field numbers come only from descriptors.
+//! - A function is bound only if no value is lost unnoticed. Otherwise the binding fails with the reason.
+//! - Conversion takes time and memory in proportion to the bytes, and its depth does not depend on them.
+//!
+//! Not here: the listener (`cleave-http`), and the keys of `cleave.toml` (`cleave-node`).
+
+pub mod binding;
+pub mod channel;
+pub mod errors;
+pub mod frame;
+pub mod generate;
+pub mod proto_file;
+pub mod public;
+pub mod reflection_client;
+mod rules;
+pub mod service;
+pub mod status;
+pub mod timeout;
+pub mod transcode;
+pub mod wit;
+
+pub use binding::{Binding, Side};
+pub use prost_reflect;
+pub use rules::Rules;
+pub use tonic::{Code, Status};

@@ -1,0 +1,211 @@
+//! `PublicApi`: the functions that other programs may call, with the binding of each to gRPC. Pure.
+//!
+//! It is a snapshot, which is replaced when a handler changes. What is left out has a note with the reason.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+
+use cleave_core::wit_interface::Interface;
+use cleave_core::wit_type::FunctionType;
+use prost_reflect::{DescriptorPool, ServiceDescriptor};
+use protocol::{FunctionPath, HandlerName, TypeHash};
+
+use crate::binding::{Binding, Side, find_service};
+use crate::errors::ErrorCases;
+use crate::generate::{self, Changes};
+use crate::proto_file;
+use crate::rules::{Rules, key};
+
+/// Texts of generated `.proto` files, by file name.
+pub type GeneratedFiles = BTreeMap<String, String>;
+
+/// An interface that `cleave.toml` lists.
+#[derive(Debug, Clone)]
+pub struct Listed {
+    /// The handler that serves it.
+    pub handler: HandlerName,
+    pub wit: Arc<Interface>,
+    /// The configured `.proto` file. Without it, one is generated.
+    pub descriptors: Option<DescriptorPool>,
+    /// The configured name of the service.
+    pub service: Option<String>,
+    pub rules: Rules,
+}
+
+/// All public interfaces.
+#[derive(Debug, Default)]
+pub struct PublicApi {
+    pub interfaces: Vec<PublicInterface>,
+    /// The files of the interfaces without a configured one, and those of earlier snapshots.
+    pub generated: GeneratedFiles,
+    by_method: HashMap<String, Arc<PublicFunction>>,
+}
+
+/// A public interface.
+#[derive(Debug)]
+pub struct PublicInterface {
+    pub handler: HandlerName,
+    pub wit: Arc<Interface>,
+    /// The functions whose values can leave the process.
+    pub functions: Vec<Arc<PublicFunction>>,
+    pub service: Option<ServiceDescriptor>,
+    /// What is left out, and why.
+    pub notes: Vec<String>,
+}
+
+/// A public function.
+#[derive(Debug)]
+pub struct PublicFunction {
+    pub path: Arc<FunctionPath>,
+    pub ty: FunctionType,
+    pub hash: TypeHash,
+    pub errors: ErrorCases,
+    /// The method, or the reason why the function has none.
+    pub binding: Result<Binding, String>,
+}
+
+impl PublicApi {
+    /// Binds the interfaces. `generated` has the files of the previous snapshot, whose numbers stay valid.
+    pub fn new(listed: &[Listed], generated: GeneratedFiles) -> Self {
+        let mut api = Self {
+            generated,
+            ..Self::default()
+        };
+        for one in listed {
+            let service = match &one.descriptors {
+                Some(descriptors) => find_service(descriptors, one.service.as_deref(), &one.wit.name),
+                None => api.generate_service(one, listed),
+            };
+            let interface = PublicInterface::new(one, service.and_then(|service| api.check_unique(service)));
+            for function in &interface.functions {
+                if let Ok(binding) = &function.binding {
+                    api.by_method
+                        .insert(binding.path().to_owned(), Arc::clone(function));
+                }
+            }
+            api.interfaces.push(interface);
+        }
+        api
+    }
+
+    fn generate_service(&mut self, one: &Listed, all: &[Listed]) -> Result<ServiceDescriptor, String> {
+        let name = generate::file_name(&one.wit.name);
+        let same_file = all.iter().filter(|other| other.descriptors.is_none());
+        let same_file = same_file.filter(|other| generate::file_name(&other.wit.name) == name);
+        let same_file: Vec<_> = same_file.map(|other| Arc::clone(&other.wit)).collect();
+        let previous = self.generated.get(&name).map(String::as_str);
+        let text = generate::proto(&same_file, previous, Changes::Keep);
+        let text = text.map_err(|reason| format!("cannot write `{name}`: {reason}"))?;
+        let descriptors = proto_file::compile(&name, &text)?;
+        self.generated.insert(name, text);
+        find_service(
+            &descriptors,
+            Some(&generate::service_name(&one.wit.name)),
+            &one.wit.name,
+        )
+    }
+
+    /// Refuses a service that clients could not tell apart from an earlier one.
+    fn check_unique(&self, service: ServiceDescriptor) -> Result<ServiceDescriptor, String> {
+        let file = service.parent_file();
+        for (interface, other) in self.services() {
+            let (name, other_file) = (&interface.wit.name, other.parent_file());
+            if other.full_name() == service.full_name() {
+                return Err(format!(
+                    "`{}` already serves `{name}`; set `service`",
+                    other.full_name()
+                ));
+            }
+            if other_file.name() == file.name()
+                && other_file.file_descriptor_proto() != file.file_descriptor_proto()
+            {
+                return Err(format!(
+                    "another file `{}` serves `{name}`; rename one of them",
+                    file.name()
+                ));
+            }
+        }
+        Ok(service)
+    }
+
+    /// Returns the interfaces that have a gRPC service, each with it.
+    pub fn services(&self) -> impl Iterator<Item = (&PublicInterface, &ServiceDescriptor)> {
+        let interfaces = self.interfaces.iter();
+        interfaces.filter_map(|interface| Some((interface, interface.service.as_ref()?)))
+    }
+
+    /// Returns what is left out of a handler's interfaces.
+    pub fn notes<'a>(&'a self, handler: &'a HandlerName) -> impl Iterator<Item = &'a String> {
+        let own = self
+            .interfaces
+            .iter()
+            .filter(move |interface| interface.handler == *handler);
+        own.flat_map(|interface| &interface.notes)
+    }
+
+    /// Returns the function of a gRPC path, or the reason why there is none.
+    pub fn method(&self, path: &str) -> Result<&Arc<PublicFunction>, String> {
+        self.by_method.get(path).ok_or_else(|| {
+            let (service, method) = path.trim_start_matches('/').split_once('/').unwrap_or_default();
+            let interfaces = self.services().filter(|(_, known)| known.full_name() == service);
+            let mut functions = interfaces.flat_map(|(interface, _)| &interface.functions);
+            let function = functions.find(|function| key(&function.path.function) == key(method));
+            match function.and_then(|function| function.binding.as_ref().err()) {
+                Some(reason) => format!("`{path}` does not match the function of its handler: {reason}"),
+                None => format!("`{path}` is not a public method"),
+            }
+        })
+    }
+}
+
+impl PublicInterface {
+    fn new(listed: &Listed, service: Result<ServiceDescriptor, String>) -> Self {
+        let Listed { wit, rules, .. } = listed;
+        let (mut functions, mut notes) = (Vec::new(), Vec::new());
+        notes.extend(
+            service
+                .as_ref()
+                .err()
+                .map(|reason| format!("`{}` has no gRPC service: {reason}", wit.name)),
+        );
+        for function in &wit.functions {
+            let (path, ty) = (
+                FunctionPath::new(wit.name.clone(), &function.name),
+                function.structure(),
+            );
+            if let Some(obstacle) = ty.remote_call_obstacle() {
+                notes.push(format!(
+                    "`{path}` is not public: its type has {obstacle}, which cannot leave the process"
+                ));
+                continue;
+            }
+            let binding = service.clone().and_then(|service| {
+                let binding = Binding::new(&service, &function.name, &ty, rules, Side::Server);
+                binding.inspect_err(|reason| notes.push(format!("`{path}` has no gRPC method: {reason}")))
+            });
+            functions.push(Arc::new(PublicFunction {
+                path: Arc::new(path),
+                hash: ty.hash(),
+                errors: ErrorCases::new(&ty, rules),
+                ty,
+                binding,
+            }));
+        }
+        for case in rules.errors.keys() {
+            let mut known = functions.iter().flat_map(|function| function.errors.cases());
+            if !known.any(|(known, _)| known == case) {
+                notes.push(format!(
+                    "`errors` of `{}` has `{case}`, which no function returns",
+                    wit.name
+                ));
+            }
+        }
+        Self {
+            handler: listed.handler.clone(),
+            wit: Arc::clone(wit),
+            functions,
+            service: service.ok(),
+            notes,
+        }
+    }
+}

@@ -1,0 +1,155 @@
+//! Loads the descriptors of a server's services by gRPC reflection: `v1`, or `v1alpha` for servers without it.
+//!
+//! Each request has a stream of its own. Size and nesting are checked before anything is decoded, because prost has no
+//! recursion limit in this workspace.
+
+use std::collections::{BTreeMap, HashSet};
+use std::time::Instant;
+
+use http::HeaderMap;
+use prost::Message as _;
+use prost::encoding::{WireType, decode_key, decode_varint};
+use prost_reflect::DescriptorPool;
+use prost_reflect::prost_types::{FileDescriptorProto, FileDescriptorSet};
+use tonic::Code;
+use tonic_reflection::pb::v1::server_reflection_request::MessageRequest;
+use tonic_reflection::pb::v1::server_reflection_response::MessageResponse;
+use tonic_reflection::pb::v1::{ServerReflectionRequest, ServerReflectionResponse};
+
+use crate::channel::{Channel, Failure, Stage};
+use crate::frame;
+
+/// Both versions have the same messages.
+const V1: &str = "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo";
+const V1_ALPHA: &str = "/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo";
+/// Maximum size of all responses together in bytes.
+const BUDGET: usize = 16 << 20;
+/// Bytes that each field counts in addition. One of two bytes can take hundreds in memory.
+const FIELD_BYTES: usize = 32;
+const DEPTH_MAX: usize = 64;
+
+/// Returns the descriptors of the service with this full name. If the server lists no such service, returns those of
+/// all that it lists, except gRPC's own.
+pub async fn descriptors(
+    channel: &Channel,
+    service: Option<&str>,
+    deadline: Instant,
+) -> Result<DescriptorPool, Failure> {
+    let mut budget = BUDGET;
+    let (mut path, list) = (V1, || MessageRequest::ListServices(String::new()));
+    let mut listed = ask(channel, path, list(), deadline, &mut budget).await;
+    if (listed.as_ref()).is_err_and(|failure| failure.status.code() == Code::Unimplemented) {
+        path = V1_ALPHA;
+        listed = ask(channel, path, list(), deadline, &mut budget).await;
+    }
+    let Some(MessageResponse::ListServicesResponse(listed)) = listed? else {
+        return Err(invalid("the server does not list its services"));
+    };
+    let mut names: Vec<String> = listed.service.into_iter().map(|listed| listed.name).collect();
+    match service.filter(|service| names.iter().any(|name| name == service)) {
+        Some(service) => names = vec![service.to_owned()],
+        None => names.retain(|name| !name.starts_with("grpc.reflection.") && name != "grpc.health.v1.Health"),
+    }
+    let mut requests = Vec::from_iter(names.into_iter().map(MessageRequest::FileContainingSymbol));
+    let (mut files, mut requested) = (BTreeMap::new(), HashSet::new());
+    while let Some(request) = requests.pop() {
+        let response = ask(channel, path, request, deadline, &mut budget).await?;
+        // Servers list services whose files they lack. That matters only to a caller of these.
+        let Some(MessageResponse::FileDescriptorResponse(response)) = response else {
+            continue;
+        };
+        let mut imports = Vec::new();
+        for file in response.file_descriptor_proto {
+            let file = FileDescriptorProto::decode(&file[..]).map_err(invalid)?;
+            imports.extend(file.dependency.clone());
+            files.insert(file.name().to_owned(), file);
+        }
+        // Some servers send a file without those that it imports.
+        imports.retain(|name| !files.contains_key(name) && requested.insert(name.clone()));
+        requests.extend(imports.into_iter().map(MessageRequest::FileByFilename));
+    }
+    let file = files.into_values().collect();
+    DescriptorPool::from_file_descriptor_set(FileDescriptorSet { file }).map_err(invalid)
+}
+
+async fn ask(
+    channel: &Channel,
+    path: &str,
+    request: MessageRequest,
+    deadline: Instant,
+    budget: &mut usize,
+) -> Result<Option<MessageResponse>, Failure> {
+    let request = ServerReflectionRequest {
+        host: String::new(),
+        message_request: Some(request),
+    };
+    let body = frame::encode(|out| request.encode(out)).expect("a vector has room for every message");
+    let message = (channel.unary(path, &HeaderMap::new(), body, deadline).await?).message;
+    *budget = budget.saturating_sub(message.len());
+    if *budget == 0 || !is_within_limits(&message, 0, budget) {
+        return Err(invalid("the descriptors are too large or too deeply nested"));
+    }
+    let response = ServerReflectionResponse::decode(message).map_err(invalid)?;
+    Ok(response.message_response)
+}
+
+fn invalid(reason: impl ToString) -> Failure {
+    Stage::Unanswered.failure(Code::Internal, reason)
+}
+
+/// Treats every field with a length as a message, up to its first malformed byte. A decoder stops there too.
+fn is_within_limits(mut bytes: &[u8], mut depth: usize, budget: &mut usize) -> bool {
+    let outer_depth = depth;
+    while let Ok((_, wire_type)) = decode_key(&mut bytes) {
+        if depth > DEPTH_MAX || *budget < FIELD_BYTES {
+            return false;
+        }
+        *budget -= FIELD_BYTES;
+        let length = match wire_type {
+            WireType::Varint => decode_varint(&mut bytes).map(|_| 0),
+            WireType::SixtyFourBit => Ok(8),
+            WireType::ThirtyTwoBit => Ok(4),
+            WireType::LengthDelimited => decode_varint(&mut bytes),
+            WireType::StartGroup => {
+                depth += 1;
+                continue;
+            }
+            WireType::EndGroup if depth == outer_depth => break,
+            WireType::EndGroup => {
+                depth -= 1;
+                continue;
+            }
+        };
+        let parts = length
+            .ok()
+            .and_then(|length| bytes.split_at_checked(length as usize));
+        let Some((content, rest)) = parts else { break };
+        if wire_type == WireType::LengthDelimited && !is_within_limits(content, depth + 1, budget) {
+            return false;
+        }
+        bytes = rest;
+    }
+    true
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn deep_and_numerous_fields_are_found_before_decoding() {
+        let check = |bytes: &[u8]| is_within_limits(bytes, 0, &mut { BUDGET });
+        let nested = |levels| {
+            (0..levels).fold(Vec::new(), |inner: Vec<u8>, _| {
+                let mut outer = Vec::new();
+                prost::encoding::bytes::encode(3, &inner, &mut outer);
+                outer
+            })
+        };
+        assert!(check(tonic_reflection::pb::v1::FILE_DESCRIPTOR_SET));
+        assert!(check(&nested(DEPTH_MAX)));
+        assert!(!check(&nested(DEPTH_MAX + 2)));
+        assert!(!check(&[0x0b; DEPTH_MAX + 2]), "groups count as levels");
+        assert!(!check(&[0x0a, 0].repeat(BUDGET / FIELD_BYTES + 1)));
+    }
+}

@@ -1,0 +1,257 @@
+//! Writes the WIT for gRPC services: one interface for each, and one with the types that they share.
+//!
+//! Every function binds to its method without renames. A method that WIT cannot express is left out, with the reason.
+
+use std::collections::{BTreeSet, HashMap, HashSet};
+
+use cleave_core::text::escape;
+use heck::ToKebabCase as _;
+use prost_reflect::{DescriptorPool, FieldDescriptor, FileDescriptor, Kind};
+use prost_reflect::{EnumDescriptor, MessageDescriptor, MethodDescriptor, ServiceDescriptor};
+
+use crate::rules::key;
+
+/// Maximum nesting of messages. Each can take three of the 32 levels that a type may have in Cleave.
+const DEPTH_MAX: usize = 10;
+/// Letters that Unicode deprecates. WIT refuses them even in comments.
+const DEPRECATED: &str = "\u{149}\u{673}\u{f77}\u{f79}\u{17a3}\u{17a4}\u{17b4}\u{17b5}";
+const KEYWORDS: &str = "as async bool borrow char constructor enum error-context export f32 f64 flags from func future \
+    import include interface list map option own package record resource result s8 s16 s32 s64 static stream string \
+    tuple type u8 u16 u32 u64 use variant with world";
+
+/// A name in protobuf, with the file and the path at which its comment is.
+struct Place<'a>(&'a str, FileDescriptor, &'a [i32]);
+
+/// The descriptors have these methods, but no common trait.
+macro_rules! place {
+    ($of:expr) => {
+        Place($of.name(), $of.parent_file(), $of.path())
+    };
+}
+
+/// Returns the package for all services among the descriptors, and a note for each method that is left out.
+pub fn generate(descriptors: &DescriptorPool) -> Result<(String, Vec<String>), String> {
+    let first = descriptors.services().next().ok_or("it has no service")?;
+    let package = first.package_name();
+    let (namespace, package) = package.split_once('.').unwrap_or((package, ""));
+    let namespace = identifier(namespace).unwrap_or_else(|_| "proto".to_owned());
+    let package = identifier(package).unwrap_or_else(|_| "services".to_owned());
+    let mut writer = Writer::default();
+    for file in descriptors.file_descriptor_protos() {
+        for place in file.source_code_info.iter().flat_map(|info| &info.location) {
+            let text = [place.leading_comments(), place.trailing_comments()].concat();
+            let at = (file.name().to_owned(), place.path.clone());
+            *writer.comments.entry(at).or_default() += &text;
+        }
+    }
+    // Types and functions share the names of an interface.
+    writer.taken.extend(["error", "callerror"].map(String::from));
+    for service in descriptors.services() {
+        (writer.taken).extend(service.methods().map(|method| key(method.name())));
+    }
+    let mut interfaces = HashSet::from(["types".to_owned()]);
+    let mut text = format!("package {namespace}:{package};\n");
+    for service in descriptors.services() {
+        text += &writer.interface(&service, &free_name(service.name(), &mut interfaces)?);
+    }
+    let types = [include_str!("wit/errors.wit"), &writer.definitions].concat();
+    text += &format!("\n/// Messages and errors of the services.\ninterface types {{\n{types}}}\n");
+    Ok((text, writer.left_out))
+}
+
+#[derive(Default)]
+struct Writer {
+    /// Comments by file and path.
+    comments: HashMap<(String, Vec<i32>), String>,
+    definitions: String,
+    /// The names of the defined types, by their full names in protobuf.
+    defined: HashMap<String, String>,
+    /// The keys of the names of types and functions.
+    taken: HashSet<String>,
+    /// The types that the current interface takes from `types`.
+    used: BTreeSet<String>,
+    /// The messages whose fields are being written.
+    open: Vec<MessageDescriptor>,
+    left_out: Vec<String>,
+}
+
+impl Writer {
+    fn interface(&mut self, service: &ServiceDescriptor, name: &str) -> String {
+        self.used = BTreeSet::from(["error".to_owned()]);
+        let (mut functions, mut keys) = (String::new(), HashSet::new());
+        for method in service.methods() {
+            self.open.clear();
+            let function = check_unique(method.name(), &mut keys).and_then(|()| self.function(&method));
+            functions += &function.unwrap_or_else(|reason| {
+                let note = format!("`{}` is left out: {reason}", method.full_name());
+                self.left_out.push(note.clone());
+                format!("\n    // {note}\n")
+            });
+        }
+        let comment = self.comment(&place!(service), 0);
+        let used = Vec::from_iter(self.used.clone()).join(", ");
+        format!("\n{comment}interface {name} {{\n    use types.{{{used}}};\n{functions}}}\n")
+    }
+
+    /// The value is always a record, so that it still binds when the response gets more fields.
+    fn function(&mut self, method: &MethodDescriptor) -> Result<String, String> {
+        if method.is_client_streaming() || method.is_server_streaming() {
+            return Err("it streams, but only unary methods are supported".to_owned());
+        }
+        let params = self.fields(&method.input())?;
+        let params = if params.is_empty() { params } else { format!("\n{params}    ") };
+        let value = self.payload(Kind::Message(method.output()))?;
+        let value = value.as_deref().unwrap_or("_");
+        let ty = format!(": func({params}) -> result<{value}, error>;");
+        Ok(format!("\n{}", self.line(&place!(method), 4, &ty)?))
+    }
+
+    fn fields(&mut self, message: &MessageDescriptor) -> Result<String, String> {
+        let name = message.full_name();
+        if self.open.contains(message) {
+            return Err(format!("`{name}` contains itself, which WIT cannot express"));
+        } else if self.open.len() == DEPTH_MAX {
+            return Err(format!("`{name}` is nested in {DEPTH_MAX} other messages"));
+        }
+        self.open.push(message.clone());
+        let (mut lines, mut keys) = (String::new(), HashSet::new());
+        for field in message.fields() {
+            check_unique(field.name(), &mut keys)?;
+            if field.is_group() || field.field_descriptor_proto().default_value.is_some() {
+                return Err(format!("`{}` is a group or has a default", field.full_name()));
+            }
+            match field.containing_oneof().filter(|oneof| oneof.fields().len() > 1) {
+                None => {
+                    let ty = self.field_type(&field)?;
+                    lines += &self.line(&place!(field), 8, &format!(": {ty},"))?;
+                }
+                Some(oneof) if oneof.fields().next().as_ref() == Some(&field) => {
+                    check_unique(oneof.name(), &mut keys)?;
+                    let cases = |writer: &mut Self| oneof.fields().map(|field| writer.case(&field)).collect();
+                    let ty = self.define("variant", oneof.full_name(), &place!(oneof), cases)?;
+                    lines += &self.line(&place!(oneof), 8, &format!(": option<{ty}>,"))?;
+                }
+                Some(_) => {}
+            }
+        }
+        self.open.pop();
+        Ok(lines)
+    }
+
+    fn field_type(&mut self, field: &FieldDescriptor) -> Result<String, String> {
+        let empty = || format!("the message in `{}` has no fields", field.full_name());
+        let mut value = |field: &FieldDescriptor| self.payload(field.kind())?.ok_or_else(empty);
+        Ok(match field.kind() {
+            Kind::Message(entry) if field.is_map() => {
+                let key = value(&entry.map_entry_key_field())?;
+                format!("list<tuple<{key}, {}>>", value(&entry.map_entry_value_field())?)
+            }
+            _ if field.is_list() => format!("list<{}>", value(field)?),
+            _ if field.supports_presence() && !field.is_required() => format!("option<{}>", value(field)?),
+            _ => value(field)?,
+        })
+    }
+
+    fn case(&mut self, field: &FieldDescriptor) -> Result<String, String> {
+        let payload = self.payload(field.kind())?.map(|ty| format!("({ty})"));
+        self.line(&place!(field), 8, &(payload.unwrap_or_default() + ","))
+    }
+
+    /// Returns `None` for a message without fields, because WIT has no empty records.
+    fn payload(&mut self, kind: Kind) -> Result<Option<String>, String> {
+        Ok(Some(match kind {
+            Kind::Bool => "bool".into(),
+            Kind::Float => "f32".into(),
+            Kind::Double => "f64".into(),
+            Kind::Int32 | Kind::Sint32 | Kind::Sfixed32 => "s32".into(),
+            Kind::Int64 | Kind::Sint64 | Kind::Sfixed64 => "s64".into(),
+            Kind::Uint32 | Kind::Fixed32 => "u32".into(),
+            Kind::Uint64 | Kind::Fixed64 => "u64".into(),
+            Kind::String => "string".into(),
+            Kind::Bytes => "list<u8>".into(),
+            Kind::Message(ty) if ty.fields().len() == 0 => return Ok(None),
+            Kind::Message(ty) => self.define("record", ty.full_name(), &place!(ty), |own| own.fields(&ty))?,
+            Kind::Enum(ty) => self.define("enum", ty.full_name(), &place!(ty), |own| own.values(&ty))?,
+        }))
+    }
+
+    /// Returns the values of an enum without their aliases, and without the enum's name before them.
+    fn values(&self, values: &EnumDescriptor) -> Result<String, String> {
+        let prefix = format!("{}-", values.name().to_kebab_case());
+        let (mut lines, mut numbers, mut keys) = (String::new(), HashSet::new(), HashSet::new());
+        for value in values.values().filter(|value| numbers.insert(value.number())) {
+            let full = value.name().to_kebab_case();
+            let short = full.strip_prefix(&prefix);
+            let name = short.filter(|name| identifier(name).is_ok()).unwrap_or(&full);
+            check_unique(name, &mut keys)?;
+            lines += &self.line(&Place(name, value.parent_file(), value.path()), 8, ",")?;
+        }
+        Ok(lines)
+    }
+
+    /// Adds the definition of a type, unless it exists. Returns its name.
+    fn define(
+        &mut self,
+        keyword: &str,
+        full_name: &str,
+        place: &Place<'_>,
+        body: impl FnOnce(&mut Self) -> Result<String, String>,
+    ) -> Result<String, String> {
+        if !self.defined.contains_key(full_name) {
+            let (body, comment) = (body(self)?, self.comment(place, 4));
+            let name = free_name(&full_name[place.1.package_name().len()..], &mut self.taken)?;
+            self.definitions += &format!("\n{comment}    {keyword} {name} {{\n{body}    }}\n");
+            self.defined.insert(full_name.to_owned(), name);
+        }
+        let name = &self.defined[full_name];
+        self.used.extend((self.open.len() <= 1).then(|| name.clone()));
+        Ok(name.clone())
+    }
+
+    /// Returns a name with its comment before it, and `rest` after it.
+    fn line(&self, place: &Place<'_>, indent: usize, rest: &str) -> Result<String, String> {
+        let (comment, name) = (self.comment(place, indent), identifier(place.0)?);
+        Ok(format!("{comment}{:indent$}{name}{rest}\n", ""))
+    }
+
+    fn comment(&self, Place(_, file, path): &Place<'_>, indent: usize) -> String {
+        let comment = self.comments.get(&(file.name().to_owned(), path.to_vec()));
+        let comment = comment.map_or("", |comment| comment.trim_end());
+        let comment = comment
+            .replace('\t', " ")
+            .replace(|c| DEPRECATED.contains(c), "?");
+        let line = |line: &str| format!("{:indent$}///{}\n", "", escape(line.trim_end()));
+        comment.lines().map(line).collect()
+    }
+}
+
+/// Returns a name in the style of WIT. Older tools refuse words that begin with a digit, so these join the one before.
+fn identifier(name: &str) -> Result<String, String> {
+    let mut words = name.to_kebab_case();
+    for digit in '0'..='9' {
+        words = words.replace(&format!("-{digit}"), &digit.to_string());
+    }
+    if !words.starts_with(|first: char| first.is_ascii_lowercase()) {
+        return Err(format!("`{name}` does not begin with a letter"));
+    }
+    let is_keyword = KEYWORDS.split(' ').any(|keyword| keyword == words);
+    Ok(if is_keyword { format!("%{words}") } else { words })
+}
+
+/// Returns the identifier of a type or an interface, with a number after it if it is taken.
+fn free_name(name: &str, taken: &mut HashSet<String>) -> Result<String, String> {
+    let (mut free, mut number) = (name.to_kebab_case(), 1);
+    while !taken.insert(key(&free)) {
+        number += 1;
+        free = format!("{name}{number}").to_kebab_case();
+    }
+    identifier(&free)
+}
+
+fn check_unique(name: &str, keys: &mut HashSet<String>) -> Result<(), String> {
+    let taken = || format!("`{name}` differs from another name only in style");
+    keys.insert(key(name)).then_some(()).ok_or_else(taken)
+}
+
+#[cfg(test)]
+mod tests;

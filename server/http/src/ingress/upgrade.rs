@@ -1,0 +1,111 @@
+//! Checks a request for a WebSocket connection (RFC 6455, section 4.2), and answers it as its handler decides.
+//!
+//! A handler that does not export `cleave:websocket/events` gets such a request as an ordinary one.
+
+use std::sync::Arc;
+
+use cleave_core::shutdown::Tasks;
+use http::header::{SEC_WEBSOCKET_PROTOCOL, SEC_WEBSOCKET_VERSION, UPGRADE};
+use http::{HeaderMap, HeaderValue, Request, Response};
+use hyper::upgrade::OnUpgrade;
+use protocol::{HandlerName, TraceContext};
+use tokio_tungstenite::tungstenite::handshake::server::create_response;
+
+use super::RequestOutcome;
+use super::request::{TRACEPARENT, forwarded_headers, request_authority};
+use super::response::ResponseBody;
+use super::routes::{Target, X_FORWARDED_PREFIX, outer_prefix};
+use crate::Context;
+use crate::error::{Failure, UPGRADE_REQUIRED};
+use crate::websocket::wire::OpenRequest;
+use crate::websocket::{events, session};
+
+/// The only version of the protocol.
+const VERSION: HeaderValue = HeaderValue::from_static("13");
+
+/// A request for a connection to a handler that accepts some.
+pub(super) struct Upgrade {
+    handler: HandlerName,
+    path: String,
+    prefix: String,
+    connection: OnUpgrade,
+}
+
+impl Upgrade {
+    /// Returns `None` for all other requests.
+    pub(super) fn find(context: &Context, request: &Request<()>) -> Option<Self> {
+        let wanted = request.headers().get(UPGRADE)?;
+        let connection = request.extensions().get::<OnUpgrade>();
+        let connection = connection.filter(|_| wanted.as_bytes().eq_ignore_ascii_case(b"websocket"))?;
+        let authority = request_authority(request).ok()??;
+        let (routes, outer_prefix) = (&context.ingress_routes, outer_prefix(request.headers()));
+        let mut target = routes.resolve(request.uri(), authority, outer_prefix).ok()?;
+        // Browsers follow no redirect here, so `/chat` must work like `/chat/`.
+        if let Target::Redirect(to) = target {
+            let uri = to.strip_prefix(outer_prefix)?.parse().ok()?;
+            target = routes.resolve(&uri, authority, outer_prefix).ok()?;
+        }
+        match target {
+            Target::Handler { name, path, prefix } if events::are_exported_by(context, &name) => Some(Self {
+                handler: name,
+                path,
+                prefix,
+                connection: connection.clone(),
+            }),
+            _ => None,
+        }
+    }
+
+    pub(super) async fn respond(
+        self,
+        context: &Arc<Context>,
+        tasks: &Tasks,
+        request: &Request<()>,
+        trace: TraceContext,
+    ) -> RequestOutcome {
+        if request.headers().get(SEC_WEBSOCKET_VERSION) != Some(&VERSION) {
+            let mut response = Response::new(ResponseBody::default());
+            *response.status_mut() = UPGRADE_REQUIRED;
+            response.headers_mut().insert(SEC_WEBSOCKET_VERSION, VERSION);
+            return RequestOutcome::File(response);
+        }
+        let mut response = match create_response(request) {
+            Ok(response) => response.map(|()| ResponseBody::default()),
+            Err(error) => return Failure::invalid(error.to_string()).into(),
+        };
+        // Browsers send cookies with the requests of every page, and CORS does not apply to WebSocket.
+        if let Err(failure) = context.origins.check(request) {
+            return failure.into();
+        }
+        let mut headers = forwarded_headers(request.headers());
+        let own = [
+            (TRACEPARENT, trace.to_header()),
+            (X_FORWARDED_PREFIX, self.prefix),
+        ];
+        let own = own.into_iter().filter(|(_, value)| !value.is_empty());
+        headers.extend(own.map(|(name, value)| (name.to_owned(), value.into())));
+        let open = OpenRequest {
+            path: self.path,
+            headers,
+            protocols: offered_protocols(request.headers()),
+        };
+        match session::open(context, tasks, self.handler, open, self.connection, trace).await {
+            Ok(protocol) => {
+                if let Some(Ok(protocol)) = protocol.map(HeaderValue::try_from) {
+                    response.headers_mut().insert(SEC_WEBSOCKET_PROTOCOL, protocol);
+                }
+                RequestOutcome::File(response)
+            }
+            Err((failure, error)) => RequestOutcome::Failed(failure, error),
+        }
+    }
+}
+
+fn offered_protocols(headers: &HeaderMap) -> Vec<String> {
+    let lists = headers.get_all(SEC_WEBSOCKET_PROTOCOL).iter();
+    let names = lists
+        .filter_map(|list| list.to_str().ok())
+        .flat_map(|list| list.split(','));
+    let names = names.map(str::trim).filter(|name| !name.is_empty());
+    names.map(str::to_owned).collect()
+}

@@ -1,0 +1,198 @@
+//! `GrpcKeys`: the keys that bind an interface to a gRPC service, and the sections `[public."INTERFACE"]`.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use cleave_core::wit_interface::Interface;
+use cleave_grpc::binding::find_service;
+use cleave_grpc::prost_reflect::DescriptorPool;
+use cleave_grpc::public::Listed;
+use cleave_grpc::{Code, Rules, proto_file, status};
+use common::toml_document::Section;
+use common::toml_document::values::{string, text};
+use protocol::{HandlerName, InterfaceName, suggest};
+
+use super::settings::Origin;
+use super::{Config, Error, Problem};
+
+/// The keys that `[public."INTERFACE"]` and `[service.NAME]` share.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub(super) struct GrpcKeys {
+    proto: Option<(PathBuf, Origin)>,
+    pub(super) service: Option<String>,
+    pub(super) rules: Rules,
+}
+
+/// A section `[public."INTERFACE"]`.
+#[derive(Debug, Clone, PartialEq)]
+pub(super) struct PublicSection {
+    interface: InterfaceName,
+    keys: GrpcKeys,
+    origin: Origin,
+}
+
+/// The sections `[public."INTERFACE"]`, each with the content of its `.proto` file.
+#[derive(Debug, Default)]
+pub struct PublicSections(Vec<(PublicSection, Option<DescriptorPool>)>);
+
+pub(super) fn read(section: &mut Section<'_, '_>) -> GrpcKeys {
+    let proto = section.find("proto", string);
+    let mut entries = |key, parse: fn(&str) -> Result<String, String>| {
+        let entries = section.entries(key, text(parse)).into_iter();
+        entries.map(|(key, value)| (key.value, value)).collect()
+    };
+    let rename = entries("rename", |name| Ok(name.to_owned()));
+    let errors = entries("errors", status_name);
+    GrpcKeys {
+        proto: proto.map(|found| (PathBuf::from(&found.value), Origin::new(&found))),
+        service: section.find("service", string).map(|found| found.value),
+        rules: Rules {
+            rename,
+            ignore: section.names("ignore", string).into_iter().collect(),
+            errors,
+        },
+    }
+}
+
+fn status_name(name: &str) -> Result<String, String> {
+    match status::from_name(name) {
+        None | Some(Code::Ok) => Err(format!(
+            "not a status of gRPC; write one of {}",
+            status::NAMES[1..].join(", ")
+        )),
+        Some(code) => Ok(status::name(code).to_owned()),
+    }
+}
+
+pub(super) fn read_public(root: &mut Section<'_, '_>, config: &mut Config) {
+    for (name, mut section) in root.sections("public") {
+        let keys = read(&mut section);
+        section.report_unknown_keys();
+        if !section.has("proto") && (section.has("service") || section.has("rename")) {
+            section.report_at(
+                &name,
+                "`service` and `rename` refer to names in a file; set `proto`".to_owned(),
+            );
+        }
+        let mut others = config.public.iter().map(|other| &other.interface);
+        match InterfaceName::parse(&name.value) {
+            Ok(interface) if others.any(|other| other.covers(&interface) || interface.covers(other)) => {
+                section.report_at(
+                    &name,
+                    "another section has the same interface; remove one".to_owned(),
+                );
+            }
+            Ok(interface) => config.public.push(PublicSection {
+                interface,
+                keys,
+                origin: Origin::new(&name),
+            }),
+            Err(error) => section.report_at(&name, error.to_string()),
+        }
+    }
+}
+
+impl Config {
+    /// Reads the `.proto` file of a section, if it has one.
+    pub(super) fn proto_descriptors(&self, keys: &GrpcKeys) -> Result<Option<DescriptorPool>, Problem> {
+        let read = keys.proto.as_ref().map(|(path, origin)| {
+            let descriptors = proto_file::read(&self.resolve_path(path));
+            let checked =
+                descriptors.and_then(|descriptors| keys.rules.check(&descriptors).map(|()| descriptors));
+            checked.map_err(|reason| origin.problem(reason))
+        });
+        read.transpose()
+    }
+
+    /// Reads the `.proto` files of the public interfaces.
+    pub fn public_sections(&self) -> Result<PublicSections, Error> {
+        let (mut sections, mut problems) = (Vec::new(), Vec::new());
+        for section in &self.public {
+            let descriptors = self.proto_descriptors(&section.keys);
+            let descriptors = descriptors
+                .map_err(|problem| problems.push(problem))
+                .unwrap_or_default();
+            let service = section.keys.service.as_deref();
+            if let Some(Err(reason)) = descriptors
+                .as_ref()
+                .map(|all| find_service(all, service, &section.interface))
+            {
+                problems.push(section.origin.problem(reason));
+            }
+            sections.push((section.clone(), descriptors));
+        }
+        self.check_problems(problems).map(|()| PublicSections(sections))
+    }
+
+    /// Returns true if any interface is listed as public.
+    pub fn has_public_interfaces(&self) -> bool {
+        !self.public.is_empty()
+    }
+
+    /// Returns `None` if an interface is not public, otherwise the path of its `.proto` file if it has one.
+    pub fn public_proto(&self, interface: &InterfaceName) -> Option<Option<PathBuf>> {
+        let section = self
+            .public
+            .iter()
+            .find(|section| section.interface.covers(interface))?;
+        Some(
+            section
+                .keys
+                .proto
+                .as_ref()
+                .map(|(path, _)| self.resolve_path(path)),
+        )
+    }
+
+    /// Returns a problem for each public interface that is not among the `exported` ones.
+    pub fn unknown_public_interfaces(&self, exported: &[&InterfaceName]) -> Vec<Problem> {
+        let sections = self.public.iter();
+        let unknown = sections.filter(|section| !exported.iter().any(|name| section.interface.covers(name)));
+        let problem = |section: &PublicSection| Problem {
+            nearest: suggest(
+                section.interface.as_str(),
+                exported.iter().map(|name| name.unversioned()),
+            )
+            .map(str::to_owned),
+            ..section
+                .origin
+                .problem("no handler exports this interface".to_owned())
+        };
+        unknown.map(problem).collect()
+    }
+}
+
+impl PublicSections {
+    /// Returns the public ones of the exported interfaces, in the order of the sections, and older versions first. Of
+    /// several exporters, the first one counts.
+    pub fn select(&self, exported: &[(&HandlerName, &Arc<Interface>)]) -> Vec<Listed> {
+        let mut listed: Vec<Listed> = Vec::new();
+        for (section, descriptors) in &self.0 {
+            let mut matching = exported.to_vec();
+            matching.retain(|(_, wit)| section.interface.covers(&wit.name));
+            matching.sort_by_key(|(_, wit)| version_numbers(&wit.name));
+            for (handler, wit) in matching {
+                if !listed
+                    .iter()
+                    .any(|other| other.wit.name.is_compatible_with(&wit.name))
+                {
+                    listed.push(Listed {
+                        handler: handler.clone(),
+                        wit: Arc::clone(wit),
+                        descriptors: descriptors.clone(),
+                        service: section.keys.service.clone(),
+                        rules: section.keys.rules.clone(),
+                    });
+                }
+            }
+        }
+        listed
+    }
+}
+
+/// Returns the numbers of an interface's semver range.
+fn version_numbers(interface: &InterfaceName) -> Vec<Option<u64>> {
+    let range = interface.semver_range();
+    let version = range.split_once('@').unwrap_or_default().1;
+    version.split('.').map(|number| number.parse().ok()).collect()
+}

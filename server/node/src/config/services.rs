@@ -1,0 +1,118 @@
+//! The sections `[service.NAME]`: gRPC services that provide interfaces.
+
+use cleave_grpc::channel::Address;
+use cleave_grpc::service::Settings;
+use common::toml_document::Section;
+use common::toml_document::values::{secret, text};
+use protocol::control::ServiceRoute;
+use protocol::{HandlerName, InterfaceName};
+
+use super::grpc::{self, GrpcKeys};
+use super::{Config, Error, Problem};
+
+/// A gRPC service outside of Cleave.
+#[derive(Debug, Clone, PartialEq)]
+pub(super) struct Service {
+    name: HandlerName,
+    address: Address,
+    interface: InterfaceName,
+    keys: GrpcKeys,
+    line: usize,
+}
+
+/// Reads the sections, after those of `[interface]`. Each service becomes the configured provider of its interface.
+pub(super) fn read(root: &mut Section<'_, '_>, config: &mut Config) {
+    for (name, mut section) in root.sections("service") {
+        // An address with a password is refused, and must not be repeated in the message.
+        let address = section.find("address", secret(text(str::parse::<Address>)));
+        let interface = section.find("interface", text(|name| free_interface(name, config)));
+        let keys = grpc::read(&mut section);
+        section.report_unknown_keys();
+        for key in ["address", "interface"] {
+            section.required(key);
+        }
+        let Some(callee) = HandlerName::service(&name.value) else {
+            let reason = "use a to z, 0 to 9 and `-`, starting with a letter, at most 58 characters";
+            section.report_at(&name, reason.to_owned());
+            continue;
+        };
+        if let Some((address, interface)) = address.zip(interface) {
+            config.interfaces.insert(interface.value.clone(), callee.clone());
+            config.services.push(Service {
+                name: callee,
+                address: address.value,
+                interface: interface.value,
+                keys,
+                line: name.line,
+            });
+        }
+    }
+}
+
+fn free_interface(name: &str, config: &Config) -> Result<InterfaceName, String> {
+    let name = InterfaceName::parse(name).map_err(|error| error.to_string())?;
+    if ["wasi:", "cleave:"]
+        .iter()
+        .any(|namespace| name.as_str().starts_with(namespace))
+    {
+        return Err(
+            "Cleave itself provides this namespace; name an interface of your application".to_owned(),
+        );
+    }
+    let mut configured = config.interfaces.iter();
+    match configured.find(|(other, _)| other.covers(&name) || name.covers(other)) {
+        Some((_, provider)) => Err(format!(
+            "`{provider}` is already its provider; remove one of the two sections"
+        )),
+        None => Ok(name),
+    }
+}
+
+impl Config {
+    /// Reads the `.proto` files of the services, and returns what nodes need to call them.
+    pub fn service_routes(&self) -> Result<Vec<ServiceRoute>, Error> {
+        let (mut routes, mut problems) = (Vec::new(), Vec::new());
+        for service in &self.services {
+            let roots = service.address.is_tls.then(|| self.read_roots(&mut problems));
+            let roots = roots.unwrap_or_default();
+            let settings = Settings {
+                address: service.address.url.clone(),
+                interface: service.interface.clone(),
+                service: service.keys.service.clone(),
+                rules: service.keys.rules.clone(),
+                system_roots: roots.system,
+                roots: roots.others.into_iter().map(Vec::from).collect(),
+            };
+            let descriptors = self.proto_descriptors(&service.keys);
+            let descriptors = descriptors
+                .map_err(|problem| problems.push(problem))
+                .unwrap_or_default();
+            if let Some(Err(reason)) = descriptors.as_ref().map(|pool| settings.find_in(pool)) {
+                problems.push(service.problem(reason));
+            }
+            routes.push(settings.to_route(service.name.clone(), descriptors.as_ref()));
+        }
+        self.check_problems(problems)?;
+        Ok(routes)
+    }
+
+    /// Returns a problem for each service that is not among the `providers` of imports.
+    pub fn unused_services(&self, providers: &[&HandlerName]) -> Vec<Problem> {
+        let unused = self
+            .services
+            .iter()
+            .filter(|service| !providers.contains(&&service.name));
+        let problem =
+            |service: &Service| service.problem(format!("no handler imports `{}`", service.interface));
+        unused.map(problem).collect()
+    }
+}
+
+impl Service {
+    fn problem(&self, reason: String) -> Problem {
+        Problem {
+            key: format!("service.{}", self.name.as_service().unwrap_or_default()),
+            ..Problem::new(self.line, reason)
+        }
+    }
+}

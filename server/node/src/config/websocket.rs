@@ -1,0 +1,39 @@
+//! The section `[websocket]`: the limits of the WebSocket connections of the ingress.
+
+use std::time::Duration;
+
+use cleave_http::WebSocketLimits;
+use common::toml_document::Section;
+use common::toml_document::values::{integer, text};
+
+use super::quantity::{bytes, duration};
+use super::sections::HOUR;
+
+pub(super) fn read(root: &mut Section<'_, '_>, limits: &mut WebSocketLimits) {
+    let Some(mut section) = root.section("websocket") else {
+        return;
+    };
+    section.set(
+        "max_connections",
+        &mut limits.connections_max,
+        integer(0..=1_000_000),
+    );
+    // A message must fit into the arguments of a call.
+    section.set(
+        "max_message",
+        &mut limits.message_bytes_max,
+        text(bytes(1 << 10..=8 << 20)),
+    );
+    section.set(
+        "max_unsent",
+        &mut limits.unsent_bytes_max,
+        text(bytes(64 << 10..=1 << 30)),
+    );
+    section.set("max_groups", &mut limits.groups_max, integer(1..=1_000));
+    section.set(
+        "ping",
+        &mut limits.ping_interval,
+        text(duration(Duration::from_secs(1)..=HOUR)),
+    );
+    section.report_unknown_keys();
+}

@@ -1,0 +1,95 @@
+//! `GrpcServices`: the gRPC services that one node calls, kept with their connections while the routes change.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use cleave_core::dispatch::{Call, Dispatcher};
+use cleave_grpc::service::{FunctionTypes, Service};
+use cleave_runtime::Runtime;
+use cleave_runtime::artifact::Artifact;
+use cleave_runtime::catalog::Resolution;
+use cleave_runtime::host::tls_client_config;
+use parking_lot::Mutex;
+use protocol::HandlerName;
+use protocol::control::ServiceRoute;
+
+/// Timeout of a reflection that no call waits for.
+const REFLECTION_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The gRPC services of one node.
+pub struct GrpcServices {
+    types: FunctionTypes,
+    services: Mutex<BTreeMap<HandlerName, Arc<Service>>>,
+}
+
+impl GrpcServices {
+    /// Creates an empty set for the handlers of a runtime.
+    pub fn new(runtime: Arc<Runtime>) -> Self {
+        let types = move |call: &Call| runtime.function_type(&call.caller, &call.function, call.type_hash);
+        Self {
+            types: Arc::new(types),
+            services: Mutex::default(),
+        }
+    }
+
+    /// Creates the services that are new or have changed. Returns the dispatchers of all routes.
+    pub fn apply(&self, routes: &[ServiceRoute]) -> Vec<(HandlerName, Dispatcher)> {
+        let mut services = self.services.lock();
+        let dispatchers = routes.iter().filter_map(|route| {
+            let name = route.name.clone();
+            if services.get(&name).is_none_or(|known| known.route() != route) {
+                let created = Service::new(route.clone(), Arc::clone(&self.types), tls_client_config);
+                let created = created.inspect_err(|error| tracing::error!("cannot use `{name}`: {error}"));
+                services.insert(name.clone(), Arc::new(created.ok()?));
+            }
+            let service = Arc::clone(services.get(&name)?);
+            service.forget_bindings();
+            Some((name, service as Dispatcher))
+        });
+        dispatchers.collect()
+    }
+
+    pub(crate) fn routes(&self) -> Vec<ServiceRoute> {
+        let services = self.services.lock();
+        services.values().map(|service| service.route().clone()).collect()
+    }
+
+    /// Asks the services whose methods are not known. Returns true if all are known then.
+    pub async fn reflect(&self) -> bool {
+        let mut services = Vec::from_iter(self.services.lock().values().cloned());
+        services.retain(|service| service.problem().is_some());
+        let deadline = Instant::now() + REFLECTION_TIMEOUT;
+        // Each service keeps the reason of its failure.
+        futures_util::future::join_all(services.iter().map(|service| service.reflect(deadline))).await;
+        services.iter().all(|service| service.problem().is_none())
+    }
+
+    /// Returns a warning for each function that a handler imports from a service and cannot call.
+    pub fn warnings(
+        &self,
+        importer: &HandlerName,
+        artifact: &Artifact,
+        resolution: &Resolution,
+    ) -> Vec<String> {
+        let mut warnings = Vec::new();
+        for import in &artifact.imports {
+            let provider = resolution.served_by.get(&(importer.clone(), import.name.clone()));
+            let Some(service) = provider.and_then(|name| self.services.lock().get(name).cloned()) else {
+                continue;
+            };
+            let name = &service.route().name;
+            if let Some(problem) = service.problem() {
+                warnings.push(format!("the methods of `{name}` are not known: {problem}"));
+                continue;
+            }
+            warnings.extend(import.functions.iter().filter_map(|function| {
+                let reason = service
+                    .bind_function(&function.path.function, &function.ty)
+                    .err()?;
+                Some(format!("calls of `{}` to `{name}` fail: {reason}", function.path))
+            }));
+        }
+        warnings
+    }
+}
