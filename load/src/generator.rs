@@ -13,5 +13,5 @@ pub(crate) mod recorder;
 pub(crate) mod session;
 pub(crate) mod timeline;
 pub(crate) mod variables;
-pub(crate) mod worker_thread;
+pub mod worker_thread;
 pub(crate) mod workload;

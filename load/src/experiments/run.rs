@@ -170,6 +170,7 @@ pub(crate) async fn prepare(options: &Options) -> anyhow::Result<Prepared> {
         .await
         .context("find the target")?;
     let machine = Machine::detect(target.is_loopback());
+    Workload::bind_by_reflection(&options.scenario, &target).await?;
     let values = VariableValues::load(&options.scenario, &target).await?;
     let operations = options
         .scenario

@@ -1,7 +1,8 @@
-//! HTTP/1.1 client with optional TLS: the target, connections to it, and the reasons why a request can fail.
+//! Clients for HTTP/1.1 and gRPC, with optional TLS: the target, connections to it, and the reasons why a request can fail.
 
 mod body;
 mod connection;
+mod grpc;
 mod response;
 mod tls;
 
@@ -17,7 +18,8 @@ use http::uri::{Authority, Uri};
 use tokio::net::TcpStream;
 
 pub use connection::Connection;
-pub use response::Response;
+pub use grpc::GrpcConnection;
+pub use response::{Response, describe_status};
 
 use self::tls::Tls;
 
@@ -177,7 +179,7 @@ impl fmt::Display for Failure {
             Self::Connect => out.write_str("no connection"),
             Self::Broken => out.write_str("the connection broke"),
             Self::Timeout => out.write_str("no response in time"),
-            Self::Status(status) => write!(out, "status {status}"),
+            Self::Status(status) => out.write_str(&describe_status(*status)),
             Self::Body => out.write_str("unexpected body"),
             Self::Address => out.write_str("the path is too long"),
             Self::Unsent => out.write_str("not sent in time"),

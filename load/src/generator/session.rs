@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use crate::generator::client::Connection;
+use crate::generator::client::{Connection, GrpcConnection};
 use crate::model::scenario::users::{SetUpUsers, UserState};
 
 pub use request_timeout::RequestTimeout;
@@ -20,6 +20,7 @@ pub struct Session {
     pub id: u64,
     /// Open connection, if any.
     pub connection: Option<Connection>,
+    pub grpc_connection: Option<GrpcConnection>,
     pub timeout: RequestTimeout,
     /// Body of the last response, kept to reuse its memory.
     pub body: Vec<u8>,
@@ -34,6 +35,7 @@ impl Session {
         Self {
             id,
             connection: None,
+            grpc_connection: None,
             timeout: RequestTimeout::default(),
             body: Vec::new(),
             state: UserState::default(),

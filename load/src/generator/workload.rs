@@ -1,5 +1,6 @@
 //! Performs an operation as one virtual user: its steps in order, each checked and timed.
 
+mod grpc;
 mod inspect;
 mod setup;
 
@@ -62,9 +63,9 @@ impl Workload {
 
     /// Sends the request of a step, and checks its response.
     async fn request(&self, session: &mut Session, step: &Step, draw: Draw) -> Result<(), Failure> {
-        let response = self.send(session, step, draw).await?;
-        if !step.expect.allows(response.status.as_u16()) {
-            return Err(Failure::Status(response.status.as_u16()));
+        let response = self.send(session, step, draw, step.reads_body()).await?;
+        if !step.expect.allows(response.code()) {
+            return Err(Failure::Status(response.code()));
         }
         match &step.expect.contains {
             Some(text) if !contains(&session.body, text.as_bytes()) => Err(Failure::Body),
@@ -75,14 +76,20 @@ impl Workload {
     /// Sends the request of a step and returns its response, whatever its status and text. Its body is in the session.
     /// A failed check of a field or a failed capture is an error. The steps of an operation must come in order.
     pub async fn exchange(&self, session: &mut Session, step: &Step, draw: u64) -> Result<Response, Failure> {
-        let response = self.send(session, step, Draw::Arrival(draw)).await?;
-        if step.expect.allows(response.status.as_u16()) {
+        let response = self.send(session, step, Draw::Arrival(draw), true).await?;
+        if step.expect.allows(response.code()) {
             self.inspect(step, &response, session)?;
         }
         Ok(response)
     }
 
-    async fn send(&self, session: &mut Session, step: &Step, draw: Draw) -> Result<Response, Failure> {
+    async fn send(
+        &self,
+        session: &mut Session,
+        step: &Step,
+        draw: Draw,
+        needs_body: bool,
+    ) -> Result<Response, Failure> {
         let variables = &self.scenario.variables;
         if session.state.values.is_empty() {
             if draw != Draw::Setup {
@@ -96,6 +103,10 @@ impl Workload {
                 .draw(index, &variables[index], session.id, draw, value);
         }
         let mut request = self.build(step, &session.state.values)?;
+        if let Some(call) = &step.grpc {
+            // Boxed, so that it does not enlarge the future of HTTP requests.
+            return Box::pin(self.send_grpc(session, (step, call), request, needs_body)).await;
+        }
         session.state.add_cookies(request.headers_mut());
         let sending = Connection::send(&mut session.connection, &self.target, &request, &mut session.body);
         // Dropping a request closes its connection.

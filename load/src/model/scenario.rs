@@ -1,4 +1,5 @@
-//! Scenario of a run: a weighted mix of operations, each with a few HTTP requests, and variables in their templates.
+//! Scenario of a run: a weighted mix of operations, each with a few HTTP requests or gRPC calls, and variables in their
+//! templates.
 //!
 //! The format is TOML. `Scenario::parse` reports all problems of a file at once, with line numbers. The default is the
 //! mix of the demo shop (`load/scenarios/shop.toml`).
@@ -7,12 +8,14 @@
 
 pub mod convert;
 mod csv;
+pub(crate) mod grpc;
 mod parse;
 mod template;
 pub(crate) mod users;
 
 use std::fmt;
 use std::ops::RangeInclusive;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
@@ -22,6 +25,7 @@ use http::HeaderName;
 use protocol::suggest;
 use regex::bytes::Regex;
 
+use grpc::GrpcCall;
 use users::SetUpUsers;
 
 pub(crate) use template::{Piece, split};
@@ -58,6 +62,10 @@ pub trait Inputs {
     fn bytes(&self, file: &str) -> Result<Vec<u8>, String>;
     /// Reads and decodes a text file.
     fn text(&self, file: &str) -> Result<String, String>;
+    /// Returns the path of a file, for those that import others.
+    fn path(&self, file: &str) -> PathBuf {
+        file.into()
+    }
     /// Reads an environment variable.
     fn environment(&self, name: &str) -> Result<String, String>;
 }
@@ -126,11 +134,23 @@ pub struct Step {
     /// Its own headers, those of the scenario, and the type of its body.
     pub headers: Vec<(HeaderName, Template)>,
     pub body: Template,
+    /// The method of a gRPC step. Its body is the JSON of the message.
+    pub(crate) grpc: Option<Arc<GrpcCall>>,
     /// Variables that get a new value, because this is the first step that uses them.
     pub draws: Vec<usize>,
     /// Expected response.
     pub expect: Expect,
     pub captures: Vec<Capture>,
+}
+
+impl Step {
+    /// Returns true if a check or a capture needs the body of the response.
+    pub(crate) fn reads_body(&self) -> bool {
+        let mut parts = self.captures.iter().map(|capture| &capture.part);
+        self.expect.contains.is_some()
+            || !self.expect.fields.is_empty()
+            || parts.any(|part| !matches!(part, ResponsePart::Header(_)))
+    }
 }
 
 /// Takes the value of a variable from a response.
@@ -155,7 +175,7 @@ pub enum ResponsePart {
 /// Conditions for a successful response.
 #[derive(Debug, Clone, Default)]
 pub struct Expect {
-    /// Accepted statuses. If empty, every status below 400 is accepted.
+    /// Accepted statuses. If empty, every status below 400 is accepted. Those of gRPC are 0 to 16.
     pub statuses: Vec<u16>,
     /// Text that the body must contain.
     pub contains: Option<String>,

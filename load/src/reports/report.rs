@@ -273,7 +273,7 @@ impl PlacementResult {
         let mut errors_by_kind = BTreeMap::new();
         for (failure, count) in &recorder.failures {
             let kind = match failure {
-                crate::generator::client::Failure::Status(status) => format!("status {status}"),
+                crate::generator::client::Failure::Status(_) => failure.to_string(),
                 other => other.kind().to_owned(),
             };
             errors_by_kind.insert(kind, *count);

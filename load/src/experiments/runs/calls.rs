@@ -69,7 +69,7 @@ pub(crate) async fn perform(
     let mut traces = Vec::new();
     for step in &operation.steps {
         let response = work.exchange(&mut session, step, draw).await.ok()?;
-        if !step.expect.allows(response.status.as_u16()) {
+        if !step.expect.allows(response.code()) {
             return None;
         }
         traces.push(response.trace_id()?);

@@ -12,7 +12,7 @@ use http::header::HeaderMap;
 
 use super::finding::FindingKind;
 use super::tokens::{self, Hunk};
-use crate::generator::client::{Failure, Response};
+use crate::generator::client::{self, Failure, Response};
 
 /// Number of bytes of a body that are compared.
 pub(super) const BODY_BYTES_MAX: usize = 64 << 10;
@@ -83,7 +83,7 @@ impl ComparableAnswer {
             Err(_) => describe_binary(body).into(),
         };
         Self {
-            status: response.status.as_u16(),
+            status: response.code(),
             headers: header_lines(&response.headers).into(),
             body,
             is_cut,
@@ -101,10 +101,11 @@ impl ComparableAnswer {
 
     /// Returns the status and the start of the body.
     fn summary(&self) -> String {
+        let status = client::describe_status(self.status);
         let line = self.body.lines().find(|line| !line.trim().is_empty());
         match line {
-            Some(line) => excerpt(&format!("status {}: {}", self.status, line.trim())),
-            None => format!("status {}", self.status),
+            Some(line) => excerpt(&format!("{status}: {}", line.trim())),
+            None => status,
         }
     }
 }
@@ -187,7 +188,7 @@ fn stable_status(outcomes: &[&AnswerResult]) -> Option<Status> {
 }
 
 fn describe_status(status: Status) -> String {
-    status.map_or_else(|| "no response".to_owned(), |status| format!("status {status}"))
+    status.map_or_else(|| "no response".to_owned(), client::describe_status)
 }
 
 /// Returns true if there is no response, or one that reports a failure of the server.

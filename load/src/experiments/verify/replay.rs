@@ -92,7 +92,7 @@ pub(super) async fn run(
     let mut ticks = tokio::time::interval(interval);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut replay = Replay::with_capacity(requests.len());
-    let mut connection = None;
+    let mut connections = (None, None);
     let secrets = Secrets::of(&work.scenario);
     for request in requests {
         ticks.tick().await;
@@ -103,10 +103,16 @@ pub(super) async fn run(
             .entry(request.visitor)
             .or_insert_with(|| Session::new(request.visitor));
         // One connection is enough, because the requests do not overlap.
-        session.connection = connection.take();
+        (session.connection, session.grpc_connection) = connections;
         let step = &work.scenario.operations[request.operation].steps[request.step];
         let response = work.exchange(session, step, request.draw).await;
-        connection = session.connection.take();
+        connections = (session.connection.take(), session.grpc_connection.take());
+        // The entries of a protobuf map are in random order.
+        if step.grpc.is_some()
+            && let Ok(json) = serde_json::from_slice::<serde_json::Value>(&session.body)
+        {
+            session.body = json.to_string().into_bytes();
+        }
         let hide = |text: &str| secrets.hide(text, &session.state.values);
         replay.push(Exchange {
             trace_id: response.as_ref().ok().and_then(Response::trace_id),

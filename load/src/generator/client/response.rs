@@ -6,6 +6,7 @@
 use std::mem::MaybeUninit;
 
 use bytes::Bytes;
+use cleave_grpc::{Code, status};
 use http::header::{CONNECTION, CONTENT_LENGTH, HeaderMap, HeaderName, HeaderValue, TRANSFER_ENCODING};
 use http::{Method, StatusCode};
 use httparse::{ParserConfig, Status};
@@ -28,10 +29,26 @@ pub struct Malformed;
 #[derive(Debug)]
 pub struct Response {
     pub status: StatusCode,
+    /// Status of a gRPC call.
+    pub grpc_status: Option<Code>,
+    /// With gRPC, also the trailers.
     pub headers: HeaderMap,
 }
 
+/// Returns `status 404` or `status not-found` for a [`Response::code`].
+pub fn describe_status(code: u16) -> String {
+    match status::NAMES.get(usize::from(code)) {
+        Some(name) => format!("status {name}"),
+        None => format!("status {code}"),
+    }
+}
+
 impl Response {
+    /// Returns the number of the status of gRPC, which is below 100, or else that of HTTP.
+    pub fn code(&self) -> u16 {
+        self.grpc_status.map_or(self.status.as_u16(), |code| code as u16)
+    }
+
     /// Returns the id of the request's trace, if the target is a Cleave.
     pub fn trace_id(&self) -> Option<TraceId> {
         self.headers.get(TRACE_ID)?.to_str().ok()?.parse().ok()
@@ -72,7 +89,11 @@ impl Head {
         };
         Ok(Some(Self {
             keeps_alive: keeps_alive && !body.is_until_close() && status != StatusCode::SWITCHING_PROTOCOLS,
-            response: Response { status, headers },
+            response: Response {
+                status,
+                grpc_status: None,
+                headers,
+            },
             bytes,
             body,
         }))

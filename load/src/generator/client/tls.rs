@@ -40,13 +40,21 @@ impl Tls {
         Ok(Self { connector, name })
     }
 
+    pub(super) fn config(&self) -> Arc<ClientConfig> {
+        Arc::clone(self.connector.config())
+    }
+
     pub(super) async fn connect(&self, stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
         self.connector.connect(self.name.clone(), stream).await
     }
 
     /// Tries a handshake. The error has the reason and the remedy.
     pub(super) async fn check(&self, stream: TcpStream) -> Result<(), String> {
-        let Err(error) = Box::pin(self.connect(stream)).await else {
+        // A gRPC server refuses a client that offers only HTTP/1.1.
+        let mut config = self.config();
+        Arc::make_mut(&mut config).alpn_protocols.push(b"h2".to_vec());
+        let connecting = TlsConnector::from(config).connect(self.name.clone(), stream);
+        let Err(error) = Box::pin(connecting).await else {
             return Ok(());
         };
         Err(match error.get_ref().and_then(|cause| cause.downcast_ref()) {

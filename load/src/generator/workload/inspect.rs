@@ -28,7 +28,12 @@ impl Workload {
         let failed = |what: String| Failure::Step(format!("{what} failed in {}", step.label).into());
         for (pointer, expected) in &step.expect.fields {
             let expected = self.render(step, expected, &session.state.values)?;
-            if !field(&session.body, pointer).is_some_and(|found| is_same_json(found.as_bytes(), &expected)) {
+            let is_expected = |found: &str| {
+                // The JSON of protobuf has 64-bit integers in quotes.
+                let is_quoted = || found.trim_matches('"').as_bytes() == expected;
+                is_same_json(found.as_bytes(), &expected) || (step.grpc.is_some() && is_quoted())
+            };
+            if !field(&session.body, pointer).is_some_and(is_expected) {
                 return Err(failed(format!("check of `{pointer}`")));
             }
         }

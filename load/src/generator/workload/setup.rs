@@ -7,7 +7,7 @@ use anyhow::{Context, bail};
 use tokio::task::JoinSet;
 
 use super::Workload;
-use crate::generator::client::{Connection, Failure};
+use crate::generator::client::{Connection, Failure, GrpcConnection};
 use crate::generator::progress::{Event, Sink};
 use crate::generator::session::Session;
 use crate::generator::variables::Draw;
@@ -104,21 +104,36 @@ impl Workload {
             }
             let mut opening = JoinSet::new();
             for _ in 0..group.len() {
-                let (target, limit) = (self.target.clone(), self.scenario.timeout);
-                opening.spawn(async move {
-                    tokio::time::timeout(limit, Connection::open(&target))
-                        .await
-                        .ok()?
-                        .ok()
-                });
+                let (work, limit) = (self.clone(), self.scenario.timeout);
+                opening.spawn(async move { tokio::time::timeout(limit, work.open()).await.ok()?.ok() });
             }
-            for (session, connection) in group.iter_mut().zip(opening.join_all().await) {
-                session.connection = connection;
+            let opened = opening.join_all().await;
+            let has_failed = opened.iter().any(Option::is_none);
+            for (session, connections) in group.iter_mut().zip(opened) {
+                (session.connection, session.grpc_connection) = connections.unwrap_or_default();
             }
-            if group.iter().any(|session| session.connection.is_none()) {
+            if has_failed {
                 break;
             }
         }
         sessions
+    }
+
+    /// Opens a connection for each protocol that the operations use.
+    async fn open(&self) -> Result<(Option<Connection>, Option<GrpcConnection>), Failure> {
+        let steps = || {
+            self.scenario
+                .operations
+                .iter()
+                .flat_map(|operation| &operation.steps)
+        };
+        let mut connections = (None, None);
+        if steps().any(|step| step.grpc.is_none()) {
+            connections.0 = Some(Connection::open(&self.target).await?);
+        }
+        if steps().any(|step| step.grpc.is_some()) {
+            connections.1 = Some(GrpcConnection::open(&self.target).await?);
+        }
+        Ok(connections)
     }
 }

@@ -1,6 +1,7 @@
 //! Parses a scenario from TOML. Problems quote no values of bodies, headers or variables, which may be secret.
 
 mod body;
+mod grpc;
 mod response;
 mod step;
 mod values;
@@ -9,6 +10,7 @@ mod variables;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use cleave_grpc::prost_reflect::ServiceDescriptor;
 use common::toml_document::values::{integer, text};
 use common::toml_document::{Item, Problem, Section, TomlDocument};
 use http::HeaderName;
@@ -31,6 +33,7 @@ pub(super) fn scenario(source: &str, inputs: Option<&dyn Inputs>) -> Result<Scen
         inputs,
         definitions: Definitions::default(),
         headers: Vec::new(),
+        services: Vec::new(),
         scope: Scope::default(),
         uncaptured: None,
     };
@@ -57,6 +60,8 @@ struct Reader<'d> {
     definitions: Definitions,
     /// Headers of all steps.
     headers: Vec<(HeaderName, Template)>,
+    /// Services of the `.proto` files.
+    services: Vec<ServiceDescriptor>,
     scope: Scope,
     /// While the headers of all steps are read: the variables that a step must capture, each with its line.
     uncaptured: Option<BTreeMap<usize, usize>>,
@@ -78,12 +83,21 @@ impl Reader<'_> {
 
     fn scenario(&mut self, root: &Section<'_, '_>) -> Scenario {
         root.check_keys(
-            &["name", "timeout", "headers", "setup", "variables", "operations"],
+            &[
+                "name",
+                "timeout",
+                "headers",
+                "proto",
+                "setup",
+                "variables",
+                "operations",
+            ],
             "",
         );
         let name = root.item("name").and_then(|item| item.read(non_empty));
         let timeout = root.item("timeout").and_then(|item| item.read(text(duration)));
         self.variables(root);
+        self.proto_files(root);
         self.uncaptured = Some(BTreeMap::new());
         self.headers = self.headers(root);
         let uncaptured = self.uncaptured.take().unwrap_or_default();

@@ -2,7 +2,7 @@
 
 use std::fs::File;
 use std::io::Read;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use cleave_core::text;
 use cleave_node::config::CONFIG_BYTES_MAX;
@@ -70,6 +70,10 @@ impl Inputs for Folder<'_> {
         text::decode(&bytes)
             .map(Into::into)
             .map_err(|error| error.to_string())
+    }
+
+    fn path(&self, file: &str) -> PathBuf {
+        self.0.join(file)
     }
 
     fn environment(&self, name: &str) -> Result<String, String> {

@@ -16,6 +16,7 @@ fn answer(status: u16, headers: &[(&'static str, &str)], body: &[u8]) -> AnswerR
         .map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap()));
     let response = Response {
         status: StatusCode::from_u16(status).unwrap(),
+        grpc_status: None,
         headers: headers.collect(),
     };
     Ok(ComparableAnswer::new(&response, body))

@@ -40,7 +40,7 @@ impl Reader<'_> {
         let has_type = step.headers.iter().any(|(name, _)| name == CONTENT_TYPE);
         let out = &mut step.body;
         let media_type = match key {
-            "json" => return self.json_body(out, &item),
+            "json" => return self.json_body(out, &item).map(|_| "application/json"),
             "body" => return self.raw_body(out, &item),
             "form" => {
                 self.form(out, &item.section()?);
@@ -68,7 +68,8 @@ impl Reader<'_> {
         None
     }
 
-    fn json_body(&mut self, out: &mut Template, item: &Item<'_, '_>) -> Option<&'static str> {
+    /// Appends the JSON of the key `json`, and returns it as written.
+    pub(super) fn json_body(&mut self, out: &mut Template, item: &Item<'_, '_>) -> Option<Json> {
         let json = match item.read(json)? {
             Json::String(text) => match serde_json::from_str(&text) {
                 Ok(json) => json,
@@ -82,7 +83,7 @@ impl Reader<'_> {
             json => json,
         };
         self.append_json(out, &json, item);
-        Some("application/json")
+        Some(json)
     }
 
     /// Appends JSON whose strings can have variables.

@@ -1,5 +1,6 @@
 //! Reads what a step expects of its response, and what it captures from it.
 
+use cleave_grpc::{Code, status};
 use common::toml_document::values::{InvalidValue, integer, text};
 use common::toml_document::{Item, Section};
 use regex::bytes::{Regex, RegexBuilder};
@@ -8,7 +9,7 @@ use toml::de::DeValue;
 use super::Reader;
 use super::step::header_name;
 use super::values::{json, non_empty};
-use crate::model::scenario::{Capture, Expect, ResponsePart, Template};
+use crate::model::scenario::{Capture, Expect, ResponsePart, Template, suggestion_text};
 
 /// Largest compiled regular expression, in bytes.
 const REGEX_BYTES_MAX: usize = 4 << 20;
@@ -19,13 +20,18 @@ impl Reader<'_> {
             .item("status")
             .into_iter()
             .flat_map(|item| item.one_or_many());
+        let is_grpc = step.has("grpc");
+        let read = |item: Item<'_, '_>| {
+            if is_grpc { item.read(grpc_status) } else { item.read(integer(100..=599)) }
+        };
         let mut expect = Expect {
-            statuses: statuses
-                .filter_map(|item| item.read(integer(100..=599)))
-                .collect(),
+            statuses: statuses.filter_map(read).collect(),
             contains: step.item("contains").and_then(|item| item.read(non_empty)),
             fields: Vec::new(),
         };
+        if is_grpc && expect.statuses.is_empty() {
+            expect.statuses.push(Code::Ok as u16);
+        }
         let fields = step.item("check").and_then(|item| item.section());
         for (key, item) in fields.iter().flat_map(Section::items) {
             let pointer = pointer(key).map_err(|reason| item.report(reason));
@@ -49,6 +55,19 @@ impl Reader<'_> {
         }
         captures
     }
+}
+
+fn grpc_status(value: &DeValue<'_>) -> Result<u16, InvalidValue> {
+    let name = value
+        .as_str()
+        .ok_or("write the name of a gRPC status, such as `\"not-found\"`")?;
+    let unknown = || {
+        format!(
+            "`{name}` is not a gRPC status; {}",
+            suggestion_text(name, &status::NAMES)
+        )
+    };
+    Ok(status::from_name(name).ok_or_else(unknown)? as u16)
 }
 
 fn capture(variable: usize, item: &Item<'_, '_>) -> Option<Capture> {

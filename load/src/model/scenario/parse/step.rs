@@ -9,9 +9,10 @@ use http::{HeaderName, Method};
 use super::Reader;
 use super::values::{non_empty, scalar};
 use crate::model::scenario::template::{self, Place};
-use crate::model::scenario::{ResponsePart, Step, Template};
+use crate::model::scenario::{Step, Template};
 
-const KEYS: [&str; 11] = [
+const KEYS: [&str; 12] = [
+    "grpc",
     "method",
     "path",
     "headers",
@@ -30,15 +31,33 @@ impl Reader<'_> {
     pub(super) fn step(&mut self, table: Section<'_, '_>, name: &str) -> Step {
         let table = table.owned_by(name.to_owned());
         table.check_keys(&KEYS, "");
-        let method = table
-            .item("method")
-            .and_then(|item| item.read(|value| Ok(method(&non_empty(value)?)?)));
         let mut step = Step {
-            method: method.unwrap_or_default(),
+            label: name.to_owned(),
             headers: self.headers(&table),
             expect: self.expect(&table),
             ..Step::default()
         };
+        let media_type = match table.item("grpc") {
+            Some(item) => {
+                self.grpc_call(&table, &item, &mut step);
+                None
+            }
+            None => self.http_request(&table, &mut step),
+        };
+        self.complete(&mut step, media_type);
+        step.captures = self.captures(&table);
+        if step.grpc.is_none() && step.reads_body() && accepts_compression(&step) {
+            table.report("cannot examine a compressed response; remove the header `Accept-Encoding`");
+        }
+        step
+    }
+
+    /// Reads method, path and body. Returns the media type if the headers of all steps may replace it.
+    fn http_request(&mut self, table: &Section<'_, '_>, step: &mut Step) -> Option<&'static str> {
+        let method = table
+            .item("method")
+            .and_then(|item| item.read(|value| Ok(method(&non_empty(value)?)?)));
+        step.method = method.unwrap_or_default();
         if let Some(item) = table.required("path")
             && let Some(path) = item.read(non_empty)
         {
@@ -47,16 +66,10 @@ impl Reader<'_> {
             }
             // A query may have a secret.
             let shown = path.split('?').next().unwrap_or_default();
-            step.label = format!("{name} ({} {shown})", step.method);
+            step.label = format!("{} ({} {shown})", step.label, step.method);
             self.append(&mut step.path, &path, Place::Path, &item);
         }
-        let media_type = self.body(&table, &mut step);
-        self.complete(&mut step, media_type);
-        step.captures = self.captures(&table);
-        if reads_body(&step) && accepts_compression(&step) {
-            table.report("cannot examine a compressed response; remove the header `Accept-Encoding`");
-        }
-        step
+        self.body(table, step)
     }
 
     /// Adds the headers of all steps and the default type of the body, and finds the variables that need a value.
@@ -129,13 +142,6 @@ fn method(text: &str) -> Result<Method, String> {
         (None, Err(_)) => "write one word, such as `POST`".to_owned(),
     };
     Err(format!("`{text}` is not an HTTP method; {hint}"))
-}
-
-fn reads_body(step: &Step) -> bool {
-    let mut parts = step.captures.iter().map(|capture| &capture.part);
-    step.expect.contains.is_some()
-        || !step.expect.fields.is_empty()
-        || parts.any(|part| !matches!(part, ResponsePart::Header(_)))
 }
 
 fn accepts_compression(step: &Step) -> bool {
