@@ -110,7 +110,15 @@ const QUERIES: SoakTest = SoakTest {
     count: 3,
 };
 
-const TESTS: [&SoakTest; 9] = [
+const WEBSOCKETS: SoakTest = SoakTest {
+    name: "websockets",
+    binary: INTEGRATION,
+    test: "websocket::moves::idle_connections",
+    variable: "CLEAVE_WEBSOCKETS",
+    count: 4_000,
+};
+
+const TESTS: [&SoakTest; 10] = [
     &POWER_CUTS,
     &KILLS,
     &SERVERS,
@@ -120,6 +128,7 @@ const TESTS: [&SoakTest; 9] = [
     &BACKUPS,
     &UPGRADE,
     &QUERIES,
+    &WEBSOCKETS,
 ];
 
 /// Options of `cargo xtask soak`.
@@ -145,6 +154,8 @@ Names (default: all):
   upgrade     2 upgrades of a cluster, machine by machine, with the home node first and last.
               Builds the previous release once, below target/soak, unless --previous is set
   queries     3 comparisons of two placements, whose numbers of queries must be exact
+  websockets  4,000 idle WebSocket connections in 20 placement changes, 5 restarts and 5 new
+              versions, beside busy ones. Prints their memory
 
 Examples:
   cargo xtask soak

@@ -3,7 +3,7 @@
 //! A test combines them in a struct and implements the traits by delegation.
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use crate::consumer::{Consumer, Message};
 use crate::keyvalue::{KeyPage, KeyValue, StoreError, SwapError};
@@ -12,6 +12,7 @@ use crate::names::Names;
 use crate::queue::{MessageOptions, Queue, QueueError};
 use crate::random::Random;
 use crate::time::Clock;
+use crate::websocket::{self, Connections, SendError};
 
 /// Collects log lines in the form `level message`.
 #[derive(Default)]
@@ -264,6 +265,73 @@ impl Queue for Messages {
             body: body.to_vec(),
             options: options.clone(),
         }))
+    }
+}
+
+/// WebSocket clients that collect their messages. Each id is an open connection until it is closed.
+#[derive(Default)]
+pub struct Clients {
+    received: RefCell<BTreeMap<String, Vec<websocket::Message>>>,
+    /// Pairs of a group and a connection.
+    members: RefCell<BTreeSet<(String, String)>>,
+    closed: RefCell<BTreeMap<String, u16>>,
+}
+
+impl Clients {
+    /// Returns the messages of a connection so far.
+    pub fn received(&self, connection: &str) -> Vec<websocket::Message> {
+        self.received
+            .borrow()
+            .get(connection)
+            .cloned()
+            .unwrap_or_default()
+    }
+
+    /// Returns the code with which a connection was closed.
+    pub fn close_code(&self, connection: &str) -> Option<u16> {
+        self.closed.borrow().get(connection).copied()
+    }
+}
+
+impl Connections for Clients {
+    fn send(&self, connection: &str, message: &websocket::Message) -> Result<bool, SendError> {
+        let is_open = self.close_code(connection).is_none();
+        let mut received = self.received.borrow_mut();
+        let messages = received.entry(connection.to_owned()).or_default();
+        messages.extend(is_open.then(|| message.clone()));
+        Ok(is_open)
+    }
+
+    fn broadcast(
+        &self,
+        group: &str,
+        message: &websocket::Message,
+        skip: Option<&str>,
+    ) -> Result<u32, SendError> {
+        let members = self.members.borrow();
+        let members = members
+            .iter()
+            .filter(|(of, id)| of == group && Some(id.as_str()) != skip);
+        members.map(|(_, id)| self.send(id, message).map(u32::from)).sum()
+    }
+
+    fn join(&self, connection: &str, group: &str) -> Result<(), SendError> {
+        self.members
+            .borrow_mut()
+            .insert((group.into(), connection.into()));
+        Ok(())
+    }
+
+    fn leave(&self, connection: &str, group: &str) -> Result<(), SendError> {
+        self.members
+            .borrow_mut()
+            .remove(&(group.into(), connection.into()));
+        Ok(())
+    }
+
+    fn close(&self, connection: &str, code: u16, _reason: &str) -> Result<(), SendError> {
+        self.closed.borrow_mut().entry(connection.into()).or_insert(code);
+        Ok(())
     }
 }
 

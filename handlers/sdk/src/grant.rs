@@ -26,3 +26,6 @@ pub trait Queueing {}
 
 /// Marker of worlds that import `cleave:handler/names`.
 pub trait Naming {}
+
+/// Marker of worlds that import `cleave:websocket/connections`.
+pub trait WebSockets {}

@@ -32,6 +32,7 @@ mod queue;
 mod random;
 mod settings;
 mod time;
+pub mod websocket;
 
 pub use call::{CallError, Fault, Outcome};
 pub use consumer::{Consumer, Message};

@@ -17,6 +17,7 @@ mod listeners;
 mod quantity;
 mod queues;
 mod sections;
+mod services;
 mod settings;
 mod store;
 mod websocket;
@@ -80,7 +81,7 @@ pub struct Config {
     pub machines: BTreeMap<HandlerName, Vec<MachineName>>,
     /// `[edge."CALLER -> INTERFACE"]`.
     pub edges: BTreeMap<EdgeName, EdgeRule>,
-    /// `[interface."NAME"]`: the handler that serves an interface if several export it.
+    /// `[interface."NAME"]`: the handler that serves an interface if several export it. Also has the gRPC services.
     pub interfaces: BTreeMap<InterfaceName, HandlerName>,
     /// `[public."INTERFACE"]`. Use [`Config::public_sections`], which reads their files.
     public: Vec<grpc::PublicSection>,
@@ -96,6 +97,8 @@ pub struct Config {
     pub blobs: Blobs,
     /// `[database.NAME]`.
     pub databases: BTreeMap<DatabaseName, Database>,
+    /// `[service.NAME]`. Use [`Config::service_routes`].
+    services: Vec<services::Service>,
     /// `[store]`. Without it, only this node can be home.
     pub store: Option<Store>,
     pub code: Code,

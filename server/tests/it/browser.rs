@@ -10,6 +10,7 @@
 
 mod axe;
 mod benchmark_probe;
+mod chat;
 mod cleave;
 mod edges;
 mod gallery;

@@ -185,6 +185,19 @@ fn hello_readme_is_correct() {
 }
 
 #[test]
+fn chat_readme_is_correct() {
+    let home = Home::with(&[]).start();
+    let commands = documented_commands("chat");
+    let (before, after) = commands.split_at(3);
+    before.iter().for_each(|command| check_command(&home, command));
+    let open = |name| crate::websocket::Client::open(&home, &format!("/~chat/lobby?name={name}"));
+    let (mut ada, _grace) = (open("Ada"), open("Grace"));
+    after.iter().for_each(|command| check_command(&home, command));
+    let lines = [(); 3].map(|()| ada.text());
+    assert_eq!(lines, ["Ada joined", "Grace joined", "We close at six."]);
+}
+
+#[test]
 fn chorus_readme_is_correct() {
     check_readme("async-fanout", &Home::with(&[]).start());
 }

@@ -70,3 +70,4 @@ mod support;
 mod traces;
 mod transports;
 mod upgrade;
+mod websocket;

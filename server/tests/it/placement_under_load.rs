@@ -14,7 +14,7 @@ use protocol::api::handlers::HandlerState;
 use protocol::api::placement::Accepted;
 use serde_json::{Value, json};
 
-use crate::support::{Home, Req, cleave, read_component, wait_for};
+use crate::support::{Home, Req, cleave, wait_for};
 
 const HANDLERS: [&str; 4] = ["cart", "catalog", "currency", "recommendation"];
 const RULES: &str = "[traces]\nsampling = \"off\"\n\n[handler.cart]\naffinity = \"user-id\"\n";
@@ -28,7 +28,7 @@ const FAILURES_SHOWN_MAX: usize = 10;
 
 /// One change.
 #[derive(Debug)]
-enum PlacementChange {
+pub(crate) enum PlacementChange {
     Place(Value),
     Scale(&'static str, u32),
     /// Installs a new version of a handler with the same types.
@@ -123,13 +123,13 @@ fn run_caller(home: &Home, tally: &Tally, caller: usize) {
 }
 
 /// Applies the changes one after the other.
-struct ChangeRunner<'h> {
-    home: &'h Home,
-    versions: u32,
+pub(crate) struct ChangeRunner<'h> {
+    pub(crate) home: &'h Home,
+    pub(crate) versions: u32,
 }
 
 impl ChangeRunner<'_> {
-    fn apply(&mut self, change: &PlacementChange) {
+    pub(crate) fn apply(&mut self, change: &PlacementChange) {
         match change {
             PlacementChange::Place(placement) => _ = self.home.place(placement),
             PlacementChange::Scale(handler, replicas) => {
@@ -160,7 +160,7 @@ impl ChangeRunner<'_> {
         self.versions += 1;
         let before = self.home.wait_serving(handler).version;
         let file = self.home.folder().join(format!("{handler}.wasm"));
-        let newer = another_version(&read_component(handler), self.versions);
+        let newer = another_version(&std::fs::read(&file).expect("it is deployed"), self.versions);
         std::fs::write(file, newer).expect("the folder takes a file");
         self.home.wait_handler(handler, "newer", |newer| {
             newer.version != before && newer.state == HandlerState::Serving

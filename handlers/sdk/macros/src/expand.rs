@@ -13,7 +13,7 @@ use crate::input::Input;
 use crate::wit::{BindingModule, World, rust_name};
 
 /// Capabilities with a trait in the SDK: the interface, and the marker that implements the trait for `World`.
-const CAPABILITIES: [(&str, &str); 7] = [
+const CAPABILITIES: [(&str, &str); 8] = [
     ("wasi:logging/logging@", "Logging"),
     ("wasi:random/random@", "Randomness"),
     ("wasi:clocks/wall-clock@", "WallClock"),
@@ -21,10 +21,12 @@ const CAPABILITIES: [(&str, &str); 7] = [
     ("wasi:config/store@", "ConfigStore"),
     ("cleave:queue/queue@", "Queueing"),
     ("cleave:handler/names@", "Naming"),
+    ("cleave:websocket/connections@", "WebSockets"),
 ];
 
 const HTTP: &str = "wasi:http/incoming-handler@";
 const CONSUMER: &str = "cleave:queue/consumer@";
+const WEBSOCKET: &str = "cleave:websocket/events@";
 
 pub(crate) fn contract(input: &Input) -> syn::Result<TokenStream> {
     let world = World::load(input)?;
@@ -240,6 +242,10 @@ fn export_impls(world: &World, serve: &syn::Expr) -> syn::Result<TokenStream> {
             });
             continue;
         }
+        if world.name(id).starts_with(WEBSOCKET) {
+            out.extend(websocket_events(&quote!(bindings::exports::#module), serve));
+            continue;
+        }
         let methods = world
             .functions(id)?
             .into_iter()
@@ -248,6 +254,32 @@ fn export_impls(world: &World, serve: &syn::Expr) -> syn::Result<TokenStream> {
         out.extend(quote!(impl bindings::exports::#module::Guest for Component { #(#methods)* }));
     }
     Ok(out)
+}
+
+/// Connects the export `cleave:websocket/events` in `module` to the trait of the SDK.
+fn websocket_events(module: &TokenStream, serve: &syn::Expr) -> TokenStream {
+    quote! {
+        impl #module::Guest for Component {
+            fn on_open(id: String, request: #module::Request) -> Result<#module::Acceptance, #module::Refusal> {
+                ::sdk::panic::install();
+                let #module::Request { path, query, headers, protocols } = request;
+                let request = ::sdk::http::Request { method: "GET".into(), path, query, headers, body: Vec::new() };
+                ::sdk::websocket::Events::on_open(&(#serve), &id, &request, &protocols)
+                    .map(|it| #module::Acceptance { protocol: it.protocol, data: it.data })
+                    .map_err(|it| #module::Refusal { status: it.status, reason: it.reason })
+            }
+
+            fn on_message(id: String, data: String, message: #module::Message) -> Result<Option<String>, String> {
+                ::sdk::panic::install();
+                ::sdk::websocket::Events::on_message(&(#serve), &id, &data, message)
+            }
+
+            fn on_close(id: String, data: String, code: u16, reason: String) {
+                ::sdk::panic::install();
+                ::sdk::websocket::Events::on_close(&(#serve), &id, &data, code, &reason);
+            }
+        }
+    }
 }
 
 fn method(

@@ -92,6 +92,7 @@ impl World {
             "cleave:handler/",
             "cleave:queue/",
             "cleave:state/",
+            "cleave:websocket/",
         ];
         match (&self.contract, ours.iter().any(|prefix| name.starts_with(prefix))) {
             (_, true) => BindingModule::Sdk,

@@ -80,6 +80,7 @@ pub(super) fn read(file: &str) -> Result<Config, Vec<Problem>> {
         handlers(root, &mut config);
         edges(root, &mut config);
         interfaces(root, &mut config);
+        super::services::read(root, &mut config);
         super::grpc::read_public(root, &mut config);
         listeners(root, &mut config);
         super::websocket::read(root, &mut config.websocket);
