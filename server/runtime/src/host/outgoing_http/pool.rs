@@ -1,9 +1,7 @@
 //! `ConnectionPool`: the idle connections of one version of a handler.
 //!
 //! A version has fixed grants and trusted authorities, so each connection has passed the checks that a new one would.
-//! A connection carries one request at a time, also with HTTP/2. So a request can be ended by closing its connection,
-//! and delays no other one. hyper-util's client does not fit: it has no limit over all hosts and no connect timeout for
-//! each request, and its timer also runs without idle connections.
+//! A connection carries one request at a time, also with HTTP/2. So closing it ends only that request.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Weak};

@@ -16,7 +16,7 @@ use rcgen::{
 };
 use rustls::ServerConfig;
 use rustls::pki_types::PrivateKeyDer;
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, watch};
 use tokio_rustls::TlsAcceptor;
@@ -311,17 +311,34 @@ async fn lost_request_is_repeated_only_if_that_is_safe() {
 
 #[tokio::test]
 async fn request_that_was_not_sent_moves_to_a_new_connection() {
-    let (server, mut handler) = (
-        Server::start(None, HTTP_1_1).await,
-        Handler::new(&authority("trusted")),
-    );
-    handler.fetch(server.get("/")).await.unwrap();
-    // The task of the connection runs next when the request waits for it, and then ends.
-    std::mem::take(&mut handler.tasks).cancel();
-    let answer = handler
-        .fetch(server.request(Method::POST, "/pay", full("cents")))
-        .await;
-    assert_eq!((&*answer.unwrap(), server.accepted()), ("HTTP/1.1 /pay 5", 2));
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let handler = Handler::new(&authority("trusted"));
+    let uri = format!("http://{}/pay", listener.local_addr().unwrap());
+    for _ in 0..3 {
+        let answering = async {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            let mut received = Vec::new();
+            while !received.ends_with(b"cents") {
+                received.push(stream.read_u8().await.unwrap());
+            }
+            stream
+                .write_all(b"HTTP/1.1 204 No Content\r\n\r\n")
+                .await
+                .unwrap();
+            stream
+        };
+        let sending = async {
+            handler
+                .fetch(Request::post(&uri).body(full("cents")).unwrap())
+                .await
+                .unwrap()
+        };
+        let (_, mut stream) = tokio::join!(sending, answering);
+        stream.shutdown().await.unwrap();
+        // The end of the connection arrives, but its task does not run before the next request is given to it.
+        std::thread::sleep(Duration::from_millis(50));
+        tokio::task::yield_now().await;
+    }
 }
 
 #[tokio::test]
