@@ -39,6 +39,7 @@ of the demo shop and of Cleave itself, and those of the handlers on a running no
 EXAMPLES:
   cleave new greeter --lang python                     a handler with one function
   cleave new blog --lang js --http                     a web service
+  cleave new chat --lang python --websocket            a WebSocket server
   cleave new store --lang ts --http --import shop:catalog/catalog
   cleave new counter --lang rust --import cleave:state/store
   cleave new --add web --lang js --http --import local:greeter/greeter
@@ -60,12 +61,16 @@ pub(super) struct NewArgs {
     #[arg(long)]
     http: bool,
 
+    /// Create a handler for WebSocket connections, in Rust, JavaScript, TypeScript or Python
+    #[arg(long, conflicts_with = "http")]
+    websocket: bool,
+
     /// Interface that the handler calls, e.g. `shop:catalog/catalog`; can be repeated
     #[arg(long = "import", value_name = "INTERFACE")]
     imports: Vec<InterfaceName>,
 
     /// List the languages
-    #[arg(long, conflicts_with_all = ["name", "add", "lang", "http", "imports"])]
+    #[arg(long, conflicts_with_all = ["name", "add", "lang", "http", "websocket", "imports"])]
     list: bool,
 
     #[command(flatten)]
@@ -82,6 +87,7 @@ pub(super) async fn run(args: &NewArgs) -> Result<(), Error> {
     let kind = Kind {
         language,
         is_http: args.http,
+        is_websocket: args.websocket,
     };
     let place = Place {
         is_added: args.add,

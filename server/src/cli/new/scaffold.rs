@@ -3,7 +3,10 @@
 //! A placeholder is `{{name}}`. If it is alone on its line, a value with several lines keeps the indentation, and an
 //! empty value removes the line. Paths can contain placeholders too.
 
+use std::collections::BTreeMap;
+
 use cleave_embedded as embedded;
+use protocol::builtin::websocket;
 use protocol::{HandlerName, InterfaceName};
 
 use super::language::Language;
@@ -18,6 +21,21 @@ const INGRESS: &str = "http://127.0.0.1:8080";
 pub(super) struct Kind {
     pub(super) language: Language,
     pub(super) is_http: bool,
+    /// True for the template of a function, with the files of `websocket/` in place of its own.
+    pub(super) is_websocket: bool,
+}
+
+impl Kind {
+    /// Returns the interfaces that the template uses itself.
+    fn own_imports(self) -> &'static [&'static str] {
+        match self {
+            Self {
+                is_websocket: true, ..
+            } => &[websocket::INTERFACE],
+            Self { is_http: true, .. } => self.language.http_imports(),
+            _ => &[],
+        }
+    }
 }
 
 /// The project of a handler. The default is a new one with only this handler.
@@ -47,10 +65,18 @@ impl Scaffold {
         imports: &[InterfaceName],
     ) -> Result<Self, String> {
         let language = kind.language;
+        if kind.is_websocket && matches!(language, Language::C | Language::Go) {
+            return Err(format!(
+                "there is no template with --websocket for {}; use `--import {}`, and export `{}` in `wit/world.wit`",
+                language.title(),
+                websocket::INTERFACE,
+                websocket::EVENTS
+            ));
+        }
         if let Some(patch) = language.wasi_patch() {
             packages.set_wasi_patch(patch);
         }
-        let own = language.http_imports().iter().filter(|_| kind.is_http);
+        let own = kind.own_imports().iter();
         let own = own.map(|name| InterfaceName::parse(name).expect("the constant is an interface name"));
         let own: Vec<_> = own.collect();
         let mut roots = Vec::new();
@@ -89,27 +115,29 @@ impl Scaffold {
     pub(super) fn files(&self) -> Vec<(String, String)> {
         let kind = if self.kind.is_http { "http" } else { "function" };
         let language = self.kind.language.name();
-        let folders = [
+        let mut folders = vec![
             format!("{kind}/"),
             format!("{language}/shared/"),
             format!("{language}/{kind}/"),
         ];
-        let templates = embedded::templates().iter().filter_map(|file| {
-            let path = folders
-                .iter()
-                .find_map(|folder| file.path.strip_prefix(folder.as_str()))?;
-            // Names that cargo or git would treat specially in this repository are stored under others.
-            let path = path
-                .strip_suffix(".template")
-                .unwrap_or(path)
-                .replace("dot-", ".");
-            Some((self.render(&path), self.render(file.text())))
-        });
-        let mut files: Vec<_> = templates.collect();
+        if self.kind.is_websocket {
+            folders.extend(["websocket/".to_owned(), format!("{language}/websocket/")]);
+        }
+        let mut files = BTreeMap::new();
+        for folder in &folders {
+            files.extend(embedded::templates().iter().filter_map(|file| {
+                let path = file.path.strip_prefix(folder.as_str())?;
+                // Names that cargo or git would treat specially in this repository are stored under others.
+                let path = path
+                    .strip_suffix(".template")
+                    .unwrap_or(path)
+                    .replace("dot-", ".");
+                Some((self.render(&path), self.render(file.text())))
+            }));
+        }
         let dependencies = self.dependencies.iter();
         files.extend(dependencies.map(|(path, text)| (format!("wit/{path}"), text.clone())));
-        files.sort();
-        files
+        files.into_iter().collect()
     }
 
     /// Describes the handler for people.
@@ -169,7 +197,9 @@ fn values(
     place: Place<'_>,
     interfaces: &[Interface],
 ) -> Vec<(&'static str, String)> {
-    let Kind { language, is_http } = kind;
+    let Kind {
+        language, is_http, ..
+    } = kind;
     let lacks = |section: &str| !place.sections.iter().any(|other| other == section);
     let is_root = is_http && lacks("[ingress]");
     let snake = snake_case(name.as_str());
@@ -184,6 +214,10 @@ fn values(
     let try_it = match is_http {
         true if needs_shop || !is_root => format!("The page is at <{INGRESS}/~{name}/>."),
         true => format!("The page is at <{INGRESS}>."),
+        false if kind.is_websocket => format!(
+            "In other terminals, connect and type a name:\n`pipx run websockets {}/~{name}/`.",
+            INGRESS.replace("http", "ws")
+        ),
         false => {
             format!("In another terminal, call it:\n`cleave call local:{name}/greeter greet '[\"Ada\"]'`.")
         }
@@ -203,15 +237,8 @@ fn values(
         (format!("[dev]\nhandler = \"{name}\""), "", "cleave.toml")
     };
     // Those that the template uses itself need no example, and are the last ones.
-    let is_own = |interface: &Interface| {
-        language
-            .http_imports()
-            .iter()
-            .any(|own| interface.id.starts_with(own))
-    };
-    let last = interfaces
-        .iter()
-        .rposition(|interface| !(is_http && is_own(interface)));
+    let is_own = |interface: &Interface| kind.own_imports().iter().any(|own| interface.id.starts_with(own));
+    let last = interfaces.iter().rposition(|interface| !is_own(interface));
     let usage = last.map_or_else(String::new, |last| {
         usage_section(name, language, &interfaces[..=last], needs_shop)
     });

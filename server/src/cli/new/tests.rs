@@ -12,7 +12,11 @@ fn project(language: Language, is_http: bool, imports: &[&str]) -> Vec<(String, 
     let name = HandlerName::parse("my-store").unwrap();
     Scaffold::new(
         &name,
-        Kind { language, is_http },
+        Kind {
+            language,
+            is_http,
+            is_websocket: false,
+        },
         Place::default(),
         WitPackages::embedded(),
         &imports,
@@ -58,6 +62,34 @@ fn every_template_is_complete() {
                 assert!(!path.contains("template"), "{path}");
             }
         }
+    }
+}
+
+#[test]
+fn websocket_templates_export_the_events() {
+    for language in Language::ALL {
+        let kind = Kind {
+            language,
+            is_http: false,
+            is_websocket: true,
+        };
+        let name = HandlerName::parse("chat").unwrap();
+        let scaffold = Scaffold::new(&name, kind, Place::default(), WitPackages::embedded(), &[]);
+        if matches!(language, Language::C | Language::Go) {
+            assert!(
+                scaffold
+                    .err()
+                    .unwrap()
+                    .contains("--import cleave:websocket/connections")
+            );
+            continue;
+        }
+        let (files, directory) = (scaffold.unwrap().files(), tempfile::tempdir().unwrap());
+        write(directory.path(), &files).unwrap();
+        Resolve::new().push_dir(directory.path().join("wit")).unwrap();
+        assert!(text(&files, "wit/world.wit").contains("export cleave:websocket/events"));
+        assert!(text(&files, language.component_file().unwrap()).contains("broadcast("));
+        assert!(text(&files, "README.md").contains("ws://127.0.0.1:8080/~chat/"));
     }
 }
 
@@ -168,6 +200,7 @@ fn interfaces_of_a_running_node_are_added() {
     let kind = Kind {
         language: Language::Python,
         is_http: false,
+        is_websocket: false,
     };
     let project = Scaffold::new(&name, kind, Place::default(), packages, &[account]).unwrap();
     let files = project.files();
