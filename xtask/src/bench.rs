@@ -15,7 +15,7 @@ use crate::up::free_bytes;
 use crate::{command, needs};
 
 /// Names of the benchmarks.
-const NAMES: [&str; 14] = [
+const NAMES: [&str; 15] = [
     CALIBRATION,
     CALLS,
     "cluster",
@@ -24,6 +24,7 @@ const NAMES: [&str; 14] = [
     "ladder",
     "moves",
     "predict",
+    "public",
     QUEUE,
     "shop",
     SQL,
@@ -76,6 +77,9 @@ Names:
              (about three minutes; needs `cargo xtask build` first)
   predict    Errors of `cleave predict` for five placements of the shop (about five minutes; needs
              `cargo xtask build` first)
+  public     Public functions of the shop's catalog: calls per second of CPU time, compared with
+             native servers of tonic for gRPC and of axum for JSON (about two minutes; needs
+             `cargo xtask build` first)
   queue      Queues compared with Redis Streams and NATS JetStream, if they are installed: sending
              and processing messages, and the latency of a single one; throughput with 10,000
              order keys and with ten million waiting messages, which need 5 GB in the directory for
@@ -119,7 +123,7 @@ pub fn run(project: &Project, options: &Options) -> Result<()> {
     let name = options.name.as_str();
     check_options(options)?;
     server::check_c_compiler()?;
-    if matches!(name, CALIBRATION | "moves" | "predict" | "shop" | "ui")
+    if matches!(name, CALIBRATION | "moves" | "predict" | "public" | "shop" | "ui")
         && !project.components_dir().join("frontend.wasm").exists()
     {
         bail!("the shop's handlers are not built: run `cargo xtask build` first");

@@ -13,6 +13,7 @@ mod isolation;
 mod placement;
 mod predict;
 mod process;
+mod public;
 mod queue;
 mod shop;
 mod sql;
@@ -60,6 +61,11 @@ fn main() -> ExitCode {
         "ladder" => transports::rows(&executor),
         "moves" => placement::rows(),
         "predict" => predict::rows(),
+        "public" => public::rows(&executor),
+        public::native::AXUM | public::native::TONIC => {
+            public::native::run(name);
+            return ExitCode::SUCCESS;
+        }
         "queue" => queue::rows(&executor, words.get(1..).unwrap_or_default()),
         "shop" => shop::rows(),
         "sql" => sql::rows(&executor),
@@ -68,7 +74,7 @@ fn main() -> ExitCode {
         "wire" => wire::rows(&executor),
         other => {
             println!(
-                "benchmarks: unknown benchmark `{other}`; use one of calibration, calls, cluster, http, isolation, ladder, moves, predict, queue, shop, sql, traces, ui, wire"
+                "benchmarks: unknown benchmark `{other}`; use one of calibration, calls, cluster, http, isolation, ladder, moves, predict, public, queue, shop, sql, traces, ui, wire"
             );
             return ExitCode::from(2);
         }
