@@ -4,15 +4,18 @@
 
 use std::convert::Infallible;
 use std::fmt;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use cleave_grpc::channel::{self, Channel, Stage};
 use cleave_grpc::prost_reflect::DescriptorPool;
-use cleave_grpc::{Code, frame, reflection_client};
+use cleave_grpc::{Code, frame, reflection_client, status};
 use http::{Request, StatusCode};
 
 use super::{Failure, Response, Target};
+
+/// The server knows the deadline too, and its rounded timer can end the call this much earlier.
+const SERVER_TIMER_ERROR: Duration = Duration::from_millis(2);
 
 /// A connection that opens when it is needed. Dropping it closes it.
 pub struct GrpcConnection(Box<Channel>);
@@ -39,7 +42,13 @@ impl GrpcConnection {
     /// Asks the server for the descriptors of a service. Without such a service, they are those of all others.
     pub async fn descriptors(&self, service: &str, deadline: Instant) -> Result<DescriptorPool, String> {
         let found = reflection_client::descriptors(&self.0, Some(service), deadline).await;
-        found.map_err(|failure| failure.status.message().escape_debug().to_string())
+        found.map_err(|channel::Failure { status, stage }| match stage {
+            Stage::Answered => format!(
+                "its reflection answers `{}`; name its .proto file in the scenario with `proto = \"FILE\"`",
+                status::name(status.code())
+            ),
+            _ => status.message().to_owned(),
+        })
     }
 
     /// Sends a request whose body is a protobuf message. `body` gets the message of the response, or the text of a status
@@ -64,7 +73,7 @@ impl GrpcConnection {
                 body.extend_from_slice(&response.message);
                 (Code::Ok, response.metadata)
             }
-            Err(_) if Instant::now() >= deadline => return Err(Failure::Timeout),
+            Err(_) if Instant::now() + SERVER_TIMER_ERROR >= deadline => return Err(Failure::Timeout),
             Err(channel::Failure { status, stage }) => match stage {
                 Stage::Unsent => return Err(Failure::Connect),
                 Stage::Unanswered => return Err(Failure::Broken),

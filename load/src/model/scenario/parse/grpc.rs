@@ -18,9 +18,8 @@ impl Reader<'_> {
         let items = root.item("proto").map(|item| item.one_or_many());
         let read = |item: &Item<'_, '_>| {
             let file = item.read(non_empty)?;
-            self.input(item, &format!("`{file}`"), |inputs| {
-                proto_file::read(&inputs.path(&file))
-            })
+            let path = self.input(item, &format!("`{file}`"), |inputs| Ok(inputs.path(&file)))?;
+            proto_file::read(&path).map_err(|reason| item.report(reason)).ok()
         };
         // If a file cannot be read, its services are not reported as missing too.
         let pools: Option<Vec<_>> = items.iter().flatten().map(read).collect();

@@ -82,7 +82,8 @@ impl Reader<'_> {
         let own: BTreeSet<usize> = own.collect();
         let media_type = media_type.map(|text| (CONTENT_TYPE, Template::literal(text, Place::Header)));
         for (name, value) in self.headers.iter().chain(&media_type) {
-            let is_replaced = step.headers.iter().any(|(own, _)| own == name);
+            let is_replaced = step.headers.iter().any(|(own, _)| own == name)
+                || (step.grpc.is_some() && name == CONTENT_TYPE);
             if !is_replaced && value.variables().all(|variable| self.is_available(variable)) {
                 step.headers.push((name.clone(), value.clone()));
             }
