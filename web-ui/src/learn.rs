@@ -1,6 +1,6 @@
-//! Texts of the tour's nine steps. The actions are in `app/pages/learn`.
+//! Texts of the tour's steps. The actions are in `app/pages/learn`.
 
-pub const STEPS_MAX: u8 = 9;
+pub const STEPS_MAX: u8 = 10;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TutorialStep {
@@ -141,6 +141,21 @@ pub const STEPS: [TutorialStep; STEPS_MAX as usize] = [
         changes_placement: true,
         required_handlers: CHECKOUT_HANDLERS,
     },
+    TutorialStep {
+        title: "Binary RPC, gRPC or JSON",
+        paragraphs: &[
+            "Between Cleave's processes, both sides know the types, so binary RPC sends only values. gRPC adds a number to each \
+             field, so old clients can skip new fields, and compresses its headers. JSON over HTTP/1.1 spells out every name and \
+             header, so any program or person can read it.",
+            "The button asks the catalog for the same product in all three ways. A browser cannot send gRPC, so the node \
+             makes the calls.",
+        ],
+        action: "Call in three ways",
+        hint: "Compare each payload with its size with headers. The times are those of this machine and of Cleave's \
+         implementations; they do not rank the protocols.",
+        changes_placement: true,
+        required_handlers: &["catalog"],
+    },
 ];
 
 /// Returns a step by its number, from 1.
@@ -206,17 +221,17 @@ mod tests {
         }
         assert_eq!(step(0), None);
         assert_eq!(step(1).unwrap().title, "A call takes nine steps");
-        assert_eq!(step(10), None);
+        assert_eq!(step(11), None);
     }
 
     #[test]
     fn ignores_invalid_stored_progress() {
-        for (text, done) in [("", vec![]), ("3,1,3", vec![1, 3]), ("0,10,x,-1, 2", vec![2])] {
+        for (text, done) in [("", vec![]), ("3,1,3", vec![1, 3]), ("0,11,x,-1, 2", vec![2])] {
             assert_eq!(read_done(text), done, "{text}");
         }
         assert_eq!(write_done(&[1, 2, 9]), "1,2,9");
         assert_eq!(next_step(&[1, 2, 4]), 3);
-        assert_eq!(next_step(&(1..=9).collect::<Vec<_>>()), 1);
+        assert_eq!(next_step(&(1..=10).collect::<Vec<_>>()), 1);
     }
 
     #[test]

@@ -3,6 +3,7 @@
 //! There is one file per resource. Its functions parse the request, call another module and convert the result. Every
 //! error is a problem document, also for unknown paths and methods. All requests pass `access_guard` first.
 
+mod call_measurements;
 mod calls;
 mod diff;
 mod doctor;
@@ -96,6 +97,7 @@ fn node_routes() -> Router<AppState> {
         .serve(endpoints::CALL_IN_PACKAGE, calls::call)
         .serve(endpoints::RECORDED_CALLS, recorded_calls::list)
         .serve(endpoints::RECORDED_CALLS_IN_PACKAGE, recorded_calls::list)
+        .serve(endpoints::MEASURE_CALL, call_measurements::measure)
         .serve(endpoints::EDGES, edges::list)
         .serve(endpoints::SET_DELIVERY, edges::set_delivery)
         .serve(endpoints::EDGE_COSTS, edge_costs::show)

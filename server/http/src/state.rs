@@ -19,6 +19,8 @@ pub(super) struct AppState {
     pub(super) context: Arc<Context>,
     /// Newest cost report. Locked while the next one is computed, so that concurrent requests share it.
     pub(super) cost_report: Arc<Mutex<Option<TimedCostReport>>>,
+    /// Locked while a call is measured, because two measurements would slow each other down.
+    pub(super) measuring: Arc<Mutex<()>>,
     /// Recent layouts of the map.
     pub(super) layouts: Arc<LayoutCache>,
     /// Running foreground consumers.
@@ -30,6 +32,7 @@ impl AppState {
         Self {
             context,
             cost_report: Arc::default(),
+            measuring: Arc::default(),
             layouts: Arc::default(),
             work_streams: Arc::default(),
         }

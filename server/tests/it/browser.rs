@@ -35,6 +35,7 @@ use std::path::{Path, PathBuf};
 use chromium::{Chromium, Page};
 
 use self::gallery::Gallery;
+use crate::call_measurements::{PUBLIC_CATALOG, assert_true_sizes};
 use crate::support::{Home, Req, SHOP, cleave, wait_for};
 
 /// Handlers that a checkout needs.
@@ -221,12 +222,14 @@ fn compares_two_stored_load_tests() {
 #[test]
 #[ignore = "needs browser"]
 fn the_tour_is_walked_by_keyboard_alone() {
-    let home = Home::shop().start();
+    let home = Home::shop().more_rules(PUBLIC_CATALOG).start();
+    let mut shown = None;
     run_scenario(async {
         let mut chromium = Chromium::start(screenshots_dir()).await;
         let mut page = chromium.open().await;
         page.goto(&home.url()).await;
         learn::complete_tutorial(&mut page).await;
+        shown = Some(learn::shown_sizes(&mut page).await);
         learn::leave_tutorial(&mut page).await;
         let mut complaints = page.take_console_errors().await;
         // The page polls for a trace until it is stored, and calls a service that was killed. The browser reports both
@@ -238,6 +241,8 @@ fn the_tour_is_walked_by_keyboard_alone() {
         assert!(complaints.is_empty(), "{}", complaints.join("\n"));
     });
     assert_eq!(home.placement().actual, home.placement().file);
+    let (product, sizes) = shown.unwrap();
+    assert_true_sizes(&home, &product, sizes);
 }
 
 /// Scenario: a user completes the labs, whose participants are real handlers.

@@ -6,6 +6,7 @@ use protocol::api::endpoint::{Endpoint, Route};
 use protocol::api::endpoints;
 use serde_json::{Value, json};
 
+use crate::call_measurements::PUBLIC_CATALOG;
 use crate::support::{Events, Home, Req, wait_for};
 
 /// Sends requests, and checks them and their responses against the document.
@@ -123,6 +124,9 @@ impl Checker<'_> {
         let interface = "shop:currency/currency";
         self.send(&endpoints::call(interface, "supported-currencies"), &json!({}));
         self.get(&endpoints::RECORDED_CALLS.at(interface).at("supported-currencies"));
+        let call =
+            json!({"protocol": "json", "interface": "shop:catalog/catalog", "function": "list-products"});
+        self.send(&endpoints::MEASURE_CALL, &call);
         let send = endpoints::SEND_MESSAGE.at("notes");
         let id = self.send(&send, &json!({"text": "a", "headers": [["b", "c"]]}))["id"].clone();
         self.send(&send, &json!([{"base64": "/w=="}, {"priority": 1}]));
@@ -167,7 +171,7 @@ impl Checker<'_> {
 
 #[test]
 fn responses_fit_their_schemas() {
-    let home = Home::shop().start();
+    let home = Home::shop().more_rules(PUBLIC_CATALOG).start();
     let mut checker = Checker {
         home: &home,
         document: home.api.fetch(&endpoints::OPENAPI),

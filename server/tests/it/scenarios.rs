@@ -7,6 +7,7 @@ use http::Method;
 use protocol::api::load_tests::{LoadTest, LoadTestState, LoadTestStatus};
 use serde_json::{Value, json};
 
+use crate::call_measurements::PUBLIC_CATALOG;
 use crate::support::{CommandOutput, Home, Req, finish, wait_for};
 
 const SECRET: &str = "pelican-7714";
@@ -14,7 +15,7 @@ const SHORT: &str = "--rate 40 --duration 1s --warmup 0s --users 3";
 
 /// The operation succeeds only with the cookie and the captured product of the user's setup.
 const SCENARIO: &str = r#"
-headers = { X-Api-Key = "{env:SHOP_KEY}" }
+headers = { X-Api-Key = "{env:SHOP_KEY}", Content-Type = "text/plain" }
 setup = [
   { path = "/", capture = { product = { regex = 'data-product="([^"]+)"' } } },
   { method = "POST", path = "/cart", form = { product_id = "{product}", quantity = "{row.count}", password = "{pass}" } },
@@ -25,6 +26,7 @@ name = "cart"
 steps = [
   { path = "/cart?token={pass}", capture = { mine = { regex = '<tr data-product="([^"]+)"' } } },
   { path = "/product/{mine}", status = 200 },
+  { grpc = "shop.catalog.v0_1.Catalog/GetProduct", json = { id = "{mine}" }, check = { "/value/id" = "{product}" } },
 ]
 "#;
 
@@ -69,6 +71,7 @@ fn modes_use_the_setup_over_https_and_store_no_secret() {
     );
     let home = Home::shop()
         .rules(&format!("[ingress]\nroot = \"frontend\"\n{files}\n"))
+        .more_rules(PUBLIC_CATALOG)
         .start();
     let target = format!(
         "--scenario scenario.toml --target https://{} --server {}",
@@ -105,6 +108,61 @@ fn modes_use_the_setup_over_https_and_store_no_secret() {
         !verified.json()["notes"].to_string().contains("requests fail"),
         "{}",
         verified.stdout
+    );
+}
+
+#[test]
+fn grpc_steps_of_the_manual_use_reflection_and_have_traces() {
+    let (home, directory) = (
+        Home::shop().more_rules(PUBLIC_CATALOG).start(),
+        tempfile::tempdir().unwrap(),
+    );
+    let manual = include_str!("../../../docs/measure/scenarios.md");
+    let scenario = manual
+        .split("```")
+        .find(|block| block.contains("\ngrpc = "))
+        .unwrap();
+    let scenario = scenario.trim_start_matches("toml\n");
+    let run = |scenario: &str, options: &str| {
+        std::fs::write(directory.path().join("grpc.toml"), scenario).unwrap();
+        let target = format!(
+            "--target http://{} --server {}",
+            home.ingress.address(),
+            home.url()
+        );
+        cleave(
+            directory.path(),
+            &format!("load --scenario grpc.toml {target} --no-save --json - {options}"),
+        )
+    };
+    let wrong = scenario
+        .replace("ListProducts", "ListProduct")
+        .replace("{ id = \"", "{ idd = \"");
+    let problems = run(&wrong, SHORT).failed(1).stderr;
+    assert!(
+        problems.contains("line 5: `shop.catalog.v0_1.Catalog` has no method `ListProduct`"),
+        "{problems}"
+    );
+    assert!(
+        problems.contains("line 10: `shop.catalog.v0_1.GetProductRequest` has no field `idd`"),
+        "{problems}"
+    );
+
+    let missing = scenario.replace("json = { id = \"{id}\" }", "json = { id = \"nothing\" }");
+    let report = run(&missing, SHORT).json();
+    let placement = &report["placements"]["together"];
+    let half = placement["requests"].as_u64().unwrap() / 2;
+    assert_eq!(
+        placement["errors_by_kind"],
+        json!({ "status not-found": half }),
+        "{placement}"
+    );
+
+    // Only the traces of the calls show that the operation uses the catalog, and not the cart.
+    let unused = run(scenario, "--split cart").failed(1).stderr;
+    assert!(
+        unused.contains("no operation of the scenario `scenario` uses `cart`"),
+        "{unused}"
     );
 }
 

@@ -1,4 +1,4 @@
-//! Learn page: a tour in nine steps. Each step changes or measures the running system and shows the result.
+//! Learn page: a tour in ten steps. Each step changes or measures the running system and shows the result.
 //!
 //! The address holds the step. The browser stores the completed steps. `settings` restores everything that the steps
 //! change.
@@ -7,6 +7,7 @@ mod actions;
 pub mod bar;
 mod load_spike;
 mod overhead;
+mod protocols;
 mod result;
 mod settings;
 mod shop;
@@ -30,7 +31,7 @@ enum StepState {
     Idle,
     /// Running, with a description of the current action.
     Running(String),
-    Done(StepResult),
+    Done(Box<StepResult>),
     Failed(String),
 }
 
@@ -58,8 +59,8 @@ pub fn page(number: Option<u8>) -> AnyView {
         can_undo: RwSignal::new(settings::is_changed()),
     };
     let about = move || match tutorial.done.with(Vec::len) {
-        0 => "Nine short steps. Each one runs for real on this system.".to_owned(),
-        9 => "All nine steps done. You can repeat any of them.".to_owned(),
+        0 => "Ten short steps. Each one runs for real on this system.".to_owned(),
+        10 => "All ten steps done. You can repeat any of them.".to_owned(),
         count => format!("{count} of {STEPS_MAX} steps done."),
     };
     let titles = STEPS.iter().map(|step| step.title);
@@ -137,7 +138,7 @@ fn start(tutorial: Tutorial) {
                     done.dedup();
                     store(DONE_KEY, &learn::write_done(done));
                 });
-                StepState::Done(result)
+                StepState::Done(Box::new(result))
             }
             Err(text) => StepState::Failed(text),
         };

@@ -116,10 +116,10 @@ impl IngressCall {
         let target = target.map_err(|error| error.to_string())?;
         let grpc = GrpcConnection::new(&target).map_err(|failure| failure.to_string())?;
         let (mut connection, mut body, mut samples) = (None, Vec::new(), Vec::new());
+        let media_type = if self.is_grpc { "application/grpc" } else { "application/json" };
         for _ in 0..WARMUP_CALLS + CALLS {
-            // The gRPC client replaces the content type.
             let request = Request::post(&self.path)
-                .header(CONTENT_TYPE, "application/json")
+                .header(CONTENT_TYPE, media_type)
                 .header("traceparent", new_trace().to_header());
             let request = request
                 .body(self.payload.clone())

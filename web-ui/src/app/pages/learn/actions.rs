@@ -11,7 +11,7 @@ use serde_json::json;
 
 use super::result::StepResult;
 use super::settings::{change_placement, queue_emails};
-use super::{load_spike, overhead, shop};
+use super::{load_spike, overhead, protocols, shop};
 use crate::app::api::{self, problem_text};
 use crate::app::waiting::{TIMEOUT_MS, poll_until, sleep};
 use crate::format;
@@ -46,7 +46,8 @@ pub async fn run_step(number: u8, report: OnProgress<'_>) -> Result<StepResult, 
             follow_queued_message(report).await
         }
         8 => add_network_delay(report).await,
-        _ => overhead::show_overhead(report).await,
+        9 => overhead::show_overhead(report).await,
+        _ => protocols::compare(report).await,
     }
 }
 
@@ -127,7 +128,7 @@ async fn compare_placements(report: OnProgress<'_>) -> Result<StepResult, String
         .link("/", "The map"))
 }
 
-async fn split_catalog(report: OnProgress<'_>) -> Result<(), String> {
+pub(super) async fn split_catalog(report: OnProgress<'_>) -> Result<(), String> {
     report("Moving the catalog into its own process …".to_owned());
     change_placement("groups", json!([["catalog"]]), json!({})).await
 }

@@ -4,6 +4,7 @@ use leptos::prelude::*;
 use protocol::TraceId;
 
 use super::bar;
+use super::protocols::Comparison;
 use crate::route::Route;
 use crate::series::Series;
 use crate::steps::CallStep;
@@ -17,6 +18,7 @@ pub struct StepResult {
     pub steps: Vec<CallStep>,
     /// Values over time.
     pub series: Option<Series>,
+    pub protocols: Option<Comparison>,
     pub links: Vec<(String, &'static str)>,
 }
 
@@ -70,6 +72,7 @@ impl StepResult {
             {line}
             <dl class="facts">{numbers}</dl>
             {steps}
+            {self.protocols.map(Comparison::view)}
             <p class="buttons">{links}</p>
         }
         .into_any()

@@ -1,0 +1,94 @@
+//! Tour step that measures one call of the catalog as binary RPC, as gRPC and as JSON.
+//!
+//! Each call crosses exactly one socket. So the catalog runs with the ingress for gRPC and JSON, and in a process of its
+//! own for binary RPC.
+
+use leptos::prelude::*;
+use protocol::api::calls::{CallProtocol, Measurement, MeasurementRequest};
+use protocol::api::endpoints;
+use serde_json::json;
+
+use super::actions::{OnProgress, split_catalog};
+use super::result::StepResult;
+use super::settings::change_placement;
+use super::shop;
+use crate::app::api::{self, problem_text};
+use crate::format;
+
+/// The measurements of binary RPC, gRPC and JSON.
+#[derive(Clone, Copy)]
+pub struct Comparison([Measurement; 3]);
+
+pub async fn compare(report: OnProgress<'_>) -> Result<StepResult, String> {
+    report("Moving all handlers into one process …".to_owned());
+    change_placement("together", json!([]), json!({})).await?;
+    let product = shop::first_product().await?;
+    let measure = async |protocol, name: &str| {
+        report(format!("Calling the catalog with {name} …"));
+        let request = MeasurementRequest {
+            protocol,
+            interface: "shop:catalog/catalog".to_owned(),
+            function: "get-product".to_owned(),
+            args: json!({ "id": product }),
+        };
+        let measured = api::send(&endpoints::MEASURE_CALL, &request).await;
+        measured.map_err(|problem| problem_text(&problem))
+    };
+    let grpc = measure(CallProtocol::Grpc, "gRPC").await?;
+    let json = measure(CallProtocol::Json, "JSON").await?;
+    split_catalog(report).await?;
+    let all = [measure(CallProtocol::Rpc, "binary RPC").await?, grpc, json];
+    let [rpc, grpc, json] =
+        all.map(|one| format::count(one.request.framed_bytes + one.response.framed_bytes));
+    let finding =
+        format!("Request and response take {rpc} bytes as binary RPC, {grpc} as gRPC and {json} as JSON.");
+    let mut result = StepResult::new(finding)
+        .number("call", format!("get-product(\"{product}\")"))
+        .link("/handlers/catalog", "The interface");
+    result.protocols = Some(Comparison(all));
+    Ok(result)
+}
+
+impl Comparison {
+    pub fn view(self) -> AnyView {
+        let row = |name: &'static str, value: fn(Measurement) -> String| {
+            let cells = self.0.map(|one| view! { <td class="num">{value(one)}</td> });
+            view! { <tr><th scope="row">{name}</th>{cells}</tr> }.into_any()
+        };
+        let rows = [
+            row("request: payload bytes", |one| {
+                format::count(one.request.payload_bytes)
+            }),
+            row("request: bytes with headers", |one| {
+                format::count(one.request.framed_bytes)
+            }),
+            row("response: payload bytes", |one| {
+                format::count(one.response.payload_bytes)
+            }),
+            row("response: bytes with headers", |one| {
+                format::count(one.response.framed_bytes)
+            }),
+            row("time", |one| format::duration(one.median_ns)),
+        ];
+        let heads =
+            ["binary RPC", "gRPC", "JSON"].map(|name| view! { <th scope="col" class="num">{name}</th> });
+        let Measurement {
+            calls, warmup_calls, ..
+        } = self.0[0];
+        let method = format!(
+            "Medians of {calls} calls in a row on one connection, after {warmup_calls} for warm-up. The time runs from \
+             sending the encoded request to receiving the whole response. Each call crosses one socket: binary RPC goes \
+             over QUIC with TLS to the catalog's own process, the others over TCP without TLS to the ingress, with the \
+             catalog in its process. Headers include the protocol's frames and a trace context, but nothing of TCP, QUIC \
+             or TLS."
+        );
+        view! {
+            <table class="protocols">
+                <thead><tr><th scope="col">"per call"</th>{heads}</tr></thead>
+                <tbody>{rows}</tbody>
+            </table>
+            <p class="protocols-method small soft">{method}</p>
+        }
+        .into_any()
+    }
+}
