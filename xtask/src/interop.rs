@@ -1,7 +1,6 @@
 //! `cargo xtask interop`: tests Cleave against third-party clients.
 //!
-//! Installs the Python SDKs of OpenTelemetry and of the Model Context Protocol from PyPI, each into a virtual
-//! environment below the target directory.
+//! Installs each set of clients from PyPI into a virtual environment below the target directory.
 
 use anyhow::{Context, Result};
 
@@ -12,11 +11,12 @@ use crate::{command, server};
 
 /// Details for `cargo xtask interop --help`.
 pub const HELP: &str = "\
-Installs two SDKs from PyPI below target.
+Installs clients from PyPI below target.
 
-OpenTelemetry's sends spans to two servers on free ports, over HTTP and gRPC. They are read back through
+OpenTelemetry's SDK sends spans to two servers on free ports, over HTTP and gRPC. They are read back through
 the APIs of Cleave, Jaeger and Tempo, through /metrics, and from the second server, to which the first
-one exports them. That of the Model Context Protocol uses every tool of `cleave mcp`.";
+one exports them. That of the Model Context Protocol uses every tool of `cleave mcp`. grpcio,
+schemathesis and a client that is generated from the OpenAPI document call the shop's public functions.";
 
 /// Only the major versions of the packages are fixed, so that new releases are tested early.
 const OPENTELEMETRY: PythonTool = PythonTool {
@@ -30,12 +30,21 @@ const MCP: PythonTool = PythonTool {
     package: "mcp>=2,<3",
 };
 
+const API_CLIENTS: PythonTool = PythonTool {
+    program: "schemathesis",
+    package: "schemathesis>=4,<5 openapi-python-client grpcio-tools>=1.60 grpcio-status grpcio-health-checking",
+};
+
 pub fn run(project: &Project) -> Result<()> {
     server::build(project, &server::UNOPTIMIZED)?;
     let data = project
         .target
         .join(format!("interop/data-{}", std::process::id()));
-    let clients = [(OPENTELEMETRY, "sdk.py"), (MCP, "mcp_client.py")];
+    let clients = [
+        (OPENTELEMETRY, "sdk.py"),
+        (MCP, "mcp_client.py"),
+        (API_CLIENTS, "public_functions.py"),
+    ];
     let outcome = clients.into_iter().try_for_each(|(sdk, script)| {
         let installed = sdk.find_installed(project)?.context("there is no python3")?;
         print_detail(&format!("running {script}"));

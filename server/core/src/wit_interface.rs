@@ -81,6 +81,13 @@ impl Function {
     }
 }
 
+impl Definition {
+    /// Returns the name of its package without namespace and version, which tells types of the same name apart.
+    pub fn package(&self) -> &str {
+        self.owner.split([':', '/']).nth(1).unwrap_or_default()
+    }
+}
+
 impl Type {
     /// Returns the type without the names of its types.
     pub fn structure(&self) -> WitType {

@@ -141,8 +141,7 @@ impl Declarations {
         if let Some(name) = self.names.get(&key) {
             return name.clone();
         }
-        // `types` in `shop:ad/types@0.1.0` says little, so the package is the scope.
-        let scope = definition.owner.split([':', '/']).nth(1).unwrap_or("own");
+        let scope = definition.package();
         let name = self.reserve(
             &definition.name.to_upper_camel_case(),
             &scope.to_upper_camel_case(),

@@ -21,6 +21,7 @@ use hyper::body::Incoming;
 use protocol::{CallError, HandlerName, SpanStatus, TraceContext};
 use tokio::sync::Semaphore;
 
+use super::request::ClientBody;
 use super::response::ResponseBody;
 use crate::Context;
 use crate::blocking::run_blocking;
@@ -68,6 +69,8 @@ impl Protocol {
 
 impl Exchange<'_> {
     pub(super) async fn respond(self, protocol: Protocol, body: Incoming) -> Answer {
+        // Each protocol has its own limit and its own error for it.
+        let body = ClientBody::new(body, self.request.headers(), u64::MAX, self.tasks);
         match protocol {
             Protocol::Json => json::respond(&self, body).await,
             Protocol::Grpc => grpc::respond(&self, body).await,

@@ -70,14 +70,7 @@ impl RequestBody {
             return Ok(Self { first, rest: None });
         }
         let declared = incoming.size_hint().lower();
-        let body = ClientBody {
-            incoming: Some(incoming),
-            received: 0,
-            bytes_max: context.ingress_body_bytes_max,
-            is_held_back: headers.contains_key(EXPECT),
-            state: Arc::default(),
-            tasks: tasks.clone(),
-        };
+        let body = ClientBody::new(incoming, headers, context.ingress_body_bytes_max, tasks);
         if declared > body.bytes_max {
             return Err(Failure::too_large(body.bytes_max));
         }
@@ -100,7 +93,7 @@ fn is_streamed(headers: &HeaderMap, body: &Incoming) -> bool {
 }
 
 /// The body of a request. When it is dropped before its end, the rest is received and discarded for a short time.
-struct ClientBody {
+pub(super) struct ClientBody {
     /// `None` after the end.
     incoming: Option<Incoming>,
     received: u64,
@@ -142,6 +135,17 @@ impl ClientState {
 }
 
 impl ClientBody {
+    pub(super) fn new(incoming: Incoming, headers: &HeaderMap, bytes_max: u64, tasks: &Tasks) -> Self {
+        Self {
+            incoming: Some(incoming),
+            received: 0,
+            bytes_max,
+            is_held_back: headers.contains_key(EXPECT),
+            state: Arc::default(),
+            tasks: tasks.clone(),
+        }
+    }
+
     fn fail(&self, error: BodyError) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
         if self.state.error.set(error.clone()).is_ok() {
             self.state.failed.notify_one();

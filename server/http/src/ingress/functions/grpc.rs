@@ -7,12 +7,12 @@ use cleave_grpc::public::PublicFunction;
 use cleave_grpc::{Binding, Code, Status, frame, status, timeout};
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Response, Version};
-use hyper::body::Incoming;
 use protocol::{CallError, SpanStatus};
 
 use super::{Answer, BLOCKING_BYTES_MIN, Exchange, REQUEST_BYTES_MAX, convert, standard_services};
 use crate::body;
 use crate::error::Failure;
+use crate::ingress::request::ClientBody;
 use crate::ingress::response::ResponseBody;
 use crate::request_guard::has_media_type;
 
@@ -47,7 +47,7 @@ pub(super) fn is_grpc(headers: &HeaderMap) -> bool {
     has_media_type(headers, MEDIA_TYPE) || has_media_type(headers, "application/grpc+proto")
 }
 
-pub(super) async fn respond(exchange: &Exchange<'_>, body: Incoming) -> Answer {
+pub(super) async fn respond(exchange: &Exchange<'_>, body: ClientBody) -> Answer {
     let (mut response, status) = match answer(exchange, body).await {
         Ok(response) => (response, SpanStatus::Ok),
         Err(Failed(status, of_span)) => (status.into_http(), of_span),
@@ -58,7 +58,7 @@ pub(super) async fn respond(exchange: &Exchange<'_>, body: Incoming) -> Answer {
     (response, status)
 }
 
-async fn answer(exchange: &Exchange<'_>, body: Incoming) -> Result<Response<ResponseBody>, Failed> {
+async fn answer(exchange: &Exchange<'_>, body: ClientBody) -> Result<Response<ResponseBody>, Failed> {
     let Exchange { context, request, .. } = exchange;
     if request.version() != Version::HTTP_2 || request.method() != Method::POST {
         return Err(

@@ -15,13 +15,13 @@ use http::header::{
 };
 use http::{HeaderMap, HeaderValue, Method, Response, StatusCode};
 use http_body_util::Full;
-use hyper::body::Incoming;
 use percent_encoding::percent_decode_str;
 use protocol::{CallError, ErrorCode, SpanStatus, suggest};
 use serde_json::Value;
 
 use super::{Answer, Exchange, REQUEST_BYTES_MAX, convert, openapi};
 use crate::error::{Failure, PROBLEM_JSON};
+use crate::ingress::request::ClientBody;
 use crate::ingress::response::ResponseBody;
 use crate::ingress::routes::outer_prefix;
 use crate::ingress::{error_page, failed_status};
@@ -55,7 +55,7 @@ pub(super) fn path_of(api: &PublicApi, function: &PublicFunction) -> String {
     format!("{}/{}", interface.unversioned(), function.path.function)
 }
 
-pub(super) async fn respond(exchange: &Exchange<'_>, body: Incoming) -> Answer {
+pub(super) async fn respond(exchange: &Exchange<'_>, body: ClientBody) -> Answer {
     let (mut response, status) = answer(exchange, body)
         .await
         .unwrap_or_else(|Failed(failure, error)| {
@@ -77,7 +77,7 @@ pub(super) async fn respond(exchange: &Exchange<'_>, body: Incoming) -> Answer {
     (response, status)
 }
 
-async fn answer(exchange: &Exchange<'_>, body: Incoming) -> Result<Answer, Failed> {
+async fn answer(exchange: &Exchange<'_>, body: ClientBody) -> Result<Answer, Failed> {
     let Exchange { context, request, .. } = exchange;
     context.origins.check(request)?;
     let path = percent_decode_str(&request.uri().path()[PREFIX.len()..]).decode_utf8_lossy();
@@ -129,7 +129,7 @@ fn not_found(api: &PublicApi, path: &str) -> Failure {
 async fn call(
     exchange: &Exchange<'_>,
     function: &Arc<PublicFunction>,
-    body: Incoming,
+    body: ClientBody,
 ) -> Result<Answer, Failed> {
     let Exchange { context, request, .. } = exchange;
     let deadline = exchange.began + context.ingress_timeout;

@@ -59,7 +59,7 @@ pub(super) fn document(api: &PublicApi, outer_prefix: &str) -> Value {
 #[derive(Default)]
 struct Schemas {
     named: Map<String, Value>,
-    /// Names of schemas, by the full name of their type.
+    /// Names of schemas, by the full name or the structure of their type.
     names: HashMap<String, String>,
 }
 
@@ -106,7 +106,7 @@ impl Schemas {
         let Some(Type::Named(definition)) = error else {
             return schema;
         };
-        self.define(definition, "-problem", |_| schema)
+        self.define_for(definition, "-problem", |_| schema)
     }
 
     fn of(&mut self, ty: &Type) -> Value {
@@ -121,15 +121,19 @@ impl Schemas {
                 let value = if matches!(**some, Type::Option(_)) { single("some", value) } else { value };
                 json!({ "anyOf": [value, { "type": "null" }] })
             }
+            // It gets a name, because some tools misread `prefixItems` directly in a response.
             Type::Tuple(types) => {
                 let items: Vec<Value> = types.iter().map(|ty| self.of(ty)).collect();
-                json!({ "type": "array", "minItems": items.len(), "maxItems": items.len(), "prefixItems": items })
+                let count = items.len();
+                let schema =
+                    json!({ "type": "array", "minItems": count, "maxItems": count, "prefixItems": items });
+                self.define(&schema.to_string(), "", "tuple", |_| schema)
             }
             Type::Result(ok, err) => {
                 let cases = [("ok", ok), ("err", err)];
                 json!({ "oneOf": cases.map(|(name, ty)| single(name, self.of_optional(ty.as_deref()))) })
             }
-            Type::Named(definition) => self.define(definition, "", |all| {
+            Type::Named(definition) => self.define_for(definition, "", |all| {
                 described(all.members(&definition.kind), definition.docs.as_deref())
             }),
         }
@@ -139,28 +143,41 @@ impl Schemas {
         ty.map_or_else(|| json!({ "type": "null" }), |ty| self.of(ty))
     }
 
-    /// Returns the reference to a named schema, and creates it on first use.
-    fn define(
+    fn define_for(
         &mut self,
         definition: &Definition,
         suffix: &str,
         create: impl FnOnce(&mut Self) -> Value,
     ) -> Value {
-        let Definition { name, owner, .. } = definition;
-        let key = format!("{owner} {name} {suffix}");
-        if let Some(known) = self.names.get(&key) {
+        let (owner, name) = (&definition.owner, format!("{}{suffix}", definition.name));
+        self.define(
+            &format!("{owner} {} {suffix}", definition.name),
+            definition.package(),
+            &name,
+            create,
+        )
+    }
+
+    /// Returns the reference to a named schema, and creates it on the first use of `key`. `scope` tells equal names
+    /// apart.
+    fn define(
+        &mut self,
+        key: &str,
+        scope: &str,
+        name: &str,
+        create: impl FnOnce(&mut Self) -> Value,
+    ) -> Value {
+        if let Some(known) = self.names.get(key) {
             return reference(known);
         }
-        let package = owner.split([':', '/']).nth(1).unwrap_or_default();
-        let numbered = (2..).map(|number| format!("{package}-{name}{suffix}-{number}"));
-        let candidates = [format!("{name}{suffix}"), format!("{package}-{name}{suffix}")];
-        let mut candidates = candidates
+        let numbered = (2..).map(|number| format!("{scope}-{name}-{number}"));
+        let candidates = [name.to_owned(), format!("{scope}-{name}")]
             .into_iter()
-            .chain(numbered)
-            .map(|name| name.to_upper_camel_case());
+            .chain(numbered);
+        let mut candidates = candidates.map(|name| name.to_upper_camel_case());
         let name = candidates.find(|name| !self.named.contains_key(name));
         let name = name.expect("there are more numbers than names");
-        self.names.insert(key, name.clone());
+        self.names.insert(key.to_owned(), name.clone());
         // Takes the name before the members take theirs.
         self.named.insert(name.clone(), Value::Null);
         self.named[&name] = create(self);

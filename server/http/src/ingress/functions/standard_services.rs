@@ -7,7 +7,6 @@ use cleave_grpc::Status;
 use cleave_grpc::public::PublicApi;
 use futures_util::{Stream, StreamExt as _, stream};
 use http::Response;
-use hyper::body::Incoming;
 use protocol::api::handlers::HandlerState;
 use tokio_util::sync::CancellationToken;
 use tonic::codec::CompressionEncoding::Gzip;
@@ -19,6 +18,7 @@ use tonic_reflection::server::Builder;
 
 use super::Exchange;
 use crate::HomeApi;
+use crate::ingress::request::ClientBody;
 use crate::ingress::response::ResponseBody;
 
 const REFLECTION: &str = "grpc.reflection.v1.ServerReflection";
@@ -30,7 +30,7 @@ const REQUEST_BYTES_MAX: usize = 4 << 10;
 pub(super) async fn respond(
     exchange: &Exchange<'_>,
     api: &PublicApi,
-    body: Incoming,
+    body: ClientBody,
 ) -> Option<Response<ResponseBody>> {
     let service = exchange.request.uri().path().split('/').nth(1)?;
     let request = exchange.request.clone().map(|()| body);
