@@ -42,6 +42,7 @@ mod token;
 mod topic;
 mod trace;
 mod wait_for_placement;
+mod wit;
 mod work;
 
 use std::future::Future;
@@ -102,6 +103,8 @@ enum Command {
     Check(check::CheckArgs),
     /// Write the `.proto` files of public interfaces, for gRPC clients
     Proto(proto::ProtoArgs),
+    /// Write the WIT with which handlers call the gRPC services of a .proto file
+    Wit(wit::WitArgs),
     /// List handlers, nodes, edges or queues
     Ls(ls::LsArgs),
     /// Call any function from the command line, with JSON in and out
@@ -217,6 +220,7 @@ pub fn run() -> ExitCode {
         Command::New(args) => run_single_threaded("new", async move { new::run(&args).await }),
         Command::Proto(args) => run_single_threaded("proto", async move { proto::run(&args).await }),
         Command::Check(args) => run_single_threaded("check", async move { check::run(&args).await }),
+        Command::Wit(args) => run_single_threaded("wit", async move { wit::run(&args) }),
         Command::Ls(args) => run_single_threaded("ls", async move { ls::run(&args).await }),
         Command::Call(args) => run_single_threaded("call", async move { call::run(&args).await }),
         Command::Run(args) => run_single_threaded("run", async move { run::run(&args).await }),

@@ -229,7 +229,10 @@ impl Service {
 
     /// Converts a failure. If the server sent the status, its name is the detail of the error.
     fn failed(&self, call: &Call, Failure { status, stage }: &Failure) -> CallError {
-        let code = status::to_call_error(status).code;
+        let code = match status.code() {
+            Code::Internal if *stage != Stage::Answered => ErrorCode::Internal,
+            _ => status::to_call_error(status).code,
+        };
         match stage {
             Stage::Unsent => self.error(call, code, status.message()).unsent(),
             Stage::Unanswered => self.error(call, code, status.message()),

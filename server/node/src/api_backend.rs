@@ -24,7 +24,7 @@ use protocol::api::handlers::{Handler, HandlerAction, HandlerDetail, HandlerStat
 use protocol::api::nodes::{Node, NodeState, UsageHistory};
 use protocol::api::{Page, Status};
 use protocol::control::RejectionCounters;
-use protocol::{EdgeName, HandlerName, InterfaceName, NodeName};
+use protocol::{EdgeName, FunctionPath, HandlerName, InterfaceName, NodeName};
 use tokio::sync::watch;
 
 use super::handlers::Handlers;
@@ -249,17 +249,20 @@ impl HomeApi for ApiBackend {
         interface: &InterfaceName,
         function: &str,
     ) -> Option<CallableFunction> {
+        let mut routes = self.handlers.resolution().interfaces;
+        routes.retain(|route| interface.covers(&route.interface));
         let candidates = match handler {
             Some(name) => vec![name.clone()],
-            None => {
-                let routes = self.handlers.resolution().interfaces;
-                let matches = routes
-                    .into_iter()
-                    .filter(|route| interface.covers(&route.interface));
-                matches.flat_map(|route| route.providers).collect()
-            }
+            None => routes.iter().flat_map(|route| route.providers.clone()).collect(),
         };
         candidates.into_iter().find_map(|name| {
+            if name.is_external() {
+                let route = routes.iter().find(|route| route.providers.contains(&name))?;
+                let path = Arc::new(FunctionPath::new(route.interface.clone(), function));
+                let ty = self.local_node.runtime.function_type(&name, &path, None)?;
+                let handler = name;
+                return Some(CallableFunction { handler, path, ty });
+            }
             let version = self.handlers.version(&name)?;
             let functions = version
                 .artifact()

@@ -26,6 +26,7 @@ use protocol::{NodeName, Span};
 use tokio::sync::mpsc;
 
 use super::access_control::AccessControl;
+use super::grpc_services::GrpcServices;
 use super::local_dispatch::LocalDispatch;
 use super::local_node::LocalNode;
 use crate::cluster::CONNECTIONS_MAX;
@@ -103,6 +104,7 @@ async fn run(bootstrap: NodeBootstrap) -> anyhow::Result<()> {
     let quic = PeerTransport::bind(config, Arc::clone(&local), control, tasks.child())?;
     let local_node = Arc::new(LocalNode {
         node: bootstrap.node,
+        grpc_services: GrpcServices::new(&runtime),
         runtime,
         router,
         quic,

@@ -37,6 +37,7 @@ use tokio::sync::mpsc;
 use super::access_control::AccessControl;
 use super::cert_rotation;
 use super::event_log::EventLog;
+use super::grpc_services::GrpcServices;
 use super::local_dispatch::LocalDispatch;
 use super::local_node::LocalNode;
 use super::nodes::{NodeRegistry, NodeRegistryConfig};
@@ -190,6 +191,7 @@ impl ClusterConfig<'_> {
         };
         let local_node = Arc::new(LocalNode {
             node: NodeName::home(),
+            grpc_services: GrpcServices::new(&runtime),
             runtime,
             router: Arc::clone(&self.router),
             quic,
@@ -201,6 +203,7 @@ impl ClusterConfig<'_> {
             access: AccessControl::default(),
             assigned: Mutex::default(),
         });
+        local_node.grpc_services.apply(&self.config.service_routes()?);
         local_node.route_built_ins(&Routes::default());
         Ok((local_node, control_messages))
     }

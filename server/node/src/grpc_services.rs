@@ -25,12 +25,11 @@ pub struct GrpcServices {
 
 impl GrpcServices {
     /// Creates an empty set for the handlers of a runtime.
-    pub fn new(runtime: Arc<Runtime>) -> Self {
+    pub fn new(runtime: &Arc<Runtime>) -> Arc<Self> {
+        let runtime = Arc::clone(runtime);
         let types = move |call: &Call| runtime.function_type(&call.caller, &call.function, call.type_hash);
-        Self {
-            types: Arc::new(types),
-            services: Mutex::default(),
-        }
+        let (types, services) = (Arc::new(types), Mutex::default());
+        Arc::new(Self { types, services })
     }
 
     /// Creates the services that are new or have changed. Returns the dispatchers of all routes.

@@ -33,6 +33,8 @@ use tokio::sync::{Notify, Semaphore, watch};
 
 use super::databases::Databases;
 use super::event_log::EventLog;
+use super::grpc_services::GrpcServices;
+use super::local_node::LocalNode;
 use crate::config::{Config, EdgeName, EdgeRule};
 use loading::{Loading, READS_MAX};
 use public::PublicInterfaces;
@@ -184,12 +186,13 @@ pub(super) struct Handlers {
     /// Permits to read files.
     reads: Semaphore,
     databases: Databases,
+    grpc_services: Arc<GrpcServices>,
     public: PublicInterfaces,
 }
 
 impl Handlers {
     pub(super) fn new(
-        runtime: Arc<Runtime>,
+        node: &LocalNode,
         config: Arc<Config>,
         clock: Clock,
         event_log: Arc<EventLog>,
@@ -200,11 +203,12 @@ impl Handlers {
         let edge_rules = RwLock::new(config.edges.clone());
         Self {
             edge_rules,
-            runtime,
+            runtime: Arc::clone(&node.runtime),
             config,
             clock,
             event_log,
             databases,
+            grpc_services: Arc::clone(&node.grpc_services),
             public,
             table: RwLock::default(),
             changes,
@@ -301,6 +305,7 @@ impl Handlers {
         let mut inventory = Inventory {
             interfaces: table.resolution.interfaces.clone(),
             edge_providers: table.resolution.edge_providers.clone(),
+            services: self.grpc_services.routes(),
             ..Inventory::default()
         };
         let stopped = table.entries.iter().filter(|(_, entry)| entry.is_stopped);

@@ -284,7 +284,7 @@ impl Home {
             }
         };
         let handlers = Arc::new(Handlers::new(
-            Arc::clone(&cluster.local_node.runtime),
+            &cluster.local_node,
             Arc::clone(&config),
             clock.clone(),
             Arc::clone(&cluster.nodes.event_log),
@@ -330,6 +330,7 @@ impl Home {
         self.stores.queues.spawn_sweeper(&self.background_tasks);
         self.stores.queues.spawn_outbox(&self.background_tasks);
         self.edges.start(&self.background_tasks);
+        self.spawn_reflection();
         let home = Arc::clone(self);
         self.background_tasks.spawn("control", async move {
             let ended = home.background_tasks.token();

@@ -28,6 +28,7 @@ pub mod demo;
 pub mod dev;
 mod event_log;
 mod former_names;
+pub mod grpc_services;
 mod handlers;
 mod home;
 mod listen;

@@ -19,6 +19,7 @@ use protocol::transport::TransportConfig;
 use protocol::{HandlerName, NodeName, TransportChoice, TypeHash, http_call};
 
 use super::access_control::{ACCESS_GRACE, AccessControl};
+use super::grpc_services::GrpcServices;
 
 /// Time for which a handler stays loaded after it moved to another node.
 const UNLOAD_GRACE: Duration = Duration::from_secs(5);
@@ -32,6 +33,7 @@ pub(super) struct LocalNode {
     pub(super) local: Dispatcher,
     /// Like `local`, but through the wire encoding.
     pub(super) codec_loopback: Dispatcher,
+    pub(super) grpc_services: Arc<GrpcServices>,
     pub(super) tasks: Tasks,
     /// Built-in functions and queued edges that home serves to its children.
     pub(super) built_in_exports: Mutex<Vec<ExportEntry>>,
@@ -103,7 +105,8 @@ impl LocalNode {
         *self.routes.lock() = Arc::clone(routes);
         self.access.apply(&self.quic, routes);
         let table = RouteTable::build(routes, |node, config| self.dispatch_target(routes, node, config));
-        self.router.swap(table);
+        let services = self.grpc_services.apply(&routes.services);
+        self.router.swap(table.with_services(services));
         self.router.edges().set_routes(routes);
         self.schedule_unload(routes.generation);
     }

@@ -19,6 +19,7 @@ use cleave_core::rejection::Rejection;
 use cleave_core::telemetry::{Recorder, unsampled_context};
 use cleave_grpc::public::PublicApi;
 use cleave_node::config::Config;
+use cleave_node::grpc_services::GrpcServices;
 use cleave_runtime::catalog::{self, Artifacts};
 use cleave_runtime::load_component::{ComponentFile, LoadedComponent};
 use cleave_runtime::{HandlerPolicy, Runtime, folder};
@@ -89,7 +90,15 @@ pub(super) async fn run(args: &CheckArgs) -> Result<(), Error> {
         .filter_map(|checked| checked.outcome.as_ref().ok())
         .map(|good| (good.name.clone(), Arc::clone(&good.accepted.artifact)))
         .collect();
-    let resolution = catalog::resolve(&known, &config.interfaces);
+    let mut resolution = catalog::resolve(&known, &config.interfaces);
+    let routes = config.service_routes();
+    let services = GrpcServices::new(&runtime);
+    services.apply(&routes.map_err(|error| Error::Failed(error.to_string()))?);
+    services.reflect().await;
+    for (name, artifact) in &known {
+        let unbound = services.warnings(name, artifact, &resolution);
+        (resolution.warnings.entry(name.clone()).or_default()).extend(unbound);
+    }
     let sections = config
         .public_sections()
         .map_err(|error| Error::Failed(error.to_string()))?;

@@ -2,6 +2,7 @@
 
 use cleave_grpc::channel::Address;
 use cleave_grpc::service::Settings;
+use cleave_runtime::catalog::Resolution;
 use common::toml_document::Section;
 use common::toml_document::values::{secret, text};
 use protocol::control::ServiceRoute;
@@ -96,15 +97,11 @@ impl Config {
         Ok(routes)
     }
 
-    /// Returns a problem for each service that is not among the `providers` of imports.
-    pub fn unused_services(&self, providers: &[&HandlerName]) -> Vec<Problem> {
-        let unused = self
-            .services
-            .iter()
-            .filter(|service| !providers.contains(&&service.name));
-        let problem =
-            |service: &Service| service.problem(format!("no handler imports `{}`", service.interface));
-        unused.map(problem).collect()
+    /// Returns a problem for each service that provides no import.
+    pub fn unused_services(&self, resolution: &Resolution) -> Vec<Problem> {
+        let is_unused = |service: &&Service| resolution.served_by.values().all(|name| *name != service.name);
+        let problem = |unused: &Service| unused.problem(format!("no handler imports `{}`", unused.interface));
+        self.services.iter().filter(is_unused).map(problem).collect()
     }
 }
 

@@ -262,7 +262,7 @@ impl Config {
         folder.map_or_else(|| path.to_owned(), |folder| folder.join(path))
     }
 
-    fn read_roots(&self, problems: &mut Vec<Problem>) -> RootCertificates {
+    pub(super) fn read_roots(&self, problems: &mut Vec<Problem>) -> RootCertificates {
         let mut others = Vec::new();
         for (file, origin) in &self.tls.files {
             match read_certificates(&self.resolve_path(file)) {

@@ -705,3 +705,27 @@ fn empty_placement_file_is_refused() {
     let problems = sections::read_placement("# nothing yet\n").unwrap_err();
     assert!(problems[0].reason.contains("no placement"), "{problems:?}");
 }
+
+#[test]
+fn refuses_services_that_cannot_be_called() {
+    let found = problems(
+        "[interface.\"a:b/taken\"]\nhandler = \"cart\"\n\
+         [service.one]\naddress = \"http://me:hunter2@host:1\"\ninterface = \"a:b/taken@1.0.0\"\n\
+         [service.two]\naddress = \"http://host:99999\"\ninterface = \"wasi:http/types\"\n\
+         [service.Three]\naddress = \"https://[::1]\"\n",
+    );
+    for expected in [
+        "service.one.address",
+        "`cart` is already its provider",
+        "service.two.address",
+        "Cleave itself provides",
+        "`interface` is missing",
+        "at most 58 characters",
+    ] {
+        assert!(found.contains(expected), "{expected}\n{found}");
+    }
+    assert!(
+        !found.contains("hunter2") && !found.contains("Three.address"),
+        "{found}"
+    );
+}

@@ -50,6 +50,9 @@ impl Handlers {
         };
         handler.warnings.extend(self.public.api().notes(name).cloned());
         let artifact = entry.version.as_ref().map(Version::artifact);
+        if let Some(artifact) = artifact {
+            (handler.warnings).extend(self.grpc_services.warnings(name, artifact, resolution));
+        }
         if artifact.is_some_and(|artifact| self.runtime.is_single_use(artifact)) {
             handler.policy = Some(InstancePolicy::Fresh);
             handler.warnings.push(describe::SINGLE_USE_NOTE.to_owned());

@@ -29,6 +29,9 @@ impl Home {
         for problem in self.check_config()? {
             tracing::warn!("{problem}");
         }
+        for problem in self.config.unused_services(&self.handlers.resolution()) {
+            tracing::warn!("{problem}");
+        }
         self.publish_loaded();
         Ok(())
     }

@@ -1,5 +1,8 @@
 //! Home's handlers for others: passes them to the placement, the queues, the machines and the peers.
 
+use std::sync::Arc;
+use std::time::Duration;
+
 use cleave_placement::Inventory;
 
 use super::Home;
@@ -9,7 +12,22 @@ use crate::queue_consumers::{handler_problems, receivers};
 use crate::queued_edges::{edge_timeouts, resolve_queued_edges};
 use crate::services::built_in_exports;
 
+/// Pause between requests for the methods of a gRPC service that does not answer.
+const REFLECTION_PAUSE: Duration = Duration::from_secs(5);
+
 impl Home {
+    /// Asks the gRPC services for their methods until they answer, for the warnings of the handlers that call them.
+    pub(super) fn spawn_reflection(self: &Arc<Self>) {
+        let (home, token) = (Arc::clone(self), self.background_tasks.token());
+        let asking = token.run_until_cancelled_owned(async move {
+            while !home.local_node.grpc_services.reflect().await {
+                tokio::time::sleep(REFLECTION_PAUSE).await;
+            }
+            home.handlers.notify_changed();
+        });
+        self.background_tasks.spawn("reflection", asking);
+    }
+
     /// Sends the current handlers to the placement, the queues and the peers.
     pub(super) fn publish_inventory(&self) {
         former_names::record(&self.data, &self.handlers.names());

@@ -58,6 +58,9 @@ impl<'a> Report<'a> {
                 "missing: {handler}, which receives the messages of the queue {queue}\n"
             ));
         }
+        for unused in self.config.unused_services(self.resolution) {
+            sum.push_str(&format!("note: {unused}\n"));
+        }
         if let Some(note) = ineffective_groups(&self.config.placement) {
             sum.push_str(&format!("note: {note}\n"));
         }

@@ -78,8 +78,10 @@ fn error_text(error: RwSignal<Option<String>>) -> AnyView {
 /// Returns the faults of a handler or an edge, and the form that injects another one.
 pub fn controls(view: MapState, subject: Subject) -> AnyView {
     let (Subject::Handler(callee) | Subject::Edge(_, callee)) = &subject;
-    if callee.is_external() {
-        let text = format!("No node runs {callee}, so it cannot be moved or get a fault.");
+    let is_service = callee.as_service().is_some();
+    if callee.is_external() && !(is_service && matches!(subject, Subject::Edge(..))) {
+        let hint = if is_service { " Its edges can." } else { "" };
+        let text = format!("No node runs {callee}, so it cannot be moved or get a fault.{hint}");
         return view! { <p class="small soft">{text}</p> }.into_any();
     }
     let concerned = subject.clone();

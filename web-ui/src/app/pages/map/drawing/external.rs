@@ -1,4 +1,4 @@
-//! Boxes of databases and TCP servers. They are on no node, so they cannot be dragged. Each opens the side panel.
+//! Boxes of databases, gRPC services and TCP servers. They are on no node, so they cannot be dragged. Each opens the side panel.
 
 use leptos::prelude::*;
 use protocol::HandlerName;
@@ -19,9 +19,10 @@ pub fn boxes(view: MapState) -> AnyView {
 }
 
 fn external_box(view: MapState, name: HandlerName) -> AnyView {
-    let (kind, shown) = match name.as_database() {
-        Some(database) => ("database", database.to_owned()),
-        None => ("server", name.as_str().trim_start_matches("tcp:").to_owned()),
+    let (kind, shown) = match (name.as_database(), name.as_service()) {
+        (Some(database), _) => ("database", database.to_owned()),
+        (_, Some(service)) => ("service", service.to_owned()),
+        _ => ("server", name.as_str().trim_start_matches("tcp:").to_owned()),
     };
     let (title, href) = (
         name.to_string(),
