@@ -139,6 +139,25 @@ fn assert_failures_are_errors(home: &Home) {
     home.wait_logged("handler `nobody` is not running");
 }
 
+/// The guest ends while the host still passes the body on, so the next request can get the id of its task.
+#[test]
+fn shared_instance_forwards_concurrent_requests() {
+    let home = Home::with(&["guests/http-echo", "guests/http-async"]).start();
+    std::thread::scope(|scope| {
+        for client in 0..8 {
+            let ingress = &home.ingress;
+            scope.spawn(move || {
+                let body = vec![client; 200_000];
+                for _ in 0..10 {
+                    let request = Req::new(Method::POST, "/~http-async/forward");
+                    let echoed = ingress.send(request.body("application/octet-stream", body.clone()));
+                    assert!(echoed.body == body, "{}", echoed.status);
+                }
+            });
+        }
+    });
+}
+
 #[test]
 fn grants_timeouts_and_faults_apply() {
     let rules = r#"

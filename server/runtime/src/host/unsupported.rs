@@ -146,10 +146,10 @@ fn define_failure(
         let reason = reason.clone();
         Box::pin(async move {
             accessor.with(|mut access| {
-                let Some(task) = active_calls::enter_current_call(&mut access.as_context_mut())? else {
+                let Some(call) = active_calls::enter_current_call(&mut access.as_context_mut())? else {
                     wasmtime::bail!("{reason}");
                 };
-                active_calls::fail_call(access.data_mut(), task, |what, guest| {
+                active_calls::fail_call(access.data_mut(), call, |what, guest| {
                     failure::unsupported_call(what, guest, &reason)
                 });
                 Ok(())

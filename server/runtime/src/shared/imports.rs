@@ -17,7 +17,7 @@ use cleave_core::wit_type::FunctionType;
 use protocol::{CallError, ErrorCode, HandlerName};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
-use wasmtime::component::{Accessor, GuestTaskId, Linker, LinkerInstance};
+use wasmtime::component::{Accessor, Linker, LinkerInstance};
 use wasmtime::{AsContextMut as _, StoreContextMut};
 
 use super::{active_calls, values};
@@ -80,9 +80,9 @@ impl Import for SharedImport {
     }
 }
 
-/// An outgoing call, with the task of the call that it belongs to.
+/// An outgoing call, with the call that it belongs to.
 struct StartedCall {
-    task: GuestTaskId,
+    parent: active_calls::CallId,
     cancelled: CancellationToken,
     call: Call,
     route: Dispatcher,
@@ -90,15 +90,15 @@ struct StartedCall {
 }
 
 impl SharedImport {
-    /// Creates the outgoing call and records its start. An error has the task that it belongs to, except for a guest
+    /// Creates the outgoing call and records its start. An error has the call that it belongs to, except for a guest
     /// that starts or whose own call has ended.
     fn begin_outgoing_call(
         &self,
         store: &mut StoreContextMut<'_, StoreState>,
         args: Bytes,
         began: Option<Instant>,
-    ) -> wasmtime::Result<Result<StartedCall, (Option<GuestTaskId>, CallError)>> {
-        let Some(task) = active_calls::enter_current_call(store)? else {
+    ) -> wasmtime::Result<Result<StartedCall, (Option<active_calls::CallId>, CallError)>> {
+        let Some(parent) = active_calls::enter_current_call(store)? else {
             let message = format!(
                 "`{}` was called while its caller served no call; call it from an exported function, and wait for the \
                  result before returning",
@@ -109,14 +109,14 @@ impl SharedImport {
         let guest = store.data_mut();
         let (call, router) = match self.import.outgoing_call(guest, args, began) {
             Ok(outgoing) => outgoing,
-            Err(error) => return Ok(Err((Some(task), error))),
+            Err(error) => return Ok(Err((Some(parent), error))),
         };
         let token = guest
             .active_calls
-            .get_mut(task)
+            .get_mut(parent)
             .map(|call| call.cancelled.clone());
         Ok(Ok(StartedCall {
-            task,
+            parent,
             cancelled: token.unwrap_or_default(),
             call,
             route: router.unwrap_or_else(|| Arc::clone(&self.import.route)),
@@ -159,17 +159,17 @@ async fn call_concurrently<const R: usize>(
 ) -> wasmtime::Result<Lowered<R>> {
     let started = accessor
         .with(|mut access| outgoing.begin_outgoing_call(&mut access.as_context_mut(), args, began))?;
-    let (task, outcome) = match started {
-        Ok(started) => (Some(started.task), outgoing.dispatch(started).await),
-        Err((task, error)) => (task, Err(error)),
+    let (parent, outcome) = match started {
+        Ok(started) => (Some(started.parent), outgoing.dispatch(started).await),
+        Err((parent, error)) => (parent, Err(error)),
     };
     match outgoing.import.lower(outcome) {
         Ok(lowered) => Ok(lowered),
         Err(failed) => {
             // Suspend the guest until the instance ends, because a trap would also fail the other calls.
-            if let Some(task) = task {
+            if let Some(parent) = parent {
                 accessor.with(|mut access| {
-                    active_calls::fail_call(access.data_mut(), task, |what, guest| {
+                    active_calls::fail_call(access.data_mut(), parent, |what, guest| {
                         failure::callee_error(&guest.handler.clone(), what, guest, &failed)
                     });
                 });

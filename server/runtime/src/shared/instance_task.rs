@@ -14,7 +14,7 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
 use protocol::{CallError, ErrorCode};
 use tokio::sync::mpsc;
-use wasmtime::component::{Accessor, GuestTaskId};
+use wasmtime::component::Accessor;
 use wasmtime::{AsContextMut as _, Store, UpdateDeadline};
 
 use super::active_calls::{self, ActiveCall};
@@ -111,8 +111,8 @@ impl InstanceTask {
             Ok(Ok(instance)) => {
                 store.data_mut().limiter.mark_started();
                 store.epoch_deadline_callback(|mut store| {
-                    let task = store.async_call_stack()?.last();
-                    Ok(tick(store.data_mut(), task))
+                    let id = active_calls::running_call(&mut store)?;
+                    Ok(tick(store.data_mut(), id))
                 });
                 self.pool.stats.record_start_time(began.elapsed());
                 Ok((store, instance))
@@ -198,15 +198,15 @@ fn start_tick(guest: &StoreState) -> UpdateDeadline {
 }
 
 /// Decides at a tick whether a running guest task continues or is interrupted.
-fn tick(guest: &mut StoreState, task: Option<GuestTaskId>) -> UpdateDeadline {
-    let deadline = task.and_then(|task| guest.active_calls.deadline(task, &guest.call));
+fn tick(guest: &mut StoreState, id: Option<active_calls::CallId>) -> UpdateDeadline {
+    let deadline = id.and_then(|id| guest.active_calls.deadline(id, &guest.call));
     match deadline {
         Some(deadline) if Instant::now() < deadline => {
             guest.active_calls.stray_ticks = 0;
             UpdateDeadline::Yield(1)
         }
         Some(_) => {
-            guest.active_calls.culprit = task;
+            guest.active_calls.culprit = id;
             UpdateDeadline::Interrupt
         }
         None if guest.active_calls.stray_ticks < TICKS_AFTER_RETURN_MAX => {
@@ -266,7 +266,7 @@ async fn serve(
     let after = match outcome {
         Some(output) => finish(accessor, &started, output, &name, pool),
         None => {
-            accessor.with(|mut access| active_calls::take(access.data_mut(), started.task));
+            accessor.with(|mut access| active_calls::take(access.data_mut(), started.id));
             Some(if Instant::now() >= deadline.time() {
                 TerminationReason::Deadline
             } else if token.is_cancelled() {
@@ -282,7 +282,7 @@ async fn serve(
 
 /// Ends a call without a result from its guest.
 fn end(accessor: &Accessor<StoreState>, started: &StartedJob<'_>, outcome: Result<FinishedCall, CallError>) {
-    let active_call = accessor.with(|mut access| active_calls::take(access.data_mut(), started.task));
+    let active_call = accessor.with(|mut access| active_calls::take(access.data_mut(), started.id));
     if let Some(active_call) = active_call {
         send_result(active_call, outcome, started.started_at, started.is_cold);
     }
@@ -307,7 +307,7 @@ fn finish(
     });
     let (active_call, grown) = accessor.with(|mut access| {
         let guest = access.data_mut();
-        active_calls::switch_to(guest, Some(started.task));
+        active_calls::switch_to(guest, Some(started.id));
         guest.end_call();
         if let Err(error) = &output
             && error.code != ErrorCode::Cancelled
@@ -315,7 +315,7 @@ fn finish(
             guest.record_log("error", &error.message);
         }
         let grown = guest.limiter.grown_bytes();
-        (active_calls::take(guest, started.task), grown)
+        (active_calls::take(guest, started.id), grown)
     });
     let mut active_call = active_call?;
     let outcome = output.map(|output| {
@@ -364,15 +364,12 @@ fn end_all(
     error: &wasmtime::Error,
 ) -> TerminationReason {
     let handler = &pool.spec.handler;
-    let running = match store.as_context_mut().async_call_stack() {
-        Ok(stack) => stack.last(),
-        Err(_) => None,
-    };
+    let running = active_calls::running_call(&mut store.as_context_mut()).unwrap_or_default();
     let guest = store.data_mut();
     let culprit = guest.active_calls.culprit.or(running);
     active_calls::switch_to(guest, culprit);
     guest.end_call();
-    let named = culprit.and_then(|task| guest.active_calls.get_mut(task));
+    let named = culprit.and_then(|call| guest.active_calls.get_mut(call));
     let what = named.map_or_else(
         || "a task without a call".to_owned(),
         |call| call.name.to_text().to_string(),
@@ -392,8 +389,8 @@ fn end_all(
             culprit_error.message
         ),
     );
-    for (task, active_call) in active_calls::take_all(guest) {
-        let error = if culprit == Some(task) { &culprit_error } else { &other_error };
+    for (call, active_call) in active_calls::take_all(guest) {
+        let error = if culprit == Some(call) { &culprit_error } else { &other_error };
         send_result(active_call, Err(error.clone()), None, false);
     }
     end

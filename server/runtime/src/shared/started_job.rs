@@ -8,7 +8,7 @@ use tokio::sync::oneshot;
 use wasmtime::component::{Accessor, Func, GuestTaskId, Instance};
 use wasmtime::{AsContextMut as _, StoreContextMut};
 
-use super::active_calls::ActiveCall;
+use super::active_calls::{ActiveCall, CallId};
 use super::job::{EndedCall, Job, JobArguments, JobFuture, JobOutput, JobWork};
 use super::{InstanceSpec, http};
 use crate::arguments::Arguments;
@@ -17,7 +17,7 @@ use crate::store_state::StoreState;
 
 /// An active job.
 pub(super) struct StartedJob<'a> {
-    pub(super) task: GuestTaskId,
+    pub(super) id: CallId,
     pub(super) result: JobFuture<'a>,
     pub(super) stopwatch: Option<Arc<Stopwatch>>,
     /// Receives an error if the guest cannot continue.
@@ -56,9 +56,9 @@ impl<'a> StartedJob<'a> {
             Ok((task, result)) => {
                 let (failure_sender, failed) = oneshot::channel();
                 let active_call = ActiveCall::new(job.call, job.answer, job.cancelled, failure_sender);
-                accessor.with(|mut access| access.data_mut().active_calls.begin(task, active_call));
+                let id = accessor.with(|mut access| access.data_mut().active_calls.begin(task, active_call));
                 Some(Self {
-                    task,
+                    id,
                     result,
                     stopwatch,
                     failed,
