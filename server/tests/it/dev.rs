@@ -342,6 +342,31 @@ fn module_build(project: &Path, name: &str) -> String {
 }
 
 #[test]
+fn comments_of_the_wit_come_from_the_build_or_from_the_configuration() {
+    let project = tempfile::tempdir().unwrap();
+    let root = project.path();
+    let wit = |comment: &str| {
+        format!(
+            "package local:desk@0.1.0;
+             interface greeter {{ /** {comment} */ greet: func(name: string) -> u32; }}
+             world handler {{ export greeter; }}"
+        )
+    };
+    write(&root.join("desk/wit/world.wit"), wit("From the build."));
+    write(&root.join("other/world.wit"), wit("From the key."));
+    write(&root.join("cleave.toml"), module_build(root, "desk"));
+    cleave_in(root, &["dev", "--once"]).ok();
+    let check = || {
+        cleave_in(root, &["check", "desk/desk.wasm", "--json"])
+            .ok()
+            .stdout
+    };
+    assert!(check().contains("From the build."), "{}", check());
+    write(&root.join("cleave.toml"), "[handler.desk]\nwit = \"other\"\n");
+    assert!(check().contains("From the key."), "{}", check());
+}
+
+#[test]
 fn changed_interface_reaches_its_provider_and_its_callers() {
     let _slot = Slot::take();
     let project = tempfile::tempdir().unwrap();
