@@ -14,7 +14,6 @@ use crate::model::scenario::users::{SetUpUsers, UserState};
 pub use request_timeout::RequestTimeout;
 
 /// One virtual user.
-#[derive(Debug)]
 pub struct Session {
     /// Number of the user, unique within a run.
     pub id: u64,

@@ -245,6 +245,11 @@ impl Scenario {
         steps / weight
     }
 
+    /// Returns the steps of all operations.
+    pub(crate) fn steps(&self) -> impl Iterator<Item = &Step> {
+        self.operations.iter().flat_map(|operation| &operation.steps)
+    }
+
     /// Returns the weights of the operations, by index.
     pub fn weights(&self) -> Vec<u32> {
         self.operations.iter().map(|operation| operation.weight).collect()

@@ -120,9 +120,6 @@ impl Found {
         let (mut root, mut found) = (scenario.parse::<Table>().unwrap_or_default(), Self::default());
         found.step(&mut root, false);
         found.input(root.get("proto"));
-        for file in root.get("proto").and_then(Value::as_array).into_iter().flatten() {
-            found.input(Some(file));
-        }
         tables(root.get_mut("setup")).for_each(|step| found.step(step, true));
         for operation in tables(root.get_mut("operations")) {
             tables(operation.get_mut("steps")).for_each(|step| found.step(step, false));

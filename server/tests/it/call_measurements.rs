@@ -117,9 +117,9 @@ fn sizes_are_those_of_the_protocols() {
         let detail = response.problem(status).detail;
         assert!(detail.contains(reason), "{detail}");
     };
-    assert_refused(get("rpc", "storm-kettle"), 400, "change the placement");
+    assert_refused(get("rpc", "storm-kettle"), 400, "a process of its own");
     assert_refused(get("grpc", "nothing"), 502, "status not-found");
-    assert_refused(get("json", "nothing"), 502, "only a call that succeeds");
+    assert_refused(get("json", "nothing"), 502, "status 404");
     for protocol in ["grpc", "json"] {
         let private = send(
             protocol,
@@ -132,7 +132,7 @@ fn sizes_are_those_of_the_protocols() {
 
     // A known delay in each direction is in the time of every protocol.
     home.place(&json!({ "mode": "groups", "groups": [["catalog"]], "delay": "1ms" }));
-    assert_refused(get("rpc", "nothing"), 400, "returned an error");
+    assert_refused(get("rpc", "nothing"), 400, "must succeed");
     let all = ["rpc", "grpc", "json"].map(|protocol| get(protocol, "storm-kettle").expect::<Measurement>());
     assert!(
         all.iter()

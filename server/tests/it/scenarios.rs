@@ -140,11 +140,11 @@ fn grpc_steps_of_the_manual_use_reflection_and_have_traces() {
         .replace("{ id = \"", "{ idd = \"");
     let problems = run(&wrong, SHORT).failed(1).stderr;
     assert!(
-        problems.contains("line 5: `shop.catalog.v0_1.Catalog` has no method `ListProduct`"),
+        problems.contains("line 5: `shop.catalog.v0_1.Catalog/ListProduct` is no method"),
         "{problems}"
     );
     assert!(
-        problems.contains("line 10: `shop.catalog.v0_1.GetProductRequest` has no field `idd`"),
+        problems.contains("line 10: `idd` is no field of `GetProductRequest`"),
         "{problems}"
     );
 

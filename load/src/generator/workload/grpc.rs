@@ -1,18 +1,17 @@
 //! Sends gRPC steps, and finds their methods by the target's reflection.
 
-use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use anyhow::{anyhow, bail};
+use anyhow::{anyhow, ensure};
 use bytes::Bytes;
-use cleave_grpc::Code;
-use common::toml_document::Problem;
+use cleave_grpc::channel::Stage;
+use cleave_grpc::{Code, reflection_client, status};
 use http::Request;
 
 use super::Workload;
 use crate::generator::client::{Failure, GrpcConnection, Response, Target};
 use crate::generator::session::Session;
-use crate::model::scenario::grpc::{GrpcCall, suggest};
+use crate::model::scenario::grpc::GrpcCall;
 use crate::model::scenario::{Problems, Scenario, Step};
 
 /// Time limit for the descriptors of one service.
@@ -21,43 +20,26 @@ const REFLECTION_TIMEOUT: Duration = Duration::from_secs(10);
 impl Workload {
     /// Binds the gRPC steps that no `.proto` file describes. Fails with the problems of all of them.
     pub async fn bind_by_reflection(scenario: &Scenario, target: &Target) -> anyhow::Result<()> {
-        let mut by_service: BTreeMap<&str, Vec<&GrpcCall>> = BTreeMap::new();
-        let operations = scenario.operations.iter().flat_map(|operation| &operation.steps);
-        let calls = scenario
-            .setup
-            .iter()
-            .chain(operations)
-            .filter_map(|step| step.grpc.as_deref());
-        for call in calls.filter(|call| !call.is_bound()) {
-            by_service.entry(&call.service).or_default().push(call);
+        let (url, mut problems, mut connection) = (target.url(), Vec::new(), None);
+        let steps = scenario.setup.iter().chain(scenario.steps());
+        let calls: Vec<_> = steps.filter_map(|step| step.grpc.as_deref()).collect();
+        for call in calls.into_iter().filter(|call| call.method.get().is_none()) {
+            let channel = &connection.get_or_insert(GrpcConnection::new(target)?).0;
+            let (service, deadline) = (call.name.0.split('/').next(), Instant::now() + REFLECTION_TIMEOUT);
+            let pool = reflection_client::descriptors(channel, service, deadline).await;
+            problems.extend(call.bind(&pool.map_err(|failure| match failure.stage {
+                Stage::Answered => anyhow!(
+                    "the reflection of `{url}` answers `{}`; name its .proto file with the key `proto`",
+                    status::name(failure.status.code())
+                ),
+                _ => anyhow!("cannot ask `{url}` for its methods: {}", failure.status.message()),
+            })?));
         }
-        let (url, mut problems) = (target.url(), Vec::new());
-        for (name, calls) in by_service {
-            let connection = GrpcConnection::new(target).map_err(|failure| anyhow!("`{url}`: {failure}"))?;
-            let pool = connection
-                .descriptors(name, Instant::now() + REFLECTION_TIMEOUT)
-                .await;
-            let pool =
-                pool.map_err(|reason| anyhow!("cannot ask `{url}` for the methods of `{name}`: {reason}"))?;
-            let service = pool.get_service_by_name(name);
-            for call in calls {
-                if let Some(service) = &service {
-                    problems.extend(call.bind(service));
-                    continue;
-                }
-                let known = pool.services().map(|known| known.full_name().to_owned());
-                let reason = format!("the target has no service `{name}`; {}", suggest(name, known));
-                problems.push(Problem::new(call.line, reason));
-            }
-        }
-        if !problems.is_empty() {
-            problems.sort();
-            bail!(
-                "the scenario `{}` does not fit `{url}`:\n{}",
-                scenario.name,
-                Problems(problems)
-            );
-        }
+        let problems = Problems(problems);
+        ensure!(
+            problems.0.is_empty(),
+            "the scenario does not fit `{url}`:\n{problems}"
+        );
         Ok(())
     }
 

@@ -121,18 +121,13 @@ impl Workload {
 
     /// Opens a connection for each protocol that the operations use.
     async fn open(&self) -> Result<(Option<Connection>, Option<GrpcConnection>), Failure> {
-        let steps = || {
-            self.scenario
-                .operations
-                .iter()
-                .flat_map(|operation| &operation.steps)
-        };
         let mut connections = (None, None);
-        if steps().any(|step| step.grpc.is_none()) {
+        if self.scenario.steps().any(|step| step.grpc.is_none()) {
             connections.0 = Some(Connection::open(&self.target).await?);
         }
-        if steps().any(|step| step.grpc.is_some()) {
-            connections.1 = Some(GrpcConnection::open(&self.target).await?);
+        if self.scenario.steps().any(|step| step.grpc.is_some()) {
+            let grpc = connections.1.insert(GrpcConnection::new(&self.target)?);
+            grpc.0.open().await.or(Err(Failure::Connect))?;
         }
         Ok(connections)
     }

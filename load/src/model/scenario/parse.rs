@@ -10,7 +10,7 @@ mod variables;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use cleave_grpc::prost_reflect::ServiceDescriptor;
+use cleave_grpc::prost_reflect::DescriptorPool;
 use common::toml_document::values::{integer, text};
 use common::toml_document::{Item, Problem, Section, TomlDocument};
 use http::HeaderName;
@@ -33,7 +33,7 @@ pub(super) fn scenario(source: &str, inputs: Option<&dyn Inputs>) -> Result<Scen
         inputs,
         definitions: Definitions::default(),
         headers: Vec::new(),
-        services: Vec::new(),
+        proto: None,
         scope: Scope::default(),
         uncaptured: None,
     };
@@ -60,8 +60,7 @@ struct Reader<'d> {
     definitions: Definitions,
     /// Headers of all steps.
     headers: Vec<(HeaderName, Template)>,
-    /// Services of the `.proto` files.
-    services: Vec<ServiceDescriptor>,
+    proto: Option<DescriptorPool>,
     scope: Scope,
     /// While the headers of all steps are read: the variables that a step must capture, each with its line.
     uncaptured: Option<BTreeMap<usize, usize>>,
@@ -97,7 +96,7 @@ impl Reader<'_> {
         let name = root.item("name").and_then(|item| item.read(non_empty));
         let timeout = root.item("timeout").and_then(|item| item.read(text(duration)));
         self.variables(root);
-        self.proto_files(root);
+        self.proto = root.item("proto").and_then(|item| self.proto_file(&item));
         self.uncaptured = Some(BTreeMap::new());
         self.headers = self.headers(root);
         let uncaptured = self.uncaptured.take().unwrap_or_default();

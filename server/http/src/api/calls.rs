@@ -34,14 +34,7 @@ pub(super) async fn call(
     JsonBody(request): JsonBody<CallRequest>,
 ) -> Result<Json<CallReply>, Failure> {
     let context = &shared.context;
-    let function = find_function(context, &interface, &function)?;
-    if let Some(obstacle) = function.ty.remote_call_obstacle() {
-        let detail = format!(
-            "`{}` uses a {obstacle}, which cannot be sent to another process",
-            function.path
-        );
-        return Err(Failure::not_remotable(detail));
-    }
+    let function = find_remotable(context, &interface, &function)?;
     let timeout = timeout(&request)?;
     let args = json::encode_arguments(&function.ty, &request.args);
     let args = args.map_err(|error| Failure::from_json_error(&error, "/args"))?;
@@ -151,6 +144,23 @@ fn timeout(request: &CallRequest) -> Result<Duration, Failure> {
         return Err(Failure::invalid(detail).with_pointer("/timeout_ms"));
     }
     Ok(timeout)
+}
+
+/// Finds a function whose values can leave the process.
+pub(super) fn find_remotable(
+    context: &Context,
+    text: &str,
+    function: &str,
+) -> Result<CallableFunction, Failure> {
+    let function = find_function(context, text, function)?;
+    if let Some(obstacle) = function.ty.remote_call_obstacle() {
+        let detail = format!(
+            "`{}` uses a {obstacle}, which cannot be sent to another process",
+            function.path
+        );
+        return Err(Failure::not_remotable(detail));
+    }
+    Ok(function)
 }
 
 /// Finds the function of `[HANDLER@]INTERFACE` or `HANDLER`. The `@` of a handler is before the slash, the `@` of a

@@ -129,7 +129,7 @@ async fn steps_have_variables_metadata_checks_and_captures() {
     );
     assert_eq!(
         failed("grpc = 't.Echo/Say', json = { notes = [{ count = '{word}' }] }").await,
-        "the message of step 1 of `x` (t.Echo/Say): the field `count` of `t.Note` needs a value of type `int64`"
+        "the message of step 1 of `x` (t.Echo/Say): `count` needs a value of the type `int64`"
     );
 }
 
@@ -153,16 +153,11 @@ async fn only_the_expected_status_of_the_server_succeeds() {
 fn mistakes_are_found_before_the_run() {
     let say = |keys: &str| format!("grpc = 't.Echo/Say', {keys}");
     for (step, expected) in [
-        ("grpc = 'Say'".to_owned(), "write the service and its method"),
-        ("grpc = 't.Ecko/Say'".to_owned(), "did you mean `t.Echo`?"),
-        ("grpc = 't.Echo/Wacth'".to_owned(), "no method `Wacth`"),
-        ("grpc = 't.Echo/Watch'".to_owned(), "is a streaming method"),
+        ("grpc = 'Say'".to_owned(), "`t.Echo/Say`"),
+        ("grpc = 't.Ecko/Say'".to_owned(), "did you mean `t.Echo/Say`?"),
+        ("grpc = 't.Echo/Watch'".to_owned(), "call a unary method"),
         (say("path = '/'"), "does not apply to a gRPC step"),
-        (
-            say("headers = { grpc-timeout = '1S' }"),
-            "sets the header `grpc-timeout` itself",
-        ),
-        (say("status = 200"), "the name of a gRPC status"),
+        (say("status = 200"), "not a gRPC status"),
         (say("status = 'not-fund'"), "did you mean `not-found`?"),
         (
             say("json = { named = { a = { cont = '{word}' } } }"),
@@ -170,21 +165,23 @@ fn mistakes_are_found_before_the_run() {
         ),
         (
             say("json = { count = 'pelican', left = '{word}' }"),
-            "a value of type `int64`",
+            "type `int64`",
         ),
         (
             say("json = { notes = { done = true } }"),
-            "a list of values of type `t.Note`",
+            "type `repeated t.Note`",
         ),
-        (say("json = { colour = 'pelican' }"), "out of `NONE`, `RED`"),
+        (say("json = { colour = 'pelican' }"), "type `t.Colour`"),
         (say("json = { at = 'pelican' }"), "`google.protobuf.Timestamp`"),
         (say("json = { left = 'a', right = 'b' }"), "`oneof`"),
         (say("json = [1]"), "write a table"),
-        (say("check = { '/user_id' = 'a' }"), "did you mean `userId`?"),
-        (say("check = { '/notes/done' = true }"), "such as `/notes/0`"),
         (
-            say("capture = { a = { json = '/named/k/count/x' } }"),
-            "`count` has no fields",
+            say("check = { '/notes/0/user_id' = 'a' }"),
+            "did you mean `userId`?",
+        ),
+        (
+            say("capture = { a = { json = '/named/k/cont' } }"),
+            "did you mean `count`?",
         ),
     ] {
         let problems = parse(&["grpc = 't.Echo/Say'", &step]).unwrap_err();

@@ -58,15 +58,8 @@ impl Reader<'_> {
 }
 
 fn grpc_status(value: &DeValue<'_>) -> Result<u16, InvalidValue> {
-    let name = value
-        .as_str()
-        .ok_or("write the name of a gRPC status, such as `\"not-found\"`")?;
-    let unknown = || {
-        format!(
-            "`{name}` is not a gRPC status; {}",
-            suggestion_text(name, &status::NAMES)
-        )
-    };
+    let name = value.as_str().unwrap_or_default();
+    let unknown = || format!("not a gRPC status; {}", suggestion_text(name, &status::NAMES));
     Ok(status::from_name(name).ok_or_else(unknown)? as u16)
 }
 

@@ -37,12 +37,11 @@ impl Reader<'_> {
             expect: self.expect(&table),
             ..Step::default()
         };
-        let media_type = match table.item("grpc") {
-            Some(item) => {
-                self.grpc_call(&table, &item, &mut step);
-                None
-            }
-            None => self.http_request(&table, &mut step),
+        let media_type = if table.has("grpc") {
+            step.grpc = self.grpc_call(&table, &mut step).map(Into::into);
+            None
+        } else {
+            self.http_request(&table, &mut step)
         };
         self.complete(&mut step, media_type);
         step.captures = self.captures(&table);
