@@ -334,18 +334,6 @@ impl Failure {
         )
     }
 
-    /// Returns 503 if the maximum number of WebSocket connections is open. `limit` names what sets it.
-    pub(super) fn too_many_websockets(count_max: usize, limit: &str) -> Self {
-        let detail =
-            format!("{count_max} WebSocket connections are open, which is the maximum; raise {limit}");
-        Self::new(
-            StatusCode::SERVICE_UNAVAILABLE,
-            "overloaded",
-            "Too many connections",
-            detail,
-        )
-    }
-
     /// Returns the status with which a handler refuses a WebSocket connection.
     pub(super) fn refused_websocket(status: u16, reason: String) -> Self {
         match StatusCode::from_u16(status) {

@@ -59,7 +59,7 @@ pub use ingress::{IngressRoutes, Origins, RoutePattern};
 pub use ip_network::IpNetwork;
 pub use listener::Listener;
 pub use otlp::{OtlpReceiver, serve_otlp};
-pub use websocket::{WebSocketLimits, WebSockets};
+pub use websocket::{WebsocketLimits, WebsocketService};
 
 use bytes::Bytes;
 use cleave_core::dispatch::boxed_in_place;
@@ -137,7 +137,7 @@ pub struct Context {
     /// True if `cleave.toml` lists any interface as public.
     pub has_public_interfaces: bool,
     /// The WebSocket connections of the ingress.
-    pub websockets: Arc<WebSockets>,
+    pub websockets: Arc<WebsocketService>,
 }
 
 /// A function that the API can call.

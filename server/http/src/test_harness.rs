@@ -412,7 +412,10 @@ impl Harness {
         let ingress = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let context = Arc::new(Context {
             router,
-            websockets: Arc::new(crate::WebSockets::new(Default::default(), Arc::clone(&recorder))),
+            websockets: Arc::new(crate::WebsocketService::new(
+                Default::default(),
+                Arc::clone(&recorder),
+            )),
             recorder,
             sampler: Arc::new(Sampler::new(Sampling::All)),
             traces,

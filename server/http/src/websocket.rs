@@ -1,4 +1,4 @@
-//! `WebSockets`: the open WebSocket connections of the ingress, and the service with which handlers send to them.
+//! `WebsocketService`: the open WebSocket connections of the ingress, and the service with which handlers send to them.
 //!
 //! `ingress/upgrade` checks the request, `session` serves one connection, and `events` calls its handler.
 //!
@@ -8,30 +8,32 @@
 pub(crate) mod events;
 mod outbox;
 pub(crate) mod session;
-pub(crate) mod wire;
 
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use cleave_core::dispatch::{Call, Dispatch, ReplyFuture, ServerSpan};
 use cleave_core::open_files;
 use cleave_core::telemetry::{Recorder, new_span_id};
-use parking_lot::Mutex;
-use protocol::{HandlerName, SpanKind};
+use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
+use protocol::value::{Reader, put_leb, put_str};
+use protocol::{CallError, ErrorCode, HandlerName, SpanKind};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
 
-use crate::error::Failure;
-use outbox::{Outbox, REASON_BYTES_MAX};
-use wire::{Answer, Command};
+use outbox::{Outbox, Payload};
 
 /// Maximum length of the name of a group, in bytes.
 const GROUP_BYTES_MAX: usize = 256;
 
+/// The reason why the arguments of a handler are refused.
+type Invalid = Box<dyn std::error::Error>;
+
 /// The section `[websocket]` of the configuration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct WebSocketLimits {
+pub struct WebsocketLimits {
     /// Maximum number of connections of all handlers.
     pub connections_max: u32,
     /// Maximum size of a message in both directions.
@@ -44,7 +46,7 @@ pub struct WebSocketLimits {
     pub ping_interval: Duration,
 }
 
-impl Default for WebSocketLimits {
+impl Default for WebsocketLimits {
     fn default() -> Self {
         Self {
             connections_max: 10_000,
@@ -58,8 +60,8 @@ impl Default for WebSocketLimits {
 }
 
 /// The connections of all handlers.
-pub struct WebSockets {
-    limits: WebSocketLimits,
+pub struct WebsocketService {
+    limits: WebsocketLimits,
     /// The configured maximum of connections, or less if the process has too few file descriptors.
     slots_max: usize,
     slots: Arc<Semaphore>,
@@ -80,16 +82,9 @@ struct Connection {
     groups: Vec<String>,
 }
 
-/// Keeps a connection reachable for its handler until it is dropped.
-struct Registration {
-    websockets: Arc<WebSockets>,
-    handler: HandlerName,
-    id: Arc<str>,
-}
-
-impl WebSockets {
+impl WebsocketService {
     /// Creates the service without connections.
-    pub fn new(limits: WebSocketLimits, recorder: Arc<Recorder>) -> Self {
+    pub fn new(limits: WebsocketLimits, recorder: Arc<Recorder>) -> Self {
         // The other half stays for requests, databases and child nodes.
         let slots_max = u64::from(limits.connections_max).min(open_files::limit() / 2) as usize;
         Self {
@@ -111,98 +106,121 @@ impl WebSockets {
     }
 
     /// Reserves room for a socket.
-    fn reserve(&self) -> Result<OwnedSemaphorePermit, Failure> {
+    fn reserve(&self) -> Result<OwnedSemaphorePermit, CallError> {
         Arc::clone(&self.slots).try_acquire_owned().map_err(|_| {
-            let remedy = if self.slots_max < self.limits.connections_max as usize {
-                "the limit of open files of the process"
-            } else {
-                "`max_connections` in [websocket]"
-            };
-            Failure::too_many_websockets(self.slots_max, remedy)
+            let message = format!(
+                "{} WebSocket connections are open, which is the maximum; raise `max_connections` in [websocket], \
+                 and allow the process twice as many open files",
+                self.slots_max
+            );
+            CallError::new(ErrorCode::Overloaded, message)
         })
     }
 
-    fn register(self: &Arc<Self>, handler: HandlerName, outbox: Arc<Outbox>) -> Registration {
-        // Random, because handlers store ids. Those from before a restart must not reach other clients.
-        let id: Arc<str> = new_span_id().to_string().into();
-        let groups = Vec::new();
-        let mut handlers = self.handlers.lock();
-        let own = handlers.entry(handler.clone()).or_default();
-        own.by_id.insert(Arc::clone(&id), Connection { outbox, groups });
-        Registration {
-            websockets: Arc::clone(self),
-            handler,
-            id,
-        }
+    fn lock(&self, handler: &HandlerName) -> MappedMutexGuard<'_, Connections> {
+        MutexGuard::map(self.handlers.lock(), |all| {
+            all.entry(handler.clone()).or_default()
+        })
     }
 
-    /// Runs a command of a handler. The error is the text of the fault `invalid`.
-    fn run(&self, handler: &HandlerName, command: Command<'_>) -> Result<Answer, String> {
-        self.check(&command)?;
-        let (mut handlers, mut none) = (self.handlers.lock(), Connections::default());
-        let own = handlers.get_mut(handler).unwrap_or(&mut none);
-        match command {
-            Command::Send { id, payload } => {
-                let connection = own.by_id.get(id);
-                return Ok(Answer::Sent(
-                    connection.is_some_and(|it| it.outbox.push(&payload)),
-                ));
+    /// Runs a function of `connections` in `handlers/wit/websocket.wit`. Returns the number of receivers if it sends. An
+    /// error is the fault `invalid`.
+    fn run(&self, handler: &HandlerName, function: &str, args: &[u8]) -> Result<Option<usize>, Invalid> {
+        let args = &mut Reader::new(args);
+        let target = args.str()?;
+        match function {
+            "send" => {
+                let (payload, own) = (self.read_payload(args)?, self.lock(handler));
+                let is_sent = own.by_id.get(target).is_some_and(|it| it.outbox.push(&payload));
+                return Ok(Some(is_sent.into()));
             }
-            Command::Broadcast { group, payload, skip } => {
-                let members = own.groups.get(group).into_iter().flatten();
+            "broadcast" => {
+                let (payload, skip) = (self.read_payload(args)?, args.option(Reader::str)?);
+                let own = self.lock(handler);
+                let members = own.groups.get(target).into_iter().flatten();
                 let receivers = members.filter(|(id, outbox)| Some(&***id) != skip && outbox.push(&payload));
-                return Ok(Answer::Receivers(receivers.count()));
+                return Ok(Some(receivers.count()));
             }
-            Command::Join { id, group } => own.join(id, group, self.limits.groups_max)?,
-            Command::Leave { id, group } => own.leave(id, group),
-            Command::Close { id, code, reason } => {
-                if let Some(connection) = own.by_id.get(id) {
-                    connection.outbox.close(code.into(), reason);
-                }
-            }
+            "join" => self
+                .lock(handler)
+                .join(target, args.str()?, self.limits.groups_max)?,
+            "leave" => self.lock(handler).leave(target, args.str()?),
+            "close" => self.lock(handler).close(target, args.unsigned()?, args.str()?)?,
+            _ => return Err(format!("there is no function `{function}`").into()),
         }
-        Ok(Answer::Done)
+        Ok(None)
     }
 
-    fn check(&self, command: &Command<'_>) -> Result<(), String> {
-        let bytes_max = self.limits.message_bytes_max;
-        match command {
-            Command::Send { payload, .. } | Command::Broadcast { payload, .. }
-                if payload.bytes.len() as u64 > bytes_max =>
-            {
-                Err(format!(
-                    "the message has more than {bytes_max} bytes; raise `max_message` in [websocket]"
-                ))
-            }
-            Command::Join { group, .. } if !(1..=GROUP_BYTES_MAX).contains(&group.len()) => Err(format!(
-                "the name of a group must have 1 to {GROUP_BYTES_MAX} bytes"
-            )),
-            Command::Close { code, .. } if !CloseCode::from(*code).is_allowed() => Err(format!(
-                "{code} is no code for closing; use 1000, or one of your own from 4000 to 4999"
-            )),
-            Command::Close { reason, .. } if reason.len() > REASON_BYTES_MAX => {
-                Err(format!("the reason must have at most {REASON_BYTES_MAX} bytes"))
-            }
-            _ => Ok(()),
+    /// Reads a message. It is copied, because the arguments can be part of a larger buffer, which it would keep.
+    fn read_payload(&self, args: &mut Reader<'_>) -> Result<Payload, Invalid> {
+        let (is_text, bytes_max) = (args.discriminant(2)? == 0, self.limits.message_bytes_max);
+        let bytes = if is_text { args.str()?.as_bytes() } else { args.bytes()? };
+        if bytes.len() as u64 > bytes_max {
+            return Err(
+                format!("the message exceeds {bytes_max} bytes; raise `max_message` in [websocket]").into(),
+            );
         }
+        let bytes = Bytes::copy_from_slice(bytes);
+        Ok(Payload { is_text, bytes })
     }
 }
 
-impl Dispatch for WebSockets {
+impl Dispatch for WebsocketService {
     fn dispatch(&self, call: Call) -> ReplyFuture<'_> {
         Box::pin(async move {
-            let (callee, name) = (HandlerName::state(), call.function.to_string().into());
-            let span = ServerSpan::begin(&self.recorder, &call, SpanKind::Server, &callee, &name);
-            let outcome = Command::decode(&call).map(|command| self.run(&call.caller, command));
             // Lets the connections write, even if a handler in this thread sends without a pause.
             tokio::task::coop::consume_budget().await;
-            span.end(outcome.map(|answer| (wire::encode_answer(&answer), answer.is_err())))
+            let (callee, name) = (HandlerName::state(), call.function.to_string().into());
+            let span = ServerSpan::begin(&self.recorder, &call, SpanKind::Server, &callee, &name);
+            let outcome = self.run(&call.caller, &call.function.function, &call.args);
+            let mut value = vec![u8::from(outcome.is_err())];
+            match &outcome {
+                // The numbers 0 and 1 have the encoding of a `bool`.
+                Ok(Some(receivers)) => put_leb(&mut value, *receivers as u64),
+                Ok(None) => {}
+                Err(reason) => {
+                    value.push(0);
+                    put_str(&mut value, &reason.to_string());
+                }
+            }
+            span.end(Ok((value.into(), outcome.is_err())))
         })
     }
 }
 
 impl Connections {
+    /// Adds a connection and returns its id.
+    fn add(&mut self, outbox: Arc<Outbox>) -> Arc<str> {
+        // Random, because handlers store ids. Those from before a restart must not reach other clients.
+        let (id, groups) = (Arc::from(new_span_id().to_string()), Vec::new());
+        self.by_id.insert(Arc::clone(&id), Connection { outbox, groups });
+        id
+    }
+
+    fn remove(&mut self, id: &str) {
+        for group in self.by_id.remove(id).into_iter().flat_map(|it| it.groups) {
+            self.leave(id, &group);
+        }
+    }
+
+    fn close(&self, id: &str, code: u16, reason: &str) -> Result<(), String> {
+        if !CloseCode::from(code).is_allowed() {
+            return Err(format!(
+                "{code} is no code for closing; use 1000, or 4000 to 4999"
+            ));
+        }
+        if let Some(connection) = self.by_id.get(id) {
+            connection.outbox.close(code.into(), reason);
+        }
+        Ok(())
+    }
+
     fn join(&mut self, id: &str, group: &str, groups_max: u32) -> Result<(), String> {
+        if !(1..=GROUP_BYTES_MAX).contains(&group.len()) {
+            return Err(format!(
+                "the name of a group must have 1 to {GROUP_BYTES_MAX} bytes"
+            ));
+        }
         let connection = self.by_id.get_mut(id);
         let Some(connection) = connection.filter(|it| !it.groups.iter().any(|own| own == group)) else {
             return Ok(());
@@ -231,14 +249,30 @@ impl Connections {
     }
 }
 
-impl Drop for Registration {
-    fn drop(&mut self) {
-        if let Some(own) = self.websockets.handlers.lock().get_mut(&self.handler)
-            && let Some(connection) = own.by_id.remove(&self.id)
-        {
-            for group in &connection.groups {
-                own.leave(&self.id, group);
+#[cfg(test)]
+mod tests {
+    use cleave_core::clock::Clock;
+    use proptest::prelude::*;
+    use protocol::NodeName;
+    use protocol::builtin::websocket::FUNCTIONS;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn any_arguments_leave_no_group_behind(
+            calls in prop::collection::vec((0..FUNCTIONS.len(), prop::collection::vec(0..3_u8, 0..6)), 0..30),
+        ) {
+            let (recorder, _spans) = Recorder::channel(NodeName::home(), Clock::system());
+            let (service, handler) = (WebsocketService::new(WebsocketLimits::default(), recorder), HandlerName::state());
+            let id = service.lock(&handler).add(Arc::new(Outbox::new(100)));
+            for (function, rest) in calls {
+                let mut args = Vec::new();
+                put_str(&mut args, &id);
+                let _ = service.run(&handler, FUNCTIONS[function], &[args, rest].concat());
             }
+            service.lock(&handler).remove(&id);
+            prop_assert!(service.lock(&handler).groups.is_empty());
         }
     }
 }

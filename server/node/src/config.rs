@@ -86,7 +86,7 @@ pub struct Config {
     /// `[public."INTERFACE"]`. Use [`Config::public_sections`], which reads their files.
     public: Vec<grpc::PublicSection>,
     pub ingress: Ingress,
-    pub websocket: cleave_http::WebSocketLimits,
+    pub websocket: cleave_http::WebsocketLimits,
     pub ui: Ui,
     pub otlp: Otlp,
     pub traces: Traces,

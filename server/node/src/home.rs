@@ -221,7 +221,7 @@ pub(super) struct Home {
     sampler: Arc<Sampler>,
     edges: Arc<Edges>,
     queue_edge: Arc<QueueEdge>,
-    websockets: Arc<http::WebSockets>,
+    websockets: Arc<http::WebsocketService>,
     local_node: Arc<LocalNode>,
     handlers: Arc<Handlers>,
     nodes: Arc<NodeRegistry>,
@@ -261,7 +261,7 @@ impl Home {
         let placement = failover::placement_to_start(cluster_store.as_ref(), placement, &config);
         let stores = Stores::open(data, &config, &origin, &clock, cluster_home.as_deref()).await?;
         stores.recorder.hide_secrets(settings.secrets());
-        let background_tasks = Tasks::new();
+        let (background_tasks, listener_tasks) = (Tasks::new(), Tasks::new());
         let edges = Arc::new(Edges::new(clock.clone()));
         let services = Services::new(data, &config, &stores, settings);
         let queue_edge = Arc::clone(&services.queued_edges);
@@ -291,7 +291,6 @@ impl Home {
             Databases::new(&config, databases, background_tasks.clone()),
             public,
         ));
-        let listener_tasks = Tasks::new();
         let home = Arc::new(Self {
             data: data.to_owned(),
             otlp: Arc::new(OtlpEndpoints::new(&stores, &config.otlp, otlp, &clock)),

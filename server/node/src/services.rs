@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use cleave_core::dispatch::{Call, Dispatch, Dispatcher, ReplyFuture};
-use cleave_http::WebSockets;
+use cleave_http::WebsocketService;
 use cleave_runtime::host::blobstore::service::{self as blobs, BlobDispatch};
 use cleave_runtime::host::service_functions;
 use cleave_runtime::host::settings::service::SettingsDispatch;
@@ -24,7 +24,7 @@ pub(super) struct Services {
     pub(super) queued_edges: Arc<QueueEdge>,
     /// The callee of queued edges.
     queue_name: HandlerName,
-    pub(super) websockets: Arc<WebSockets>,
+    pub(super) websockets: Arc<WebsocketService>,
 }
 
 impl Services {
@@ -34,7 +34,7 @@ impl Services {
         let state = StateDispatch::new(stores.state.clone(), transactions, recorder());
         let blobs = BlobDispatch::new(data.join("blobs"), config.blobs.max_bytes, recorder());
         let queue = QueueDispatch::new(stores.queues.clone(), recorder(), config.grants.clone());
-        let websockets = Arc::new(WebSockets::new(config.websocket, recorder()));
+        let websockets = Arc::new(WebsocketService::new(config.websocket, recorder()));
         let services: Vec<(_, Dispatcher)> = vec![
             (builtin::state::INTERFACE, Arc::new(state)),
             (blobs::INTERFACE, Arc::new(blobs)),

@@ -17,6 +17,8 @@ pub(super) struct Sample {
     pub(super) language: &'static str,
     /// True for a web service, false for a handler with a function.
     pub(super) is_http: bool,
+    /// True for a handler of WebSocket connections instead of a function.
+    pub(super) is_websocket: bool,
     /// The value of `--import`.
     import: &'static str,
     /// Packages of npm or PyPI that the template does not have.
@@ -37,10 +39,18 @@ const fn sample(name: &'static str, language: &'static str, is_http: bool) -> Sa
         name,
         language,
         is_http,
+        is_websocket: false,
         import: SHOP_IMPORT,
         packages: &[],
         changes: &[],
         is_application: false,
+    }
+}
+
+const fn websocket(name: &'static str, language: &'static str) -> Sample {
+    Sample {
+        is_websocket: true,
+        ..sample(name, language, false)
     }
 }
 
@@ -60,6 +70,7 @@ const ITTY_ROUTER: Sample = Sample {
     name: "itty-router",
     language: "js",
     is_http: true,
+    is_websocket: false,
     import: SHOP_IMPORT,
     packages: &["itty-router@5"],
     changes: &[
@@ -80,7 +91,7 @@ const ITTY_ROUTER: Sample = Sample {
     is_application: false,
 };
 
-pub(super) static SAMPLES: [Sample; 17] = [
+pub(super) static SAMPLES: [Sample; 21] = [
     sample("rust-function", "rust", false),
     sample("rust-service", "rust", true),
     sample("js-function", "js", false),
@@ -111,6 +122,10 @@ pub(super) static SAMPLES: [Sample; 17] = [
         "cleave:state/store",
         &["Django~=5.2.0", "tzdata"],
     ),
+    websocket("rust-websocket", "rust"),
+    websocket("js-websocket", "js"),
+    websocket("ts-websocket", "ts"),
+    websocket("python-websocket", "python"),
     sample("c-function", "c", false),
     sample("c-service", "c", true),
     sample("go-function", "go", false),
@@ -154,7 +169,8 @@ impl Sample {
         new.current_dir(folder)
             .args(["new", self.name, "--lang", self.language]);
         new.args(["--import", self.import])
-            .args(self.is_http.then_some("--http"));
+            .args(self.is_http.then_some("--http"))
+            .args(self.is_websocket.then_some("--websocket"));
         command::capture_stdout(&mut new)?;
         if self.is_application {
             let sources = project.root.join(APPLICATIONS_FOLDER).join(self.name).join(".");

@@ -101,6 +101,8 @@ impl Shop {
         let name = sample.name;
         let answer = if sample.is_http {
             get(&self.ingress, &format!("/~{name}/"))?
+        } else if sample.is_websocket {
+            greeting_over_websocket(&self.ingress, name)?
         } else {
             self.cleave(&["call", &format!("local:{name}/greeter"), "greet", "[\"Ada\"]"])?
         };
@@ -120,4 +122,20 @@ fn get(address: &str, path: &str) -> Result<String> {
     let mut response = Vec::new();
     connection.read_to_end(&mut response)?;
     Ok(String::from_utf8_lossy(&response).into_owned())
+}
+
+/// Opens a WebSocket connection and sends a name. Returns all that arrives up to the end of a greeting.
+fn greeting_over_websocket(address: &str, handler: &str) -> Result<String> {
+    let mut connection = TcpStream::connect(address)?;
+    connection.set_read_timeout(Some(REQUEST_TIMEOUT))?;
+    write!(
+        connection,
+        "GET /~{handler}/ HTTP/1.1\r\nHost: {address}\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\
+         Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n\r\n"
+    )?;
+    // A text frame whose mask is zero.
+    connection.write_all(b"\x81\x83\0\0\0\0Ada")?;
+    let mut received = Vec::new();
+    BufReader::new(connection).read_until(b'!', &mut received)?;
+    Ok(String::from_utf8_lossy(&received).into_owned())
 }

@@ -17,8 +17,8 @@ use super::response::ResponseBody;
 use super::routes::{Target, X_FORWARDED_PREFIX, outer_prefix};
 use crate::Context;
 use crate::error::{Failure, UPGRADE_REQUIRED};
-use crate::websocket::wire::OpenRequest;
-use crate::websocket::{events, session};
+use crate::websocket::events::{self, OpenRequest};
+use crate::websocket::session;
 
 /// The only version of the protocol.
 const VERSION: HeaderValue = HeaderValue::from_static("13");

@@ -11,12 +11,13 @@ use cleave_core::dispatch::{Call, Dispatch as _, Reply};
 use cleave_core::telemetry::{OpenSpan, redact_error};
 use common::backoff::Backoff;
 use protocol::builtin::websocket::EVENTS;
-use protocol::value::ValueError;
+use protocol::http_call::Headers;
+use protocol::value::{Reader, ValueError, put_bytes, put_leb, put_str};
 use protocol::{
     CallError, ErrorCode, FunctionPath, HandlerName, InterfaceName, SpanKind, SpanStatus, TraceContext,
 };
+use tokio_tungstenite::tungstenite::Message;
 
-use super::wire::{self, Decision, OpenRequest, Payload};
 use crate::Context;
 
 /// Maximum size of the data of a connection, in bytes.
@@ -41,6 +42,17 @@ pub(crate) fn are_exported_by(context: &Context, handler: &HandlerName) -> bool 
     function.is_some()
 }
 
+/// The request that opens a connection.
+pub(crate) struct OpenRequest {
+    /// With the query.
+    pub(crate) path: String,
+    pub(crate) headers: Headers,
+    pub(crate) protocols: Vec<String>,
+}
+
+/// The result of `on-open`: the subprotocol and the data, or the status and the reason of a refusal.
+type Decision = Result<(Option<String>, String), (u16, String)>;
+
 pub(super) struct Events {
     pub(super) context: Arc<Context>,
     pub(super) handler: HandlerName,
@@ -55,34 +67,53 @@ impl Events {
         request: &OpenRequest,
         trace: TraceContext,
     ) -> Result<Decision, CallError> {
-        let reply = self
-            .call(&ON_OPEN, wire::encode_open(&self.id, request), trace)
-            .await?;
-        reply
-            .read(wire::decode_open)
-            .map_err(|error| self.wrong_type(error))
+        let (path, query) = request.path.split_once('?').unwrap_or((&request.path, ""));
+        let mut args = encode_texts(&[&self.id, path, query]);
+        put_leb(&mut args, request.headers.len() as u64);
+        for (name, value) in &request.headers {
+            put_str(&mut args, name);
+            put_str(&mut args, &String::from_utf8_lossy(value));
+        }
+        put_leb(&mut args, request.protocols.len() as u64);
+        for name in &request.protocols {
+            put_str(&mut args, name);
+        }
+        let reply = self.call(&ON_OPEN, args.into(), trace).await?;
+        decode(reply, |value| match value.discriminant(2)? {
+            0 => Ok(Ok((value.option(Reader::string)?, value.string()?))),
+            _ => Ok(Err((value.unsigned()?, value.string()?))),
+        })
     }
 
-    pub(super) async fn message(&mut self, payload: Payload) -> Result<(), CallError> {
-        let args = wire::encode_message(&self.id, &self.data, &payload);
+    pub(super) async fn message(&mut self, message: Message) -> Result<(), CallError> {
+        let mut args = encode_texts(&[&self.id, &self.data]);
+        args.push(message.is_binary().into());
+        put_bytes(&mut args, &message.into_data());
         let (span, trace) = self.begin_trace("WebSocket message");
-        let outcome = self.call(&ON_MESSAGE, args, trace).await.and_then(|reply| {
-            match reply
-                .read(wire::decode_message)
-                .map_err(|error| self.wrong_type(error))?
-            {
-                Ok(data) => data.map_or(Ok(()), |data| self.set_data(data)),
-                Err(reason) => Err(self.redact(CallError::new(ErrorCode::Rejected, reason))),
-            }
-        });
+        let outcome = self
+            .call(&ON_MESSAGE, args.into(), trace)
+            .await
+            .and_then(|reply| {
+                let result = decode(reply, |value| match value.discriminant(2)? {
+                    0 => value.option(Reader::string).map(Ok),
+                    _ => value.string().map(Err),
+                });
+                let data =
+                    result?.map_err(|reason| self.redact(CallError::new(ErrorCode::Rejected, reason)))?;
+                data.map_or(Ok(()), |data| self.set_data(data))
+            });
         end_trace(span, outcome.as_ref().err());
         outcome
     }
 
+    /// Takes the connection out of its groups, and tells the handler.
     pub(super) async fn close(&self, code: u16, reason: &str) {
-        let args = wire::encode_close(&self.id, &self.data, code, reason);
+        self.context.websockets.lock(&self.handler).remove(&self.id);
+        let mut args = encode_texts(&[&self.id, &self.data]);
+        put_leb(&mut args, code.into());
+        put_str(&mut args, reason);
         let (span, trace) = self.begin_trace("WebSocket close");
-        let error = self.call(&ON_CLOSE, args, trace).await.err();
+        let error = self.call(&ON_CLOSE, args.into(), trace).await.err();
         end_trace(span, error.as_ref());
     }
 
@@ -153,14 +184,31 @@ impl Events {
     fn redact(&self, error: CallError) -> CallError {
         redact_error(self.context.recorder.secrets(), error)
     }
+}
 
-    fn wrong_type(&self, error: ValueError) -> CallError {
-        let message = format!(
-            "the result of `{}` does not match `{EVENTS}`: {error}; build it with the WIT of this version",
-            self.handler
-        );
-        CallError::new(ErrorCode::Trapped, message)
+impl Drop for Events {
+    /// Removes a connection that the handler has not accepted.
+    fn drop(&mut self) {
+        self.context.websockets.lock(&self.handler).remove(&self.id);
     }
+}
+
+fn encode_texts(texts: &[&str]) -> Vec<u8> {
+    let mut args = Vec::new();
+    for text in texts {
+        put_str(&mut args, text);
+    }
+    args
+}
+
+fn decode<T>(reply: Reply, read: fn(&mut Reader<'_>) -> Result<T, ValueError>) -> Result<T, CallError> {
+    reply
+        .read(|value| read(&mut Reader::new(value)))
+        .map_err(|error| {
+            let message =
+                format!("the result does not match `{EVENTS}`: {error}; use the WIT of this version");
+            CallError::new(ErrorCode::Trapped, message)
+        })
 }
 
 fn end_trace(span: Option<OpenSpan>, error: Option<&CallError>) {

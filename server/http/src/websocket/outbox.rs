@@ -14,10 +14,8 @@ use tokio_tungstenite::tungstenite::protocol::frame::Frame;
 use tokio_tungstenite::tungstenite::protocol::frame::coding::{CloseCode, Data, OpCode};
 use tokio_util::sync::CancellationToken;
 
-use super::wire::Payload;
-
 /// Maximum length of the reason in a close frame (RFC 6455, section 5.5).
-pub(super) const REASON_BYTES_MAX: usize = 123;
+const REASON_BYTES_MAX: usize = 123;
 /// Maximum size of the payload of a frame that is sent.
 pub(super) const FRAME_BYTES_MAX: usize = 8 << 10;
 /// Size with which each waiting message counts besides its payload, so that empty ones have a limit too.
@@ -25,6 +23,14 @@ const ENTRY_BYTES: usize = 64;
 /// Number of entries for which an empty queue keeps its memory.
 const IDLE_CAPACITY: usize = 4;
 
+/// The content of a message.
+pub(super) struct Payload {
+    /// If this is true, the bytes are UTF-8.
+    pub(super) is_text: bool,
+    pub(super) bytes: Bytes,
+}
+
+#[derive(Default)]
 pub(super) struct Outbox {
     unsent_bytes_max: usize,
     state: Mutex<State>,
@@ -48,10 +54,7 @@ impl Outbox {
     pub(super) fn new(unsent_bytes_max: usize) -> Self {
         Self {
             unsent_bytes_max,
-            state: Mutex::default(),
-            changed: Notify::new(),
-            taken: Notify::new(),
-            closed: CancellationToken::new(),
+            ..Self::default()
         }
     }
 

@@ -12,7 +12,7 @@ use futures_util::stream::{FusedStream as _, SplitSink, SplitStream};
 use futures_util::{SinkExt as _, StreamExt as _};
 use hyper::upgrade::{OnUpgrade, Upgraded};
 use hyper_util::rt::TokioIo;
-use protocol::{CallError, ErrorCode, HandlerName, TraceContext};
+use protocol::{CallError, HandlerName, TraceContext};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
@@ -22,10 +22,9 @@ use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
 use tokio_tungstenite::tungstenite::protocol::{Role, WebSocketConfig};
 use tokio_tungstenite::tungstenite::{Error, Message};
 
-use super::events::Events;
+use super::WebsocketLimits;
+use super::events::{Events, OpenRequest};
 use super::outbox::{FRAME_BYTES_MAX, Outbox};
-use super::wire::{Decision, OpenRequest, Payload};
-use super::{Registration, WebSocketLimits};
 use crate::Context;
 use crate::error::Failure;
 
@@ -42,7 +41,7 @@ pub(crate) type Opened = Result<Option<String>, (Failure, Option<CallError>)>;
 struct Session {
     events: Events,
     outbox: Arc<Outbox>,
-    limits: WebSocketLimits,
+    limits: WebsocketLimits,
     tasks: Tasks,
 }
 
@@ -56,13 +55,13 @@ pub(crate) async fn open(
     trace: TraceContext,
 ) -> Opened {
     let websockets = &context.websockets;
-    let slot = websockets.reserve().map_err(|failure| (failure, None))?;
+    let slot = websockets.reserve().map_err(failed)?;
     let outbox = Arc::new(Outbox::new(websockets.limits.unsent_bytes_max as usize));
-    let registration = websockets.register(handler.clone(), Arc::clone(&outbox));
+    let id = websockets.lock(&handler).add(Arc::clone(&outbox));
     let events = Events {
         context: Arc::clone(context),
         handler,
-        id: Arc::clone(&registration.id),
+        id,
         data: String::new(),
     };
     let mut session = Session {
@@ -75,11 +74,15 @@ pub(crate) async fn open(
     tasks.spawn("websocket", async move {
         let _slot = slot;
         if session.open(request, trace, respond).await {
-            session.serve(upgrade, registration).await;
+            session.serve(upgrade).await;
         }
     });
     let opened = opened.await;
     opened.unwrap_or_else(|error| Err((Failure::internal(&error), None)))
+}
+
+fn failed(error: CallError) -> (Failure, Option<CallError>) {
+    (Failure::from_call_error(&error), Some(error))
 }
 
 impl Session {
@@ -90,33 +93,23 @@ impl Session {
         trace: TraceContext,
         respond: oneshot::Sender<Opened>,
     ) -> bool {
-        let failed = |error| (Failure::from_call_error(&error), Some(error));
         let decision = self.events.open(&request, trace).await;
-        let is_accepted = matches!(decision, Ok(Decision::Accepted { .. }));
-        let opened = match decision {
-            Ok(Decision::Accepted {
-                protocol: Some(protocol),
-                ..
-            }) if !request.protocols.contains(&protocol) => {
-                let message = "the handler chose a subprotocol that the client does not offer";
-                Err(failed(CallError::new(ErrorCode::Trapped, message)))
+        let is_accepted = matches!(decision, Ok(Ok(_)));
+        let opened = decision.map_err(failed).and_then(|decision| match decision {
+            Ok((Some(protocol), _)) if !request.protocols.contains(&protocol) => {
+                let detail = "the handler chose a subprotocol that the client does not offer";
+                Err((Failure::bad_gateway(detail), None))
             }
-            Ok(Decision::Accepted { protocol, data }) => {
-                self.events.set_data(data).map(|()| protocol).map_err(failed)
-            }
-            Ok(Decision::Refused { status, reason }) => {
-                Err((Failure::refused_websocket(status, reason), None))
-            }
-            Err(error) => Err(failed(error)),
-        };
+            Ok((protocol, data)) => self.events.set_data(data).map(|()| protocol).map_err(failed),
+            Err((status, reason)) => Err((Failure::refused_websocket(status, reason), None)),
+        });
         // If the client has left, the upgrade fails too.
         let _ = respond.send(opened);
         is_accepted
     }
 
-    async fn serve(&mut self, upgrade: OnUpgrade, registration: Registration) {
+    async fn serve(&mut self, upgrade: OnUpgrade) {
         let Ok(upgraded) = upgrade.await else {
-            drop(registration);
             return self.events.close(CloseCode::Abnormal.into(), "").await;
         };
         let message_bytes_max = Some(self.limits.message_bytes_max as usize);
@@ -141,7 +134,6 @@ impl Session {
             () = self.read(&mut stream) => {}
             () = writing => {}
         }
-        drop(registration);
         let end = outbox.closed().await;
         let closing = async {
             if end.code == CloseCode::Abnormal {
@@ -185,8 +177,7 @@ impl Session {
                 Ok(Some(Ok(Message::Close(None)))) => self.outbox.close(CloseCode::Status, ""),
                 Ok(Some(Ok(Message::Ping(_) | Message::Pong(_)))) => {}
                 Ok(Some(Ok(message))) => {
-                    let (is_text, bytes) = (message.is_text(), message.into_data());
-                    if let Err(error) = self.events.message(Payload { is_text, bytes }).await {
+                    if let Err(error) = self.events.message(message).await {
                         self.outbox.close(CloseCode::Error, &error.message);
                     }
                 }

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use cleave_http::WebSocketLimits;
+use cleave_http::WebsocketLimits;
 use common::toml_document::Section;
 use common::toml_document::values::{integer, text};
 
 use super::quantity::{bytes, duration};
 use super::sections::HOUR;
 
-pub(super) fn read(root: &mut Section<'_, '_>, limits: &mut WebSocketLimits) {
+pub(super) fn read(root: &mut Section<'_, '_>, limits: &mut WebsocketLimits) {
     let Some(mut section) = root.section("websocket") else {
         return;
     };

@@ -11,6 +11,7 @@ use cleave_node::config::Config;
 use protocol::HandlerName;
 use protocol::api::handlers::Handler;
 use protocol::api::{Status, endpoints};
+use protocol::builtin::websocket;
 
 use super::activity::Activity;
 use super::sources::Sources;
@@ -284,6 +285,13 @@ impl<'p> Session<'p> {
             let is_root = self.target == Target::Own && self.project.config.ingress.root == *name;
             let path = if is_root { "/".to_owned() } else { format!("/~{name}/") };
             text.push_str(&format!("  page     http://{}{path}\n", status.ingress));
+        }
+        if handler
+            .exports
+            .iter()
+            .any(|export| export.interface.as_str() == websocket::EVENTS)
+        {
+            text.push_str(&format!("  socket   ws://{}/~{name}/\n", status.ingress));
         }
         if !handler.exports.is_empty() {
             let exports = handler.exports.iter().map(|export| export.interface.as_str());

@@ -15,7 +15,7 @@ use crate::support::Home;
 const BURST: usize = 8;
 
 fn start() -> Home {
-    let rules = "[traces]\nsampling = \"off\"\n[websocket]\nping = \"1h\"\n";
+    let rules = "[traces]\nsampling = \"off\"\n[ingress]\ntimeout = \"2min\"\n[websocket]\nping = \"1h\"\n";
     Home::with(&[])
         .copies("examples/chat", &["chat"])
         .rules(rules)
