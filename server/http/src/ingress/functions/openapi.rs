@@ -68,7 +68,12 @@ impl Schemas {
         let content = |media_type: &str, description: &str, schema: Value| json!({ "description": description, "content": { media_type: { "schema": schema } } });
         let (ok, err) = declared.outcomes();
         let mut responses = match ok {
-            Some(ok) => json!({ "200": content("application/json", "The result.", self.of(ok)) }),
+            Some(ok) => {
+                let schema = self.of(ok);
+                // Schemathesis misreads `prefixItems` at the top of a response, unless it is behind both a name and `allOf`.
+                let schema = if matches!(ok, Type::Tuple(_)) { json!({ "allOf": [schema] }) } else { schema };
+                json!({ "200": content("application/json", "The result.", schema) })
+            }
             None => json!({ "204": { "description": "The function has succeeded." } }),
         };
         let failed = "The request is invalid, or the call has failed.";
@@ -121,7 +126,6 @@ impl Schemas {
                 let value = if matches!(**some, Type::Option(_)) { single("some", value) } else { value };
                 json!({ "anyOf": [value, { "type": "null" }] })
             }
-            // It gets a name, because some tools misread `prefixItems` directly in a response.
             Type::Tuple(types) => {
                 let items: Vec<Value> = types.iter().map(|ty| self.of(ty)).collect();
                 let count = items.len();
