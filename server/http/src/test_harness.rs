@@ -166,7 +166,7 @@ impl FakeHome {
 }
 
 impl HomeApi for FakeHome {
-    fn public_api(&self) -> Arc<cleave_grpc::public::PublicApi> {
+    fn public_api(&self) -> Arc<PublicApi> {
         Arc::default()
     }
 
@@ -412,7 +412,7 @@ impl Harness {
         let ingress = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let context = Arc::new(Context {
             router,
-            websockets: Arc::new(crate::WebsocketService::new(
+            websockets: Arc::new(WebsocketService::new(
                 Default::default(),
                 Arc::clone(&recorder),
             )),

@@ -219,7 +219,7 @@ async fn reuses_instances_across_compatible_versions() {
         ErrorCode::NotFound
     );
     let other_type = Call {
-        type_hash: Some(protocol::TypeHash([9; 16])),
+        type_hash: Some(TypeHash([9; 16])),
         ..math("double", 1)
     };
     assert_eq!(

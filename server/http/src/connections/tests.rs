@@ -128,7 +128,7 @@ async fn closing_connection_cancels_request() {
 
 #[tokio::test]
 async fn unread_upload_does_not_block_others_on_its_connection() {
-    let (address, harness, tasks) = open_with_protocol(Protocol::Http2, 10, NO_FILE_LIMIT).await;
+    let (address, harness, tasks) = open_with_protocol(Protocol::Plain, 10, NO_FILE_LIMIT).await;
     let stream = TokioIo::new(TcpStream::connect(address).await.unwrap());
     let (mut client, connection) = hyper::client::conn::http2::handshake(TokioExecutor::new(), stream)
         .await

@@ -51,6 +51,7 @@ fn checks_files_and_resolves_imports_among_them() {
         checked: &checked,
         resolution: &catalog::resolve(&known, &config.interfaces),
         config: &config,
+        public: &Default::default(),
     };
     let text = report.text();
     for part in [
