@@ -3,7 +3,7 @@
 //! The parameters are the fields of the request, or the only parameter is the whole request. The value is the only
 //! field of the response, or a record that is the whole response. The function's own error is a status, see `errors`.
 
-mod types;
+mod binder;
 
 use cleave_core::wit_type::{FunctionType, WitType};
 use prost::Message as _;
@@ -15,7 +15,7 @@ use tonic::Status;
 use crate::errors::{ErrorCases, HandlerError};
 use crate::rules::{Rules, key};
 use crate::transcode::{Error, Message};
-use types::{Binder, Flow};
+use binder::{Binder, Flow};
 
 /// Maximum size of an error in the details of a status. Clients accept 8 KiB of headers.
 const DETAILS_BYTES_MAX: usize = 2_048;

@@ -1,9 +1,9 @@
 //! Writes the `.proto` file of the interfaces of one WIT package.
 //!
 //! The file remembers the numbers: a name that the previous file has keeps its number, and a new name gets the next
-//! unused one. `declare` maps types to messages; this file numbers and prints them.
+//! unused one. `declarations` maps types to messages; this file numbers and prints them.
 
-mod declare;
+mod declarations;
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -15,7 +15,7 @@ use prost_reflect::{DescriptorPool, FieldDescriptor, Kind};
 use protocol::InterfaceName;
 
 use crate::proto_file;
-use declare::Declarations;
+use declarations::Declarations;
 
 /// The first line of every generated file.
 const HEADER: &str = "// Written by `cleave proto`. Keep this file: it remembers the numbers of the fields.";

@@ -1,4 +1,4 @@
-//! `Message`: the plan for converting between a protobuf message and the value encoding, without a tree of values.
+//! Converts between a protobuf message and the value encoding by a plan, the [`Message`], without a tree of values.
 //!
 //! `binding` makes plans, `decode` reads protobuf by them, and `encode` writes it. Recursion follows the plan, so foreign
 //! bytes cannot deepen it. Fields that the plan does not have are skipped.

@@ -30,6 +30,8 @@ pub(super) const PRECONDITION_FAILED: StatusCode = StatusCode::PRECONDITION_FAIL
 pub(super) const RANGE_NOT_SATISFIABLE: StatusCode = StatusCode::RANGE_NOT_SATISFIABLE;
 /// Status of a request for another version of WebSocket. A header of the response names the supported one.
 pub(super) const UPGRADE_REQUIRED: StatusCode = StatusCode::UPGRADE_REQUIRED;
+/// Status whose response must list the allowed methods.
+pub(super) const WRONG_METHOD: StatusCode = StatusCode::METHOD_NOT_ALLOWED;
 
 /// Returns the status of a public function's own error. Most are 409, so that 400 always means that nothing ran.
 pub(super) fn handler_error_status(code: Code) -> StatusCode {

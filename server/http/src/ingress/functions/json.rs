@@ -20,7 +20,7 @@ use protocol::{CallError, ErrorCode, SpanStatus, suggest};
 use serde_json::Value;
 
 use super::{Answer, Exchange, REQUEST_BYTES_MAX, convert, openapi};
-use crate::error::{Failure, PROBLEM_JSON};
+use crate::error::{Failure, PROBLEM_JSON, WRONG_METHOD};
 use crate::ingress::request::ClientBody;
 use crate::ingress::response::ResponseBody;
 use crate::ingress::routes::outer_prefix;
@@ -66,7 +66,7 @@ pub(super) async fn respond(exchange: &Exchange<'_>, body: ClientBody) -> Answer
                 .extend(failure.retry_after().map(|seconds| (RETRY_AFTER, seconds)));
             (response, failed_status(&failure, error))
         });
-    if *exchange.request.method() == Method::OPTIONS || response.status() == StatusCode::METHOD_NOT_ALLOWED {
+    if *exchange.request.method() == Method::OPTIONS || response.status() == WRONG_METHOD {
         let is_document = exchange.request.uri().path().ends_with(DOCUMENT);
         let methods = if is_document { "GET, HEAD, OPTIONS" } else { "POST, OPTIONS" };
         response
