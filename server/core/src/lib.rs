@@ -7,6 +7,7 @@
 //!   log line leaves the recorder with a secret of a handler.
 //! - [`faults`]: every injected fault ends by itself, also if a message of home is lost. Without a fault, a call reads
 //!   one flag. With a seed, the decisions do not depend on the placement.
+//! - [`policy`]: no call runs twice unless it is idempotent, and every breaker closes when its callee works again.
 //! - [`clock`] alone reads the wall clock. Times of a node go back only if the system clock was set back by more than a
 //!   second, and then once.
 //! - [`shutdown`]: every task of a node starts here. A panic ends only its own task.
@@ -21,6 +22,7 @@ pub mod dispatch;
 pub mod faults;
 pub mod json;
 pub mod open_files;
+pub mod policy;
 pub mod rejection;
 pub mod shutdown;
 pub mod shutdown_signals;

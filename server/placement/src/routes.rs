@@ -5,8 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use protocol::api::placement::Placement;
 use protocol::control::{
     Affinity, EdgeProvider, EdgeTimeout, EdgeTransport, HandlerRoute, InterfaceRoute, Limits, NodeRoute,
-    Permission, QueuedEdge, Routes, ServiceRoute,
+    Permission, QueuedEdge, Routes, ServiceRoute, WithNames,
 };
+use protocol::policy::Policies;
 use protocol::{FunctionPath, Grants, HandlerName, InterfaceName, NodeName, builtin, http_call};
 
 use super::plan::{LocalEdge, Member, NodeSpec};
@@ -29,6 +30,7 @@ pub struct Inventory {
     pub affinities: Vec<Affinity>,
     /// gRPC services, which no node runs.
     pub services: Vec<ServiceRoute>,
+    pub policies: Policies,
 }
 
 /// The nodes that serve each handler.
@@ -150,6 +152,7 @@ pub fn build_routes(
         edge_transports: edge_transports(placement, inventory),
         permissions: permissions(inventory),
         services: inventory.services.clone(),
+        policies: WithNames(inventory.policies.clone()),
     }
 }
 

@@ -13,6 +13,7 @@ use crate::encoding_layout::EncodingLayout;
 use crate::grants::Grants;
 use crate::log_record::LogRecord;
 use crate::name::{FunctionPath, HandlerName, InterfaceName, NodeName, QueueName};
+use crate::policy::{Policies, PolicyMetrics};
 use crate::span::Span;
 use crate::transport::{Transport, TransportConfig};
 
@@ -98,9 +99,9 @@ impl std::fmt::Debug for Credentials {
 
 /// Routes of all calls. A call goes to the first provider of the interface that is not the caller itself.
 ///
-/// `H` and `S` are other types only for nodes of wire version 5.
+/// `H`, `S` and `P` are other types only for nodes of wire version 5.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Routes<H = HandlerRoute, S = Vec<ServiceRoute>> {
+pub struct Routes<H = HandlerRoute, S = Vec<ServiceRoute>, P = WithNames<Policies>> {
     /// Number of the snapshot.
     pub generation: u64,
     /// Active mode, for spans: `together`, `apart` or `groups`.
@@ -126,6 +127,7 @@ pub struct Routes<H = HandlerRoute, S = Vec<ServiceRoute>> {
     pub permissions: Vec<Permission>,
     /// gRPC services that provide interfaces. Every node calls them itself.
     pub services: S,
+    pub policies: P,
 }
 
 impl Default for Routes {
@@ -144,6 +146,7 @@ impl Default for Routes {
             edge_transports: Vec::new(),
             permissions: Vec::new(),
             services: Vec::new(),
+            policies: WithNames::default(),
         }
     }
 }
@@ -209,6 +212,11 @@ pub struct HandlerRoute {
     pub grants: Grants,
 }
 
+/// A value that is sent with the names of its fields.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(bound = "T: Serialize + serde::de::DeserializeOwned")]
+pub struct WithNames<T>(#[serde(with = "with_names")] pub T);
+
 /// Encodes a value as JSON within postcard, which has no field names itself. So nodes of different releases can exchange
 /// it: a field that is missing gets its default, and an unknown one is skipped.
 mod with_names {
@@ -249,6 +257,8 @@ pub struct Limits {
     pub instance_calls_max: u32,
     /// Number of instances that are created in advance.
     pub warm: u32,
+    /// Waiting time above which a call counts as late. The default is that of the policies.
+    pub wait_ms_max: Option<u64>,
 }
 
 impl Default for Limits {
@@ -271,6 +281,7 @@ impl Default for Limits {
             instance_calls_max: 64,
             // Avoids a cold start for the first call after a deployment, a move or an idle time.
             warm: 1,
+            wait_ms_max: None,
         }
     }
 }
@@ -343,9 +354,9 @@ pub struct Affinity {
     pub parameter: EncodingLayout,
 }
 
-/// Metrics of a child node, as totals since its start.
+/// Metrics of a child node, as totals since its start. `P` is another type only for nodes of wire version 5.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub struct NodeMetrics {
+pub struct NodeMetrics<P = WithNames<PolicyMetrics>> {
     /// Number of finished spans, including dropped ones.
     pub spans_finished: u64,
     /// Number of dropped spans.
@@ -359,6 +370,7 @@ pub struct NodeMetrics {
     /// Calls made by its handlers.
     pub edges: Vec<EdgeMetrics>,
     pub instances: Vec<(HandlerName, InstanceMetrics)>,
+    pub policies: P,
 }
 
 /// Connections and calls that a node has rejected, as totals since its start.

@@ -10,6 +10,9 @@ use serde::{Deserialize, Serialize};
 /// Maximum length of a message. Longer ones are truncated.
 pub const MESSAGE_BYTES_MAX: usize = 1024;
 
+/// The detail of an error whose call was shed. Nodes of all wire versions pass it on.
+const SHED: &str = "shed";
+
 /// Stable error code, used on the wire and in the `call-error` record of WIT.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -104,6 +107,16 @@ impl CallError {
             detail: None,
             unsent: false,
         }
+    }
+
+    /// Creates the error of a call that is refused because it has waited too long during an overload.
+    pub fn shed(message: impl Into<String>) -> Self {
+        Self::new(ErrorCode::Overloaded, message).with_detail(SHED)
+    }
+
+    /// Returns true if [`shed`](Self::shed) has created the error, on any node.
+    pub fn is_shed(&self) -> bool {
+        self.code == ErrorCode::Overloaded && self.detail.as_deref() == Some(SHED)
     }
 
     /// Adds details, truncated to four times [`MESSAGE_BYTES_MAX`].

@@ -21,6 +21,7 @@ pub mod limits;
 pub mod log_record;
 pub mod machine;
 pub mod name;
+pub mod policy;
 pub mod span;
 pub mod suggest;
 pub mod trace;

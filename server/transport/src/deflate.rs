@@ -40,7 +40,7 @@ impl ControlMessage {
         };
         Ok(Self {
             current: encoded(frame::encode_control(control)?),
-            v5: frame::v5::encode_routes(control)?.map(encoded),
+            v5: frame::v5::encode_control(control)?.map(encoded),
         })
     }
 

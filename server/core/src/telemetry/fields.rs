@@ -44,6 +44,8 @@ pub const COLD: &str = "cleave.cold";
 pub const CLOCK_CORRECTION_NS: &str = "cleave.clock.correction_ns";
 /// The injected fault that affected a call: `delay 200ms, errors 30%`.
 pub const FAULT: &str = "cleave.fault";
+/// What a policy has decided about a call: `breaker open`, `retry 1`.
+pub const POLICY: &str = "cleave.policy";
 /// `ok` or `err`.
 pub const RESULT: &str = "cleave.result";
 /// The arguments in wire encoding as base64, if `[traces] arguments` is enabled.

@@ -323,7 +323,7 @@ fn full_routes() -> Routes {
             caller: web,
             functions: vec![function],
         }],
-        services: Vec::new(),
+        ..Routes::default()
     }
 }
 
@@ -332,7 +332,7 @@ fn full_routes() -> Routes {
 #[test]
 fn golden_routes_of_version_5() {
     let routes = Control::Routes(Box::new(full_routes()));
-    let bytes = v5::encode_routes(&routes).unwrap().unwrap();
+    let bytes = v5::encode_control(&routes).unwrap().unwrap();
     assert_eq!(
         hex(&bytes),
         "\
@@ -366,18 +366,29 @@ fn version_5_carries_all_its_limits_and_grants() {
     });
     for message in [Control::Routes, Control::Prepare] {
         let control = message(Box::new(routes.clone()));
-        let old = v5::encode_routes(&control).unwrap().unwrap();
+        let old = v5::encode_control(&control).unwrap().unwrap();
         assert_eq!(v5::decode_control(&old[3..]).as_ref(), Ok(&control));
         assert_eq!(
             decode_control(&encode_control(&control).unwrap()[3..]),
             Ok(control)
         );
     }
-    assert_eq!(v5::encode_routes(&Control::Drain), Ok(None));
+    assert_eq!(v5::encode_control(&Control::Drain), Ok(None));
     assert_eq!(
         v5::decode_control(&encode_control(&Control::Drain).unwrap()[2..]),
         Ok(Control::Drain)
     );
+}
+
+#[test]
+fn golden_metrics_of_version_5() {
+    let metrics = Control::Metrics(Box::new(crate::control::NodeMetrics {
+        spans_finished: 9,
+        ..Default::default()
+    }));
+    let bytes = v5::encode_control(&metrics).unwrap().unwrap();
+    assert_eq!(hex(&bytes), "040a04090000000000000000");
+    assert_eq!(v5::decode_control(&bytes[2..]), Ok(metrics));
 }
 
 #[test]
@@ -394,13 +405,9 @@ fn version_5_gets_no_names_of_services() {
         descriptors: vec![7],
     });
     let routes = Control::Routes(Box::new(routes));
-    assert!(
-        encode_control(&routes)
-            .unwrap()
-            .ends_with(b"\x01\x0agrpc:rates\x02{}\x01\x07")
-    );
+    assert!(hex(&encode_control(&routes).unwrap()).contains(&hex(b"\x01\x0agrpc:rates\x02{}\x01\x07")));
     let without = Control::Routes(Box::new(full_routes()));
-    assert_eq!(v5::encode_routes(&routes), v5::encode_routes(&without));
+    assert_eq!(v5::encode_control(&routes), v5::encode_control(&without));
 
     let faults = |faults| Control::Faults {
         generation: 1,
@@ -411,15 +418,16 @@ fn version_5_gets_no_names_of_services() {
         caller: None,
         fault: Fault::default(),
     };
-    let old = v5::encode_routes(&faults(vec![NumberedFault { number: 1, injected }]));
+    let old = v5::encode_control(&faults(vec![NumberedFault { number: 1, injected }]));
     assert_eq!(old.unwrap(), encode_control(&faults(Vec::new())).ok());
 }
 
-/// The bytes are those of version 5, except that limits and grants are two texts in JSON, and that services follow.
+/// The bytes are those of version 5, except that limits and grants are two texts in JSON, and that services and
+/// policies follow.
 #[test]
 fn routes_of_another_release_may_have_more_or_fewer_limits_and_grants() {
     let mut expected = full_routes();
-    let old = v5::encode_routes(&Control::Routes(Box::new(expected.clone())))
+    let old = v5::encode_control(&Control::Routes(Box::new(expected.clone())))
         .unwrap()
         .unwrap();
     let old = &old[3..];
@@ -430,7 +438,13 @@ fn routes_of_another_release_may_have_more_or_fewer_limits_and_grants() {
         r#"{"printers":["office"],"queues":["mail"]}"#,
     );
     let named = postcard::to_stdvec(&named).unwrap();
-    let body = [&old[..start], &named[..], &old[start + fixed.len()..], &[0]].concat();
+    let body = [
+        &old[..start],
+        &named[..],
+        &old[start + fixed.len()..],
+        b"\0\x02{}",
+    ]
+    .concat();
     expected.handlers[0].limits.warm = 3;
     expected.handlers[0].grants.queues = vec![QueueName::parse("mail").unwrap()];
     assert_eq!(decode_control(&body), Ok(Control::Routes(Box::new(expected))));

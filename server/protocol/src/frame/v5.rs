@@ -1,7 +1,7 @@
-//! Routes for nodes of wire version 5, in which limits and grants have fixed positions. Never change these types.
+//! Messages for nodes of wire version 5, in which limits and grants have fixed positions. Never change these types.
 //!
 //! These nodes reject the names of gRPC services. So they get no routes to services, and no faults of them.
-//! All other frames and messages are the same as in version 6.
+//! They have no policies. All other frames and messages are the same as in version 6.
 
 use std::collections::HashSet;
 
@@ -11,12 +11,13 @@ use serde::{Deserialize, Serialize};
 use super::FrameError;
 use super::control::{decode_message, encode_message};
 use crate::builtin::settings;
-use crate::control::{Control, HandlerRoute, InstancePolicy, Limits, Routes};
+use crate::control::{Control, HandlerRoute, InstancePolicy, Limits, NodeMetrics, Routes};
 use crate::grants::{Grants, HostGrant};
 use crate::name::{HandlerName, InterfaceName, NodeName, QueueName};
 
-/// The first byte of [`Control::Routes`] and of [`Control::Prepare`].
+/// The first byte of [`Control::Routes`], [`Control::Metrics`] and [`Control::Prepare`].
 const ROUTES: u8 = 0;
+const METRICS: u8 = 4;
 const PREPARE: u8 = 6;
 
 #[derive(Serialize, Deserialize)]
@@ -41,7 +42,7 @@ struct Handler {
 }
 
 /// Encodes a message as a complete frame. Returns `None` if it is the same in version 6.
-pub fn encode_routes(control: &Control) -> Result<Option<Bytes>, FrameError> {
+pub fn encode_control(control: &Control) -> Result<Option<Bytes>, FrameError> {
     let (tag, routes) = match control {
         Control::Routes(routes) => (ROUTES, routes),
         Control::Prepare(routes) => (PREPARE, routes),
@@ -50,9 +51,12 @@ pub fn encode_routes(control: &Control) -> Result<Option<Bytes>, FrameError> {
             faults.retain(|fault| !fault.injected.handler.is_external());
             return encode_message(&Control::Faults { generation, faults }).map(Some);
         }
+        Control::Metrics(metrics) => {
+            return encode_message(&(METRICS, map_metrics::<_, ()>(NodeMetrics::clone(metrics)))).map(Some);
+        }
         _ => return Ok(None),
     };
-    let mut routes = map_handlers(Routes::clone(routes), Handler::from_route, ());
+    let mut routes: Routes<Handler, (), ()> = map_handlers(Routes::clone(routes), Handler::from_route);
     (routes.interfaces).retain(|route| !route.providers.iter().any(HandlerName::is_external));
     encode_message(&(tag, routes)).map(Some)
 }
@@ -62,9 +66,13 @@ pub fn decode_control(bytes: &[u8]) -> Result<Control, FrameError> {
     let (message, routes): (fn(Box<Routes>) -> Control, _) = match bytes {
         [ROUTES, routes @ ..] => (Control::Routes, routes),
         [PREPARE, routes @ ..] => (Control::Prepare, routes),
+        [METRICS, metrics @ ..] => {
+            let metrics: NodeMetrics<()> = decode_message(metrics)?;
+            return Ok(Control::Metrics(Box::new(map_metrics(metrics))));
+        }
         _ => return super::decode_control(bytes),
     };
-    let routes: Routes<Handler, ()> = decode_message(routes)?;
+    let routes: Routes<Handler, (), ()> = decode_message(routes)?;
     // A handler has settings if its nodes may load them.
     let permissions = routes.permissions.iter();
     let with_settings: HashSet<HandlerName> = permissions
@@ -77,7 +85,7 @@ pub fn decode_control(bytes: &[u8]) -> Result<Control, FrameError> {
         let has_settings = with_settings.contains(&handler.name);
         handler.into_route(has_settings)
     };
-    Ok(message(Box::new(map_handlers(routes, into_route, Vec::new()))))
+    Ok(message(Box::new(map_handlers(routes, into_route))))
 }
 
 impl Handler {
@@ -120,6 +128,7 @@ impl Handler {
                 policy: self.policy,
                 instance_calls_max: self.instance_calls_max,
                 warm: self.warm,
+                ..Limits::default()
             },
             grants: Grants {
                 interfaces: self.interfaces,
@@ -133,7 +142,23 @@ impl Handler {
     }
 }
 
-fn map_handlers<A, B, S, T>(routes: Routes<A, S>, convert: impl FnMut(A) -> B, services: T) -> Routes<B, T> {
+fn map_metrics<P, Q: Default>(metrics: NodeMetrics<P>) -> NodeMetrics<Q> {
+    NodeMetrics {
+        spans_finished: metrics.spans_finished,
+        spans_dropped: metrics.spans_dropped,
+        network_bytes_sent: metrics.network_bytes_sent,
+        network_bytes_received: metrics.network_bytes_received,
+        rejections: metrics.rejections,
+        edges: metrics.edges,
+        instances: metrics.instances,
+        policies: Q::default(),
+    }
+}
+
+fn map_handlers<A, B, S, T: Default, P, Q: Default>(
+    routes: Routes<A, S, P>,
+    convert: impl FnMut(A) -> B,
+) -> Routes<B, T, Q> {
     Routes {
         generation: routes.generation,
         placement: routes.placement,
@@ -147,6 +172,7 @@ fn map_handlers<A, B, S, T>(routes: Routes<A, S>, convert: impl FnMut(A) -> B, s
         transport: routes.transport,
         edge_transports: routes.edge_transports,
         permissions: routes.permissions,
-        services,
+        services: T::default(),
+        policies: Q::default(),
     }
 }

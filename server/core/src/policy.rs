@@ -1,0 +1,42 @@
+//! The decisions of the policies against overload and failures: shedding, the choice of a replica, breakers, rate
+//! limits, retries and fallbacks.
+//!
+//! Nothing here does I/O, reads a clock or draws from the system's randomness. So the same code decides for every kind of
+//! callee, and `simulation.rs` can run it in virtual time. The router, the runtime and the ingress act on the decisions.
+
+mod balancer;
+mod breaker;
+mod edge_state;
+mod rate_limiter;
+mod retry_budget;
+mod shedding;
+#[cfg(test)]
+mod simulation;
+
+use protocol::{CallError, ErrorCode, HandlerName};
+
+pub use balancer::{Balancer, Choice, Outcome};
+pub use breaker::Admission;
+pub use edge_state::{EdgeState, FailedAttempt, NextStep, Refusal};
+pub use rate_limiter::RateLimiter;
+pub use shedding::{OverloadDetector, Shedding, Ticket, WaitingLine};
+
+/// Returns true if an error says something about the callee's health. The others are mistakes of the caller. A handler's
+/// own `err` is a reply, and so never gets here.
+pub fn is_failure(error: &CallError) -> bool {
+    use ErrorCode::{Deadline, Internal, Overloaded, Trapped, Unreachable};
+    matches!(
+        error.code,
+        Trapped | Deadline | Overloaded | Unreachable | Internal
+    )
+}
+
+/// Returns true if it is certain that no part of a failed call has run.
+pub fn did_not_run(error: &CallError, callee: &HandlerName) -> bool {
+    match error.code {
+        ErrorCode::NotFound => true,
+        // Another server can send `RESOURCE_EXHAUSTED` after it has done a part of the work.
+        ErrorCode::Overloaded if !callee.is_external() => true,
+        _ => error.unsent,
+    }
+}
