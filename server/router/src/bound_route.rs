@@ -12,7 +12,7 @@ use protocol::{FunctionPath, HandlerName, SpanStatus};
 
 use super::spans::{SpanFields, failed_status};
 use super::table::{Route, RouteTable};
-use super::{Router, edge_record, validate};
+use super::{PolicyStage, Router, edge_record, validate};
 
 /// Dispatches the calls of one caller to one function.
 pub(super) struct BoundRoute {
@@ -64,14 +64,10 @@ impl BoundRoute {
 }
 
 impl BoundRoute {
-    /// Fast path: starts an unsampled call if its route is cached and the callee can accept it at once. Otherwise
-    /// returns the call unchanged. A call that was accepted needs no retry, so no copy of it is kept.
-    fn try_fast_path(&self, mut call: Call) -> Result<ReplyFuture<'_>, Call> {
-        let cached = if call.trace.sampled { None } else { self.cached(&self.router.table.load()) };
-        let Some(route) = cached else {
-            return Err(call);
-        };
-        let Some(bound) = &route.bound_dispatcher else {
+    /// Fast path: starts an unsampled call if the callee can accept it at once. Otherwise returns the call unchanged. A
+    /// call that was accepted needs no retry, so no copy of it is kept.
+    pub(super) fn try_fast_path(&self, mut call: Call, route: Arc<Route>) -> Result<ReplyFuture<'_>, Call> {
+        let Some(bound) = route.bound_dispatcher.as_ref().filter(|_| !call.trace.sampled) else {
             return Err(call);
         };
         let entered = Instant::now();
@@ -99,6 +95,7 @@ impl BoundRoute {
                 function: &self.function,
                 trace: &trace,
                 fault: None,
+                decision: None,
             };
             let route_and_transport = Some((&*route, transport));
             self.router
@@ -114,9 +111,17 @@ impl Dispatch for BoundRoute {
             call.caller == self.caller && call.function == self.function && call.handler.is_none(),
             "a bound route accepts only calls of its caller to its function"
         );
-        match self.try_fast_path(call) {
+        let cached = if call.trace.sampled { None } else { self.cached(&self.router.table.load()) };
+        let started = match cached {
+            Some(route) if route.policy.is_some() => {
+                Ok(self.router.dispatch_with_policy(call, route, Some(self)))
+            }
+            Some(route) => self.try_fast_path(call, route),
+            None => Err(call),
+        };
+        match started {
             Ok(reply) => reply,
-            Err(call) => boxed_in_place(|| self.router.route(call, Some(self))),
+            Err(call) => boxed_in_place(|| self.router.route(call, Some(self), PolicyStage::Pending)),
         }
     }
 }

@@ -272,7 +272,18 @@ impl Edges {
         history
     }
 
-    fn local_counters(&self) -> BTreeMap<EdgeKey, Arc<EdgeCounters>> {
+    /// Returns the counters of the busiest edge of a caller to an interface.
+    pub(crate) fn find(&self, caller: &HandlerName, interface: &InterfaceName) -> Option<Arc<EdgeCounters>> {
+        let all = self.counters.read();
+        let found = all
+            .iter()
+            .filter(|(key, _)| key.caller == *caller && key.interface == *interface);
+        found
+            .max_by_key(|(_, counters)| counters.calls_and_errors())
+            .map(|(_, counters)| Arc::clone(counters))
+    }
+
+    pub(crate) fn local_counters(&self) -> BTreeMap<EdgeKey, Arc<EdgeCounters>> {
         let counters = self.counters.read();
         counters
             .iter()

@@ -16,8 +16,7 @@ use protocol::{CallError, ErrorCode};
 
 use super::bound_route::BoundRoute;
 use super::spans::failed_status;
-use super::table::Route;
-use super::{Attempt, AttemptResult, Router};
+use super::{Attempt, AttemptResult, History, Router};
 
 /// Share of the calls that are late if a fault reorders them.
 const LATE_SHARE: f64 = 0.5;
@@ -49,14 +48,14 @@ struct FaultEffects<'f> {
 
 impl Router {
     /// Sends a call that meets the faults of its route.
-    pub(super) async fn route_with_faults(
+    pub(super) async fn send_with_faults(
         &self,
         call: Call,
-        route: &Route,
+        mut attempt: Attempt<'_>,
         bound_route: Option<&BoundRoute>,
         entered: Instant,
     ) -> Result<Reply, CallError> {
-        let mut attempt = self.attempt(route, &call, bound_route, entered)?;
+        let route = attempt.route;
         let effects = FaultEffects::decide(&route.faults, &call);
         if effects.cause.is_some() {
             attempt.record_fault(&effects.to_string());
@@ -77,9 +76,10 @@ impl Router {
             Err(error) => Err(error),
         };
         let mut result = AttemptResult::new(outcome, &call, send, entered);
-        if result.not_served() && self.can_retry(&attempt, &call, &result) {
-            attempt.discard();
-            return self.retry_route(call, bound_route, entered).await;
+        if self.can_retry(&mut attempt, &call, &result) {
+            return self
+                .retry_route(call, bound_route, entered, attempt.discard())
+                .await;
         }
         if effects.fate == Fate::ReplyLost {
             let error = effects.lose(&call, deadline).await;
@@ -102,6 +102,7 @@ impl Router {
             replica: None,
             span: self.open_span(attempt, call, bound_route, entered),
             fault: None,
+            history: History::default(),
         };
         copy.record_fault("copy of a call");
         let prepared = copy.prepare_call(call.clone(), entered);

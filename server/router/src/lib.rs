@@ -7,12 +7,16 @@
 //! - It knows no other implementation of `Dispatch`. The node provides the targets.
 //! - The table is only replaced as a whole. A call of an import takes no lock to find its route, except for the first
 //!   one in a new table.
-//! - A call is sent again only if no part of it ran, and if there are newer routes or another replica.
-//! - An unsampled call reads the clock twice, at its start and at its end.
+//! - A call is sent again only if no part of it ran, and if there are newer routes or another replica. Only the policy
+//!   of its edge (`edge_policy.rs`) repeats other calls, if they are idempotent.
+//! - An unsampled call to a handler with one replica reads the clock twice, at its start and at its end.
 //! - Counting a call takes no lock. Counters only grow, also when a child restarts.
 //! - A stored call belongs to one edge, and is a measurement only for the placement in which it was made.
 
+mod attempt;
 mod bound_route;
+mod decisions;
+mod edge_policy;
 pub mod edges;
 mod external;
 mod fault_injection;
@@ -27,26 +31,32 @@ use std::time::{Duration, Instant};
 use arc_swap::ArcSwap;
 use cleave_core::dispatch::{
     BodyStream, Call, Dispatch, Dispatcher, ExternalCall, HOPS_MAX, Reply, ReplyFuture, boxed_in_place,
-    check_result,
 };
 use cleave_core::faults::Faults;
+use cleave_core::policy::{Shedding, did_not_run};
 use cleave_core::shutdown::Tasks;
-use cleave_core::telemetry::{OpenSpan, Recorder};
+use cleave_core::telemetry::Recorder;
 use http_body_util::BodyExt as _;
+use parking_lot::Mutex;
 use protocol::api::placement::REPLICAS_MAX;
 use protocol::{CallError, ErrorCode, FunctionPath, HandlerName, SpanStatus, Transport};
 
 use crate::edges::{CallStatus, CompletedCall, EdgeCounters, EdgeKey, Edges};
 
+use attempt::{Attempt, AttemptResult, History};
 use bound_route::BoundRoute;
-use replica::ChosenReplica;
+use decisions::NodeDecisions;
+use edge_policy::PolicyStage;
 pub use replica::Target;
-use spans::{SpanFields, close_span, failed_status};
+use spans::{SpanFields, add_decision, close_span, failed_status};
 use table::Route;
 pub use table::RouteTable;
 
 /// Maximum number of attempts for a call that did not run: one per replica.
 const ATTEMPTS_MAX: u32 = REPLICAS_MAX;
+
+/// The decision in the span of a call that is not sent again.
+const NO_BUDGET: &str = "no retry, budget used up";
 
 /// Maximum size of arguments that are recorded in a span.
 pub const RECORDED_ARGS_BYTES_MAX: usize = 4_096;
@@ -58,6 +68,9 @@ pub struct Router {
     edges: Arc<Edges>,
     records_args: bool,
     faults: Arc<Faults>,
+    shedding: Arc<Shedding>,
+    /// The decisions of other nodes. Only home has them.
+    node_decisions: Mutex<NodeDecisions>,
     /// Copies of calls that a fault duplicates. They end by the deadlines of the calls.
     copies: Tasks,
 }
@@ -71,6 +84,8 @@ impl Router {
             edges,
             records_args: false,
             faults: Arc::default(),
+            shedding: Arc::default(),
+            node_decisions: Mutex::default(),
             copies: Tasks::new(),
         }
     }
@@ -84,6 +99,8 @@ impl Router {
     /// Replaces the table. Calls in flight keep the old one.
     pub fn swap(&self, table: RouteTable) {
         let table = table.inherit_counters(&self.table.load());
+        self.shedding.apply(table.default_policies());
+        self.reset_removed_breakers(&table);
         self.table.store(Arc::new(table));
     }
 
@@ -97,22 +114,42 @@ impl Router {
         &self.faults
     }
 
+    /// Returns the setting for shedding on this node. It follows the table.
+    pub fn shedding(&self) -> &Arc<Shedding> {
+        &self.shedding
+    }
+
     /// Applies the current faults to all further calls.
     pub fn apply_faults(&self) {
         self.table.load().invalidate_routes();
     }
 
-    async fn route(&self, call: Call, bound_route: Option<&BoundRoute>) -> Result<Reply, CallError> {
+    async fn route(
+        &self,
+        call: Call,
+        bound_route: Option<&BoundRoute>,
+        stage: PolicyStage,
+    ) -> Result<Reply, CallError> {
         let entered = Instant::now();
         if let Err(error) = validate(&call, entered) {
             self.record_standalone_span(SpanFields::from_call(&call), None, entered, failed_status(&error));
             return Err(error);
         }
-        let route = self.resolve(&call, bound_route, entered)?;
+        let (route, decision) = match (self.resolve(&call, bound_route, entered), stage) {
+            (Ok(route), PolicyStage::Pending) if route.policy.is_some() => {
+                return self.dispatch_with_policy(call, route, bound_route).await;
+            }
+            (Err(error), PolicyStage::Pending) => return self.fall_back_without_callee(call, error).await,
+            (route, stage) => (route?, stage.into_decision()),
+        };
+        let history = History {
+            decision,
+            ..History::default()
+        };
+        let mut attempt = self.attempt(&route, &call, bound_route, entered, history)?;
         if !route.faults.is_empty() {
-            return Box::pin(self.route_with_faults(call, &route, bound_route, entered)).await;
+            return Box::pin(self.send_with_faults(call, attempt, bound_route, entered)).await;
         }
-        let attempt = self.attempt(&route, &call, bound_route, entered)?;
         // Kept for the span, and for a retry.
         let retained = call.clone();
         let send = attempt.elapsed_if_traced(entered);
@@ -121,9 +158,8 @@ impl Router {
             Err(error) => Err(error),
         };
         let result = AttemptResult::new(outcome, &retained, send, entered);
-        if result.not_served() && self.can_retry(&attempt, &retained, &result) {
-            attempt.discard();
-            return Box::pin(self.retry_route(retained, bound_route, entered)).await;
+        if self.can_retry(&mut attempt, &retained, &result) {
+            return Box::pin(self.retry_route(retained, bound_route, entered, attempt.discard())).await;
         }
         self.record_outcome(attempt, &retained, entered, result)
     }
@@ -134,11 +170,12 @@ impl Router {
         call: Call,
         bound_route: Option<&BoundRoute>,
         entered: Instant,
+        mut history: History,
     ) -> Result<Reply, CallError> {
         let mut attempts = 1;
         loop {
             let route = self.resolve(&call, bound_route, entered)?;
-            let attempt = self.attempt(&route, &call, bound_route, entered)?;
+            let mut attempt = self.attempt(&route, &call, bound_route, entered, history)?;
             let send = attempt.elapsed_if_traced(entered);
             let prepared = attempt.prepare_call(call.clone(), entered);
             // The previous attempts may have used up the time.
@@ -151,21 +188,44 @@ impl Router {
                 }
             };
             let result = AttemptResult::new(outcome, &call, send, entered);
-            if !result.not_served() || attempts == ATTEMPTS_MAX || !self.can_retry(&attempt, &call, &result) {
+            if attempts == ATTEMPTS_MAX || !self.can_retry(&mut attempt, &call, &result) {
                 return self.record_outcome(attempt, &call, entered, result);
             }
-            attempt.discard();
+            history = attempt.discard();
             attempts += 1;
         }
     }
 
-    /// Returns true if a call that did not run can be retried: there are newer routes, or another healthy replica. The
-    /// failed attempt is then recorded neither on the edge nor in the trace. Marks a replica that could not be reached
-    /// as down. A streamed body can be sent only once.
-    fn can_retry(&self, attempt: &Attempt<'_>, call: &Call, result: &AttemptResult) -> bool {
-        let has_healthy_replica = attempt.mark_down(result);
+    /// Returns true if a call did not run and can be sent again: there are newer routes, or another replica. The failed
+    /// attempt is then recorded neither on the edge nor in the trace. Marks a replica that could not be reached as down. A
+    /// streamed body can be sent only once.
+    fn can_retry(&self, attempt: &mut Attempt<'_>, call: &Call, result: &AttemptResult) -> bool {
+        let Err(error) = &result.outcome else {
+            return false;
+        };
         let is_repeatable = call.body.as_ref().is_none_or(|body| !body.is_taken());
-        is_repeatable && (self.table.load().version() != attempt.route.version || has_healthy_replica)
+        if result.not_served() {
+            let has_healthy_replica = attempt.mark_down(result);
+            return is_repeatable
+                && (self.table.load().version() != attempt.route.version || has_healthy_replica);
+        }
+        // The call has reached a replica, so another attempt adds load and needs the budget.
+        let Attempt { route, history, .. } = attempt;
+        let is_refused = error.code == ErrorCode::Overloaded && did_not_run(error, &route.callee);
+        let Some(replica) = attempt.replica.filter(|_| is_refused && is_repeatable) else {
+            return false;
+        };
+        history.refused_by.0 |= replica.bit();
+        if !route.replicas.may_retry(call, history.refused_by.0) {
+            return false;
+        }
+        let successes = route.counters.successes();
+        let is_allowed = route.counters.policy_state().try_retry(successes);
+        history.decision = Some(match is_allowed {
+            true => format!("retry, refused by {}", replica.node()).into(),
+            false => NO_BUDGET.into(),
+        });
+        is_allowed
     }
 
     /// Chooses a replica and opens the call's span.
@@ -175,18 +235,26 @@ impl Router {
         call: &Call,
         bound_route: Option<&BoundRoute>,
         entered: Instant,
+        mut history: History,
     ) -> Result<Attempt<'r>, CallError> {
-        let Some((target, replica)) = route.replicas.choose(call) else {
+        if history.refused_by.1 != route.version {
+            history.refused_by = (0, route.version);
+        }
+        let Some((target, replica)) = route.replicas.choose(call, history.refused_by.0) else {
             let error = table::node_down_error(&route.callee);
             self.record_standalone_span(SpanFields::from_call(call), None, entered, failed_status(&error));
             return Err(error);
         };
+        if let Some(probed) = replica.filter(|replica| replica.is_probe() && history.decision.is_none()) {
+            history.decision = Some(format!("probe of {}", probed.node()).into());
+        }
         let mut attempt = Attempt {
             route,
             target,
             replica,
             span: None,
             fault: None,
+            history,
         };
         attempt.span = self.open_span(&attempt, call, bound_route, entered);
         Ok(attempt)
@@ -243,6 +311,10 @@ impl Router {
             replicas: Arc::clone(resolved.replicas),
             timeout: resolved.timeout,
             faults,
+            policy: table
+                .edge_policy(&call.caller, &call.function.interface)
+                .filter(|_| !is_queued)
+                .cloned(),
             placement: Arc::clone(table.placement()),
             version,
             edge: OnceLock::new(),
@@ -262,12 +334,18 @@ impl Router {
         entered: Instant,
         result: AttemptResult,
     ) -> Result<Reply, CallError> {
+        if result.outcome.as_ref().is_err_and(CallError::is_shed) {
+            attempt.route.counters.policy_state().decisions.shed += 1;
+            attempt.history.decision = Some("shed".into());
+        }
         let mut span = attempt.span.take();
         if let Some(span) = &mut span {
+            add_decision(span, attempt.history.decision.as_ref());
             (attempt.target.dispatcher).annotate(call, &result.outcome, span.span_mut());
         }
         let span_fields = SpanFields {
             fault: attempt.fault.as_ref(),
+            decision: attempt.history.decision.as_ref(),
             ..SpanFields::from_call(call)
         };
         let counters = &attempt.route.counters;
@@ -308,109 +386,6 @@ impl Router {
                 Err(error)
             }
         }
-    }
-}
-
-/// One attempt to serve a call.
-struct Attempt<'r> {
-    route: &'r Route,
-    target: &'r Target,
-    /// The chosen replica. `None` if the route has only one.
-    replica: Option<ChosenReplica<'r>>,
-    span: Option<OpenSpan>,
-    /// Effect of injected faults on the call.
-    fault: Option<Arc<str>>,
-}
-
-/// Outcome and timing of an attempt.
-struct AttemptResult {
-    outcome: Result<Reply, CallError>,
-    /// Time until the call was passed to its target. Zero if the call has no span.
-    send: Duration,
-    /// Time until the reply arrived.
-    latency: Duration,
-}
-
-impl Attempt<'_> {
-    /// Returns the route and transport, for spans.
-    fn route_and_transport(&self) -> (&Route, Transport) {
-        (self.route, self.target.transport)
-    }
-
-    /// Sets handler, deadline and trace context for the target.
-    fn prepare_call(&self, mut call: Call, entered: Instant) -> Call {
-        call.handler = Some(self.route.handler.clone());
-        if let Some(timeout) = self.route.timeout {
-            call.deadline = call.deadline.min(entered + timeout);
-            if let Some(body) = &call.body {
-                body.progress().limit_pause(timeout);
-            }
-        }
-        if let Some(span) = &self.span {
-            call.trace = span.context();
-        }
-        call
-    }
-
-    /// Passes a call to its target. This is no `async fn`, because that would add a future that holds the call and is
-    /// copied.
-    fn send(&self, prepared: Call) -> Result<ReplyFuture<'_>, CallError> {
-        prepared.check_args()?;
-        let target = self.route.bound_dispatcher.as_ref().unwrap_or(self.target);
-        let reply = target.dispatcher.dispatch(prepared);
-        Ok(match self.replica {
-            None => reply,
-            Some(replica) => {
-                let in_flight = replica.begin_call();
-                Box::pin(async move {
-                    let _in_flight = in_flight;
-                    reply.await
-                })
-            }
-        })
-    }
-
-    /// Marks the replica as down if it could not be reached. Returns true if a healthy replica is left.
-    fn mark_down(&self, result: &AttemptResult) -> bool {
-        let replica = self.replica.filter(|_| result.not_sent());
-        replica.is_some_and(|replica| replica.mark_down())
-    }
-
-    /// Returns the time since `entered` if the call has a span, otherwise zero.
-    fn elapsed_if_traced(&self, entered: Instant) -> Duration {
-        match &self.span {
-            Some(_) => entered.elapsed(),
-            None => Duration::ZERO,
-        }
-    }
-
-    fn discard(self) {
-        if let Some(span) = self.span {
-            span.discard();
-        }
-    }
-}
-
-impl AttemptResult {
-    /// Creates the result of an attempt that has just completed.
-    fn new(outcome: Result<Reply, CallError>, retained: &Call, send: Duration, entered: Instant) -> Self {
-        let outcome =
-            outcome.and_then(|reply| check_result(&retained.function, &reply.value).map(|()| reply));
-        Self {
-            outcome,
-            send,
-            latency: entered.elapsed(),
-        }
-    }
-
-    /// Returns true if the target did not serve the call, so that nothing ran.
-    fn not_served(&self) -> bool {
-        matches!(&self.outcome, Err(error) if error.code == ErrorCode::NotFound) || self.not_sent()
-    }
-
-    /// Returns true if the call was never sent.
-    fn not_sent(&self) -> bool {
-        matches!(&self.outcome, Err(error) if error.code == ErrorCode::Unreachable && error.unsent)
     }
 }
 
@@ -462,7 +437,7 @@ fn validate(call: &Call, now: Instant) -> Result<(), CallError> {
 
 impl Dispatch for Router {
     fn dispatch(&self, call: Call) -> ReplyFuture<'_> {
-        boxed_in_place(|| self.route(call, None))
+        boxed_in_place(|| self.route(call, None, PolicyStage::Pending))
     }
 
     fn bind(

@@ -1,19 +1,23 @@
 //! `Replicas`: the nodes that serve a handler, and the choice of a node for each call.
 //!
-//! Two random replicas are compared, and the one with fewer calls in flight from this node is chosen. This needs no
-//! communication and spreads the load. A call with an affinity goes to the replica that ranks first for its parameter
-//! (rendezvous hashing). The choice is the same on every node, and if a replica is removed, only its own calls move. A
-//! replica that could not be reached is skipped until new routes arrive, which happens when it is back.
+//! The [`Balancer`] chooses by load, latency and failures. A call with an affinity goes to the replica that ranks first for
+//! its parameter (rendezvous hashing). That choice is the same on every node, and if a replica is removed or ejected, only
+//! its own calls move. A replica that could not be reached is skipped until new routes arrive, which happens when it is
+//! back.
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
 
 use cleave_core::dispatch::{Call, Dispatcher};
+use cleave_core::policy::{Admission, Balancer, Choice, Outcome, is_failure};
 use common::splitmix64;
+use parking_lot::Mutex;
 use protocol::api::placement::REPLICAS_MAX;
 use protocol::control::Affinity;
-use protocol::{InterfaceName, NodeName, Transport, encoding_layout};
+use protocol::policy::DefaultPolicies;
+use protocol::{CallError, InterfaceName, NodeName, Transport, encoding_layout};
 
 /// A destination for calls.
 #[derive(Clone)]
@@ -30,12 +34,21 @@ pub(super) struct Replicas {
     replicas: Vec<Replica>,
     /// Functions with an affinity, by lookup key of the interface and by function name.
     affinities: HashMap<String, HashMap<Arc<str>, Affinity>>,
-    choices: AtomicU64,
+    /// It is shared with the same nodes over other transports.
+    balancer: Arc<Mutex<Balancer>>,
+    /// True if a refused call is sent to another replica.
+    retries: bool,
 }
+
+/// The incarnation of a node, and the component that it runs. What is known about a replica holds while they are the same.
+pub(super) type Process = (Option<u64>, String);
 
 /// One node that serves the handler.
 struct Replica {
     node: NodeName,
+    process: Process,
+    /// Position in the balancer.
+    position: usize,
     /// Hash of the node's name, for the ranking.
     rank: u64,
     target: Target,
@@ -47,19 +60,39 @@ struct Replica {
 /// The replica chosen for a call, if there are several.
 #[derive(Clone, Copy)]
 pub(super) struct ChosenReplica<'t> {
-    replicas: &'t [Replica],
+    replicas: &'t Replicas,
     chosen: &'t Replica,
+    choice: Choice,
 }
 
 /// A call in flight, counted until this is dropped.
-pub(super) struct InFlight(Arc<AtomicUsize>);
+pub(super) struct InFlight<'t> {
+    replica: ChosenReplica<'t>,
+    /// `None` if its end is recorded.
+    began: Option<Instant>,
+}
 
 impl Replicas {
-    /// Adds a node. Nodes beyond [`REPLICAS_MAX`] are ignored.
+    pub(super) fn new(policies: DefaultPolicies) -> Self {
+        Self {
+            balancer: Arc::new(Mutex::new(Balancer::new(policies))),
+            retries: policies.retries,
+            ..Self::default()
+        }
+    }
+
+    /// Adds the only node of something that is no handler.
     pub(super) fn push(&mut self, node: &NodeName, target: Target) {
+        self.push_process(node, Process::default(), target);
+    }
+
+    /// Adds a node. Nodes beyond [`REPLICAS_MAX`] are ignored.
+    pub(super) fn push_process(&mut self, node: &NodeName, process: Process, target: Target) {
         if self.replicas.len() < REPLICAS_MAX as usize {
             self.replicas.push(Replica {
                 node: node.clone(),
+                process,
+                position: self.balancer.lock().push(),
                 rank: stable_hash(node.as_str().as_bytes()),
                 target,
                 in_flight: Arc::default(),
@@ -81,6 +114,8 @@ impl Replicas {
         let other = |replica: &Replica| {
             Some(Replica {
                 node: replica.node.clone(),
+                process: replica.process.clone(),
+                position: replica.position,
                 rank: replica.rank,
                 target: target(&replica.node)?,
                 in_flight: Arc::clone(&replica.in_flight),
@@ -90,12 +125,25 @@ impl Replicas {
         Self {
             replicas: self.replicas.iter().filter_map(other).collect(),
             affinities: self.affinities.clone(),
-            choices: AtomicU64::new(0),
+            balancer: Arc::clone(&self.balancer),
+            retries: self.retries,
         }
     }
 
-    /// Takes over the in-flight counters of an older table.
-    pub(super) fn copy_in_flight(&mut self, older: &Self) {
+    /// Takes over the in-flight counters of an older table, and the health of the replicas that are the same.
+    pub(super) fn inherit(&mut self, older: &Self) {
+        self.inherit_in_flight(older);
+        let (mut balancer, older_balancer) = (self.balancer.lock(), older.balancer.lock());
+        for replica in &self.replicas {
+            let is_same =
+                |before: &&Replica| before.node == replica.node && before.process == replica.process;
+            if let Some(before) = older.replicas.iter().find(is_same) {
+                balancer.inherit(replica.position, &older_balancer, before.position);
+            }
+        }
+    }
+
+    pub(super) fn inherit_in_flight(&mut self, older: &Self) {
         for replica in &mut self.replicas {
             if let Some(before) = older.replicas.iter().find(|before| before.node == replica.node) {
                 replica.in_flight = Arc::clone(&before.in_flight);
@@ -103,21 +151,64 @@ impl Replicas {
         }
     }
 
-    /// Chooses the target of a call. Returns `None` if there is no node.
-    pub(super) fn choose(&self, call: &Call) -> Option<(&Target, Option<ChosenReplica<'_>>)> {
-        let chosen = match self.replicas.as_slice() {
-            [] => return None,
-            [only] => return Some((&only.target, None)),
-            _ => self.choose_among(self.healthy_mask(), call)?,
+    /// Chooses the target of a call, if possible none of those in the bitmap `refused_by`. Returns `None` if there is no
+    /// node.
+    pub(super) fn choose(
+        &self,
+        call: &Call,
+        refused_by: u32,
+    ) -> Option<(&Target, Option<ChosenReplica<'_>>)> {
+        if let Some(only) = self.single() {
+            return Some((only, None));
+        }
+        let (reachable, all) = (self.bitmap(|replica| !replica.is_down()), self.bitmap(|_| true));
+        let among = [reachable & !refused_by, reachable, all]
+            .into_iter()
+            .find(|set| *set != 0)?;
+        let at = |position: usize| self.replicas.iter().find(|replica| replica.position == position);
+        let (key, now) = (self.affinity_key(call), Instant::now());
+        let choice = match key {
+            Some(key) => {
+                let rank = |position| at(position).map_or(0, |replica| spread(key ^ replica.rank));
+                self.balancer.lock().choose_by_rank(among, rank, now)?
+            }
+            None => {
+                let load =
+                    |position| at(position).map_or(0, |replica| replica.in_flight.load(Ordering::Relaxed));
+                self.balancer.lock().choose(among, load, now)?
+            }
         };
-        let all = &self.replicas;
+        let (replicas, chosen) = (self, at(choice.replica)?);
         Some((
             &chosen.target,
             Some(ChosenReplica {
-                replicas: all,
+                replicas,
                 chosen,
+                choice,
             }),
         ))
+    }
+
+    /// Returns true if a call that these replicas have refused may go to another one. One with an affinity may not, because
+    /// its replica can hold its data.
+    pub(super) fn may_retry(&self, call: &Call, refused_by: u32) -> bool {
+        let others = self.bitmap(|replica| !replica.is_down()) & !refused_by;
+        self.retries && others != 0 && self.affinity_key(call).is_none()
+    }
+
+    /// Returns the nodes that are ejected.
+    pub(super) fn ejected(&self) -> Vec<NodeName> {
+        let balancer = self.balancer.lock();
+        let ejected = self
+            .replicas
+            .iter()
+            .filter(|replica| balancer.is_ejected(replica.position));
+        ejected.map(|replica| replica.node.clone()).collect()
+    }
+
+    /// Returns the transport to the first node.
+    pub(super) fn transport(&self) -> Option<Transport> {
+        Some(self.replicas.first()?.target.transport)
     }
 
     /// Returns the target if there is exactly one node.
@@ -128,37 +219,9 @@ impl Replicas {
         }
     }
 
-    /// Returns a bitmap of the healthy replicas, or of all if none is healthy.
-    fn healthy_mask(&self) -> u32 {
-        let bits = self.replicas.iter().enumerate();
-        let healthy = bits.filter(|(_, replica)| !replica.is_down());
-        match healthy.fold(0, |bits, (index, _)| bits | 1 << index) {
-            0 => (1 << self.replicas.len()) - 1,
-            some => some,
-        }
-    }
-
-    fn choose_among(&self, candidates: u32, call: &Call) -> Option<&Replica> {
-        let of = |index: usize| {
-            self.replicas
-                .get(index)
-                .filter(|_| candidates & (1 << index) != 0)
-        };
-        if let Some(key) = self.affinity_key(call) {
-            let candidates = (0..self.replicas.len()).filter_map(of);
-            return candidates.max_by_key(|replica| spread(key ^ replica.rank));
-        }
-        let count = candidates.count_ones() as usize;
-        let nth = |n: usize| (0..self.replicas.len()).filter_map(of).nth(n);
-        let drawn = spread(self.choices.fetch_add(1, Ordering::Relaxed)) as usize;
-        let first = drawn % count;
-        if count == 1 {
-            return nth(first);
-        }
-        let second = (first + 1 + (drawn / count) % (count - 1)) % count;
-        let (first, second) = (nth(first)?, nth(second)?);
-        let load = |replica: &Replica| replica.in_flight.load(Ordering::Relaxed);
-        Some(if load(second) < load(first) { second } else { first })
+    fn bitmap(&self, includes: impl Fn(&Replica) -> bool) -> u32 {
+        let included = self.replicas.iter().filter(|replica| includes(replica));
+        included.fold(0, |bits, replica| bits | 1 << replica.position)
     }
 
     /// Returns the hash of the parameter that selects the replica, if the function has an affinity.
@@ -182,23 +245,60 @@ impl Replica {
     }
 }
 
-impl ChosenReplica<'_> {
+impl<'t> ChosenReplica<'t> {
+    pub(super) fn node(&self) -> &'t NodeName {
+        &self.chosen.node
+    }
+
+    /// Returns a bitmap with only this replica.
+    pub(super) fn bit(&self) -> u32 {
+        1 << self.chosen.position
+    }
+
+    /// Returns true if the call tests a replica that is avoided or ejected.
+    pub(super) fn is_probe(&self) -> bool {
+        self.choice.admission == Admission::Probe
+    }
+
     /// Counts a call until the guard is dropped.
-    pub(super) fn begin_call(&self) -> InFlight {
+    pub(super) fn begin_call(&self) -> InFlight<'t> {
         self.chosen.in_flight.fetch_add(1, Ordering::Relaxed);
-        InFlight(Arc::clone(&self.chosen.in_flight))
+        InFlight {
+            replica: *self,
+            began: Some(Instant::now()),
+        }
     }
 
     /// Marks the replica as down, so that calls go to others. Returns true if a healthy one is left.
     pub(super) fn mark_down(&self) -> bool {
         self.chosen.is_down.store(true, Ordering::Relaxed);
-        self.replicas.iter().any(|replica| !replica.is_down())
+        self.replicas.bitmap(|replica| !replica.is_down()) != 0
     }
 }
 
-impl Drop for InFlight {
+impl InFlight<'_> {
+    /// Records the end of the call. Returns true if that ejects its replica.
+    pub(super) fn end(mut self, error: Option<&CallError>) -> bool {
+        self.record(|latency| match error {
+            None => Outcome::Answered(latency),
+            Some(error) if is_failure(error) => Outcome::Failed,
+            Some(_) => Outcome::Cancelled(latency),
+        })
+    }
+
+    fn record(&mut self, outcome: impl FnOnce(Duration) -> Outcome) -> bool {
+        let Some(began) = self.began.take() else {
+            return false;
+        };
+        let (ChosenReplica { replicas, choice, .. }, now) = (self.replica, Instant::now());
+        replicas.balancer.lock().record(choice, outcome(now - began), now)
+    }
+}
+
+impl Drop for InFlight<'_> {
     fn drop(&mut self) {
-        self.0.fetch_sub(1, Ordering::Relaxed);
+        self.record(Outcome::Cancelled);
+        self.replica.chosen.in_flight.fetch_sub(1, Ordering::Relaxed);
     }
 }
 

@@ -76,6 +76,7 @@ impl Router {
             function,
             trace,
             fault,
+            decision,
         } = span_fields;
         let name = Arc::from(function.to_string());
         let mut span = OpenSpan::begin_at(&self.recorder, trace, SpanKind::Client, caller, &name, entered);
@@ -95,6 +96,7 @@ impl Router {
             record.attributes.push((fields::FAULT.into(), fault));
         }
         record.status = status;
+        add_decision(&mut span, decision);
     }
 }
 
@@ -106,6 +108,8 @@ pub(super) struct SpanFields<'a> {
     pub(super) trace: &'a TraceContext,
     /// Effect of injected faults on the call.
     pub(super) fault: Option<&'a Arc<str>>,
+    /// What a policy has decided about the call.
+    pub(super) decision: Option<&'a Arc<str>>,
 }
 
 impl<'a> SpanFields<'a> {
@@ -115,8 +119,14 @@ impl<'a> SpanFields<'a> {
             function: &call.function,
             trace: &call.trace,
             fault: None,
+            decision: None,
         }
     }
+}
+
+pub(super) fn add_decision(span: &mut OpenSpan, decision: Option<&Arc<str>>) {
+    let attribute = decision.map(|text| (fields::POLICY.into(), Value::Text(Arc::clone(text))));
+    span.span_mut().attributes.extend(attribute);
 }
 
 /// Sets the caller's stages. They are consecutive, so that they and the callee's total sum to the call's duration.

@@ -12,6 +12,7 @@ use cleave_core::dispatch::{Call, Dispatcher};
 use cleave_core::faults::ActiveFault;
 use parking_lot::Mutex;
 use protocol::control::Routes;
+use protocol::policy::{DefaultPolicies, EdgePolicyRoute};
 use protocol::transport::TransportConfig;
 use protocol::{
     CallError, ErrorCode, HandlerName, InterfaceName, NodeName, Transport, builtin, edge_name, http_call,
@@ -20,7 +21,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::replica::{Replicas, Target, lookup_keys};
 use super::unbound_routes::UnboundRoutes;
-use crate::edges::EdgeCounters;
+use crate::edges::{EdgeCounters, EdgeKey};
 
 /// The result of resolving a call.
 pub(super) struct Resolved<'t> {
@@ -45,6 +46,7 @@ pub(super) struct Route {
     pub(super) bound_dispatcher: Option<Target>,
     /// Injected faults that the calls meet, usually none.
     pub(super) faults: Vec<Arc<ActiveFault>>,
+    pub(super) policy: Option<Arc<EdgePolicyRoute>>,
     pub(super) timeout: Option<Duration>,
     pub(super) counters: Arc<EdgeCounters>,
     pub(super) placement: Arc<str>,
@@ -97,6 +99,8 @@ pub struct RouteTable {
     edge_providers: ByEdge<HandlerName>,
     queued: ByEdge<Arc<QueuedRoute>>,
     timeouts: ByEdge<Duration>,
+    default_policies: DefaultPolicies,
+    edge_policies: ByEdge<Arc<EdgePolicyRoute>>,
     /// Replicas of edges with their own transport settings.
     transport_overrides: Vec<TransportOverride>,
     override_index: ByEdge<usize>,
@@ -114,20 +118,10 @@ impl RouteTable {
         let mut table = Self {
             version: AtomicU64::new(new_version()),
             placement: Arc::from(routes.placement.as_str()),
+            default_policies: routes.policies.0.defaults,
             ..Self::default()
         };
-        for handler in &routes.handlers {
-            if let Some(target) = node(&handler.node) {
-                let served = table.handlers.entry(handler.name.clone()).or_default();
-                served.timeout = handler.limits.timeout_ms.map(Duration::from_millis);
-                served.replicas_mut().push(&handler.node, target);
-            }
-        }
-        for affinity in &routes.affinities {
-            if let Some(served) = table.handlers.get_mut(&affinity.handler) {
-                served.replicas_mut().set_affinity(affinity);
-            }
-        }
+        table.add_handlers(routes, node);
         let home = node(&NodeName::home());
         if let Some(home) = &home {
             for name in [HandlerName::state(), HandlerName::queue()] {
@@ -179,8 +173,42 @@ impl RouteTable {
             let timeout = Duration::from_millis(edge.timeout_ms);
             insert_edge(&mut table.timeouts, &edge.caller, &edge.interface, &timeout);
         }
+        for edge in &routes.policies.0.edges {
+            insert_edge(
+                &mut table.edge_policies,
+                &edge.caller,
+                &edge.interface,
+                &Arc::new(edge.clone()),
+            );
+        }
         table.apply_transport_overrides(routes, target);
         table
+    }
+
+    fn add_handlers(&mut self, routes: &Routes, target: impl Fn(&NodeName) -> Option<Target>) {
+        let incarnations: FxHashMap<_, _> = routes
+            .nodes
+            .iter()
+            .map(|node| (&node.name, node.incarnation))
+            .collect();
+        for handler in &routes.handlers {
+            if let Some(target) = target(&handler.node) {
+                let served = self
+                    .handlers
+                    .entry(handler.name.clone())
+                    .or_insert_with(|| ServedHandler {
+                        replicas: Arc::new(Replicas::new(self.default_policies)),
+                        timeout: handler.limits.timeout_ms.map(Duration::from_millis),
+                    });
+                let process = (incarnations.get(&handler.node).copied(), handler.artifact.clone());
+                served.replicas_mut().push_process(&handler.node, process, target);
+            }
+        }
+        for affinity in &routes.affinities {
+            if let Some(served) = self.handlers.get_mut(&affinity.handler) {
+                served.replicas_mut().set_affinity(affinity);
+            }
+        }
     }
 
     /// Adds gRPC services. This node calls them itself, so no transport settings apply to them.
@@ -230,19 +258,19 @@ impl RouteTable {
         }
     }
 
-    /// Takes over the in-flight counters of an older table.
+    /// Takes over what an older table knows about the replicas.
     #[must_use]
     pub(super) fn inherit_counters(mut self, older: &Self) -> Self {
         for (name, served) in &mut self.handlers {
             if let Some(before) = older.handlers.get(name) {
-                served.replicas_mut().copy_in_flight(&before.replicas);
+                served.replicas_mut().inherit(&before.replicas);
             }
         }
         for (callee, replicas) in self.transport_overrides.iter_mut().flatten() {
             if let Some(served) = self.handlers.get(callee) {
                 Arc::get_mut(replicas)
                     .expect("a table that is being built is not shared")
-                    .copy_in_flight(&served.replicas);
+                    .inherit_in_flight(&served.replicas);
             }
         }
         self
@@ -264,6 +292,23 @@ impl RouteTable {
     pub(super) fn retain_route(&self, route: &Arc<Route>) {
         let mut routes = self.cached_routes.lock();
         routes.push(Arc::clone(route));
+    }
+
+    pub(super) fn default_policies(&self) -> DefaultPolicies {
+        self.default_policies
+    }
+
+    pub(super) fn edge_policy(
+        &self,
+        caller: &HandlerName,
+        interface: &InterfaceName,
+    ) -> Option<&Arc<EdgePolicyRoute>> {
+        find_edge(&self.edge_policies, caller, interface)
+    }
+
+    /// Returns the nodes whose replica of an edge's callee is ejected.
+    pub(super) fn ejected(&self, edge: &EdgeKey) -> Vec<NodeName> {
+        (self.handlers.get(&edge.callee)).map_or_else(Vec::new, |served| served.replicas.ejected())
     }
 
     /// Returns the mode of the applied placement.

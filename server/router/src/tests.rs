@@ -1,5 +1,7 @@
 //! Tests of the router with fake callees: spans, stages, counters, retries and rejected calls.
 
+mod policies;
+
 use std::future::Future;
 
 use bytes::Bytes;

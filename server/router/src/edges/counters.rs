@@ -7,7 +7,8 @@ use std::fmt;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU8, AtomicU64, AtomicUsize, Ordering};
 
-use parking_lot::Mutex;
+use cleave_core::policy::EdgeState;
+use parking_lot::{Mutex, MutexGuard};
 use protocol::Transport;
 
 use super::histogram::{BUCKETS, Histogram, bucket, upper};
@@ -28,6 +29,8 @@ pub struct EdgeCounters {
     slow_ns: AtomicU64,
     /// Histogram buckets at the last update of the threshold.
     previous_buckets: Mutex<Vec<u64>>,
+    /// It is here because it must outlast route tables, as the counters do.
+    policy_state: Mutex<EdgeState>,
 }
 
 #[repr(align(128))]
@@ -65,6 +68,7 @@ impl EdgeCounters {
             transport: AtomicU8::new(Transport::Direct as u8),
             slow_ns: AtomicU64::new(u64::MAX),
             previous_buckets: Mutex::new(Vec::new()),
+            policy_state: Mutex::default(),
         }
     }
 
@@ -106,6 +110,16 @@ impl EdgeCounters {
     pub fn transport(&self) -> Transport {
         let number = self.transport.load(Ordering::Relaxed);
         Transport::from_number(number.into()).unwrap_or(Transport::Direct)
+    }
+
+    pub(crate) fn policy_state(&self) -> MutexGuard<'_, EdgeState> {
+        self.policy_state.lock()
+    }
+
+    /// Returns the number of calls that were answered.
+    pub(crate) fn successes(&self) -> u64 {
+        let (calls, errors) = self.calls_and_errors();
+        calls.saturating_sub(errors)
     }
 
     /// Returns the numbers of calls and failed calls, without summing the histogram.

@@ -1,7 +1,6 @@
 //! Tests of the choice between replicas.
 
 use std::collections::BTreeMap;
-use std::time::Instant;
 
 use bytes::{Bytes, BytesMut};
 use cleave_core::dispatch::{Dispatch, Reply, ReplyFuture};
@@ -68,23 +67,23 @@ fn affinity_by_user() -> Affinity {
 }
 
 fn chosen_node<'r>(replicas: &'r Replicas, user: &str) -> &'r str {
-    let (_, chosen) = replicas.choose(&call(user)).unwrap();
+    let (_, chosen) = replicas.choose(&call(user), 0).unwrap();
     chosen.unwrap().chosen.node.as_str()
 }
 
 #[test]
 fn single_node_needs_no_choice() {
-    assert!(replicas(0).choose(&call("robin")).is_none());
-    assert!(replicas(1).choose(&call("robin")).unwrap().1.is_none());
+    assert!(replicas(0).choose(&call("robin"), 0).is_none());
+    assert!(replicas(1).choose(&call("robin"), 0).unwrap().1.is_none());
     assert_eq!(replicas(40).replicas.len(), 16);
 }
 
 #[test]
 fn prefers_less_busy_replicas() {
     let four = replicas(4);
-    let mut taken: BTreeMap<String, Vec<InFlight>> = BTreeMap::new();
+    let mut taken: BTreeMap<String, Vec<InFlight<'_>>> = BTreeMap::new();
     for _ in 0..400 {
-        let (_, chosen) = four.choose(&call("robin")).unwrap();
+        let (_, chosen) = four.choose(&call("robin"), 0).unwrap();
         let chosen = chosen.unwrap();
         taken
             .entry(chosen.chosen.node.to_string())
@@ -112,10 +111,10 @@ fn prefers_less_busy_replicas() {
 #[test]
 fn keeps_in_flight_counts_across_tables() {
     let older = replicas(2);
-    let busy = older.choose(&call("robin")).unwrap().1.unwrap();
-    let held: Vec<InFlight> = (0..9).map(|_| busy.begin_call()).collect();
+    let busy = older.choose(&call("robin"), 0).unwrap().1.unwrap();
+    let held: Vec<InFlight<'_>> = (0..9).map(|_| busy.begin_call()).collect();
     let mut newer = replicas(3);
-    newer.copy_in_flight(&older);
+    newer.inherit(&older);
     let load = |node: &NodeName| {
         let replica = newer
             .replicas
@@ -132,15 +131,15 @@ fn keeps_in_flight_counts_across_tables() {
 #[test]
 fn skips_unreachable_replica() {
     let two = replicas(2);
-    let first = two.choose(&call("robin")).unwrap().1.unwrap();
+    let first = two.choose(&call("robin"), 0).unwrap().1.unwrap();
     assert!(first.mark_down());
     for _ in 0..20 {
         assert_ne!(chosen_node(&two, "robin"), first.chosen.node.as_str());
     }
-    let second = two.choose(&call("robin")).unwrap().1.unwrap();
+    let second = two.choose(&call("robin"), 0).unwrap().1.unwrap();
     assert!(!second.mark_down());
     assert!(
-        two.choose(&call("robin")).is_some(),
+        two.choose(&call("robin"), 0).is_some(),
         "with all of them out each is tried"
     );
 }
@@ -167,7 +166,7 @@ fn affinity_is_stable_when_replicas_change() {
     // Without the parameter, or with invalid arguments, the load decides.
     let mut strange = call("robin");
     strange.args = Bytes::from_static(&[0xff]);
-    assert!(four.affinity_key(&strange).is_none() && four.choose(&strange).is_some());
+    assert!(four.affinity_key(&strange).is_none() && four.choose(&strange, 0).is_some());
     let mut other = call("robin");
     other.function = Arc::new(FunctionPath::new(path("0.1.0").interface, "list"));
     assert!(four.affinity_key(&other).is_none());
