@@ -11,6 +11,7 @@ mod registry;
 mod shared_stream;
 #[cfg(test)]
 mod tests;
+mod wake_clock;
 mod write_timeout;
 
 use std::convert::Infallible;
@@ -34,6 +35,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 pub(super) use client_protocol::{Https, OpenConnection, Peer, Protocol};
 use registry::{ConnectionGuard, ConnectionRegistry, CountedBody};
+pub(super) use wake_clock::Arrival;
+use wake_clock::WakeClock;
 use write_timeout::WriteTimeout;
 
 /// Maximum number of concurrent connections. At the limit, idle ones are closed.
@@ -190,7 +193,10 @@ async fn serve_with_limits<S, B>(
         }
         let counter = guard.request_counter();
         let service = service.clone();
-        let counted = service_fn(move |request| {
+        let clock = Arc::new(WakeClock::default());
+        let own_clock = Arc::clone(&clock);
+        let counted = service_fn(move |mut request: Request<Incoming>| {
+            request.extensions_mut().insert(own_clock.arrival());
             let (request, counted) = (service.call(request), counter.begin_request());
             async move {
                 let response = request.await?;
@@ -201,7 +207,8 @@ async fn serve_with_limits<S, B>(
         let closed = registry.closed.notified();
         tasks.spawn("connection", async move {
             let _permit = permit;
-            serve_connection(stream, counted, &protocol, &guard, write_timeout, &streams).await;
+            let serving = serve_connection(stream, counted, &protocol, &guard, write_timeout, &streams);
+            clock.run(pin!(serving)).await;
         });
         if count >= count_max {
             registry.close_longest_idle(IDLE_MIN);

@@ -8,6 +8,7 @@
 //! error is a small HTML page, or a problem document for clients that accept JSON. A closed connection cancels the
 //! call.
 
+mod admission;
 mod error_page;
 mod functions;
 mod origins;
@@ -44,6 +45,7 @@ use super::connections::Peer;
 use super::error::Failure;
 use super::{forwarded, request_guard};
 
+pub use admission::Admission;
 pub use origins::Origins;
 pub use routes::{IngressRoutes, RoutePattern};
 pub(super) use shutdown_responder::{duplicate_listener, refuse_connections};
@@ -236,6 +238,9 @@ async fn forward_to_handler(
         lift_ns: 0,
         body: stream,
     };
+    if let Err(error) = context.admission.check(&context.router, request, &call, began) {
+        return RequestOutcome::Failed(Failure::from_call_error(&error), Some(error));
+    }
     match dispatch(context, call, client.as_deref()).await {
         Ok(reply) => match HandlerResponse::from_reply(reply) {
             Ok(answer) => RequestOutcome::Answered(answer),

@@ -55,7 +55,7 @@ mod work_streams;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub use ingress::{IngressRoutes, Origins, RoutePattern};
+pub use ingress::{Admission, IngressRoutes, Origins, RoutePattern};
 pub use ip_network::IpNetwork;
 pub use listener::Listener;
 pub use otlp::{OtlpReceiver, serve_otlp};
@@ -128,6 +128,8 @@ pub struct Context {
     pub intake: Arc<SpanConverter>,
     /// Handlers of the ingress.
     pub ingress_routes: IngressRoutes,
+    /// Refuses requests to the ingress during an overload.
+    pub admission: Admission,
     /// Longest time without progress of a request to the ingress.
     pub ingress_timeout: Duration,
     /// Maximum size of a request body at the ingress.

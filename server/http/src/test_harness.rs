@@ -412,10 +412,7 @@ impl Harness {
         let ingress = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let context = Arc::new(Context {
             router,
-            websockets: Arc::new(WebsocketService::new(
-                Default::default(),
-                Arc::clone(&recorder),
-            )),
+            websockets: Arc::new(WebsocketService::new(Default::default(), Arc::clone(&recorder))),
             recorder,
             sampler: Arc::new(Sampler::new(Sampling::All)),
             traces,
@@ -437,6 +434,7 @@ impl Harness {
             access: Some(access),
             intake: Arc::new(SpanConverter::new(clock)),
             ingress_routes: IngressRoutes::new(name("till"), Vec::new(), BTreeSet::new()),
+            admission: Default::default(),
             ingress_timeout,
             origins: Default::default(),
             has_public_interfaces: false,

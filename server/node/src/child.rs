@@ -19,8 +19,9 @@ use cleave_router::edges::Edges;
 use cleave_transport as transport;
 use cleave_transport::{CodecLoopback, Identity, PeerTransport};
 use parking_lot::Mutex;
-use protocol::control::{CONTROL_BYTES_MAX, Control, NodeBootstrap, NodeMetrics, Routes};
+use protocol::control::{CONTROL_BYTES_MAX, Control, NodeBootstrap, NodeMetrics, Routes, WithNames};
 use protocol::log_record::LogRecord;
+use protocol::policy::PolicyMetrics;
 use protocol::span::Value;
 use protocol::{NodeName, Span};
 use tokio::sync::mpsc;
@@ -84,6 +85,7 @@ async fn run(bootstrap: NodeBootstrap) -> anyhow::Result<()> {
     let dispatcher: Dispatcher = Arc::clone(&router) as Dispatcher;
     let runtime = cleave_wasi::runtime(&bootstrap.cache_dir, dispatcher, Arc::clone(&recorder))?
         .with_faults(Arc::clone(router.faults()))
+        .with_shedding(Arc::clone(router.shedding()))
         .with_home_process(std::os::unix::process::parent_id());
     let runtime = Arc::new(runtime);
     runtime.start_maintenance(&tasks);
@@ -276,6 +278,9 @@ impl ChildContext {
             rejections: self.local_node.quic.rejection_counters(),
             edges: self.edges.export_counters(),
             instances: self.local_node.runtime.instance_stats(),
+            policies: WithNames(PolicyMetrics {
+                edges: self.local_node.router.export_decisions(),
+            }),
         }
     }
 

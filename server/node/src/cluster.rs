@@ -173,6 +173,7 @@ impl ClusterConfig<'_> {
         let dispatcher: Dispatcher = Arc::clone(&self.router) as Dispatcher;
         let runtime = cleave_wasi::runtime(&self.code_cache(), dispatcher, Arc::clone(self.recorder))?;
         let runtime = runtime.with_faults(Arc::clone(self.router.faults()));
+        let runtime = runtime.with_shedding(Arc::clone(self.router.shedding()));
         let runtime = Arc::new(match self.config.cluster.listen {
             Some(_) => runtime.with_component_store(),
             None => runtime,

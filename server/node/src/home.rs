@@ -369,6 +369,8 @@ impl Home {
             Control::Metrics(metrics) => {
                 let incarnation = self.nodes.incarnation(node);
                 self.edges.merge(node, incarnation, metrics.edges.clone());
+                let decisions = metrics.policies.0.edges.clone();
+                (self.local_node.router).merge_decisions(node, incarnation, decisions);
                 let (finished, dropped) = (metrics.spans_finished, metrics.spans_dropped);
                 self.stores
                     .traces

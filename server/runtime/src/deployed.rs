@@ -7,6 +7,7 @@ use std::time::Instant;
 
 use cleave_core::dispatch::Dispatcher;
 use cleave_core::faults::Faults;
+use cleave_core::policy::Shedding;
 use cleave_core::shutdown::Tasks;
 use cleave_core::telemetry::Recorder;
 use cleave_sql::Pools;
@@ -26,7 +27,7 @@ use super::imports;
 use super::instance_stats::InstanceStats;
 use super::kill_switch::KillSwitch;
 use super::pool::InstancePool;
-use super::scheduling::LoadScore;
+use super::scheduling::{LoadScore, Turns};
 use super::settings::SettingsSource;
 use super::shared::{self, HttpExport, InstanceSpec, SharedPool};
 use super::single_use::SingleUse;
@@ -46,6 +47,7 @@ pub(super) struct Deployed {
     pub(super) pool: InstancePool,
     /// The score of recent long or failed calls.
     pub(super) load_score: Arc<LoadScore>,
+    pub(super) turns: Turns,
     /// The pool of shared instances, used instead of `pool` if the component has async functions.
     pub(super) shared: Option<SharedPool>,
     pub(super) executor: Arc<Executor>,
@@ -93,6 +95,7 @@ pub(super) struct LinkContext<'r> {
     pub(super) prewarm_needed: &'r Arc<Notify>,
     pub(super) single_use: &'r Arc<SingleUse>,
     pub(super) faults: &'r Arc<Faults>,
+    pub(super) shedding: &'r Arc<Shedding>,
     pub(super) pools: &'r Arc<Pools>,
     /// The directory of compiled code.
     pub(super) code: &'r Path,
@@ -153,7 +156,12 @@ impl Deployed {
         policy: HandlerPolicy,
         stats: Arc<InstanceStats>,
     ) -> wasmtime::Result<Self> {
-        let LinkContext { router, tasks, .. } = *link_context;
+        let LinkContext {
+            router,
+            tasks,
+            shedding,
+            ..
+        } = *link_context;
         let mut linker = crate::host::linker_for(link_context.base, &artifact)?;
         match artifact.engine {
             EngineKind::Sync => imports::define(&mut linker, &artifact, &name, router)?,
@@ -168,6 +176,7 @@ impl Deployed {
             policy.limits,
             Arc::clone(&stats),
             Arc::clone(link_context.prewarm_needed),
+            shedding,
         );
         if link_context.single_use.is_single_use(&artifact.hash) {
             pool.set_single_use();
@@ -193,11 +202,12 @@ impl Deployed {
         let shared = if is_shared {
             let http = HttpExport::find(&artifact, &pre)?;
             let spec = link_context.instance_spec(handler_context, &settings, &folders, &pre, http);
-            Some(SharedPool::new(spec, Arc::clone(&stats)))
+            Some(SharedPool::new(spec, Arc::clone(&stats), shedding))
         } else {
             None
         };
         Ok(Self {
+            turns: Turns::new(&name, policy.limits, shedding),
             name,
             functions: index_functions(&artifact),
             artifact,

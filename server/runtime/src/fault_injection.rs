@@ -16,7 +16,7 @@ use rustix::time::{ClockId, clock_gettime};
 
 use super::deployed::Deployed;
 use super::engine::TICK;
-use super::scheduling::CpuPermit;
+use super::scheduling::{CpuPermit, TURN_SLICES};
 
 impl Deployed {
     /// Applies the handler's fault, if there is one, and marks the span of an affected call. An error means that the
@@ -51,12 +51,12 @@ impl Deployed {
         // Boxed, because this future is a part of every call's future.
         let is_in_time = Box::pin(async {
             tokio::select! {
-                is_in_time = self.slow_down(&active, call.deadline) => is_in_time,
+                is_in_time = self.slow_down(&active, call) => is_in_time,
                 // A call of a killed handler fails afterwards.
-                () = self.kill_switch.stopped() => true,
+                () = self.kill_switch.stopped() => Ok(true),
             }
         });
-        if is_in_time.await {
+        if is_in_time.await? {
             return Ok(());
         }
         let message = format!(
@@ -67,10 +67,10 @@ impl Deployed {
     }
 
     /// Waits and uses CPU time. Returns false if the deadline passes first.
-    async fn slow_down(&self, active: &ActiveFault, deadline: Instant) -> bool {
-        let fault = &active.in_handler;
+    async fn slow_down(&self, active: &ActiveFault, call: &Call) -> Result<bool, CallError> {
+        let (fault, deadline) = (&active.in_handler, call.deadline);
         if fault.freeze && !active.wait_for_end(deadline).await {
-            return false;
+            return Ok(false);
         }
         if fault.delay_ms > 0 {
             let end = Instant::now() + Duration::from_millis(fault.delay_ms);
@@ -78,17 +78,26 @@ impl Deployed {
         }
         let cpu_permit = CpuPermit::default();
         let mut left = Duration::from_millis(fault.cpu_ms);
+        let mut turn = match fault.cpu_ms {
+            0 => None,
+            _ => match self.turns.take(call).await {
+                Err(error) if error.code == ErrorCode::Deadline => return Ok(false),
+                turn => turn?,
+            },
+        };
+        let left_after_turn = left.saturating_sub(TICK * TURN_SLICES);
         while !left.is_zero() && Instant::now() < deadline {
             if !self.executor.acquire_permit(&cpu_permit, deadline).await {
-                return false;
+                return Ok(false);
             }
             let slice = left.min(TICK);
             use_cpu(slice);
             left -= slice;
             cpu_permit.release();
+            turn.take_if(|_| left <= left_after_turn);
             tokio::task::yield_now().await;
         }
-        Instant::now() < deadline
+        Ok(Instant::now() < deadline)
     }
 }
 

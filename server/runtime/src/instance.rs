@@ -27,6 +27,7 @@ use super::line_recorder::SpanLogs;
 use super::program;
 use super::scheduling::{self, CpuPermit, FIRST_TICKS};
 use super::store_state::{CallContext, MovingDeadline, StoreState};
+use super::wait_queue::Place;
 
 /// The growth of memory in bytes from which dropping an instance takes longer than a short call.
 const SLOW_DROP_BYTES_MIN: usize = 1 << 20;
@@ -339,9 +340,10 @@ impl Instance {
     }
 
     /// Waits for a CPU permit before a call that is likely to be long. Returns false if the deadline passes first.
-    pub(super) async fn acquire_cpu_permit(&mut self, executor: &Executor) -> bool {
+    pub(super) async fn acquire_cpu_permit(&mut self, executor: &Executor, turn: Option<Place>) -> bool {
         let deadline = self.store.data().call.current_deadline();
         let came = executor.acquire_permit(&self.cpu_permit, deadline).await;
+        self.cpu_permit.set_turn(turn.filter(|_| came));
         // The wait does not count as run time.
         self.store.set_epoch_deadline(FIRST_TICKS);
         came

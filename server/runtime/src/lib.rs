@@ -59,6 +59,7 @@ mod single_use;
 mod store_state;
 mod ticker;
 mod trial_start;
+mod wait_queue;
 
 use std::collections::HashSet;
 use std::sync::{Arc, OnceLock, Weak};
@@ -68,6 +69,7 @@ use arc_swap::ArcSwap;
 use cleave_core::clock::Clock;
 use cleave_core::dispatch::Dispatcher;
 use cleave_core::faults::Faults;
+use cleave_core::policy::Shedding;
 use cleave_core::shutdown::Tasks;
 use cleave_core::telemetry::Recorder;
 use cleave_core::wit_type::FunctionType;
@@ -144,6 +146,7 @@ pub struct Runtime {
     link_wasi: host::wasi::LinkAll,
     single_use: Arc<SingleUse>,
     faults: Arc<Faults>,
+    shedding: Arc<Shedding>,
     /// The connections to the databases of handlers.
     pools: Arc<cleave_sql::Pools>,
 }
@@ -181,6 +184,7 @@ impl Runtime {
             deployed: ArcSwap::default(),
             single_use,
             faults: Arc::default(),
+            shedding: Arc::default(),
             pools: Arc::default(),
         })
     }
@@ -188,6 +192,12 @@ impl Runtime {
     /// Shares the injected faults with the router of this node. Call it before the first deployment.
     pub fn with_faults(mut self, faults: Arc<Faults>) -> Self {
         self.faults = faults;
+        self
+    }
+
+    /// Shares the setting for shedding with the router of this node. Call it before the first deployment.
+    pub fn with_shedding(mut self, shedding: Arc<Shedding>) -> Self {
+        self.shedding = shedding;
         self
     }
 
@@ -399,6 +409,7 @@ impl Runtime {
             prewarm_needed: &self.prewarm_needed,
             single_use: &self.single_use,
             faults: &self.faults,
+            shedding: &self.shedding,
             pools: &self.pools,
             code: self.cache.directory(),
         };

@@ -1,6 +1,7 @@
 //! `InstancePool`: instances of one handler, each checked out by one call at a time.
 //!
-//! - A call waits for a free instance until its deadline. If too many calls wait, further ones fail with `Overloaded`.
+//! - A call waits for a free instance until its deadline. If too many calls wait, or too long during an overload, they
+//!   fail with `Overloaded`.
 //! - An instance returns to the pool only after a successful call. After a trap, a timeout or a cancelled call its
 //!   store is dropped. If that takes long, it needs a CPU permit, so that it does not delay short calls.
 //! - An instance is replaced after a maximum number of calls or memory growth, which limits the effect of leaks in a
@@ -11,19 +12,21 @@
 //! The pool has no timer of its own; the runtime's maintenance task checks all pools.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
+use cleave_core::policy::Shedding;
 use parking_lot::{Mutex, MutexGuard};
 use protocol::control::{InstanceMetrics, InstancePolicy, Limits};
 use protocol::format::plural;
 use protocol::{CallError, ErrorCode, HandlerName};
-use tokio::sync::{Notify, Semaphore, SemaphorePermit};
+use tokio::sync::Notify;
 
 use super::deployed::Deployed;
 use super::instance::Instance;
 use super::instance_stats::{InstanceStats, TerminationReason};
 use super::prewarm::PrewarmTarget;
+use super::wait_queue::{NoPlace, WaitQueue};
 
 /// The number of calls that one instance serves before it is replaced.
 pub const USES_MAX: u32 = 1_024;
@@ -41,14 +44,13 @@ pub(super) struct InstancePool {
     policy: InstancePolicy,
     /// True if each instance can answer only one request.
     is_single_use: AtomicBool,
-    permits: Semaphore,
+    permits: WaitQueue,
     /// The maximum number of calls that run at the same time.
     limit: u32,
     /// The maximum number of waiting calls.
     waiting_max: usize,
     /// Used as a stack, so that the first entries are idle for the longest time.
     idle: Mutex<Vec<IdleInstance>>,
-    waiting: AtomicUsize,
     /// The number of calls that waited for a new instance since the last check.
     cold_starts: AtomicU32,
     stats: Arc<InstanceStats>,
@@ -68,19 +70,20 @@ impl InstancePool {
         limits: Limits,
         stats: Arc<InstanceStats>,
         prewarm_needed: Arc<Notify>,
+        shedding: &Arc<Shedding>,
     ) -> Self {
         let limit = limits.instances_max.min(limits.calls_max);
+        let waiting_max = (limits.calls_max - limit) as usize;
         Self {
+            permits: WaitQueue::new(&handler, limits, shedding, limit as usize, waiting_max),
             cold_starts: AtomicU32::new(0),
             prewarm_target: PrewarmTarget::new(limits, prewarm_needed),
             handler,
             policy: limits.policy.unwrap_or_default(),
             is_single_use: AtomicBool::new(false),
-            permits: Semaphore::new(limit as usize),
             limit,
-            waiting_max: (limits.calls_max - limit) as usize,
+            waiting_max,
             idle: Mutex::new(Vec::new()),
-            waiting: AtomicUsize::new(0),
             stats,
         }
     }
@@ -94,8 +97,7 @@ impl InstancePool {
     pub(super) fn try_check_out(deployed: &Arc<Deployed>) -> Option<Checkout> {
         let pool = &deployed.pool;
         // `Checkout` returns the permit when it is dropped.
-        pool.permits.try_acquire().ok()?.forget();
-        Some(pool.take_idle(deployed))
+        pool.permits.try_take().then(|| pool.take_idle(deployed))
     }
 
     /// Waits for a permit, and takes a warm instance if there is one.
@@ -120,14 +122,11 @@ impl InstancePool {
     }
 
     async fn wait(&self, deadline: Instant, has_data_folder: bool) -> Result<(), CallError> {
-        let _waiting =
-            WaitingCall::begin(&self.waiting, self.waiting_max).ok_or_else(|| self.overloaded())?;
-        match tokio::time::timeout_at(deadline.into(), self.permits.acquire()).await {
-            Ok(Ok(permit)) => {
-                permit.forget();
-                Ok(())
-            }
-            _ if has_data_folder => Err(CallError::new(
+        match self.permits.take(deadline).await {
+            Ok(()) => Ok(()),
+            Err(NoPlace::TooManyWait) => Err(self.overloaded()),
+            Err(NoPlace::Shed(error)) => Err(error),
+            Err(NoPlace::Deadline) if has_data_folder => Err(CallError::new(
                 ErrorCode::Deadline,
                 format!(
                     "`{}` has only one instance because of its `data_folder`, and that was busy until the deadline; \
@@ -135,7 +134,7 @@ impl InstancePool {
                     self.handler
                 ),
             )),
-            _ => Err(CallError::new(
+            Err(NoPlace::Deadline) => Err(CallError::new(
                 ErrorCode::Deadline,
                 format!(
                     "no instance of `{}` became free before the deadline; each slow call, open stream and \
@@ -198,14 +197,11 @@ impl InstancePool {
 
     /// Returns a permit to prewarm an instance if there are fewer idle ones than wanted.
     pub(super) fn try_prewarm(&self) -> Option<PrewarmPermit<'_>> {
-        let permit = self.permits.try_acquire().ok()?;
+        let permit = self.permits.try_take().then(|| PrewarmPermit { pool: self })?;
         let free = self.idle().len();
-        let in_use = self.limit as usize - self.permits.available_permits();
+        let in_use = self.limit as usize - self.permits.free();
         let has_capacity = free + in_use <= self.limit as usize && free < IDLE_MAX;
-        (has_capacity && self.prewarm_target.should_prewarm(free)).then_some(PrewarmPermit {
-            pool: self,
-            _permit: permit,
-        })
+        (has_capacity && self.prewarm_target.should_prewarm(free)).then_some(permit)
     }
 
     /// Updates the prewarm target with the number of cold starts since the last update.
@@ -246,7 +242,7 @@ impl InstancePool {
 
     pub(super) fn instance_stats(&self) -> InstanceMetrics {
         let idle = self.idle().len() as u64;
-        let busy = u64::from(self.limit).saturating_sub(self.permits.available_permits() as u64);
+        let busy = u64::from(self.limit).saturating_sub(self.permits.free() as u64);
         InstanceMetrics {
             idle,
             busy,
@@ -337,7 +333,12 @@ impl Checkout {
 /// A permit to create an instance that no call waits for.
 pub(super) struct PrewarmPermit<'p> {
     pool: &'p InstancePool,
-    _permit: SemaphorePermit<'p>,
+}
+
+impl Drop for PrewarmPermit<'_> {
+    fn drop(&mut self) {
+        self.pool.permits.give_back();
+    }
 }
 
 impl PrewarmPermit<'_> {
@@ -378,27 +379,10 @@ impl Drop for Checkout {
             let deployed = Arc::clone(&self.deployed);
             self.deployed.tasks.spawn("ended instance", async move {
                 instance.drop_with_permit(&deployed.executor).await;
-                deployed.pool.permits.add_permits(1);
+                deployed.pool.permits.give_back();
             });
         } else {
-            self.deployed.pool.permits.add_permits(1);
+            self.deployed.pool.permits.give_back();
         }
-    }
-}
-
-/// The registration of a waiting call. Dropping it ends the registration.
-pub(super) struct WaitingCall<'a>(&'a AtomicUsize);
-
-impl<'a> WaitingCall<'a> {
-    pub(super) fn begin(count: &'a AtomicUsize, max: usize) -> Option<Self> {
-        let before = count.fetch_add(1, Ordering::AcqRel);
-        let waiting = Self(count);
-        (before < max).then_some(waiting)
-    }
-}
-
-impl Drop for WaitingCall<'_> {
-    fn drop(&mut self) {
-        self.0.fetch_sub(1, Ordering::AcqRel);
     }
 }

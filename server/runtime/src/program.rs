@@ -18,8 +18,7 @@ use wasmtime_wasi::{I32Exit, WasiCtxBuilder};
 use super::Runtime;
 use super::deployed::{Deployed, FunctionIndex};
 use super::instance_stats::TerminationReason;
-use super::pool::InstancePool;
-use super::serve::{Completed, add_logs, begin_call, handler_unloaded};
+use super::serve::{Completed, add_logs, admit, begin_call, handler_unloaded};
 use super::store_state::CallContext;
 
 /// The function of a program, and the input for one run.
@@ -68,11 +67,7 @@ impl Runtime {
         let parsed = arrived.map(|arrived| arrived.elapsed());
         let function = deployed.function(program.function);
         let function = function.ok_or_else(handler_unloaded)?;
-        let mut checkout = InstancePool::check_out(deployed, call.deadline).await?;
-        if let Err(error) = deployed.inject_fault(&call, span.as_deref_mut()).await {
-            checkout.check_in();
-            return Err(error);
-        }
+        let (mut checkout, turn) = admit(deployed, &call, span.as_deref_mut()).await?;
         if checkout.uses() > 0 {
             checkout.end(TerminationReason::FreshPolicy);
         }
@@ -84,6 +79,12 @@ impl Runtime {
         let (_, Some(instance)) = checkout.parts() else {
             return Err(handler_unloaded());
         };
+        if (turn.is_some() || deployed.load_score.is_long())
+            && !instance.acquire_cpu_permit(&self.executor, turn).await
+        {
+            checkout.end(TerminationReason::Deadline);
+            return Err(call.deadline_error());
+        }
         let since = arrived.map(|_| Instant::now());
         let run = instance.call(&self.executor, deployed, function, Bytes::new(), since);
         let outcome = Box::pin(run).await;

@@ -7,13 +7,21 @@
 //! If recent calls of a handler were long or failed, its next calls need a permit from the start. Otherwise many calls
 //! of two ticks each could occupy all threads. Many traps could do the same, because each drops an instance. A guest
 //! that waits or calls another handler holds no permit, so permits cannot cause a deadlock.
+//!
+//! If all calls of an overloaded handler shared the permits, each would be late. So they take [`Turns`] to start.
 
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use cleave_core::dispatch::Call;
+use cleave_core::policy::Shedding;
 use parking_lot::Mutex;
+use protocol::control::Limits;
+use protocol::{CallError, HandlerName};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use super::wait_queue::{NoPlace, Place, WaitQueue};
 
 /// The number of ticks before a running guest first checks its deadline. A short call may see one tick.
 pub(super) const FIRST_TICKS: u64 = 2;
@@ -30,6 +38,41 @@ impl CpuPermits {
             Arc::new(Semaphore::new(threads.saturating_sub(1).max(1)))
         });
         Arc::clone(cpu_permits)
+    }
+}
+
+/// The number of slices after which a call gives up its turn, so that very long calls do not keep others from starting.
+pub(super) const TURN_SLICES: u32 = 100;
+
+/// Lets only a few long calls of a handler compute at a time. The others wait before they start, where they can be shed.
+/// A turn ends when its guest ends or waits for something else than a permit.
+#[derive(Debug)]
+pub(super) struct Turns(Arc<WaitQueue>);
+
+impl Turns {
+    pub(super) fn new(handler: &HandlerName, limits: Limits, shedding: &Arc<Shedding>) -> Self {
+        // One more than there are permits, so that a permit never waits for the next call to wake up.
+        let threads =
+            tokio::runtime::Handle::try_current().map_or(0, |runtime| runtime.metrics().num_workers());
+        Self(Arc::new(WaitQueue::new(
+            handler,
+            limits,
+            shedding,
+            threads.max(2),
+            usize::MAX,
+        )))
+    }
+
+    /// Waits for the turn of a call. Without shedding, it needs none.
+    pub(super) async fn take(&self, call: &Call) -> Result<Option<Place>, CallError> {
+        if self.0.wait_max().is_none() {
+            return Ok(None);
+        }
+        match self.0.take_owned(call.deadline).await {
+            Ok(turn) => Ok(Some(turn)),
+            Err(NoPlace::Shed(error)) => Err(error),
+            Err(NoPlace::Deadline | NoPlace::TooManyWait) => Err(call.deadline_error()),
+        }
     }
 }
 
@@ -89,6 +132,8 @@ pub(super) struct CpuPermit {
     /// Allows a call without a permit to skip the lock.
     has_permit: AtomicBool,
     permit: Mutex<Option<OwnedSemaphorePermit>>,
+    /// It is set only together with a permit.
+    turn: Mutex<Option<Place>>,
 }
 
 impl CpuPermit {
@@ -97,10 +142,17 @@ impl CpuPermit {
         self.is_preempted.load(Ordering::Relaxed)
     }
 
+    pub(super) fn set_turn(&self, turn: Option<Place>) {
+        *self.turn.lock() = turn;
+    }
+
     /// Releases the permit, because the guest is not running.
     pub(super) fn release(&self) {
         if self.has_permit.load(Ordering::Relaxed) && self.has_permit.swap(false, Ordering::AcqRel) {
             self.permit().take();
+            if !self.is_preempted() || self.slices.load(Ordering::Relaxed) >= TURN_SLICES {
+                self.set_turn(None);
+            }
         }
     }
 
@@ -126,8 +178,8 @@ pub(super) fn yield_slice(
     }
     let (cpu_permit, cpu_permits) = (Arc::clone(cpu_permit), Arc::clone(cpu_permits));
     Box::pin(async move {
-        cpu_permit.release();
         cpu_permit.is_preempted.store(true, Ordering::Relaxed);
+        cpu_permit.release();
         // Yield even if a permit is free, so that timers and sockets are polled between two slices.
         tokio::task::yield_now().await;
         wait_for_first(&cpu_permit, &cpu_permits).await;

@@ -26,6 +26,7 @@ use super::line_recorder::SpanLogs;
 use super::pool::{Checkout, InstancePool};
 use super::shared;
 use super::store_state::{CallContext, CallName};
+use super::wait_queue::Place;
 use exchange::HttpExchange;
 
 impl Dispatch for Runtime {
@@ -291,16 +292,14 @@ impl Runtime {
         }
         let parsed = arrived.map(|arrived| arrived.elapsed());
         let context = CallContext::from_call(&call);
-        let mut checkout = InstancePool::check_out(deployed, call.deadline).await?;
-        if let Err(error) = deployed.inject_fault(&call, span.as_deref_mut()).await {
-            checkout.check_in();
-            return Err(error);
-        }
+        let (mut checkout, turn) = admit(deployed, &call, span.as_deref_mut()).await?;
         let cold = begin_call(&mut checkout, context).await?;
         let (_, Some(instance)) = checkout.parts() else {
             return Err(handler_unloaded());
         };
-        if deployed.load_score.is_long() && !Box::pin(instance.acquire_cpu_permit(&self.executor)).await {
+        if (turn.is_some() || deployed.load_score.is_long())
+            && !Box::pin(instance.acquire_cpu_permit(&self.executor, turn)).await
+        {
             checkout.end(TerminationReason::Deadline);
             return Err(call.deadline_error());
         }
@@ -349,6 +348,26 @@ impl Runtime {
                 checkout.end(end);
                 Err(error)
             }
+        }
+    }
+}
+
+/// Waits until a call may run: for an instance, for an injected fault, and for its turn if the handler's calls are long.
+pub(super) async fn admit(
+    deployed: &Arc<Deployed>,
+    call: &Call,
+    span: Option<&mut OpenSpan>,
+) -> Result<(Checkout, Option<Place>), CallError> {
+    let checkout = InstancePool::check_out(deployed, call.deadline).await?;
+    let turn = match deployed.inject_fault(call, span).await {
+        Ok(()) if deployed.load_score.is_long() => Box::pin(deployed.turns.take(call)).await,
+        injected => injected.map(|()| None),
+    };
+    match turn {
+        Ok(turn) => Ok((checkout, turn)),
+        Err(error) => {
+            checkout.check_in();
+            Err(error)
         }
     }
 }

@@ -27,6 +27,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use cleave_core::dispatch::Dispatcher;
+use cleave_core::policy::Shedding;
 use cleave_core::shutdown::Tasks;
 use cleave_core::telemetry::Recorder;
 use parking_lot::{Mutex, MutexGuard};
@@ -43,10 +44,11 @@ use super::host::Denials;
 use super::host::filesystem::FolderSource;
 use super::instance_stats::{InstanceStats, TerminationReason};
 use super::kill_switch::KillSwitch;
-use super::pool::{IDLE_FOR_MAX, USES_MAX, WaitingCall};
+use super::pool::{IDLE_FOR_MAX, USES_MAX};
 use super::prewarm::PrewarmTarget;
 use super::settings::SettingsSource;
 use super::store_state::StoreState;
+use super::wait_queue::{NoPlace, WaitQueue};
 
 pub(super) use self::http::{HttpAnswer, HttpExport, HttpJob};
 pub(super) use imports::define;
@@ -113,7 +115,8 @@ struct PoolState {
     slots: Mutex<Slots>,
     /// Notified when an instance may have free capacity.
     capacity_freed: Notify,
-    waiting: AtomicUsize,
+    /// Has one place, for the call that gets the next free capacity. The others wait behind it.
+    waiting: Arc<WaitQueue>,
     /// The number of instances since the last update that a call had to wait for.
     cold_starts: AtomicU32,
     stats: Arc<InstanceStats>,
@@ -162,7 +165,7 @@ impl Drop for CallPermit {
 
 impl SharedPool {
     /// Creates a pool that counts its instances in `stats`.
-    pub(super) fn new(spec: InstanceSpec, stats: Arc<InstanceStats>) -> Self {
+    pub(super) fn new(spec: InstanceSpec, stats: Arc<InstanceStats>, shedding: &Arc<Shedding>) -> Self {
         let limits = spec.policy.limits;
         let policy = limits.policy.unwrap_or(InstancePolicy::Shared);
         let prewarm_target = PrewarmTarget::new(limits, Arc::clone(&spec.prewarm_needed));
@@ -171,10 +174,19 @@ impl SharedPool {
             InstancePolicy::Pooled | InstancePolicy::Fresh => 1,
         };
         let instances_max = limits.instances_max.min((limits.calls_max / concurrency).max(1));
+        let waiting_max = limits.calls_max.saturating_sub(instances_max * concurrency) as usize;
+        let first = waiting_max.min(1);
         let inner = PoolState {
+            waiting: Arc::new(WaitQueue::new(
+                &spec.handler,
+                limits,
+                shedding,
+                first,
+                waiting_max - first,
+            )),
             concurrency: concurrency as usize,
             instances_max: instances_max as usize,
-            waiting_max: limits.calls_max.saturating_sub(instances_max * concurrency) as usize,
+            waiting_max,
             uses_max: match policy {
                 InstancePolicy::Fresh => 1,
                 // The next instance would have to wait for the longest call of this one.
@@ -184,7 +196,6 @@ impl SharedPool {
             spec,
             slots: Mutex::default(),
             capacity_freed: Notify::new(),
-            waiting: AtomicUsize::new(0),
             cold_starts: AtomicU32::new(0),
             stats,
             prewarm_target,
@@ -217,8 +228,19 @@ impl SharedPool {
         };
         let inner = &self.inner;
         let handler = &inner.spec.handler;
-        let _waiting =
-            WaitingCall::begin(&inner.waiting, inner.waiting_max).ok_or_else(|| inner.overloaded())?;
+        let too_late = || {
+            let message = format!("no instance of `{handler}` had free capacity before the deadline");
+            CallError::new(ErrorCode::Deadline, message)
+        };
+        let _first = inner
+            .waiting
+            .take_owned(deadline)
+            .await
+            .map_err(|reason| match reason {
+                NoPlace::TooManyWait => inner.overloaded(),
+                NoPlace::Deadline => too_late(),
+                NoPlace::Shed(error) => error,
+            })?;
         loop {
             let room = inner.capacity_freed.notified();
             tokio::pin!(room);
@@ -228,10 +250,7 @@ impl SharedPool {
                 Err(job) => job,
             };
             if tokio::time::timeout_at(deadline.into(), room).await.is_err() {
-                return Err(CallError::new(
-                    ErrorCode::Deadline,
-                    format!("no instance of `{handler}` had free capacity before the deadline"),
-                ));
+                return Err(too_late());
             }
         }
     }

@@ -102,7 +102,11 @@ impl Exchange<'_> {
             lift_ns: 0,
             body: None,
         };
-        let reply = self.context.router.dispatch(call).await;
+        let Context {
+            admission, router, ..
+        } = self.context;
+        admission.check(router, self.request, &call, self.began)?;
+        let reply = router.dispatch(call).await;
         let mut reply = reply.map_err(|error| redact_error(self.context.recorder.secrets(), error))?;
         // The span of the call must end before that of the request.
         drop(reply.span.take());

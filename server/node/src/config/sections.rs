@@ -296,6 +296,8 @@ fn limits(section: &mut Section<'_, '_>) -> Limits {
     if let Some(timeout) = section.find("timeout", text(quantity::duration(MILLISECOND..=HOUR))) {
         limits.timeout_ms = Some(timeout.value.as_millis() as u64);
     }
+    let wait_max = section.find("max_wait", text(quantity::duration(MILLISECOND..=HOUR)));
+    limits.wait_ms_max = wait_max.map(|found| found.value.as_millis() as u64);
     limits
 }
 

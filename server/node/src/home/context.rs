@@ -38,6 +38,7 @@ impl Home {
             access: self.access.get().cloned(),
             intake: Arc::clone(&self.otlp.intake),
             ingress_routes: self.config.ingress_routes(),
+            admission: Default::default(),
             ingress_timeout: self.config.ingress.timeout,
             ingress_body_bytes_max: self.config.ingress.body_bytes_max,
             origins: self.config.ingress.origins.clone(),

@@ -18,14 +18,15 @@ use protocol::http_call::Request;
 use protocol::{CallError, SpanStatus};
 use tokio::sync::{mpsc, oneshot};
 
-use super::{Completed, Runtime, add_logs, begin_call, handler_unloaded};
+use super::{Completed, Runtime, add_logs, admit, begin_call, handler_unloaded};
 use crate::deployed::Deployed;
 use crate::incoming_http::IncomingRequest;
 use crate::instance::FinishedCall;
 use crate::instance_stats::TerminationReason;
-use crate::pool::{Checkout, InstancePool};
+use crate::pool::Checkout;
 use crate::shared::{EndedCall, HttpAnswer, HttpJob, JobWork, SharedPool, run_job};
 use crate::store_state::{CallContext, CallName};
+use crate::wait_queue::Place;
 
 /// The longest streamed body that is received before its guest starts, and the time to wait for its end.
 const SHORT_BYTES_MAX: usize = 64 << 10;
@@ -109,18 +110,14 @@ impl HttpExchange {
         let parsed = self.arrived.map(|arrived| arrived.elapsed());
         let progress = self.progress();
         let deployed = Arc::clone(&self.deployed);
-        let mut checkout = InstancePool::check_out(&deployed, self.call.deadline).await?;
-        if let Err(error) = deployed.inject_fault(&self.call, self.span.as_mut()).await {
-            checkout.check_in();
-            return Err(error);
-        }
+        let (mut checkout, turn) = admit(&deployed, &self.call, self.span.as_mut()).await?;
         let mut early = Some(early);
         if checkout.uses() > 0 && !deployed.is_reused() && !self.make_repeatable(&mut request).await {
             checkout.end(TerminationReason::FreshPolicy);
         }
         let uses = checkout.uses();
         let mut attempt = self
-            .attempt(&mut checkout, request, &progress, parsed, &mut early)
+            .attempt(&mut checkout, turn, request, &progress, parsed, &mut early)
             .await?;
         if uses > 0
             && self.call.body.is_none()
@@ -131,7 +128,7 @@ impl HttpExchange {
         {
             checkout.end(TerminationReason::InvalidResult);
             attempt = self
-                .attempt(&mut checkout, request, &progress, parsed, &mut early)
+                .attempt(&mut checkout, None, request, &progress, parsed, &mut early)
                 .await?;
             if uses == 1 && attempt.is_response() {
                 deployed.record_single_use();
@@ -163,6 +160,7 @@ impl HttpExchange {
     async fn attempt(
         &self,
         checkout: &mut Checkout,
+        turn: Option<Place>,
         request: Request,
         progress: &Arc<Progress>,
         parsed: Option<Duration>,
@@ -172,7 +170,9 @@ impl HttpExchange {
         let (deployed, Some(instance)) = checkout.parts() else {
             return Err(handler_unloaded());
         };
-        if deployed.load_score.is_long() && !Box::pin(instance.acquire_cpu_permit(&deployed.executor)).await {
+        if (turn.is_some() || deployed.load_score.is_long())
+            && !Box::pin(instance.acquire_cpu_permit(&deployed.executor, turn)).await
+        {
             checkout.end(TerminationReason::Deadline);
             return Err(self.call.deadline_error());
         }

@@ -1,0 +1,55 @@
+//! `Admission`: decides if a request becomes a call.
+
+use std::time::Instant;
+
+use cleave_core::dispatch::Call;
+use cleave_core::policy::OverloadDetector;
+use cleave_router::Router;
+use http::Request;
+use parking_lot::Mutex;
+use protocol::{CallError, format};
+
+use crate::connections::Arrival;
+
+/// A request that has waited less than this part of the maximum has found no queue.
+const IDLE_DIVISOR: u32 = 10;
+
+/// What the ingress knows about its recent requests.
+#[derive(Debug, Default)]
+pub struct Admission {
+    detector: Mutex<OverloadDetector>,
+}
+
+impl Admission {
+    /// Refuses the call of a request and counts it on its edge, or lets it in. `began` is the time at which the request was
+    /// read.
+    pub(super) fn check(
+        &self,
+        router: &Router,
+        request: &Request<()>,
+        call: &Call,
+        began: Instant,
+    ) -> Result<(), CallError> {
+        let admitted = self.shed(router, request, began);
+        admitted.inspect_err(|error| router.record_refused_request(call, error))
+    }
+
+    fn shed(&self, router: &Router, request: &Request<()>, began: Instant) -> Result<(), CallError> {
+        let (Some(wait_max), Some(&Arrival(arrived))) =
+            (router.shedding().wait_max(), request.extensions().get())
+        else {
+            return Ok(());
+        };
+        let waited = began.saturating_duration_since(arrived);
+        if waited < wait_max / IDLE_DIVISOR {
+            self.detector.lock().record_idle();
+        } else if waited > wait_max && self.detector.lock().record_late(arrived) {
+            return Err(CallError::shed(format!(
+                "the ingress gets more requests than it can answer, so this one was shed after waiting {}; send less, \
+                 place handlers on other machines, or raise `max_wait` in [policies]",
+                format::duration(waited.as_nanos() as u64)
+            )));
+        }
+        Ok(())
+    }
+}
