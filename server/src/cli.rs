@@ -10,6 +10,7 @@
 mod audit;
 mod backup;
 mod call;
+mod canary;
 mod check;
 mod client;
 mod completions;
@@ -30,6 +31,7 @@ mod new;
 mod output;
 mod place;
 mod placement_summary;
+mod policy;
 mod predict;
 mod project;
 mod proto;
@@ -129,8 +131,12 @@ enum Command {
     Restore(backup::RestoreArgs),
     /// Inject faults: kill or freeze a handler, delay, lose or duplicate its calls
     Fault(fault::FaultArgs),
+    /// List and change the policies against overload and failures: breakers, rate limits, retries and fallbacks
+    Policy(policy::PolicyArgs),
     /// Restart, stop or start a handler
     Handler(handler::HandlerArgs),
+    /// Give a new version of a handler a share of its calls; compare, promote or roll back
+    Canary(canary::CanaryArgs),
     /// List traces, show one, or follow them
     Trace(trace::TraceArgs),
     /// Print the log lines of handlers, or follow them
@@ -232,7 +238,9 @@ pub fn run() -> ExitCode {
         Command::Backup(args) => run_single_threaded("backup", async move { backup::backup(&args).await }),
         Command::Restore(args) => run_single_threaded("restore", async move { backup::restore(&args).await }),
         Command::Fault(args) => run_single_threaded("fault", async move { fault::run(&args).await }),
+        Command::Policy(args) => run_single_threaded("policy", async move { policy::run(&args).await }),
         Command::Handler(args) => run_single_threaded("handler", async move { handler::run(&args).await }),
+        Command::Canary(args) => run_single_threaded("canary", async move { canary::run(&args).await }),
         Command::Trace(args) => run_single_threaded("trace", async move { trace::run(&args).await }),
         Command::Logs(args) => run_single_threaded("logs", async move { logs::run(&args).await }),
         Command::Queue(args) => run_single_threaded("queue", async move { queue::run(&args).await }),

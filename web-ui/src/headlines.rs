@@ -369,6 +369,9 @@ mod tests {
             bytes_out: 0,
             latency_ns: protocol::api::edges::Latency::default(),
             queue: None,
+            policy: None,
+            policy_status: None,
+            policy_actions: Vec::new(),
         }
     }
 

@@ -97,6 +97,18 @@ pub fn encode_named_arguments(ty: &FunctionType, json: &Value) -> Result<Bytes, 
     Ok(out.into())
 }
 
+/// Encodes a result. A function that returns nothing has `null`.
+pub fn encode_result(ty: &FunctionType, json: &Value) -> Result<Vec<u8>, JsonError> {
+    let mut out = Vec::new();
+    let mut path = read::JsonPath::new(Style::Lenient);
+    match &ty.result {
+        Some(ty) => read::value(ty, json, &mut path, &mut out)?,
+        None if json.is_null() => {}
+        None => return Err(path.type_mismatch(&"`null`, because the function returns nothing", json)),
+    }
+    Ok(out)
+}
+
 /// Decodes arguments to an object by parameter name.
 pub fn decode_arguments(ty: &FunctionType, bytes: &[u8]) -> Result<Value, ValueError> {
     decode(&WitType::Record(ty.params.clone()), bytes, Style::Lenient)

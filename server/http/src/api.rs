@@ -5,6 +5,7 @@
 
 mod call_measurements;
 mod calls;
+mod canaries;
 mod diff;
 mod doctor;
 mod edge_costs;
@@ -22,6 +23,7 @@ mod machines;
 mod map;
 mod nodes;
 mod placement;
+mod policies;
 mod queues;
 mod recorded_calls;
 mod schedules;
@@ -67,7 +69,10 @@ pub(super) fn router(context: Arc<Context>, hub: Arc<Hub>, guard: AccessGuard) -
 /// Returns all routes. `route_roles` has the role that each of them needs.
 pub(super) fn routes(hub: Arc<Hub>) -> Router<AppState> {
     let events = get(events::stream).with_state(hub);
-    let api = node_routes().merge(queue_routes()).merge(measurement_routes());
+    let api = node_routes()
+        .merge(canary_routes())
+        .merge(queue_routes())
+        .merge(measurement_routes());
     api.route(endpoints::EVENTS.route.path, events)
         .layer(axum::middleware::map_response(uncached))
         .nest("/jaeger", jaeger::router())
@@ -110,6 +115,10 @@ fn node_routes() -> Router<AppState> {
         .serve(endpoints::NODE_USAGE, nodes::usage)
         .serve(endpoints::DRAIN_NODE, placement::drain)
         .serve(endpoints::KILL_NODE, nodes::kill)
+        .serve(endpoints::POLICIES, policies::show)
+        .serve(endpoints::SET_POLICIES, policies::put)
+        .serve(endpoints::SET_EDGE_POLICY, policies::put_edge)
+        .serve(endpoints::SET_ROUTE_LIMIT, policies::put_route)
         .serve(endpoints::FAULTS, faults::list)
         .serve(endpoints::SET_FAULTS, faults::post)
         .serve(endpoints::CLEAR_FAULTS, faults::clear)
@@ -127,6 +136,17 @@ fn node_routes() -> Router<AppState> {
         .serve(endpoints::CREATE_TOKEN, tokens::create)
         .serve(endpoints::REVOKE_TOKEN, tokens::revoke)
         .serve(endpoints::AUDIT, tokens::audit)
+        .0
+}
+
+fn canary_routes() -> Router<AppState> {
+    TypedRouter::default()
+        .serve(endpoints::CANARIES, canaries::list)
+        .serve(endpoints::CANARY, canaries::show)
+        .serve(endpoints::START_CANARY, canaries::start)
+        .serve(endpoints::SET_CANARY_SHARE, canaries::set_share)
+        .serve(endpoints::PROMOTE_CANARY, canaries::promote)
+        .serve(endpoints::ROLL_BACK_CANARY, canaries::roll_back)
         .0
 }
 

@@ -5,9 +5,11 @@ use protocol::api::edges::{Edge, EdgeQueue};
 
 use super::Context;
 
-/// Returns all edges with their transport settings and the depth of their queues. The queue of an edge is named `CALLER.CALLEE`.
+/// Returns all edges with their policies, their transport settings and the depth of their queues. The queue of an edge is
+/// named `CALLER.CALLEE`.
 pub(super) async fn edge_list(context: &Context) -> Vec<Edge> {
     let mut edges = context.edges.snapshot();
+    context.policies.describe(&mut edges);
     let current = context.placement.status().actual;
     for edge in edges.iter_mut().filter(|edge| !edge.callee.is_external()) {
         let options = current.transport_for(&edge.caller, &edge.interface);

@@ -1,26 +1,22 @@
 //! Error responses in the form of `application/problem+json`, with a stable code. Only this module chooses
 //! statuses.
 
+mod conversions;
+
+use std::time::Duration;
+
 use axum::response::{IntoResponse, Response};
 use cleave_core::dispatch::BodyError;
 use cleave_core::json::JsonError;
-use cleave_core::rejection::Rejection;
 use cleave_core::telemetry::new_span_id;
 use cleave_grpc::Code;
 use cleave_grpc::errors::HandlerError;
-use cleave_placement as placement;
-use cleave_placement::cluster::{self, access};
-use cleave_storage::queue;
-use cleave_traces as traces;
-use cleave_traces::logs;
 use cleave_traces::otlp;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, RETRY_AFTER};
 use http::{HeaderValue, StatusCode};
 use protocol::api::StoreFault;
 use protocol::api::problem::Problem;
 use protocol::{CallError, ErrorCode, QueueName, TraceId};
-
-use crate::load_tests;
 
 /// Media type of problem documents (RFC 9457).
 pub(super) const PROBLEM_JSON: &str = "application/problem+json";
@@ -53,6 +49,8 @@ pub(super) fn handler_error_status(code: Code) -> StatusCode {
 pub(super) struct Failure {
     status: StatusCode,
     problem: Problem,
+    /// Seconds after which a retry can succeed, for the statuses that have `Retry-After`.
+    retry_after_s: u16,
 }
 
 impl Failure {
@@ -65,7 +63,11 @@ impl Failure {
             pointer: None,
             trace_id: None,
         };
-        Self { status, problem }
+        Self {
+            status,
+            problem,
+            retry_after_s: 1,
+        }
     }
 
     /// Converts the error of a call.
@@ -260,6 +262,21 @@ impl Failure {
         Self::new(StatusCode::TOO_MANY_REQUESTS, "too-many-requests", title, detail)
     }
 
+    /// Returns 429 for a request above the rate limit of its route. Another one is let in after `wait`.
+    pub(super) fn rate_limited(error: &CallError, wait: Duration) -> Self {
+        let (status, code) = (StatusCode::TOO_MANY_REQUESTS, "too-many-requests");
+        Self {
+            retry_after_s: wait.as_secs_f64().ceil() as u16,
+            ..Self::new(status, code, "Rate limit reached", error.message.clone())
+        }
+    }
+
+    /// Returns 503 if a change of the policies has not reached all nodes in time.
+    pub(super) fn policies_not_applied() -> Self {
+        let detail = "the change is accepted, but not all nodes have confirmed it yet; see `cleave ls nodes`";
+        Self::new(StatusCode::SERVICE_UNAVAILABLE, "not-ready", "Not ready", detail)
+    }
+
     /// Returns 503 if spans arrive faster than they can be stored.
     pub(super) fn trace_store_overloaded() -> Self {
         let detail = "spans arrive faster than they can be stored; retry later";
@@ -432,153 +449,7 @@ impl Failure {
     /// Returns the `Retry-After` value in seconds if a retry can succeed.
     pub(super) fn retry_after(&self) -> Option<HeaderValue> {
         let statuses = [StatusCode::SERVICE_UNAVAILABLE, StatusCode::TOO_MANY_REQUESTS];
-        statuses
-            .contains(&self.status)
-            .then_some(HeaderValue::from_static("1"))
-    }
-}
-
-impl From<Rejection> for Failure {
-    fn from(rejection: Rejection) -> Self {
-        let status = StatusCode::UNPROCESSABLE_ENTITY;
-        Self::new(
-            status,
-            "handler-rejected",
-            "Handler rejected",
-            rejection.to_string(),
-        )
-    }
-}
-
-impl From<cluster::Error> for Failure {
-    fn from(error: cluster::Error) -> Self {
-        use cluster::Error;
-        let (status, code) = match &error {
-            Error::Storage { .. } | Error::Damaged { .. } | Error::Busy => {
-                (StatusCode::SERVICE_UNAVAILABLE, "cluster-unavailable")
-            }
-            Error::Token(_) | Error::Refused(_) => (StatusCode::UNPROCESSABLE_ENTITY, "cluster-refused"),
-        };
-        Self::new(status, code, "The cluster was not changed", error.to_string())
-    }
-}
-
-impl From<access::Denied> for Failure {
-    fn from(denied: access::Denied) -> Self {
-        match denied {
-            access::Denied::Wait(_) => Self::too_many_requests(denied.to_string()),
-            _ => Self::login_required(denied.to_string()),
-        }
-    }
-}
-
-impl From<placement::Error> for Failure {
-    fn from(error: placement::Error) -> Self {
-        if let placement::Error::UnknownNode { .. } = error {
-            return Self::not_found(error.to_string());
-        }
-        let status = StatusCode::UNPROCESSABLE_ENTITY;
-        Self::new(
-            status,
-            "placement-refused",
-            "Placement rejected",
-            error.to_string(),
-        )
-    }
-}
-
-impl From<messaging::Error> for Failure {
-    fn from(error: messaging::Error) -> Self {
-        use messaging::{EngineKind, Error, RejectReason};
-        let (status, code, title) = match &error {
-            Error::Invalid { .. } => return Self::invalid(error.to_string()),
-            Error::Refused {
-                reason: RejectReason::NoSuchTopic,
-                ..
-            } => return Self::not_found(error.to_string()),
-            Error::Closed => return Self::shutting_down(),
-            // Errors of the local database can contain SQL.
-            Error::TooWeak { .. }
-            | Error::Failed {
-                engine: EngineKind::Sqlite,
-                ..
-            } => return Self::internal(&error),
-            Error::TooLarge { .. } => (
-                StatusCode::PAYLOAD_TOO_LARGE,
-                "too-large",
-                "The message is too large",
-            ),
-            Error::Refused {
-                reason: RejectReason::Full(_),
-                ..
-            } => (StatusCode::TOO_MANY_REQUESTS, "queue-full", "Queue full"),
-            Error::Refused { .. } => (
-                StatusCode::UNPROCESSABLE_ENTITY,
-                "message-refused",
-                "Message rejected",
-            ),
-            Error::Failed { .. } => (
-                StatusCode::SERVICE_UNAVAILABLE,
-                "engine-unavailable",
-                "Queue engine unavailable",
-            ),
-        };
-        Self::new(status, code, title, error.to_string())
-    }
-}
-
-impl From<queue::MoveError> for Failure {
-    fn from(error: queue::MoveError) -> Self {
-        match error {
-            queue::MoveError::Refused(detail) => Self::new(
-                StatusCode::CONFLICT,
-                "move-refused",
-                "The queue cannot move",
-                detail,
-            ),
-            queue::MoveError::Engine(error) => error.into(),
-        }
-    }
-}
-
-impl From<load_tests::Error> for Failure {
-    fn from(error: load_tests::Error) -> Self {
-        match error {
-            load_tests::Error::Invalid(message) => Self::invalid(message),
-            load_tests::Error::Busy => Self::new(
-                StatusCode::CONFLICT,
-                "load-test-running",
-                "A load test is running",
-                error.to_string(),
-            ),
-            load_tests::Error::NotFound(_) => Self::not_found(error.to_string()),
-            load_tests::Error::Io(_) => Self::internal(&error),
-        }
-    }
-}
-
-impl From<logs::Error> for Failure {
-    fn from(error: logs::Error) -> Self {
-        match error {
-            logs::Error::Invalid(message) => Self::invalid(message),
-            logs::Error::Db(error) => Self::internal(&error),
-        }
-    }
-}
-
-impl From<traces::Error> for Failure {
-    fn from(error: traces::Error) -> Self {
-        match error {
-            traces::Error::Query { .. } | traces::Error::QuerySyntax(_) => Self::invalid(error.to_string()),
-            traces::Error::Deleted(_) => Self::not_found(error.to_string()),
-            traces::Error::TooLarge { .. } => Self::new(
-                StatusCode::UNPROCESSABLE_ENTITY,
-                "trace-too-large",
-                "Trace too large",
-                error.to_string(),
-            ),
-            error => Self::internal(&error),
-        }
+        statuses.contains(&self.status).then(|| self.retry_after_s.into())
     }
 }
 

@@ -14,6 +14,7 @@ mod functions;
 mod origins;
 mod request;
 mod response;
+mod route_limits;
 mod routes;
 mod shutdown_responder;
 mod static_files;
@@ -47,6 +48,7 @@ use super::{forwarded, request_guard};
 
 pub use admission::Admission;
 pub use origins::Origins;
+pub use route_limits::RouteLimits;
 pub use routes::{IngressRoutes, RoutePattern};
 pub(super) use shutdown_responder::{duplicate_listener, refuse_connections};
 
@@ -201,17 +203,14 @@ async fn forward_to_handler(
         Ok(Target::Trace(id)) => return RequestOutcome::Trace(id),
         Err(failure) => return failure.into(),
     };
-    let mut headers = forwarded_headers(request.headers());
-    let own = [(TRACEPARENT, trace.to_header()), (X_FORWARDED_PREFIX, prefix)];
-    for (name, value) in own.into_iter().filter(|(_, value)| !value.is_empty()) {
-        // A request with the maximum number of headers is still forwarded.
-        if headers.len() < HEADERS_MAX {
-            headers.push((name.to_owned(), value.into()));
-        }
+    let addressed = (request, authority.unwrap_or_default());
+    if let Some(refusal) = (context.admission).limit_rate(&context.router, addressed, &handler, trace) {
+        return refusal;
     }
-    if headers.len() > HEADERS_MAX {
-        return Failure::too_many_headers(headers.len(), HEADERS_MAX).into();
-    }
+    let headers = match handler_headers(request, trace, prefix) {
+        Ok(headers) => headers,
+        Err(failure) => return failure.into(),
+    };
     let deadline = began + context.ingress_timeout;
     let body = match RequestBody::receive(context, tasks, request.headers(), incoming, deadline).await {
         Ok(body) => body,
@@ -248,6 +247,26 @@ async fn forward_to_handler(
         },
         Err(outcome) => outcome,
     }
+}
+
+/// Returns the headers that the handler gets.
+fn handler_headers(
+    request: &Request<()>,
+    trace: TraceContext,
+    prefix: String,
+) -> Result<http_call::Headers, Failure> {
+    let mut headers = forwarded_headers(request.headers());
+    let own = [(TRACEPARENT, trace.to_header()), (X_FORWARDED_PREFIX, prefix)];
+    for (name, value) in own.into_iter().filter(|(_, value)| !value.is_empty()) {
+        // A request with the maximum number of headers is still forwarded.
+        if headers.len() < HEADERS_MAX {
+            headers.push((name.to_owned(), value.into()));
+        }
+    }
+    if headers.len() > HEADERS_MAX {
+        return Err(Failure::too_many_headers(headers.len(), HEADERS_MAX));
+    }
+    Ok(headers)
 }
 
 /// Calls the handler. `client` is set if the body of the request is streamed.

@@ -55,7 +55,7 @@ mod work_streams;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub use ingress::{Admission, IngressRoutes, Origins, RoutePattern};
+pub use ingress::{Admission, IngressRoutes, Origins, RouteLimits, RoutePattern};
 pub use ip_network::IpNetwork;
 pub use listener::Listener;
 pub use otlp::{OtlpReceiver, serve_otlp};
@@ -80,13 +80,15 @@ use cleave_traces::otlp::SpanConverter;
 use futures_util::future::{BoxFuture, join_all};
 use hyper::body::Incoming;
 use hyper_util::service::TowerToHyperService;
+use protocol::api::canaries::{Canary, CanarySettings};
 use protocol::api::doctor::TestedConnection;
-use protocol::api::edges::Delivery;
+use protocol::api::edges::{Delivery, Edge};
 use protocol::api::event_log::{EventLogQuery, LifecycleEvent};
 use protocol::api::faults::HandlerFault;
 use protocol::api::handlers::{Handler, HandlerAction, HandlerDetail};
 use protocol::api::machines::{CreatedMachineToken, Machine, MachineToken, NewMachineToken};
 use protocol::api::nodes::{Node, UsageHistory};
+use protocol::api::policies::{EdgePolicyChange, PolicyChange, PolicySettings, RouteLimit};
 use protocol::api::{Page, Status};
 use protocol::control::RejectionCounters;
 use protocol::{EdgeName, FunctionPath, HandlerName, InterfaceName, MachineName, NodeName};
@@ -118,6 +120,8 @@ pub struct Context {
     pub queues: Queues,
     /// The consumers of the queues.
     pub consumers: Consumers,
+    /// The policies against overload and failures.
+    pub policies: Arc<dyn PolicyApi>,
     /// Handlers and nodes.
     pub home: Arc<dyn HomeApi>,
     /// The machines of the cluster, if there is one.
@@ -150,6 +154,16 @@ pub struct CallableFunction {
     /// Versioned interface and function name.
     pub path: Arc<FunctionPath>,
     pub ty: FunctionType,
+}
+
+/// A change of a handler's canary.
+#[derive(Debug)]
+pub enum CanaryCommand {
+    /// Starts one with this component.
+    Start(Bytes, CanarySettings),
+    SetShare(f64),
+    Promote,
+    RollBack,
 }
 
 /// Returns true for the selected faults.
@@ -204,6 +218,16 @@ pub trait HomeApi: Send + Sync + 'static {
     /// Deploys a component and waits until it serves or is rejected.
     fn put_handler(&self, name: HandlerName, bytes: Bytes) -> BoxFuture<'_, Result<Handler, Rejection>>;
 
+    /// Returns the running or the last canary of each handler.
+    fn canaries(&self) -> Vec<Canary>;
+
+    /// Changes the canary of a handler, and waits until all running nodes apply that.
+    fn control_canary(
+        &self,
+        name: HandlerName,
+        command: CanaryCommand,
+    ) -> BoxFuture<'_, Result<(), Rejection>>;
+
     /// Deletes a handler's file and waits until the handler is removed. Returns false if there is none.
     fn delete_handler(&self, name: HandlerName) -> BoxFuture<'_, bool>;
 
@@ -221,6 +245,27 @@ pub trait HomeApi: Send + Sync + 'static {
 
     /// Returns a counter that increases when handlers, nodes or the placement change.
     fn changes(&self) -> watch::Receiver<u64>;
+}
+
+/// Interface of the policies for the listeners. A change lasts until the node restarts, and an invalid one returns its
+/// reason.
+pub trait PolicyApi: Send + Sync + 'static {
+    fn settings(&self) -> PolicySettings;
+
+    /// Turns policies on or off.
+    fn change(&self, change: PolicyChange) -> Result<(), String>;
+
+    /// Replaces the policy of an edge.
+    fn set_edge(&self, change: &EdgePolicyChange) -> Result<(), String>;
+
+    /// Replaces the rate limit of a route.
+    fn set_route(&self, change: &RouteLimit) -> Result<(), String>;
+
+    /// Waits until all running nodes apply the current policies. Returns false if that takes too long.
+    fn wait_until_applied(&self) -> BoxFuture<'_, bool>;
+
+    /// Adds to each edge its policy, and what the policies have decided.
+    fn describe(&self, edges: &mut [Edge]);
 }
 
 /// Interface of the cluster for the listeners.

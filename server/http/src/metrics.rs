@@ -4,8 +4,10 @@
 //! process take microseconds. Their sums are computed from buckets and can be off by 1.6 %. Each latency bucket has the
 //! newest matching trace in the trace store as its exemplar.
 
+mod canaries;
 mod machines;
 mod openmetrics;
+mod policies;
 mod queues;
 
 use axum::extract::State;
@@ -56,8 +58,10 @@ pub(super) async fn show(State(shared): State<AppState>, headers: HeaderMap) -> 
     machines::write(&mut text, &shared);
     rejections(&mut text, &shared);
     edges(&mut text, &shared);
+    policies::write(&mut text, &shared);
     queues::write(&mut text, &shared).await;
     handlers(&mut text, &shared);
+    canaries::write(&mut text, &shared);
     websockets(&mut text, &shared);
     let mut response = text.finish().into_response();
     let headers = response.headers_mut();

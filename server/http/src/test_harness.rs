@@ -165,7 +165,46 @@ impl FakeHome {
     }
 }
 
+fn load_tests(folder: &Path, listeners: [&TcpListener; 2], clock: &Clock, tasks: &Tasks) -> LoadTests {
+    let [ingress, ui] = listeners.map(|listener| listener.local_addr().unwrap());
+    LoadTests::new(folder, folder, ingress, ui, clock.clone(), tasks.clone())
+}
+
+struct NoPolicies;
+
+impl PolicyApi for NoPolicies {
+    fn settings(&self) -> PolicySettings {
+        PolicySettings::default()
+    }
+
+    fn change(&self, _: PolicyChange) -> Result<(), String> {
+        Ok(())
+    }
+
+    fn set_edge(&self, _: &EdgePolicyChange) -> Result<(), String> {
+        Ok(())
+    }
+
+    fn set_route(&self, _: &RouteLimit) -> Result<(), String> {
+        Ok(())
+    }
+
+    fn wait_until_applied(&self) -> BoxFuture<'_, bool> {
+        Box::pin(async { true })
+    }
+
+    fn describe(&self, _: &mut [Edge]) {}
+}
+
 impl HomeApi for FakeHome {
+    fn canaries(&self) -> Vec<Canary> {
+        Vec::new()
+    }
+
+    fn control_canary(&self, _: HandlerName, _: CanaryCommand) -> BoxFuture<'_, Result<(), Rejection>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
+
     fn public_api(&self) -> Arc<PublicApi> {
         Arc::default()
     }
@@ -416,14 +455,7 @@ impl Harness {
             recorder,
             sampler: Arc::new(Sampler::new(Sampling::All)),
             traces,
-            load_tests: LoadTests::new(
-                folder.path(),
-                folder.path(),
-                ingress.local_addr().unwrap(),
-                ui.local_addr().unwrap(),
-                clock.clone(),
-                tasks.clone(),
-            ),
+            load_tests: load_tests(folder.path(), [&ingress, &ui], &clock, &tasks),
             logs,
             edges,
             placement: desired,
@@ -435,6 +467,7 @@ impl Harness {
             intake: Arc::new(SpanConverter::new(clock)),
             ingress_routes: IngressRoutes::new(name("till"), Vec::new(), BTreeSet::new()),
             admission: Default::default(),
+            policies: Arc::new(NoPolicies),
             ingress_timeout,
             origins: Default::default(),
             has_public_interfaces: false,

@@ -14,6 +14,7 @@ mod folders;
 mod grpc;
 mod ingress;
 mod listeners;
+mod policies;
 mod quantity;
 mod queues;
 mod sections;
@@ -39,6 +40,7 @@ use cleave_traces::Retention;
 use cleave_traces::logs;
 use protocol::api::placement::{Mode, Placement};
 use protocol::control::Limits;
+use protocol::policy::EdgePolicy;
 use protocol::{DatabaseName, Grants, HandlerName, InterfaceName, MachineName, TransportOptions, suggest};
 
 pub use cluster::{CLUSTER_PORT, Cluster, cluster_address};
@@ -49,6 +51,7 @@ pub use dev::{Dev, Tool};
 pub(crate) use folders::DATA_FOLDERS;
 pub use grpc::PublicSections;
 pub use ingress::Ingress;
+pub use policies::PolicySwitches;
 pub use protocol::EdgeName;
 pub use settings::{SettingSource, Tls};
 pub use store::Store;
@@ -81,6 +84,7 @@ pub struct Config {
     pub machines: BTreeMap<HandlerName, Vec<MachineName>>,
     /// `[edge."CALLER -> INTERFACE"]`.
     pub edges: BTreeMap<EdgeName, EdgeRule>,
+    pub policies: PolicySwitches,
     /// `[interface."NAME"]`: the handler that serves an interface if several export it. Also has the gRPC services.
     pub interfaces: BTreeMap<InterfaceName, HandlerName>,
     /// `[public."INTERFACE"]`. Use [`Config::public_sections`], which reads their files.
@@ -257,6 +261,8 @@ pub struct EdgeRule {
     /// Timeout of a call or of a delivery attempt. By default, an attempt has [`ATTEMPT_TIMEOUT_DEFAULT`], and a call
     /// has the time that its caller has left.
     pub timeout: Option<Duration>,
+    /// Breaker, rate limit, retries and fallback. Only direct calls have them.
+    pub policy: EdgePolicy,
 }
 
 impl Default for EdgeRule {
@@ -266,6 +272,7 @@ impl Default for EdgeRule {
             tries: 3,
             backoff: Duration::from_secs(10),
             timeout: None,
+            policy: EdgePolicy::default(),
         }
     }
 }
@@ -392,6 +399,7 @@ impl Config {
         let handler_refs = argument_refs.chain(self.handler_refs.iter().cloned());
         handler_refs
             .filter(|handler_ref| !known.contains(&handler_ref.handler))
+            .filter(|handler_ref| handler_ref.handler != HandlerName::ingress())
             .map(|handler_ref| {
                 let (name, folder) = (&handler_ref.handler, folder.display());
                 let (reason, nearest) = if former.contains(name) {

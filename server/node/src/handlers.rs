@@ -5,6 +5,7 @@
 //! If a new file is rejected or incompatible with its callers, the previous version stays active. A file whose name
 //! cannot be a handler name is listed as rejected, under a similar valid name.
 
+mod canaries;
 mod delivery;
 mod describe;
 mod loading;
@@ -25,7 +26,7 @@ use cleave_runtime::catalog::{self, Artifacts, Resolution, compat};
 use cleave_runtime::compile_queue::CompileQueue;
 use cleave_runtime::load_component::LoadedComponent;
 use cleave_runtime::{HandlerPolicy, Runtime, grants};
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use protocol::api::event_log::EventKind;
 use protocol::control::{InstancePolicy, Limits};
 use protocol::{HandlerName, InterfaceName};
@@ -53,7 +54,7 @@ impl Version {
 
     /// Returns the version's name in the API: the first 12 characters of the content hash.
     fn short_hash(&self) -> &str {
-        &self.artifact().hash[..12]
+        self.artifact().version()
     }
 }
 
@@ -175,6 +176,8 @@ pub(super) struct Handlers {
     clock: Clock,
     event_log: Arc<EventLog>,
     table: RwLock<HandlerTable>,
+    /// The running or the last canary of each handler. It is locked after the table.
+    canaries: Mutex<BTreeMap<HandlerName, canaries::Release>>,
     changes: watch::Sender<u64>,
     /// Rules of edges, initially those of the configuration.
     edge_rules: RwLock<BTreeMap<EdgeName, EdgeRule>>,
@@ -211,6 +214,7 @@ impl Handlers {
             grpc_services: Arc::clone(&node.grpc_services),
             public,
             table: RwLock::default(),
+            canaries: Mutex::default(),
             changes,
             switched: Notify::new(),
             is_initial_scan_done: AtomicBool::new(false),
@@ -245,6 +249,7 @@ impl Handlers {
 
     fn resolve_table(&self, table: &mut HandlerTable) {
         table.resolve(&self.config, &self.event_log);
+        self.end_outdated_canaries(table);
         self.public.update(table);
     }
 
@@ -271,6 +276,15 @@ impl Handlers {
     pub(super) fn version(&self, name: &HandlerName) -> Option<Version> {
         let table = self.table.read();
         table.entries.get(name)?.version.clone()
+    }
+
+    /// Returns the components of all active versions, also those of stopped handlers.
+    pub(super) fn artifacts(&self) -> Artifacts {
+        let table = self.table.read();
+        let entries = table.entries.iter();
+        let artifacts = entries
+            .filter_map(|(name, entry)| Some((name.clone(), Arc::clone(entry.version.as_ref()?.artifact()))));
+        artifacts.collect()
     }
 
     /// Returns the provider of each import.

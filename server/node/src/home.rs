@@ -5,6 +5,7 @@
 //! progress finish, consumers stop, children drain, spans are flushed, databases are closed.
 
 pub(crate) mod args;
+mod canaries;
 mod context;
 mod failover;
 mod initial_scan;
@@ -58,6 +59,7 @@ use crate::cluster::machine_placement::MachinePlacement;
 use crate::cluster::machines::MachineRegistry;
 use crate::cluster::{ClusterConfig, open_cluster_store};
 use crate::config::{self, Config};
+use crate::policies::HomePolicies;
 use args::UpArgs;
 
 use failover::Standby;
@@ -225,6 +227,7 @@ pub(super) struct Home {
     local_node: Arc<LocalNode>,
     handlers: Arc<Handlers>,
     nodes: Arc<NodeRegistry>,
+    policies: Arc<HomePolicies>,
     placement: PlacementController,
     /// Set if another node can replace this one.
     cluster: Option<Arc<ClusterHome>>,
@@ -266,14 +269,13 @@ impl Home {
         let services = Services::new(data, &config, &stores, settings);
         let queue_edge = Arc::clone(&services.queued_edges);
         let websockets = Arc::clone(&services.websockets);
-        let router = Router::new(Arc::clone(&stores.recorder), Arc::clone(&edges));
         let cluster_config = ClusterConfig {
             data,
             config: &config,
             authority: Arc::new(authority),
             store: cluster_store.clone(),
             recorder: &stores.recorder,
-            router: Arc::new(router.with_recorded_args(config.traces.arguments)),
+            router: new_router(&config, &stores, &edges),
             tasks: &background_tasks,
         };
         let cluster = match cluster_config.start(services, placement) {
@@ -295,6 +297,7 @@ impl Home {
             data: data.to_owned(),
             otlp: Arc::new(OtlpEndpoints::new(&stores, &config.otlp, otlp, &clock)),
             consumers: spawn_consumers(&stores, &cluster.local_node, &handlers, &listener_tasks),
+            policies: Arc::new(HomePolicies::new(&config, &handlers, &cluster.nodes)),
             handlers,
             sampler: Arc::new(Sampler::new(config.traces.sampling)),
             config,
@@ -330,6 +333,8 @@ impl Home {
         self.stores.queues.spawn_outbox(&self.background_tasks);
         self.edges.start(&self.background_tasks);
         self.spawn_reflection();
+        self.spawn_canary_rules();
+        self.follow_decisions();
         let home = Arc::clone(self);
         self.background_tasks.spawn("control", async move {
             let ended = home.background_tasks.token();
@@ -371,6 +376,7 @@ impl Home {
                 self.edges.merge(node, incarnation, metrics.edges.clone());
                 let decisions = metrics.policies.0.edges.clone();
                 (self.local_node.router).merge_decisions(node, incarnation, decisions);
+                (self.handlers).record_canaries(node, &metrics.policies.0.canaries);
                 let (finished, dropped) = (metrics.spans_finished, metrics.spans_dropped);
                 self.stores
                     .traces
@@ -559,6 +565,11 @@ impl Home {
             print_line(&format!("compiling {name}; `cleave ls` shows the progress"));
         }
     }
+}
+
+fn new_router(config: &Config, stores: &Stores, edges: &Arc<Edges>) -> Arc<Router> {
+    let router = Router::new(Arc::clone(&stores.recorder), Arc::clone(edges));
+    Arc::new(router.with_recorded_args(config.traces.arguments))
 }
 
 /// Starts the consumers of the queues, which end with `tasks`.

@@ -38,6 +38,7 @@ mod nodes;
 mod origin;
 mod otlp;
 mod placement_events;
+pub mod policies;
 mod queue_consumers;
 mod queued_edges;
 mod services;

@@ -25,6 +25,7 @@ use protocol::api::nodes::{Node, NodeState};
 use protocol::control::{
     Control, NodeBootstrap, NodeMetrics, NodeRoute, RejectionCounters, Routes, start_of,
 };
+use protocol::policy::Policies;
 use protocol::{HandlerName, NodeName};
 use tokio::sync::{Notify, mpsc, watch};
 
@@ -69,6 +70,8 @@ pub(super) struct NodeRegistry {
     pub(super) arguments: bool,
     pub(super) started_unix_ms: u64,
     pub(super) event_log: Arc<EventLog>,
+    /// The policies of the last routes that all running nodes have answered.
+    pub(super) applied_policies: watch::Sender<Policies>,
     clock: Clock,
     /// Time at which home's certificate was issued.
     certificate_issued_unix_ms: AtomicU64,
@@ -81,6 +84,8 @@ pub(super) struct NodeRegistry {
     encoded_routes: EncodedRoutes,
     events: mpsc::Sender<NodeEvent>,
     changes: watch::Sender<u64>,
+    /// The last routes that all running nodes were asked to apply, after their replies.
+    pub(super) published: watch::Sender<Arc<Routes>>,
     usage: usage::UsageHistory,
 }
 
@@ -119,6 +124,7 @@ impl NodeRegistry {
             sampling: config.sampling,
             arguments: config.arguments,
             started_unix_ms,
+            applied_policies: watch::Sender::default(),
             faults_changed: Notify::new(),
             child_states: Mutex::default(),
             instance_totals: Mutex::default(),
@@ -126,6 +132,7 @@ impl NodeRegistry {
             encoded_routes: EncodedRoutes::default(),
             events,
             changes: watch::Sender::new(0),
+            published: watch::Sender::default(),
             usage: usage::UsageHistory::default(),
         };
         let nodes = Arc::new(nodes);
@@ -437,7 +444,13 @@ impl NodeManager for NodeRegistry {
         }
         if let Some(machines) = &self.machines {
             let own = routes.handlers.iter().filter(|handler| handler.node == node.name);
-            let hashes: Vec<String> = own.map(|handler| handler.artifact.clone()).collect();
+            let canaries = routes.policies.0.canaries.iter();
+            let canaries =
+                canaries.filter(|canary| own.clone().any(|handler| handler.name == canary.handler));
+            let hashes = own.clone().map(|handler| handler.artifact.clone());
+            let hashes: Vec<String> = hashes
+                .chain(canaries.map(|canary| canary.artifact.clone()))
+                .collect();
             machines.ensure_components(&node.name, &hashes).await?;
         }
         // A new node first gets the current routes. Until all nodes have switched, others may still call it by those
@@ -492,11 +505,13 @@ impl NodeManager for NodeRegistry {
             }
         });
         futures_util::future::join_all(updates).await;
+        self.applied_policies.send_replace(routes.policies.0.clone());
         self.update_children(|children| {
             for (name, entry) in children.iter_mut() {
                 entry.handlers = served_by(&routes, name);
             }
         });
+        self.published.send_replace(routes);
     }
 
     async fn drain(&self, node: NodeName) {

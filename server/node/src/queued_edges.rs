@@ -138,7 +138,7 @@ fn interface_short_name(interface: &InterfaceName) -> &str {
 /// Returns the configured timeouts of direct edges. Guests cannot set a timeout themselves.
 pub(super) fn edge_timeouts(handlers: &Handlers) -> Vec<EdgeTimeout> {
     let rules = handlers.edge_rules();
-    let served_by = handlers.resolution().served_by;
+    let resolution = handlers.resolution();
     let timeout = |(caller, interface): &(HandlerName, InterfaceName)| {
         let (_, rule) = EdgeName::find_rule(&rules, caller, interface)?;
         let timeout = rule.timeout.filter(|_| rule.via == Via::Call)?;
@@ -154,7 +154,16 @@ pub(super) fn edge_timeouts(handlers: &Handlers) -> Vec<EdgeTimeout> {
     let http_edges: Vec<_> = http_rules
         .map(|edge| (edge.caller.clone(), http.clone()))
         .collect();
-    served_by.keys().chain(&http_edges).filter_map(timeout).collect()
+    let public_edges = resolution.interfaces.iter();
+    let public_edges: Vec<_> = public_edges
+        .map(|route| (HandlerName::ingress(), route.interface.clone()))
+        .collect();
+    let edges = resolution
+        .served_by
+        .keys()
+        .chain(&http_edges)
+        .chain(&public_edges);
+    edges.filter_map(timeout).collect()
 }
 
 /// Returns a function that formats error values as JSON, with the types of the handler's active version.

@@ -5,6 +5,7 @@
 
 pub mod access;
 pub mod calls;
+pub mod canaries;
 pub mod diff;
 pub mod doctor;
 pub mod edge_costs;
@@ -28,6 +29,7 @@ pub mod nodes;
 mod openapi_tests;
 pub mod path;
 pub mod placement;
+pub mod policies;
 pub mod problem;
 pub mod queues;
 pub mod rows;

@@ -1,8 +1,9 @@
 //! `cleave check`: reports the exports, imports and problems of components, without a running node.
 //!
 //! Components are loaded and resolved as on a node, with the given files as the only handlers. The exit code is 1 if
-//! any file is rejected. A missing import is only a warning.
+//! any file is rejected or a policy does not fit them. A missing import is only a warning.
 
+mod against;
 mod report;
 
 use std::collections::BTreeMap;
@@ -20,6 +21,7 @@ use cleave_core::telemetry::{Recorder, unsampled_context};
 use cleave_grpc::public::PublicApi;
 use cleave_node::config::Config;
 use cleave_node::grpc_services::GrpcServices;
+use cleave_node::policies::resolve_policies;
 use cleave_runtime::catalog::{self, Artifacts};
 use cleave_runtime::load_component::{ComponentFile, LoadedComponent};
 use cleave_runtime::{HandlerPolicy, Runtime, folder};
@@ -37,7 +39,9 @@ Imports are resolved among the given files, so pass all files that belong togeth
 EXAMPLES:
   cleave check my.wasm
   cleave check --config shop.toml data/handlers/*.wasm     with the limits and grants of that file
-  cleave check data/handlers/*.wasm")]
+  cleave check data/handlers/*.wasm
+  cleave check new.wasm --against old.wasm                 exit code 1 if a function is gone or has changed
+  cleave check new.wasm --against cart                     the same for the version that a node runs")]
 pub(super) struct CheckArgs {
     /// Components (`.wasm`)
     #[arg(required = true, value_name = "FILE")]
@@ -46,6 +50,14 @@ pub(super) struct CheckArgs {
     /// File with limits and grants [default: cleave.toml, if it exists]
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
+
+    /// Say whether the file is compatible with an old version: a file, or a handler of a running node
+    #[arg(long, value_name = "FILE|HANDLER")]
+    against: Option<String>,
+
+    /// Address of that node [default: port 7070 of this machine]
+    #[arg(long, value_name = "URL", requires = "against", value_parser = super::client::server)]
+    server: Option<String>,
 
     /// Print JSON, for scripts
     #[arg(long)]
@@ -79,6 +91,9 @@ pub(super) async fn run(args: &CheckArgs) -> Result<(), Error> {
     let (recorder, _spans) = Recorder::channel(NodeName::home(), Clock::system());
     let runtime = cleave_wasi::runtime(&scratch.0, Arc::new(RejectAll), recorder);
     let runtime = Arc::new(runtime.map_err(|error| Error::Failed(error.to_string()))?);
+    if let Some(old) = &args.against {
+        return against::run(args, old, &runtime, &config).await;
+    }
     // Compiling uses all cores for seconds, so it must not block the async runtime.
     let compiling = Arc::clone(&runtime);
     let checked = tokio::task::spawn_blocking(move || check(&compiling, files, &rules)).await;
@@ -99,6 +114,7 @@ pub(super) async fn run(args: &CheckArgs) -> Result<(), Error> {
         let unbound = services.warnings(name, artifact, &resolution);
         (resolution.warnings.entry(name.clone()).or_default()).extend(unbound);
     }
+    let problems = resolve_policies(&config, &config.edges, &known).problems;
     let sections = config
         .public_sections()
         .map_err(|error| Error::Failed(error.to_string()))?;
@@ -119,6 +135,9 @@ pub(super) async fn run(args: &CheckArgs) -> Result<(), Error> {
         print(&report.text())?;
     }
     let is_good = checked.iter().all(|checked| checked.outcome.is_ok());
+    let problems = problems.into_iter();
+    let problems = problems.map(|(edge, reason)| config.edge_problem(&edge, reason));
+    (config.check_problems(problems.collect())).map_err(|error| Error::Failed(error.to_string()))?;
     if is_good { Ok(()) } else { Err(Error::AlreadyReported) }
 }
 

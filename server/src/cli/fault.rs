@@ -20,13 +20,14 @@ const APPLY_TIMEOUT: Duration = Duration::from_secs(20);
 /// Arguments of `cleave fault`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-A fault affects a handler on all nodes, or only its calls from one caller, and ends by itself. Traces show it as
-`cleave.fault`.
+A fault affects a handler on all nodes, one of its replicas, or its calls from one caller, and ends by itself. Traces
+show it as `cleave.fault`.
 
 EXAMPLES:
   cleave fault set email --delay 200ms                    each call waits 200 ms before it runs
   cleave fault set catalog --cpu 20ms --for 5m            each call uses 20 ms of CPU time first
   cleave fault set payment --errors 30%                   three of ten calls fail with `overloaded`
+  cleave fault set catalog --replica 2 --delay 50ms       only the second replica is slow
   cleave fault set payment --from checkout --cut          calls from checkout to payment get lost
   cleave fault set email --drop-replies 10% --seed 7      emails are sent, but one of ten replies gets lost
   cleave fault set cart --freeze --for 10s                cart stands still for 10 s
@@ -40,7 +41,7 @@ pub(super) struct FaultArgs {
 
 #[derive(Debug, Subcommand)]
 enum FaultCommand {
-    /// Inject a fault, instead of an earlier one of the handler or of the caller's calls
+    /// Inject a fault, instead of an earlier one of the handler, the replica or the caller's calls
     Set(SetArgs),
     /// End the instances of a handler, as a crash would; it starts again by itself
     Kill(KillArgs),
@@ -66,6 +67,10 @@ struct SetArgs {
     /// Affect only the calls from this handler; `ingress`, `cli` and `queue` are callers too
     #[arg(long = "from", value_name = "CALLER", conflicts_with_all = ["cpu", "freeze"])]
     caller: Option<HandlerName>,
+
+    /// Affect only this replica: its number from 1, or its node. Works with --delay, --cpu, --errors and --freeze
+    #[arg(long, value_name = "NODE", conflicts_with = "caller")]
+    replica: Option<String>,
 
     /// Time that each call waits before it runs, at most 60s
     #[arg(long, value_name = "D", value_parser = milliseconds)]
@@ -141,6 +146,10 @@ struct ClearArgs {
     #[arg(long = "from", value_name = "CALLER", requires = "handler")]
     caller: Option<HandlerName>,
 
+    /// End only the fault of this replica: its number from 1, or its node
+    #[arg(long, value_name = "NODE", requires = "handler", conflicts_with = "caller")]
+    replica: Option<String>,
+
     #[command(flatten)]
     remote: Remote,
 }
@@ -170,7 +179,11 @@ async fn set(args: &SetArgs) -> Result<(), Error> {
         seed: args.seed,
         expires_in_ms: args.expires_in,
     };
-    inject(&args.remote, &args.handler, args.caller.clone(), &fault).await
+    let query = FaultQuery {
+        from: args.caller.clone(),
+        replica: args.replica.clone(),
+    };
+    inject(&args.remote, &args.handler, &query, &fault).await
 }
 
 async fn kill(args: &KillArgs) -> Result<(), Error> {
@@ -180,7 +193,7 @@ async fn kill(args: &KillArgs) -> Result<(), Error> {
             expires_in_ms,
             ..Fault::default()
         };
-        return inject(&args.remote, &args.handler, None, &fault).await;
+        return inject(&args.remote, &args.handler, &FaultQuery::default(), &fault).await;
     }
     let client = args.remote.client().waiting(APPLY_TIMEOUT);
     client.fetch(&endpoints::KILL_HANDLER.at(&args.handler)).await?;
@@ -194,10 +207,10 @@ async fn kill(args: &KillArgs) -> Result<(), Error> {
 async fn inject(
     remote: &Remote,
     handler: &HandlerName,
-    from: Option<HandlerName>,
+    query: &FaultQuery,
     fault: &Fault,
 ) -> Result<(), Error> {
-    let endpoint = endpoints::SET_FAULT.at(handler).query(&FaultQuery { from });
+    let endpoint = endpoints::SET_FAULT.at(handler).query(query);
     let set = remote
         .client()
         .waiting(APPLY_TIMEOUT)
@@ -218,6 +231,7 @@ async fn clear(args: &ClearArgs) -> Result<(), Error> {
     let client = args.remote.client().waiting(APPLY_TIMEOUT);
     let selection = FaultSelection {
         from: args.caller.clone(),
+        replica: args.replica.clone(),
         own: false,
     };
     match &args.handler {
@@ -231,10 +245,13 @@ async fn clear(args: &ClearArgs) -> Result<(), Error> {
     if args.remote.json {
         return print_json(&json!({}));
     }
-    print(&match (&args.handler, &args.caller) {
-        (Some(handler), Some(caller)) => format!("{caller} -> {handler}: no fault\n"),
-        (Some(handler), None) => format!("{handler}: no fault\n"),
-        (None, _) => "no faults\n".to_owned(),
+    print(&match (&args.handler, &args.caller, &args.replica) {
+        (Some(handler), Some(caller), _) => format!("{caller} -> {handler}: no fault\n"),
+        (Some(handler), None, Some(replica)) => {
+            format!("{handler}, replica {replica}: no fault of its own\n")
+        }
+        (Some(handler), None, None) => format!("{handler}: no fault\n"),
+        (None, ..) => "no faults\n".to_owned(),
     })
 }
 
@@ -259,7 +276,7 @@ fn lifetime(fault: &HandlerFault) -> String {
     humantime::format_duration(left).to_string()
 }
 
-fn milliseconds(text: &str) -> Result<u64, String> {
+pub(super) fn milliseconds(text: &str) -> Result<u64, String> {
     let duration = humantime::parse_duration(text).map_err(|error| error.to_string())?;
     match u64::try_from(duration.as_millis()) {
         Ok(ms) if ms > 0 => Ok(ms),

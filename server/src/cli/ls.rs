@@ -195,6 +195,33 @@ fn edges(edges: &[Edge]) -> String {
     }
     table.render()
         + "VIA is that of the active placement. Counts and times cover all placements since the start.\n"
+        + &policy_decisions(edges)
+}
+
+/// Renders the edges on which policies apply or have decided something.
+fn policy_decisions(edges: &[Edge]) -> String {
+    let concerned = |edge: &&Edge| edge.policy.is_some() || edge.policy_status.is_some();
+    if !edges.iter().any(|edge| concerned(&edge)) {
+        return String::new();
+    }
+    let mut table = Table::new(&["EDGE", "POLICIES NOW", "DECISIONS SINCE THE START"], &[]);
+    let joined = |parts: Vec<String>| if parts.is_empty() { "-".to_owned() } else { parts.join(", ") };
+    for edge in edges.iter().filter(concerned) {
+        let status = edge.policy_status.clone().unwrap_or_default();
+        let counts = status.decisions.by_name().into_iter();
+        let counts = counts.filter(|(_, count)| *count > 0);
+        let counts = counts.map(|(name, count)| format!("{} {count}", name.replace('_', " ")));
+        let mut notes = edge.policy_notes();
+        if status.breaker.is_some() && !edge.has_open_breaker() {
+            notes.insert(0, "breaker closed".to_owned());
+        }
+        table.row([
+            format!("{} -> {} ({})", edge.caller, edge.callee, edge.interface),
+            joined(notes),
+            joined(counts.collect()),
+        ]);
+    }
+    format!("\n{}", table.render())
 }
 
 /// Returns the transport of an edge, with its network emulation. Marks configured options without effect.

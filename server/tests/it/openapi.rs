@@ -7,7 +7,7 @@ use protocol::api::endpoints;
 use serde_json::{Value, json};
 
 use crate::call_measurements::PUBLIC_CATALOG;
-use crate::support::{Events, Home, Req, wait_for};
+use crate::support::{Events, Home, Req, read_component, wait_for};
 
 /// Sends requests, and checks them and their responses against the document.
 struct Checker<'h> {
@@ -122,6 +122,11 @@ impl Checker<'_> {
         self.send(&endpoints::SET_FAULTS, &faults);
         self.get(&endpoints::CLEAR_FAULTS);
         let interface = "shop:currency/currency";
+        let policy = json!({"edge": format!("frontend -> {interface}"), "breaker": {}, "idempotent": ["*"]});
+        self.send(&endpoints::SET_EDGE_POLICY, &policy);
+        let limit = json!({"route": "/", "rate_limit": {"calls": 1_000, "period_ms": 1_000, "burst": 1_000}});
+        self.send(&endpoints::SET_ROUTE_LIMIT, &limit);
+        self.send(&endpoints::SET_POLICIES, &json!({"enabled": true}));
         self.send(&endpoints::call(interface, "supported-currencies"), &json!({}));
         self.get(&endpoints::RECORDED_CALLS.at(interface).at("supported-currencies"));
         let call =
@@ -141,6 +146,29 @@ impl Checker<'_> {
         self.get(&endpoints::QUEUE.at("notes"));
         self.send(&endpoints::DOCTOR, &json!({}));
         self.send(&endpoints::PLACE, &json!({"mode": "together"}));
+    }
+
+    fn check_canary(&mut self) {
+        // A custom section gives the same code another version.
+        let file = [&read_component("currency")[..], b"\0\x02\x01v"].concat();
+        let start = (endpoints::START_CANARY.at("currency"))
+            .with("share", 1)
+            .with("p99_factor", 9);
+        self.exchange(
+            start.route,
+            Req::to(&start).body("application/wasm", file),
+            &Value::Null,
+        );
+        self.send(
+            &endpoints::call("shop:currency/currency", "supported-currencies"),
+            &json!({}),
+        );
+        self.send(
+            &endpoints::SET_CANARY_SHARE.at("currency"),
+            &json!({"share": 0.5}),
+        );
+        self.send(&endpoints::ROLL_BACK_CANARY.at("currency"), &json!({}));
+        self.get(&endpoints::CANARY.at("currency"));
     }
 
     fn check_trace(&mut self, id: &str) {
@@ -188,6 +216,7 @@ fn responses_fit_their_schemas() {
     });
     checker.check_trace(&trace.trace_id.to_string());
     checker.check_changes();
+    checker.check_canary();
     checker.get(&endpoints::HANDLER.at("checkout"));
     checker.get(&endpoints::HANDLER_LOGS.at("checkout"));
     checker.get(&endpoints::MAP.with("width", 1_000));

@@ -85,6 +85,9 @@ fn edge_at(edge: &EdgeHistory, at: usize, seconds: f64) -> Edge {
             ..Latency::default()
         },
         queue: None,
+        policy: None,
+        policy_status: None,
+        policy_actions: Vec::new(),
     }
 }
 

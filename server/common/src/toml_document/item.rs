@@ -76,7 +76,7 @@ impl<'r, 'i> Item<'r, 'i> {
     }
 
     /// Returns a value with the position of this item, for problems that are found later.
-    pub(super) fn locate<T>(&self, value: T) -> Located<T> {
+    pub fn locate<T>(&self, value: T) -> Located<T> {
         Located {
             value,
             line: self.line(),

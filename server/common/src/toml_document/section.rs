@@ -69,7 +69,8 @@ impl<'r, 'i> Section<'r, 'i> {
         self.table.contains_key(key)
     }
 
-    fn known_item(&mut self, key: &'static str) -> Option<Item<'r, 'i>> {
+    /// Returns the value of a key that can have several types.
+    pub fn known_item(&mut self, key: &'static str) -> Option<Item<'r, 'i>> {
         self.known_keys.push(key);
         self.item(key)
     }

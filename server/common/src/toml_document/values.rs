@@ -4,6 +4,7 @@ use std::fmt::Display;
 use std::ops::RangeInclusive;
 
 use protocol::suggest;
+use serde_json::Value as Json;
 use toml::de::DeValue;
 
 /// Reason why a value is invalid.
@@ -102,6 +103,28 @@ pub fn choice<'i, T: Copy>(words: &[(&'static str, T)]) -> impl Fn(&DeValue<'i>)
             is_secret: false,
         })
     }
+}
+
+/// Converts a value to JSON, where a date is a string.
+pub fn json(value: &DeValue<'_>) -> Result<Json, InvalidValue> {
+    let number = match value {
+        DeValue::String(text) => return Ok(text.as_ref().into()),
+        DeValue::Boolean(truth) => return Ok((*truth).into()),
+        DeValue::Datetime(time) => return Ok(time.to_string().into()),
+        DeValue::Array(list) => return list.iter().map(|item| json(item.get_ref())).collect(),
+        DeValue::Table(table) => {
+            let fields = table.iter();
+            return fields
+                .map(|(key, item)| Ok((key.get_ref().to_string(), json(item.get_ref())?)))
+                .collect();
+        }
+        DeValue::Integer(int) => i64::from_str_radix(int.as_str(), int.radix())
+            .ok()
+            .map(Into::into),
+        DeValue::Float(float) => float.as_str().parse().ok().and_then(serde_json::Number::from_f64),
+    };
+    let invalid = || "a number is too large or not finite; write it as a string".into();
+    number.map(Json::Number).ok_or_else(invalid)
 }
 
 /// Returns the type of a value for messages.

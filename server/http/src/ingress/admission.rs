@@ -1,5 +1,6 @@
 //! `Admission`: decides if a request becomes a call.
 
+use std::sync::Arc;
 use std::time::Instant;
 
 use cleave_core::dispatch::Call;
@@ -7,9 +8,12 @@ use cleave_core::policy::OverloadDetector;
 use cleave_router::Router;
 use http::Request;
 use parking_lot::Mutex;
-use protocol::{CallError, format};
+use protocol::{CallError, HandlerName, TraceContext, format, http_call};
 
+use super::RequestOutcome;
+use super::route_limits::RouteLimits;
 use crate::connections::Arrival;
+use crate::error::Failure;
 
 /// A request that has waited less than this part of the maximum has found no queue.
 const IDLE_DIVISOR: u32 = 10;
@@ -18,9 +22,45 @@ const IDLE_DIVISOR: u32 = 10;
 #[derive(Debug, Default)]
 pub struct Admission {
     detector: Mutex<OverloadDetector>,
+    route_limits: Arc<RouteLimits>,
 }
 
 impl Admission {
+    pub fn new(route_limits: Arc<RouteLimits>) -> Self {
+        Self {
+            detector: Mutex::default(),
+            route_limits,
+        }
+    }
+
+    /// Returns the refusal of a request above the rate limit of its route, and counts it on its edge. It needs no body.
+    pub(super) fn limit_rate(
+        &self,
+        router: &Router,
+        (request, authority): (&Request<()>, &str),
+        handler: &HandlerName,
+        trace: TraceContext,
+    ) -> Option<RequestOutcome> {
+        let (error, wait) = (self.route_limits.try_take(request.uri(), authority, handler)).err()?;
+        let call = Call {
+            caller: HandlerName::ingress(),
+            handler: Some(handler.clone()),
+            function: Arc::clone(http_call::shared_function()),
+            type_hash: None,
+            args: Default::default(),
+            deadline: Instant::now(),
+            trace,
+            hop: 0,
+            lift_ns: 0,
+            body: None,
+        };
+        router.record_refused_request(&call, &error);
+        Some(RequestOutcome::Failed(
+            Failure::rate_limited(&error, wait),
+            Some(error),
+        ))
+    }
+
     /// Refuses the call of a request and counts it on its edge, or lets it in. `began` is the time at which the request was
     /// read.
     pub(super) fn check(

@@ -8,11 +8,13 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
+use std::fmt;
 use std::path::PathBuf;
 use std::str::FromStr;
 
 use http::uri::Authority;
 use http::{HeaderMap, Uri};
+use protocol::api::policies::ROOT_ROUTE;
 use protocol::{HandlerName, TraceId};
 
 use crate::error::Failure;
@@ -60,14 +62,23 @@ impl FromStr for RoutePattern {
     }
 }
 
+impl fmt::Display for RoutePattern {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.host {
+            None if self.path.is_empty() => f.write_str(ROOT_ROUTE),
+            host => write!(f, "{}{}", host.as_deref().unwrap_or_default(), self.path),
+        }
+    }
+}
+
 impl RoutePattern {
     /// Returns a key by which the pattern that takes precedence comes first.
-    fn rank(&self) -> (bool, std::cmp::Reverse<usize>) {
+    pub(super) fn rank(&self) -> (bool, std::cmp::Reverse<usize>) {
         (self.host.is_none(), std::cmp::Reverse(self.path.len()))
     }
 
     /// Returns the path behind the prefix, if the request matches.
-    fn strip<'p>(&self, host: &str, path: &'p str) -> Option<&'p str> {
+    pub(super) fn strip<'p>(&self, host: &str, path: &'p str) -> Option<&'p str> {
         let is_host = self
             .host
             .as_ref()
@@ -75,6 +86,12 @@ impl RoutePattern {
         let (prefix, rest) = split_segments(path, self.path.matches('/').count());
         (is_host && normalize(prefix) == self.path).then_some(rest)
     }
+}
+
+/// Returns the name and the rest of a path that begins with `/~NAME`.
+pub(super) fn handler_in_path(path: &str) -> Option<(String, &str)> {
+    let (first, rest) = split_segments(path, 1);
+    Some((normalize(first).strip_prefix("/~")?.to_owned(), rest))
 }
 
 /// Splits a path with its query behind `count` segments.
@@ -160,9 +177,8 @@ impl IngressRoutes {
     /// Returns the destination of a request to `authority`. `outer_prefix` is that of a proxy in front of Cleave.
     pub(super) fn resolve(&self, uri: &Uri, authority: &str, outer_prefix: &str) -> Result<Target, Failure> {
         let path = uri.path_and_query().map_or("/", |path| path.as_str());
-        let (first, rest) = split_segments(path, 1);
-        if let Some(name) = normalize(first).strip_prefix("/~") {
-            return self.resolve_name(name, rest, outer_prefix);
+        if let Some((name, rest)) = handler_in_path(path) {
+            return self.resolve_name(&name, rest, outer_prefix);
         }
         // `OPTIONS *` concerns the server as a whole, so the root handler gets it.
         let path = if path.starts_with('/') { path } else { "/" };

@@ -77,6 +77,15 @@ impl Upgrade {
         if let Err(failure) = context.origins.check(request) {
             return failure.into();
         }
+        let addressed = (
+            request,
+            request_authority(request).ok().flatten().unwrap_or_default(),
+        );
+        if let Some(refusal) =
+            (context.admission).limit_rate(&context.router, addressed, &self.handler, trace)
+        {
+            return refusal;
+        }
         let mut headers = forwarded_headers(request.headers());
         let own = [
             (TRACEPARENT, trace.to_header()),

@@ -124,6 +124,11 @@ impl Config {
         self.check_problems(problems).map(|()| PublicSections(sections))
     }
 
+    /// Returns true if an interface is listed as public. Without a version, any of its versions is enough.
+    pub(crate) fn is_public(&self, name: &InterfaceName) -> bool {
+        (self.public.iter()).any(|section| section.interface.covers(name) || name.covers(&section.interface))
+    }
+
     /// Returns true if any interface is listed as public.
     pub fn has_public_interfaces(&self) -> bool {
         !self.public.is_empty()

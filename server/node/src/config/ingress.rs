@@ -5,15 +5,16 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use cleave_http::{IngressRoutes, IpNetwork, Origins, RoutePattern};
+use cleave_http::{IngressRoutes, IpNetwork, Origins, RouteLimits, RoutePattern};
 use common::toml_document::values::{string, text};
-use common::toml_document::{Located, Section};
+use common::toml_document::{Item, Located, Section};
 use protocol::HandlerName;
+use protocol::policy::RateLimit;
 
 use super::folders::is_private;
 use super::sections::{HOUR, MILLISECOND, add_handler_ref, handler_name};
 use super::settings::Origin;
-use super::{CertificatePaths, Config, Error, listeners, loopback, quantity};
+use super::{CertificatePaths, Config, Error, listeners, loopback, policies, quantity};
 
 /// Maximum size of a request body in bytes.
 const BODY_BYTES: std::ops::RangeInclusive<u64> = 64 << 10..=1 << 40;
@@ -25,6 +26,8 @@ pub struct Ingress {
     pub root: HandlerName,
     /// Handlers of hosts and paths.
     pub routes: Vec<(RoutePattern, HandlerName)>,
+    /// Rate limits of routes. The default pattern stands for `root`.
+    rate_limits: Vec<(RoutePattern, RateLimit)>,
     /// Folders of static files for hosts and paths.
     folders: Vec<(RoutePattern, PathBuf, Origin)>,
     /// `keep_prefix` in `[handler.NAME]`: handlers that see the prefix of their route in the path.
@@ -48,6 +51,7 @@ impl Default for Ingress {
         Self {
             root: HandlerName::parse("frontend").expect("`frontend` is a handler name"),
             routes: Vec::new(),
+            rate_limits: Vec::new(),
             folders: Vec::new(),
             keep_prefix: BTreeSet::new(),
             listen: loopback(8080),
@@ -76,6 +80,17 @@ impl Config {
             .into_iter()
             .map(|(pattern, folder, _)| (pattern, self.resolve_path(&folder)));
         IngressRoutes::new(root, routes, keep_prefix).with_folders(folders)
+    }
+
+    /// Returns the rate limits for the listener.
+    pub(crate) fn route_limits(&self) -> RouteLimits {
+        let root = (RoutePattern::default(), self.ingress.root.clone());
+        let routes = self.ingress.routes.iter().cloned().chain([root]);
+        let routes = routes.map(|(pattern, handler)| {
+            let limit = (self.ingress.rate_limits.iter()).find(|(limited, _)| *limited == pattern);
+            (pattern, handler, limit.map(|(_, limit)| *limit))
+        });
+        RouteLimits::new(routes, self.policies.is_enabled)
     }
 
     /// Fails if a folder of `static` cannot be served. `data` is the data directory.
@@ -108,9 +123,12 @@ impl Config {
 /// Reads the section. Returns the listen address, if the file has one.
 pub(super) fn read(root: &mut Section<'_, '_>, config: &mut Config) -> Option<Located<SocketAddr>> {
     let mut section = root.section("ingress")?;
-    if let Some(root) = section.find("root", text(handler_name)) {
-        add_handler_ref(config, &root, root.value.clone());
-        config.ingress.root = root.value;
+    if let Some(item) = section.known_item("root")
+        && let Some((root, limit)) = route_target(&item)
+    {
+        add_handler_ref(config, &item.locate(()), root.clone());
+        config.ingress.root = root;
+        (config.ingress.rate_limits).extend(limit.map(|limit| (RoutePattern::default(), limit)));
     }
     let address = section.find("listen", text(listeners::address));
     if let Some(found) = &address {
@@ -135,14 +153,33 @@ pub(super) fn read(root: &mut Section<'_, '_>, config: &mut Config) -> Option<Lo
     address
 }
 
+/// Reads the name of a handler, or a table with `handler` and `rate_limit`.
+fn route_target(item: &Item<'_, '_>) -> Option<(HandlerName, Option<RateLimit>)> {
+    if !item.value().is_table() {
+        return Some((item.read(text(handler_name))?, None));
+    }
+    let mut section = item.section()?;
+    section.required("handler");
+    let handler = section.find("handler", text(handler_name));
+    let limit = policies::rate_limit(&mut section);
+    section.report_unknown_keys();
+    Some((handler?.value, limit))
+}
+
 fn read_routes(section: &mut Section<'_, '_>, config: &mut Config) {
-    for (key, handler) in section.entries("routes", text(handler_name)) {
+    let routes = section.section("routes");
+    for (key, item) in routes.iter().flat_map(Section::items) {
+        let Some((handler, limit)) = route_target(&item) else {
+            continue;
+        };
+        let key = item.locate(key);
         match key.value.parse::<RoutePattern>() {
             Ok(pattern) if config.ingress.routes.iter().any(|(other, _)| *other == pattern) => {
                 section.report_at(&key, "this route is already defined".to_owned());
             }
             Ok(pattern) => {
                 add_handler_ref(config, &key, handler.clone());
+                (config.ingress.rate_limits).extend(limit.map(|limit| (pattern.clone(), limit)));
                 config.ingress.routes.push((pattern, handler));
             }
             Err(reason) => section.report_at(&key, reason),

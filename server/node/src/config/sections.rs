@@ -19,7 +19,9 @@ use protocol::{
 };
 
 use super::{Affinity, Config, EdgeName, EdgeRule, HandlerRef, Problem, Via};
-use super::{cluster, databases, dev, folders, ingress, listeners, quantity, queues, settings, store};
+use super::{
+    cluster, databases, dev, folders, ingress, listeners, policies, quantity, queues, settings, store,
+};
 
 pub(super) const MILLISECOND: Duration = Duration::from_millis(1);
 pub(super) const MINUTE: Duration = Duration::from_secs(60);
@@ -79,6 +81,7 @@ pub(super) fn read(file: &str) -> Result<Config, Vec<Problem>> {
         databases::read(root, &mut config);
         handlers(root, &mut config);
         edges(root, &mut config);
+        policies::read(root, &mut config.policies);
         interfaces(root, &mut config);
         super::services::read(root, &mut config);
         super::grpc::read_public(root, &mut config);
@@ -353,8 +356,21 @@ fn edges(root: &mut Section<'_, '_>, config: &mut Config) {
         rule.backoff = backoff.map_or(rule.backoff, |found| found.value);
         rule.timeout = timeout.map(|found| found.value);
         let options = transport_settings(&mut section);
+        rule.policy = policies::read_edge(&mut section, config);
         section.report_unknown_keys();
-        match edge_name(&name.value) {
+        if rule.via == Via::Queue {
+            let reason = "has no effect with `via = \"queue\"`, which has `tries` and `backoff`; remove one of the two";
+            let items = policies::EDGE_KEYS.iter().filter_map(|key| section.item(key));
+            items.for_each(|item| item.report(reason));
+        }
+        let edge = match name.value.parse::<EdgeName>() {
+            Ok(edge) if edge.caller != HandlerName::ingress() => edge_name(&name.value),
+            Ok(_) if rule.via == Via::Queue || !options.is_empty() => {
+                Err("the calls of `ingress` can have only policies and a `timeout`".to_owned())
+            }
+            other => other,
+        };
+        match edge {
             Ok(edge) => {
                 config.handler_refs.push(HandlerRef {
                     line: name.line,

@@ -58,6 +58,7 @@ fn commented_example_settings_are_defaults() {
             handler("catalog"),
             Limits {
                 timeout_ms: Some(5_000),
+                wait_ms_max: Some(200),
                 // The default policy depends on the component.
                 policy: Some(InstancePolicy::Pooled),
                 ..Limits::default()
@@ -122,6 +123,7 @@ fn example_documents_every_key() {
         "[handler.catalog]",
         "[edge.",
         "[interface.",
+        "[policies]",
         "[ingress]",
         "[ui]",
         "[otlp]",
@@ -246,7 +248,7 @@ concurrency = 4
     line 8: `handler.catalog.memory` = "64": not a size; write a whole number and its unit, e.g. `64MiB` or `1GiB`
     line 9: `handler.catalog.instances` = 0: expected a whole number, 1 to 1000
     line 10: `handler.catalog.timeout` = "10": not a duration; write a number and its unit, e.g. `10s` or `500ms`
-    line 11: `handler.catalog.colour` = "red": unknown key; known keys: `replicas`, `affinity`, `machines`, `memory`, `tables`, `host_call_bytes`, `instances`, `concurrency`, `policy`, `instance_calls`, `warm`, `timeout`, `keep_prefix`, `interfaces`, `queues`, `topics`, `hosts`, `temp_folder`, `data_folder`, `sockets`, `databases`, `settings`, `secrets`, `files`
+    line 11: `handler.catalog.colour` = "red": unknown key; known keys: `replicas`, `affinity`, `machines`, `memory`, `tables`, `host_call_bytes`, `instances`, `concurrency`, `policy`, `instance_calls`, `warm`, `timeout`, `max_wait`, `keep_prefix`, `interfaces`, `queues`, `topics`, `hosts`, `temp_folder`, `data_folder`, `sockets`, `databases`, `settings`, `secrets`, `files`
     line 13: `handler.queue`: `queue` is a reserved name; choose another name for the handler
     line 16: `edge."checkout shop:email/email"`: not an edge; write `CALLER -> INTERFACE`, such as `checkout -> shop:email/email`
     line 20: `edge."checkout -> shop:email/email".via` = "mail": expected "call" or "queue"; did you mean `call`?
@@ -258,7 +260,7 @@ concurrency = 4
     line 33: `ui.listen` = 7070: expected a string in quotes, found an integer
     line 36: `traces.sampling` = "often": `often` is not a sampling mode: write `all`, `off` or a rate such as `100/s`
     line 37: `traces.retention` = "1MiB": out of range; write 16MiB to 1TiB
-    line 39: `quue`: unknown key; known keys: `placement`, `database`, `handler`, `edge`, `interface`, `ingress`, `ui`, `otlp`, `traces`, `logs`, `queue`, `topic`, `schedule`, `state`, `blobs`, `code`, `cluster`, `store`, `tls`, `dev`; did you mean `queue`?
+    line 39: `quue`: unknown key; known keys: `placement`, `database`, `handler`, `edge`, `policies`, `interface`, `ingress`, `ui`, `otlp`, `traces`, `logs`, `queue`, `topic`, `schedule`, `state`, `blobs`, `code`, `cluster`, `store`, `tls`, `dev`; did you mean `queue`?
     "#);
 }
 

@@ -16,6 +16,16 @@ impl Handlers {
         self.edge_rules.read().clone()
     }
 
+    /// Changes the rules until the home node restarts, and passes them on.
+    pub(crate) fn change_edge_rules<T>(
+        &self,
+        change: impl FnOnce(&mut BTreeMap<EdgeName, EdgeRule>) -> T,
+    ) -> T {
+        let outcome = change(&mut self.edge_rules.write());
+        self.switched.notify_one();
+        outcome
+    }
+
     /// Returns true if a handler's calls to an interface go through a queue.
     pub(super) fn is_queued(&self, caller: &HandlerName, interface: &InterfaceName) -> bool {
         let rules = self.edge_rules.read();
@@ -31,6 +41,12 @@ impl Handlers {
         };
         let import = queued_edges::check(self, edge, via)
             .map_err(|reason| Rejection::new(reason, "see its imports with `cleave ls handlers`"))?;
+        let rules = self.edge_rules();
+        let applied = EdgeName::find_rule(&rules, &edge.caller, &import);
+        if via == Via::Queue && applied.is_some_and(|(_, rule)| !rule.policy.is_empty()) {
+            let reason = format!("`{edge}` has a policy, which queued calls cannot have");
+            return Err(Rejection::new(reason, "remove it with `cleave policy rm`"));
+        }
         if set_via(&mut self.edge_rules.write(), edge, &import, via) {
             tracing::info!(edge = %edge, "calls of `{edge}` now use a {}", delivery.as_str());
             self.notify_changed();

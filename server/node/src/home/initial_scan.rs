@@ -97,7 +97,8 @@ impl Home {
             gone.extend(self.config.unknown_public_interfaces(&exported));
         }
         let queued = resolve_queued_edges(&self.handlers).problems.into_iter();
-        problems.extend(queued.map(|(edge, reason)| self.config.edge_problem(&edge, reason)));
+        let edges = queued.chain(self.policies.resolve().problems);
+        problems.extend(edges.map(|(edge, reason)| self.config.edge_problem(&edge, reason)));
         let unknown = resolve_affinities(&self.config, &self.handlers).unknown_parameters;
         problems.extend(unknown.iter().filter_map(|(handler, parameters)| {
             let parameters = parameters.iter().map(String::as_str).collect();

@@ -6,6 +6,7 @@ use std::time::Duration;
 use cleave_placement::Inventory;
 
 use super::Home;
+use super::canaries::add_canaries;
 use crate::affinity::resolve_affinities;
 use crate::former_names;
 use crate::queue_consumers::{handler_problems, receivers};
@@ -28,11 +29,20 @@ impl Home {
         self.background_tasks.spawn("reflection", asking);
     }
 
+    /// Follows the decisions of the policies, for the event log and the edges.
+    pub(super) fn follow_decisions(&self) {
+        let following = Arc::clone(&self.policies).follow_decisions();
+        let following = self.background_tasks.token().run_until_cancelled_owned(following);
+        self.background_tasks.spawn("decisions", following);
+    }
+
     /// Sends the current handlers to the placement, the queues and the peers.
     pub(super) fn publish_inventory(&self) {
         former_names::record(&self.data, &self.handlers.names());
         let queued = resolve_queued_edges(&self.handlers);
-        for (edge, reason) in &queued.problems {
+        let policies = self.policies.resolve();
+        let problems = queued.problems.iter().map(|(edge, reason)| (edge, reason));
+        for (edge, reason) in problems.chain(&policies.problems) {
             tracing::error!("{}", self.config.edge_problem(edge, reason.clone()));
         }
         self.queue_edge.set_edges(queued.settings);
@@ -46,15 +56,20 @@ impl Home {
         for handler in affinities.unknown_parameters.keys() {
             tracing::warn!(handler = %handler, "no function of `{handler}` has its `affinity` parameter; its replicas are selected by load");
         }
-        let inventory = Inventory {
+        // Before the handlers are read, so that no routes lack both a canary and its promoted version.
+        let canaries = self.handlers.canary_routes();
+        let mut inventory = Inventory {
             affinities: affinities.routes,
             queued: queued.edges,
             edge_timeouts: edge_timeouts(&self.handlers),
+            policies: self.policies.for_nodes(policies),
             ..self.handlers.inventory()
         };
+        add_canaries(&mut inventory, canaries);
         if let Some(machines) = &self.machines {
             let components = inventory.handlers.iter().map(|handler| handler.artifact.clone());
-            machines.set_components(components);
+            let canaries = inventory.policies.canaries.iter();
+            machines.set_components(components.chain(canaries.map(|canary| canary.artifact.clone())));
         }
         self.placement.set_inventory(inventory);
         let problems = handler_problems(&self.config.queue, &self.handlers);

@@ -2,8 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::policies::PolicyAction;
 use crate::edge::EdgeName;
 use crate::name::{HandlerName, InterfaceName};
+use crate::policy::{BreakerState, EdgePolicy, PolicyStatus};
 use crate::transport::{Transport, TransportOptions};
 
 /// Delivery of an edge's calls.
@@ -81,6 +83,33 @@ pub struct Edge {
     /// Queue of a queued edge. Missing while its engine does not answer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub queue: Option<EdgeQueue>,
+    /// The policy that applies to the edge, if it has one of its own.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub policy: Option<EdgePolicy>,
+    /// What all policies have decided on this edge. Missing if there is nothing to report.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub policy_status: Option<PolicyStatus>,
+    /// What policies have done to its calls in the last seconds.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub policy_actions: Vec<PolicyAction>,
+}
+
+impl Edge {
+    /// Returns true if a breaker of any node lets only probes through.
+    pub fn has_open_breaker(&self) -> bool {
+        let state = self.policy_status.as_ref().and_then(|status| status.breaker);
+        state > Some(BreakerState::Closed)
+    }
+
+    /// Returns what policies do to its calls now, in a few words each, the most important first.
+    pub fn policy_notes(&self) -> Vec<String> {
+        let breaker = self.has_open_breaker().then(|| "breaker open".to_owned());
+        let ejected = self.policy_status.iter().flat_map(|status| &status.ejected);
+        let actions = self.policy_actions.iter().map(|action| action.label().to_owned());
+        let notes = breaker.into_iter();
+        let notes = notes.chain(ejected.map(|node| format!("{node} ejected")));
+        notes.chain(actions).collect()
+    }
 }
 
 /// Queue of a queued edge.

@@ -87,6 +87,20 @@ endpoints! {
     /// Returns a stopped handler to service.
     START_HANDLER: POST "/handlers/{name}/start", Operate => ();
 
+    ["Canaries"]
+    /// Lists the running or the last canary of each handler.
+    CANARIES: GET "/canaries", View => Page<canaries::Canary>;
+    /// Returns the running or the last canary of a handler.
+    CANARY: GET "/canaries/{name}", View => canaries::Canary;
+    /// Runs a component beside the stable version of a handler, with a share of its calls.
+    START_CANARY: PUT "/canaries/{name}", Admin, query canaries::CanarySettings, body Wasm => canaries::Canary;
+    /// Changes the share of a canary.
+    SET_CANARY_SHARE: PATCH "/canaries/{name}", Operate, body canaries::CanaryShare => canaries::Canary;
+    /// Replaces the handler's file with its canary.
+    PROMOTE_CANARY: POST "/canaries/{name}/promote", Admin => canaries::Canary;
+    /// Ends a canary, so that the stable version gets all calls.
+    ROLL_BACK_CANARY: POST "/canaries/{name}/rollback", Operate => canaries::Canary;
+
     ["Calls"]
     /// Calls a function of `[HANDLER@]INTERFACE` or of `HANDLER`.
     CALL: POST "/call/{interface}/{function}", Operate, body calls::CallRequest => calls::CallReply;
@@ -132,6 +146,16 @@ endpoints! {
     /// Kills a process, as a crash would.
     KILL_NODE: POST "/nodes/{name}/kill", Operate => ();
 
+    ["Policies"]
+    /// Returns the policies against overload and failures.
+    POLICIES: GET "/policies", View => policies::PolicySettings;
+    /// Turns policies on or off until home restarts, and responds when all nodes apply that.
+    SET_POLICIES: PUT "/policies", Operate, body policies::PolicyChange => policies::PolicySettings;
+    /// Replaces the policy of an edge until home restarts, and responds when all nodes apply it.
+    SET_EDGE_POLICY: PUT "/policies/edge", Operate, body policies::EdgePolicyChange => policies::PolicySettings;
+    /// Replaces the rate limit of a route of the ingress until home restarts.
+    SET_ROUTE_LIMIT: PUT "/policies/route", Operate, body policies::RouteLimit => policies::PolicySettings;
+
     ["Faults"]
     /// Lists the injected faults.
     FAULTS: GET "/faults", View => Page<faults::HandlerFault>;
@@ -139,7 +163,7 @@ endpoints! {
     SET_FAULTS: POST "/faults", Operate, body Page<faults::HandlerFault> => Page<faults::HandlerFault>;
     /// Ends all faults.
     CLEAR_FAULTS: DELETE "/faults", Operate => ();
-    /// Injects a fault into a handler, or into its calls from one caller.
+    /// Injects a fault into a handler, one of its replicas, or its calls from one caller.
     SET_FAULT: PUT "/faults/{name}", Operate, query faults::FaultQuery, body faults::Fault
         => faults::HandlerFault;
     /// Ends faults of a handler.

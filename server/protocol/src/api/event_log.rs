@@ -41,6 +41,30 @@ pub enum EventKind {
     FaultStarted,
     /// An injected fault has expired or was removed.
     FaultEnded,
+    /// A canary was started, or its share was changed.
+    CanaryStarted,
+    /// A canary has replaced the stable version.
+    CanaryPromoted,
+    /// A canary has ended without a promotion.
+    CanaryRolledBack,
+    /// The breaker of an edge has opened on some node.
+    BreakerOpened,
+    /// The breaker of an edge is closed again on all nodes.
+    BreakerClosed,
+    /// A replica that keeps failing gets no more calls from some node.
+    ReplicaEjected,
+    /// An ejected replica gets calls again.
+    ReplicaReturned,
+    /// Calls of an edge are shed, because they wait too long.
+    SheddingStarted,
+    /// Calls of an edge are no longer shed.
+    SheddingEnded,
+    /// A rate limit refuses calls of an edge.
+    RateLimitStarted,
+    /// A rate limit no longer refuses calls of an edge.
+    RateLimitEnded,
+    /// A user has changed a policy.
+    PolicyChanged,
 }
 
 /// One lifecycle event.

@@ -226,7 +226,7 @@ fn check_confined_code(file: &File, report: &mut Report) {
                 "SQL is allowed only in `*/store.rs` and `server/db`",
             );
         }
-        if file.path != "server/http/src/error.rs"
+        if !["server/http/src/error.rs", "server/http/src/error/conversions.rs"].contains(&file.path.as_str())
             && let Some(status) = failure_status(code)
         {
             report.add(

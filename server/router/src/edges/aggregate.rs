@@ -175,6 +175,9 @@ impl Aggregate {
             bytes_out: totals.bytes_out,
             latency_ns: totals.latency.to_latency(),
             queue: None,
+            policy: None,
+            policy_status: None,
+            policy_actions: Vec::new(),
             configured_transport: None,
         }
     }

@@ -1,5 +1,6 @@
 //! A trace as text: a tree of its spans, and the nine steps of its slowest call. Pure.
 
+use cleave_core::telemetry::fields;
 use cleave_core::text::escape;
 use protocol::api::traces::{SpanRow, TraceDetail};
 use protocol::external::DB_QUERY_TEXT;
@@ -95,6 +96,9 @@ fn annotation(span: &Span) -> String {
     let callee = span.peer.as_ref().filter(|_| span.is_external());
     remarks.extend(callee.map(ToString::to_string));
     remarks.extend(span.text_attribute(DB_QUERY_TEXT).map(ToString::to_string));
+    for (label, key) in [("policy", fields::POLICY), ("fault", fields::FAULT)] {
+        remarks.extend(span.text_attribute(key).map(|text| format!("{label}: {text}")));
+    }
     match &span.status {
         SpanStatus::Ok => {}
         SpanStatus::Err => remarks.push("err".to_owned()),

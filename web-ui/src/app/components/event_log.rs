@@ -50,5 +50,17 @@ fn event_label(what: EventKind) -> (&'static str, &'static str) {
         EventKind::PlacementFailed => ("state bad", "placement failed"),
         EventKind::FaultStarted => ("state warn", "fault"),
         EventKind::FaultEnded => ("state soft", "fault ended"),
+        EventKind::CanaryStarted => ("state warn", "canary"),
+        EventKind::CanaryPromoted => ("state ok", "promoted"),
+        EventKind::CanaryRolledBack => ("state bad", "rolled back"),
+        EventKind::BreakerOpened => ("state bad", "breaker open"),
+        EventKind::BreakerClosed => ("state ok", "breaker closed"),
+        EventKind::ReplicaEjected => ("state bad", "ejected"),
+        EventKind::ReplicaReturned => ("state ok", "back"),
+        EventKind::SheddingStarted => ("state warn", "shedding"),
+        EventKind::SheddingEnded => ("state soft", "shedding ended"),
+        EventKind::RateLimitStarted => ("state warn", "rate limit"),
+        EventKind::RateLimitEnded => ("state soft", "below the limit"),
+        EventKind::PolicyChanged => ("state soft", "policy"),
     }
 }

@@ -1,0 +1,144 @@
+//! `RouteLimits`: the rate limits of the routes of the ingress. All clients of a route share its limit.
+//!
+//! `/~NAME/` leads to a handler without a route. So that it is no way around a limit, such a request counts against the
+//! lowest limit among the routes of that handler.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use cleave_core::policy::RateLimiter;
+use http::Uri;
+use parking_lot::Mutex;
+use protocol::api::policies::{ROOT_ROUTE, RouteLimit};
+use protocol::policy::RateLimit;
+use protocol::{CallError, ErrorCode, HandlerName};
+
+use super::routes::{RoutePattern, handler_in_path};
+
+/// The routes with their limits.
+#[derive(Debug, Default)]
+pub struct RouteLimits {
+    /// True if any limit applies. Otherwise requests take no lock.
+    is_active: AtomicBool,
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    is_enabled: bool,
+    /// In the order in which they are tried.
+    routes: Vec<LimitedRoute>,
+}
+
+#[derive(Debug)]
+struct LimitedRoute {
+    pattern: RoutePattern,
+    handler: HandlerName,
+    limit: Option<RateLimit>,
+    limiter: RateLimiter,
+}
+
+impl RouteLimits {
+    /// Creates the limits of all routes. The default pattern is that of the root handler.
+    pub fn new(
+        routes: impl Iterator<Item = (RoutePattern, HandlerName, Option<RateLimit>)>,
+        is_enabled: bool,
+    ) -> Self {
+        let routes = routes.map(|(pattern, handler, limit)| LimitedRoute {
+            pattern,
+            handler,
+            limit,
+            limiter: RateLimiter::default(),
+        });
+        let mut routes: Vec<_> = routes.collect();
+        routes.sort_by_key(|route| route.pattern.rank());
+        let limits = Self::default();
+        limits.update(|state| *state = State { is_enabled, routes });
+        limits
+    }
+
+    /// Returns the routes that have a limit.
+    pub fn list(&self) -> Vec<RouteLimit> {
+        let state = self.state.lock();
+        let limited = state.routes.iter().filter(|route| route.limit.is_some());
+        let limited = limited.map(|route| RouteLimit {
+            route: route.pattern.to_string(),
+            rate_limit: route.limit,
+        });
+        limited.collect()
+    }
+
+    /// Turns all limits on or off.
+    pub fn set_enabled(&self, is_enabled: bool) {
+        self.update(|state| state.is_enabled = is_enabled);
+    }
+
+    /// Replaces the limit of a route. Returns true if it has changed.
+    pub fn set(&self, change: &RouteLimit) -> Result<bool, String> {
+        change.rate_limit.map(RateLimit::check).transpose()?;
+        let pattern = match change.route.as_str() {
+            ROOT_ROUTE => Some(RoutePattern::default()),
+            other => other.parse().ok(),
+        };
+        self.update(|State { routes, .. }| {
+            let Some(route) = (routes.iter_mut()).find(|route| Some(&route.pattern) == pattern.as_ref())
+            else {
+                let known: Vec<_> = routes.iter().map(|route| route.pattern.to_string()).collect();
+                let (route, known) = (&change.route, known.join("`, `"));
+                return Err(format!(
+                    "the ingress has no route `{route}`; its routes are `{known}`"
+                ));
+            };
+            let is_changed = route.limit != change.rate_limit;
+            if is_changed {
+                (route.limit, route.limiter) = (change.rate_limit, RateLimiter::default());
+            }
+            Ok(is_changed)
+        })
+    }
+
+    fn update<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
+        let mut state = self.state.lock();
+        let outcome = change(&mut state);
+        let has_limit = state.routes.iter().any(|route| route.limit.is_some());
+        (self.is_active).store(state.is_enabled && has_limit, Ordering::Relaxed);
+        outcome
+    }
+
+    /// Counts a request to a handler. The error has the time after which another one is let in.
+    pub(super) fn try_take(
+        &self,
+        uri: &Uri,
+        authority: &str,
+        handler: &HandlerName,
+    ) -> Result<(), (CallError, Duration)> {
+        if !self.is_active.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        let authority = authority.parse::<http::uri::Authority>().ok();
+        let host = authority.as_ref().map_or("", |authority| authority.host());
+        let path = Some(uri.path())
+            .filter(|path| path.starts_with('/'))
+            .unwrap_or("/");
+        let mut state = self.state.lock();
+        let mut routes = state.routes.iter_mut().filter(|route| route.handler == *handler);
+        let route = match handler_in_path(path) {
+            Some(_) => routes.min_by_key(|route| route.limit.map_or(u64::MAX, calls_per_hour)),
+            None => routes.find(|route| route.pattern.strip(host, path).is_some()),
+        };
+        let Some((limit, route)) = route.and_then(|route| Some((route.limit?, route))) else {
+            return Ok(());
+        };
+        route.limiter.try_take(limit, Instant::now()).map_err(|wait| {
+            let (route, rate) = (&route.pattern, limit.rate());
+            let message = format!(
+                "the route `{route}` has reached its limit of {rate}; send less, or raise its `rate_limit`"
+            );
+            (CallError::new(ErrorCode::Overloaded, message), wait)
+        })
+    }
+}
+
+fn calls_per_hour(limit: RateLimit) -> u64 {
+    u64::from(limit.calls) * 3_600_000 / limit.period_ms
+}

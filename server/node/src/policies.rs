@@ -1,0 +1,225 @@
+//! `HomePolicies`: the policies of `cleave.toml` with the changes of users, for the nodes, the ingress and the API.
+//!
+//! The policies of edges are kept with the other rules of edges, in `Handlers`. They reach the nodes as a part of the
+//! routes. `resolve` fits them to the handlers, and `activity` follows what the nodes decide.
+
+mod activity;
+mod constants;
+mod resolve;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use cleave_http::{PolicyApi, RouteLimits};
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
+use protocol::api::edges::Edge;
+use protocol::api::event_log::EventKind;
+use protocol::api::policies::{
+    DURATIONS_MS, EdgePolicyChange, EdgePolicySetting, PolicyChange, PolicySettings, RouteLimit, check_range,
+};
+use protocol::policy::{DefaultPolicies, Fallback, Policies};
+use protocol::{HandlerName, format};
+
+use self::activity::Activity;
+pub use self::resolve::{ResolvedPolicies, resolve_policies};
+use crate::config::{Config, EdgeName, PolicySwitches, Via};
+use crate::handlers::Handlers;
+use crate::nodes::NodeRegistry;
+
+/// Maximum time for all nodes to apply a change, which waits for a change of the placement that is in progress.
+const APPLY_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The policies of a home node.
+pub(crate) struct HomePolicies {
+    config: Arc<Config>,
+    handlers: Arc<Handlers>,
+    nodes: Arc<NodeRegistry>,
+    switches: Mutex<PolicySwitches>,
+    pub(crate) route_limits: Arc<RouteLimits>,
+    activity: Mutex<Activity>,
+}
+
+impl HomePolicies {
+    pub(crate) fn new(config: &Arc<Config>, handlers: &Arc<Handlers>, nodes: &Arc<NodeRegistry>) -> Self {
+        Self {
+            config: Arc::clone(config),
+            handlers: Arc::clone(handlers),
+            nodes: Arc::clone(nodes),
+            switches: Mutex::new(config.policies),
+            route_limits: Arc::new(config.route_limits()),
+            activity: Mutex::default(),
+        }
+    }
+
+    /// Fits the policies of the edges to the current handlers.
+    pub(crate) fn resolve(&self) -> ResolvedPolicies {
+        resolve_policies(
+            &self.config,
+            &self.handlers.edge_rules(),
+            &self.handlers.artifacts(),
+        )
+    }
+
+    /// Returns the policies that the nodes must apply.
+    pub(crate) fn for_nodes(&self, resolved: ResolvedPolicies) -> Policies {
+        let PolicySwitches { is_enabled, defaults } = *self.switches.lock();
+        Policies {
+            canaries: Vec::new(),
+            defaults: if is_enabled { defaults } else { DefaultPolicies::OFF },
+            edges: if is_enabled { resolved.edges } else { Vec::new() },
+        }
+    }
+
+    /// Follows the decisions of all nodes, and records in the event log what begins and ends. It never returns.
+    pub(crate) async fn follow_decisions(self: Arc<Self>) {
+        loop {
+            tokio::time::sleep(activity::INTERVAL).await;
+            let decisions = self.nodes.local_node.router.decisions();
+            self.activity.lock().observe(&decisions, &self.nodes.event_log);
+        }
+    }
+
+    fn record_change(&self, handler: Option<&HandlerName>, text: String) {
+        tracing::info!("{text}");
+        match handler.filter(|handler| !handler.is_reserved()) {
+            Some(handler) => (self.nodes.event_log).record_handler(handler, EventKind::PolicyChanged, text),
+            None => (self.nodes.event_log).record_cluster(EventKind::PolicyChanged, text),
+        }
+    }
+}
+
+impl PolicyApi for HomePolicies {
+    fn settings(&self) -> PolicySettings {
+        let PolicySwitches { is_enabled, defaults } = *self.switches.lock();
+        let mut problems = self.resolve().problems;
+        let rules = self.handlers.edge_rules().into_iter();
+        let edges = rules.filter(|(_, rule)| !rule.policy.is_empty());
+        let edges = edges.map(|(edge, rule)| EdgePolicySetting {
+            problem: problems.remove(&edge),
+            edge,
+            policy: rule.policy,
+        });
+        PolicySettings {
+            enabled: is_enabled,
+            defaults,
+            edges: edges.collect(),
+            routes: self.route_limits.list(),
+        }
+    }
+
+    fn change(&self, change: PolicyChange) -> Result<(), String> {
+        let wait_ms_max = change.wait_ms_max;
+        (wait_ms_max.map(|ms| check_range("wait_ms_max", ms, DURATIONS_MS))).transpose()?;
+        let mut switches = self.switches.lock();
+        let PolicySwitches { is_enabled, defaults } = &mut *switches;
+        for (subject, switch, wanted) in [
+            ("policies are", &mut *is_enabled, change.enabled),
+            ("shedding is", &mut defaults.shedding, change.shedding),
+            ("balancing is", &mut defaults.balancing, change.balancing),
+            ("ejection is", &mut defaults.ejection, change.ejection),
+            (
+                "retries on other replicas are",
+                &mut defaults.retries,
+                change.retries,
+            ),
+        ] {
+            if let Some(is_on) = wanted.filter(|wanted| wanted != switch) {
+                *switch = is_on;
+                self.record_change(None, format!("{subject} {}", if is_on { "on" } else { "off" }));
+            }
+        }
+        if let Some(ms) = wait_ms_max.filter(|ms| *ms != defaults.wait_ms_max) {
+            defaults.wait_ms_max = ms;
+            let wait = format::duration(ms * 1_000_000);
+            self.record_change(None, format!("a call is late after waiting {wait}"));
+        }
+        self.route_limits.set_enabled(*is_enabled);
+        self.handlers.notify_switched();
+        Ok(())
+    }
+
+    fn set_edge(&self, change: &EdgePolicyChange) -> Result<(), String> {
+        let policy = change
+            .to_policy()
+            .map_err(|reason| format!("`{}`: {reason}", change.edge))?;
+        let artifacts = self.handlers.artifacts();
+        let changed = self.handlers.change_edge_rules(|rules| {
+            // An existing rule can name the interface with another version or without one.
+            let interface = resolve::called_interface(&self.config, &change.edge, &artifacts);
+            let called = interface.as_ref().unwrap_or(&change.edge.interface);
+            let applied = EdgeName::find_rule(rules, &change.edge.caller, called);
+            let (edge, mut rule) = applied.map_or_else(
+                || (change.edge.clone(), Default::default()),
+                |(edge, rule)| (edge.clone(), rule.clone()),
+            );
+            if policy.is_empty() && applied.is_none() {
+                interface?;
+            } else if !policy.is_empty() {
+                if rule.via == Via::Queue {
+                    return Err("its calls are queued, so they have `tries` and `backoff` instead".to_owned());
+                }
+                if let Some(Fallback::Handler(name)) = &policy.fallback
+                    && !artifacts.contains_key(name)
+                {
+                    return Err(format!(
+                        "`fallback`: there is no handler `{name}`; see `cleave ls handlers`"
+                    ));
+                }
+                resolve::check(&self.config, &change.edge, &policy, &artifacts)?;
+            }
+            if std::mem::replace(&mut rule.policy, policy.clone()) == policy {
+                return Ok(None);
+            }
+            rules.insert(edge.clone(), rule);
+            Ok(Some(edge))
+        });
+        if let Some(edge) = changed.map_err(|reason| format!("`{}`: {reason}", change.edge))? {
+            self.record_change(Some(&edge.caller), format!("`{edge}` now has: {policy}"));
+        }
+        Ok(())
+    }
+
+    fn set_route(&self, change: &RouteLimit) -> Result<(), String> {
+        if self.route_limits.set(change)? {
+            let limit = change.rate_limit.map(|limit| format!("the rate limit {limit}"));
+            let limit = limit.as_deref().unwrap_or("no rate limit");
+            self.record_change(None, format!("the route `{}` now has {limit}", change.route));
+        }
+        Ok(())
+    }
+
+    fn wait_until_applied(&self) -> BoxFuture<'_, bool> {
+        let mut applied = self.nodes.applied_policies.subscribe();
+        let waiting = async move {
+            loop {
+                // Resolved each time, because handlers and policies can change again meanwhile.
+                let wanted = self.for_nodes(self.resolve());
+                if *applied.borrow_and_update() == wanted || applied.changed().await.is_err() {
+                    return;
+                }
+            }
+        };
+        (tokio::time::timeout(APPLY_TIMEOUT, waiting).map(|outcome| outcome.is_ok())).boxed()
+    }
+
+    fn describe(&self, edges: &mut [Edge]) {
+        let mut decisions = self.nodes.local_node.router.decisions();
+        let routes = Arc::clone(&self.nodes.local_node.routes.lock());
+        let activity = self.activity.lock();
+        for edge in edges {
+            let applied = routes.policies.0.edges.iter().find(|applied| {
+                applied.caller == edge.caller && applied.interface.is_compatible_with(&edge.interface)
+            });
+            edge.policy = applied.map(|applied| applied.policy.clone());
+            let key = cleave_router::edges::EdgeKey {
+                caller: edge.caller.clone(),
+                callee: edge.callee.clone(),
+                interface: edge.interface.clone(),
+            };
+            edge.policy_status = decisions.remove(&key);
+            edge.policy_actions = activity.actions(&key);
+        }
+    }
+}

@@ -1,0 +1,313 @@
+//! `cleave policy`: lists and changes the policies against overload and failures.
+
+use std::time::Duration;
+
+use clap::{Args, Subcommand, ValueEnum};
+use protocol::api::endpoints;
+use protocol::api::policies::{EdgePolicyChange, PolicyChange, PolicySettings, RouteLimit};
+use protocol::policy::{ALL_FUNCTIONS, Fallback, RateLimit};
+use protocol::{EdgeName, format};
+
+use super::Remote;
+use super::client::Client;
+use super::error::Error;
+use super::fault::milliseconds;
+use super::output::{Table, print, print_json};
+
+/// Additional time for all nodes to apply a change.
+const APPLY_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Arguments of `cleave policy`.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+A change applies to all nodes and lasts until the home node restarts; cleave.toml has the same settings. `cleave ls edges`
+shows what the policies do, and traces have it as `cleave.policy`.
+
+EXAMPLES:
+  cleave policy set 'frontend -> shop:ad/ad' --breaker                   stop calling after 5 failures in a row
+  cleave policy set 'frontend -> shop:ad/ad' --idempotent get-ads        try a failed call twice more
+  cleave policy set 'frontend -> shop:ad/ad' --fallback '{\"get-ads\": {\"ok\": []}}'
+  cleave policy set / --rate-limit 100/s                                 limit the root route of the ingress
+  cleave policy rm 'frontend -> shop:ad/ad' breaker                      keep the rest of its policy
+  cleave policy off                                                      see how the system behaves without any")]
+pub(super) struct PolicyArgs {
+    #[command(subcommand)]
+    command: PolicyCommand,
+}
+
+#[derive(Debug, Subcommand)]
+enum PolicyCommand {
+    /// List the policies
+    Ls {
+        #[command(flatten)]
+        remote: Remote,
+    },
+    /// Add to the policy of an edge, or limit the rate of a route
+    Set(SetArgs),
+    /// Remove the policy of an edge or parts of it, or the rate limit of a route
+    Rm(RmArgs),
+    /// Turn the policies on again, or single ones of those that need no settings
+    On {
+        #[command(flatten)]
+        switch: SwitchArgs,
+
+        /// Waiting time above which calls are shed during an overload
+        #[arg(long, value_name = "D", value_parser = milliseconds)]
+        max_wait: Option<u64>,
+    },
+    /// Turn all policies off, or single ones of those that need no settings
+    Off(SwitchArgs),
+}
+
+/// What a policy belongs to.
+#[derive(Debug, Clone)]
+enum Target {
+    Edge(EdgeName),
+    Route(String),
+}
+
+#[derive(Debug, Args)]
+#[group(id = "policy", required = true, multiple = true, args = [
+    "breaker", "failures", "pause", "rate_limit", "idempotent", "retries", "fallback",
+])]
+struct SetArgs {
+    /// An edge, as 'CALLER -> INTERFACE', or a route of the ingress, as /api; / is its root
+    #[arg(value_parser = target)]
+    target: Target,
+
+    /// Add a circuit breaker
+    #[arg(long)]
+    breaker: bool,
+
+    /// Failures in a row that open the breaker [default: 5]
+    #[arg(long, value_name = "N")]
+    failures: Option<u32>,
+
+    /// Time between two probes of the open breaker [default: 1s]
+    #[arg(long, value_name = "D", value_parser = milliseconds)]
+    pause: Option<u64>,
+
+    /// Calls that each node sends at most, as 100/s, 30/min or 10/h
+    #[arg(long, value_name = "RATE")]
+    rate_limit: Option<RateLimit>,
+
+    /// Calls that the rate limit lets through at once [default: those of one second]
+    #[arg(long, value_name = "N", requires = "rate_limit")]
+    burst: Option<u32>,
+
+    /// Functions or HTTP methods that may run twice, and so are retried; without names, all
+    #[arg(long, value_name = "NAMES", value_delimiter = ',', num_args = 0..=1, default_missing_value = ALL_FUNCTIONS)]
+    idempotent: Option<Vec<String>>,
+
+    /// Further attempts after a failed call of an idempotent function, 0 to 5 [default: 2]
+    #[arg(long, value_name = "N")]
+    retries: Option<u32>,
+
+    /// What answers a failed call: another handler, or results as {"FUNCTION": RESULT}
+    #[arg(long, value_name = "HANDLER|JSON")]
+    fallback: Option<Fallback>,
+
+    #[command(flatten)]
+    remote: Remote,
+}
+
+#[derive(Debug, Args)]
+struct RmArgs {
+    /// An edge, as 'CALLER -> INTERFACE', or a route of the ingress, as /api; / is its root
+    #[arg(value_parser = target)]
+    target: Target,
+
+    /// Parts to remove; without any, all
+    parts: Vec<Part>,
+
+    #[command(flatten)]
+    remote: Remote,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum Part {
+    Breaker,
+    RateLimit,
+    Retries,
+    Fallback,
+}
+
+#[derive(Debug, Args)]
+struct SwitchArgs {
+    /// Single policies; without any, the switch for all, also those of edges and routes
+    policies: Vec<Switch>,
+
+    #[command(flatten)]
+    remote: Remote,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum Switch {
+    Shedding,
+    Balancing,
+    Ejection,
+    Retries,
+}
+
+pub(super) async fn run(args: &PolicyArgs) -> Result<(), Error> {
+    let client = |remote: &Remote| remote.client().waiting(APPLY_TIMEOUT);
+    let (remote, settings) = match &args.command {
+        PolicyCommand::Ls { remote } => (remote, remote.client().fetch(&endpoints::POLICIES).await?),
+        PolicyCommand::Set(args) => (&args.remote, set(&client(&args.remote), args).await?),
+        PolicyCommand::Rm(args) => (&args.remote, remove(&client(&args.remote), args).await?),
+        PolicyCommand::On { switch, max_wait } => {
+            let change = PolicyChange {
+                wait_ms_max: *max_wait,
+                ..switch.change(true)
+            };
+            let remote = &switch.remote;
+            (
+                remote,
+                client(remote).send(&endpoints::SET_POLICIES, &change).await?,
+            )
+        }
+        PolicyCommand::Off(switch) => {
+            let (remote, change) = (&switch.remote, switch.change(false));
+            (
+                remote,
+                client(remote).send(&endpoints::SET_POLICIES, &change).await?,
+            )
+        }
+    };
+    if remote.json { print_json(&settings) } else { print(&table(&settings)) }
+}
+
+impl SwitchArgs {
+    fn change(&self, is_on: bool) -> PolicyChange {
+        let named = |switch| self.policies.contains(&switch).then_some(is_on);
+        PolicyChange {
+            enabled: self.policies.is_empty().then_some(is_on),
+            shedding: named(Switch::Shedding),
+            wait_ms_max: None,
+            balancing: named(Switch::Balancing),
+            ejection: named(Switch::Ejection),
+            retries: named(Switch::Retries),
+        }
+    }
+}
+
+async fn set(client: &Client, args: &SetArgs) -> Result<PolicySettings, Error> {
+    let rate_limit = args.rate_limit.map(|limit| RateLimit {
+        burst: args.burst.unwrap_or(limit.burst),
+        ..limit
+    });
+    let has_breaker = args.breaker || args.failures.is_some() || args.pause.is_some();
+    let has_retries = args.idempotent.is_some() || args.retries.is_some();
+    let edge = match &args.target {
+        Target::Edge(edge) => edge,
+        Target::Route(route) if has_breaker || has_retries || args.fallback.is_some() => {
+            return Err(only_rate_limit(route));
+        }
+        Target::Route(route) => return set_route(client, route, rate_limit).await,
+    };
+    let mut change = current(client, edge).await?;
+    if has_breaker {
+        let breaker = change.breaker.get_or_insert_default();
+        breaker.failures = args.failures.unwrap_or(breaker.failures);
+        breaker.pause_ms = args.pause.unwrap_or(breaker.pause_ms);
+    }
+    change.rate_limit = rate_limit.or(change.rate_limit);
+    change.idempotent = args.idempotent.clone().unwrap_or(change.idempotent);
+    change.retries = args.retries.or(change.retries);
+    change.fallback = args.fallback.clone().or(change.fallback);
+    Ok(client.send(&endpoints::SET_EDGE_POLICY, &change).await?)
+}
+
+async fn remove(client: &Client, args: &RmArgs) -> Result<PolicySettings, Error> {
+    let edge = match &args.target {
+        Target::Edge(edge) => edge,
+        Target::Route(route) if args.parts.iter().any(|part| *part != Part::RateLimit) => {
+            return Err(only_rate_limit(route));
+        }
+        Target::Route(route) => return set_route(client, route, None).await,
+    };
+    let mut change = current(client, edge).await?;
+    for part in if args.parts.is_empty() { Part::value_variants() } else { &args.parts } {
+        match part {
+            Part::Breaker => change.breaker = None,
+            Part::RateLimit => change.rate_limit = None,
+            Part::Retries => (change.idempotent, change.retries) = (Vec::new(), None),
+            Part::Fallback => change.fallback = None,
+        }
+    }
+    Ok(client.send(&endpoints::SET_EDGE_POLICY, &change).await?)
+}
+
+/// Returns the change that keeps the policy of an edge as it is.
+async fn current(client: &Client, edge: &EdgeName) -> Result<EdgePolicyChange, Error> {
+    let settings = client.fetch(&endpoints::POLICIES).await?;
+    let setting = settings.of_edge(&edge.caller, &edge.interface);
+    let policy = setting.map(|setting| setting.policy.clone());
+    Ok(EdgePolicyChange::new(edge.clone(), policy.unwrap_or_default()))
+}
+
+async fn set_route(
+    client: &Client,
+    route: &str,
+    rate_limit: Option<RateLimit>,
+) -> Result<PolicySettings, Error> {
+    let route = route.to_owned();
+    Ok((client.send(&endpoints::SET_ROUTE_LIMIT, &RouteLimit { route, rate_limit })).await?)
+}
+
+fn only_rate_limit(route: &str) -> Error {
+    Error::Usage(format!(
+        "`{route}` names a route, which can have only a rate limit; write an edge as 'CALLER -> INTERFACE'"
+    ))
+}
+
+fn table(settings: &PolicySettings) -> String {
+    let defaults = settings.defaults;
+    let wait = format::duration(defaults.wait_ms_max.saturating_mul(1_000_000));
+    let mut table = Table::new(&["FOR", "POLICY"], &[]);
+    for (name, is_on, text) in [
+        (
+            "shedding",
+            defaults.shedding,
+            &*format!("of calls that wait for over {wait} during an overload"),
+        ),
+        (
+            "balancing",
+            defaults.balancing,
+            "avoids slow and failing replicas",
+        ),
+        ("ejection", defaults.ejection, "of replicas that keep failing"),
+        (
+            "retries",
+            defaults.retries,
+            "of calls that a replica refuses, on another one",
+        ),
+    ] {
+        let text = if is_on { format!("{name} {text}") } else { format!("no {name}") };
+        table.row(["all calls".to_owned(), text]);
+    }
+    let mut notes = String::new();
+    for setting in &settings.edges {
+        table.row([setting.edge.to_string(), setting.policy.to_string()]);
+        if let Some(problem) = &setting.problem {
+            notes.push_str(&format!("warning: `{}`: {problem}\n", setting.edge));
+        }
+    }
+    for RouteLimit { route, rate_limit } in &settings.routes {
+        if let Some(limit) = rate_limit {
+            table.row([format!("route {route}"), format!("rate limit {limit}")]);
+        }
+    }
+    if !settings.enabled {
+        notes.push_str("All policies are off, so none of these applies. `cleave policy on` turns them on.\n");
+    }
+    table.render() + &notes
+}
+
+fn target(text: &str) -> Result<Target, String> {
+    if text.contains("->") {
+        text.parse().map(Target::Edge)
+    } else {
+        Ok(Target::Route(text.to_owned()))
+    }
+}
