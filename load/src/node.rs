@@ -4,6 +4,7 @@ pub(crate) mod api;
 pub(crate) mod edges;
 pub(crate) mod machine;
 pub mod placement;
+pub(crate) mod policies;
 pub(crate) mod process;
 pub(crate) mod query_counter;
 pub(crate) mod server_stats;

@@ -81,6 +81,8 @@ pub(crate) struct State {
     free_from: Mutex<Instant>,
     /// Modes of all requested placements, in order.
     pub(crate) puts: Mutex<Vec<Mode>>,
+    /// Whether the policies were on at the start, and after each change.
+    pub(crate) policies: Mutex<Vec<bool>>,
     /// Number of shop requests so far.
     pub(crate) requests: AtomicU64,
     in_flight: AtomicUsize,
@@ -113,6 +115,7 @@ impl TestServer {
             stalled_until: Mutex::new(None),
             free_from: Mutex::new(Instant::now()),
             puts: Mutex::new(Vec::new()),
+            policies: Mutex::new(vec![true]),
             requests: AtomicU64::new(0),
             in_flight: AtomicUsize::new(0),
             in_flight_max: AtomicUsize::new(0),
@@ -267,6 +270,12 @@ impl State {
                 "dead": 0, "done": 0, "failed_attempts": 0, "oldest_ready_ms": 1, "enqueue_rate_per_s": 0.0,
                 "done_rate_per_s": 0.0, "tries": 3, "paused": false,
             }] }),
+            (_, "/api/v1/policies") => {
+                let change: serde_json::Value = serde_json::from_slice(body).unwrap_or_default();
+                let mut settings = self.policies.lock();
+                settings.extend(change["enabled"].as_bool());
+                json!({ "enabled": settings.last(), "edges": [], "routes": [] })
+            }
             (&Method::GET, "/api/v1/nodes") => json!({ "items": [self.home()] }),
             (&Method::GET, "/api/v1/placement") => {
                 let (generation, placement) = self.placement.lock().clone();

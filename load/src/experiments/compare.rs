@@ -22,6 +22,7 @@ use crate::generator::worker_thread;
 use crate::node::api::Api;
 use crate::node::edges;
 use crate::node::placement::{PlacementSwitch, Side, with_restore_error};
+use crate::node::policies::FallbackCounter;
 use crate::node::query_counter::{QueryCounter, QueryCounts};
 use crate::node::server_stats::StatsReader;
 use crate::reports::focus::Focus;
@@ -121,8 +122,10 @@ pub async fn run(compare: &Compare, stop: &Stop, sink: &Sink) -> anyhow::Result<
         .work
         .set_up_threads(compare.options.users, run.threads, stop, sink)
         .await?;
+    let fallbacks = FallbackCounter::start_if(run.meter.api()).await;
     let measured = run.measure(Instant::now() - preparation).await;
     let api = run.meter.api().expect("a comparison has an API");
+    run.notes.extend(fallbacks.note(api).await);
     let restored = run.placements.restore(api, sink).await;
     let layout = with_restore_error(measured, &restored)?;
     run.read_calls().await;

@@ -2,7 +2,8 @@
 //! apart, while visitors use all operations.
 //!
 //! *Together* means all handlers in one child process. So home, which has the listeners, survives a crash in both
-//! placements. The original placement is always restored at the end, and faults also expire by themselves.
+//! placements. The original placement and policies are always restored at the end, and faults also expire by
+//! themselves.
 
 mod description;
 mod impact;
@@ -25,6 +26,7 @@ use crate::generator::progress::{Event, Sink};
 use crate::model::scenario::Scenario;
 use crate::node::api::Api;
 use crate::node::placement::{PlacementSwitch, with_restore_error};
+use crate::node::policies::{PolicySwitch, side_name};
 use crate::reports::report::warnings::busy_machine;
 use crate::stop::Stop;
 
@@ -61,6 +63,8 @@ pub struct FaultPlan {
     pub fault_time: Duration,
     /// Time after which a visitor gives up and a request counts as failed.
     pub visitor_timeout: Duration,
+    /// True if each fault is injected without policies, and then with them.
+    pub compares_policies: bool,
 }
 
 /// Runs all faults in both placements, restores the original placement and returns the report. `stop` ends the run
@@ -87,6 +91,7 @@ pub async fn run(plan: &FaultPlan, stop: &Stop, sink: &Sink) -> anyhow::Result<F
     let mut run = Run {
         plan,
         prepared: prepare(&options).await?,
+        policies: PolicySwitch::new(&api, plan.compares_policies).await?,
         api,
         stop: stop.clone(),
         sink,
@@ -102,7 +107,7 @@ pub async fn run(plan: &FaultPlan, stop: &Stop, sink: &Sink) -> anyhow::Result<F
     let restored = run.restore(found).await;
     with_restore_error(measured, &restored)?;
     if let Err(error) = restored {
-        let note = format!("The original placement could not be restored: {error:#}.");
+        let note = format!("The original settings could not be restored: {error:#}.");
         run.notes.push(note);
     }
     if run.impacts.is_empty() {
@@ -159,6 +164,7 @@ struct Run<'p> {
     plan: &'p FaultPlan,
     prepared: Prepared,
     api: Api,
+    policies: PolicySwitch,
     stop: Stop,
     sink: &'p Sink,
     /// The handlers that get faults, with their calls per second without a fault.
@@ -179,26 +185,39 @@ impl Run<'_> {
             if !is_placed || !self.measure_baseline(mode).await? {
                 return Ok(());
             }
-            let faults = self.faults(mode);
-            let time: Duration = faults
-                .iter()
-                .map(|(kind, _)| kind.usual_time(self.plan.fault_time))
-                .sum();
-            let (count, seconds) = (faults.len(), time.as_secs());
-            (self.sink)(&Event::Phase(format!(
-                "{} {name}: about {seconds} s",
-                plural(count as u64, "fault", "faults")
-            )));
-            for (index, (kind, handlers)) in faults.into_iter().enumerate() {
-                let Some(impact) = self.inject(mode, kind, handlers).await? else {
+            for &policies in self.policies.sides() {
+                self.api.enable_policies(policies).await?;
+                if !self.inject_all(mode, policies).await? {
                     return Ok(());
-                };
-                let text = format!("  {:>3} of {count}  {}", index + 1, impact.sentence());
-                (self.sink)(&Event::Phase(text));
-                self.impacts.push(impact);
+                }
             }
         }
         Ok(())
+    }
+
+    /// Injects one fault after the other. Returns false if the run is stopped.
+    async fn inject_all(&mut self, mode: Mode, policies: Option<bool>) -> anyhow::Result<bool> {
+        let faults = self.faults(mode);
+        let time: Duration = faults
+            .iter()
+            .map(|(kind, _)| kind.usual_time(self.plan.fault_time))
+            .sum();
+        let (count, seconds) = (faults.len(), time.as_secs());
+        (self.sink)(&Event::Phase(format!(
+            "{} {}: about {seconds} s",
+            plural(count as u64, "fault", "faults"),
+            side_name(mode.as_str(), policies)
+        )));
+        for (index, (kind, handlers)) in faults.into_iter().enumerate() {
+            let Some(mut impact) = self.inject(mode, kind, handlers).await? else {
+                return Ok(false);
+            };
+            impact.policies = policies;
+            let text = format!("  {:>3} of {count}  {}", index + 1, impact.sentence());
+            (self.sink)(&Event::Phase(text));
+            self.impacts.push(impact);
+        }
+        Ok(true)
     }
 
     /// Returns the faults to inject, each with the handlers that it hits. Together, one crash hits all.
@@ -292,13 +311,14 @@ impl Run<'_> {
         }
     }
 
-    /// Ends all faults and restores the original placement, also after the run was stopped.
+    /// Ends all faults and restores the original policies and placement, also after the run was stopped.
     async fn restore(&mut self, found: Placement) -> anyhow::Result<()> {
         let cleared = self.api.clear_faults().await;
+        let switched = self.policies.restore(&self.api).await;
         PlacementSwitch::new(&[], found)
             .restore(&self.api, self.sink)
             .await?;
-        cleared
+        cleared.and(switched)
     }
 
     fn report(self) -> FaultReport {

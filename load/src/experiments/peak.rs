@@ -2,13 +2,16 @@
 //!
 //! Operations of the scenario can be measured one after the other, so that a report compares them under the same load,
 //! such as a call with the same call through a queue. If the target is a Cleave, the depth of its queues is read too.
-//! Each side ends when they are empty, so it does not disturb the next one.
+//! Each side ends when they are empty, so it does not disturb the next one. If policies are compared, each side runs
+//! without and with them, and their setting is restored at the end.
 
 mod queue_depth;
 
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
+
+use anyhow::ensure;
 
 use crate::experiments::run::{Options, Prepared, ServerAccess, check_thresholds, prepare};
 use crate::format;
@@ -20,6 +23,7 @@ use crate::generator::workload::Workload;
 use crate::model::scenario::Scenario;
 use crate::node::api::Api;
 use crate::node::edges;
+use crate::node::policies::{FallbackCounter, PolicySwitch, side_name};
 use crate::node::query_counter::QueryCounter;
 use crate::node::server_stats::ServerStats;
 use crate::reports::peak::{PeakReport, PeakSide};
@@ -38,6 +42,12 @@ pub async fn run(options: &Options, plan: &PeakPlan, stop: &Stop, sink: &Sink) -
     let scenarios = plan.scenarios(&options.scenario).map_err(anyhow::Error::msg)?;
     let prepared = prepare(options).await?;
     let server = ServerAccess::open(options, &prepared.work.target).await;
+    ensure!(
+        !plan.compares_policies || server.meter.api().is_some(),
+        "only the policies of a Cleave can be compared; name the API of the target with --server"
+    );
+    let api = Api::new(&options.server);
+    let switch = PolicySwitch::new(&api, plan.compares_policies).await?;
     let mut run = Run {
         options,
         plan,
@@ -51,12 +61,23 @@ pub async fn run(options: &Options, plan: &PeakPlan, stop: &Stop, sink: &Sink) -
         stop,
         sink,
     };
-    for scenario in scenarios {
-        run.measure(scenario).await?;
-        if stop.is_stopped() {
-            break;
+    let measured = async {
+        for scenario in scenarios {
+            for &policies in switch.sides() {
+                api.enable_policies(policies).await?;
+                run.measure(scenario.clone(), policies).await?;
+                if stop.is_stopped() {
+                    return Ok(());
+                }
+            }
         }
-    }
+        Ok(())
+    };
+    let measured: anyhow::Result<()> = measured.await;
+    let restored = switch.restore(&api).await;
+    let remark = restored.err().map(|error| format!("cannot {error:#}"));
+    measured.map_err(|error| remark.iter().cloned().fold(error, anyhow::Error::context))?;
+    run.notes.extend(remark);
     Ok(run.report())
 }
 
@@ -78,11 +99,11 @@ struct Run<'r> {
 
 impl Run<'_> {
     /// Measures one side, and waits until the queues are empty.
-    async fn measure(&mut self, scenario: Scenario) -> anyhow::Result<()> {
-        let name = if self.plan.operations.is_empty() {
-            self.server.placement.clone()
-        } else {
-            scenario.operations[0].name.clone()
+    async fn measure(&mut self, scenario: Scenario, policies: Option<bool>) -> anyhow::Result<()> {
+        let name = match (self.plan.operations.is_empty(), policies) {
+            (true, None) => self.server.placement.clone(),
+            (true, Some(_)) => side_name("", policies),
+            (false, _) => side_name(&scenario.operations[0].name, policies),
         };
         let operations: Vec<String> = scenario
             .operations
@@ -102,6 +123,7 @@ impl Run<'_> {
             .await?;
         let mut queries = QueryCounter::start(self.server.meter.api()).await;
         let mut queues = self.open_queues();
+        let fallbacks = FallbackCounter::start_if(self.server.meter.api()).await;
         let outcome = self.send(&name, scenario, queues.as_mut()).await?;
         if let Some(queues) = &mut queues {
             (self.sink)(&Event::Phase(format!("{name} · waiting for empty queues")));
@@ -116,12 +138,16 @@ impl Run<'_> {
             queries.add_to(api, &mut totals.queries).await;
         }
         let depths = queues.map(|queues| queues.into_depths(outcome.period.start));
-        let side = PeakSide::new(
+        let mut side = PeakSide::new(
             &name,
             self.plan,
             totals.timelines.first(),
             depths.unwrap_or_default(),
         );
+        side.policies = policies;
+        if let Some(api) = self.server.meter.api() {
+            side.fallbacks = fallbacks.count(api).await;
+        }
         if side.queue.last().is_some_and(|last| last.messages > 0) && !self.stop.is_stopped() {
             self.notes.push(format!(
                 "{name}: the queues still had messages when the measurement ended"

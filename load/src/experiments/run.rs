@@ -20,6 +20,7 @@ use crate::model::secrets;
 use crate::node::api::{Api, serves};
 use crate::node::edges;
 use crate::node::machine::Machine;
+use crate::node::policies::FallbackCounter;
 use crate::node::query_counter::QueryCounter;
 use crate::node::server_stats::StatsReader;
 use crate::reports::plan::{Measurement, RunPlan, SinglePlan, schedule_hash};
@@ -123,6 +124,7 @@ pub async fn run(
         .set_up_threads(options.users, threads, stop, sink)
         .await?;
     let mut queries = QueryCounter::start(meter.api()).await;
+    let fallbacks = FallbackCounter::start_if(meter.api()).await;
     let outcome = open_loop::run(&plan, &mut meter, stop, sink).await?;
     let mut totals = PlacementTotals::new(&name, options.scenario.operations.len());
     totals.add_block(&outcome, 0);
@@ -132,6 +134,7 @@ pub async fn run(
             .await
             .ok();
         queries.add_to(api, &mut totals.queries).await;
+        notes.extend(fallbacks.note(api).await);
     }
     let placement = PlacementResult::new(&totals, &prepared.operations);
     let generator = Generator::assess(std::slice::from_ref(&totals), threads, options.users);

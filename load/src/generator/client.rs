@@ -158,6 +158,17 @@ pub enum Failure {
 }
 
 impl Failure {
+    /// Returns true if the target has refused the request: status 429 or 503, or in gRPC `RESOURCE_EXHAUSTED` or
+    /// `UNAVAILABLE`.
+    pub fn is_shed(&self) -> bool {
+        matches!(self, Self::Status(429 | 503 | 8 | 14))
+    }
+
+    /// Returns true if a visitor who retries would send the request again.
+    pub fn is_transient(&self) -> bool {
+        self.is_shed() || matches!(self, Self::Connect | Self::Broken | Self::Timeout)
+    }
+
     /// Returns the name of this kind of failure in reports.
     pub fn kind(&self) -> &str {
         match self {

@@ -355,6 +355,7 @@ impl Sender {
             intended: operation.due,
             sent: now,
             end: now,
+            retries: 0,
             outcome: Err(Failure::Unsent),
         };
         if operation.is_recorded {

@@ -17,6 +17,8 @@ use crate::generator::timeline::Timeline;
 /// Longest recorded duration: one hour. Longer ones are recorded as this.
 const NANOS_MAX: u64 = 3_600_000_000_000;
 const DIGITS: u8 = 3;
+/// Largest share of shed requests with which the times of the others are compared.
+pub const SHED_SHARE_MAX: f64 = 0.01;
 
 /// Returns an empty histogram of nanoseconds: 1 ns to 1 h, 3 significant digits, 270 KB.
 pub fn histogram() -> Histogram<u64> {
@@ -37,7 +39,9 @@ pub struct Sample {
     pub sent: Instant,
     /// Time at which the response was complete.
     pub end: Instant,
-    /// Success, or the reason of the failure.
+    /// Number of attempts after the first one.
+    pub retries: u32,
+    /// Success, or the reason of the failure, of the last attempt.
     pub outcome: Result<(), Failure>,
 }
 
@@ -83,6 +87,8 @@ pub struct Recorder {
     pub requests: u64,
     /// Failed requests.
     pub errors: u64,
+    /// Attempts after the first one of each request.
+    pub retries: u64,
     /// Number of failures by reason. Each status has its own entry.
     pub failures: BTreeMap<Failure, u64>,
     /// Requests that ended within the recorded time, including those of the warm-up. Only an open loop counts them.
@@ -107,9 +113,19 @@ pub struct Recorder {
 }
 
 impl Recorder {
-    /// Returns the number of requests that reached the target. Costs per request are relative to these.
-    pub fn sent(&self) -> u64 {
-        self.requests - self.failures.get(&Failure::Unsent).copied().unwrap_or_default()
+    /// Returns the number of requests that reached the target and were not shed. Costs per request are relative to these.
+    pub fn served(&self) -> u64 {
+        self.requests - self.shed() - self.failures.get(&Failure::Unsent).copied().unwrap_or_default()
+    }
+
+    /// Returns the number of requests that the target has refused.
+    pub fn shed(&self) -> u64 {
+        let shed = self.failures.iter().filter(|(failure, _)| failure.is_shed());
+        shed.map(|(_, count)| count).sum()
+    }
+
+    pub fn shed_share(&self) -> f64 {
+        self.shed() as f64 / self.requests.max(1) as f64
     }
 
     /// Describes why requests failed, for an error message.
@@ -133,6 +149,7 @@ impl Recorder {
         Self {
             requests: 0,
             errors: 0,
+            retries: 0,
             failures: BTreeMap::new(),
             window: WindowCounts::default(),
             queued: 0,
@@ -173,6 +190,7 @@ impl Recorder {
         let response = nanos(sample.end.saturating_duration_since(sample.intended));
         let operation = &mut self.operations[sample.operation];
         self.requests += 1;
+        self.retries += u64::from(sample.retries);
         operation.requests += 1;
         if sample.first {
             self.queue_delay
@@ -206,6 +224,7 @@ impl Recorder {
     pub fn merge(&mut self, other: &Self) {
         self.requests += other.requests;
         self.errors += other.errors;
+        self.retries += other.retries;
         self.queued += other.queued;
         self.window.answered += other.window.answered;
         self.window.operations += other.window.operations;
@@ -242,6 +261,12 @@ pub fn is_timed(outcome: &Result<(), Failure>) -> bool {
     matches!(outcome, Ok(()) | Err(Failure::Timeout | Failure::Unsent))
 }
 
+/// Converts a quantile of all requests to one of those with a latency. Shed requests count as the slowest ones. Returns
+/// `None` if the quantile is one of them.
+pub fn quantile_of_timed(quantile: f64, shed_share: f64) -> Option<f64> {
+    Some(quantile / (1.0 - shed_share)).filter(|quantile| *quantile <= 1.0)
+}
+
 /// Converts a duration to whole nanoseconds.
 pub fn nanos(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
@@ -263,6 +288,7 @@ mod tests {
             intended: base,
             sent: at(sent_ms),
             end: at(end_ms),
+            retries: 0,
             outcome,
         }
     }

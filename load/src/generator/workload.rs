@@ -43,7 +43,13 @@ impl Workload {
             .enumerate()
         {
             let sent = Instant::now();
-            let outcome = self.request(session, step, Draw::Arrival(arrival.draw)).await;
+            let mut retries = 0;
+            let outcome = loop {
+                match self.request(session, step, Draw::Arrival(arrival.draw)).await {
+                    Err(failure) if retries < self.scenario.retries && failure.is_transient() => retries += 1,
+                    outcome => break outcome,
+                }
+            };
             let end = Instant::now();
             let (first, has_failed) = (index == 0, outcome.is_err());
             samples.push(Sample {
@@ -52,6 +58,7 @@ impl Workload {
                 intended,
                 sent,
                 end,
+                retries,
                 outcome,
             });
             if has_failed {

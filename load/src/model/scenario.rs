@@ -43,6 +43,8 @@ pub struct Scenario {
     pub name: String,
     /// Timeout of a step.
     pub timeout: Duration,
+    /// How often a request of an operation is sent again at once, after a timeout, a lost connection or a refusal.
+    pub retries: u32,
     /// Variables, by index. Each column of a CSV file and each captured name is one.
     pub variables: Vec<Variable>,
     /// Pages with values of variables.

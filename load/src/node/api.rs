@@ -13,6 +13,7 @@ use protocol::api::endpoint::Endpoint;
 use protocol::api::handlers::Handler;
 use protocol::api::nodes::Node;
 use protocol::api::placement::{Accepted, Placement, PlacementStatus};
+use protocol::api::policies::PolicyChange;
 use protocol::api::{Status, endpoints};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -70,6 +71,19 @@ impl Api {
     pub async fn edge_costs(&self, since: u64, until: u64) -> anyhow::Result<EdgeCosts> {
         let costs = endpoints::EDGE_COSTS.with("since", since).with("until", until);
         self.fetch(&costs).await
+    }
+
+    /// Turns all policies on or off, unless `enabled` is `None`. Returns when all nodes apply that.
+    pub async fn enable_policies(&self, enabled: Option<bool>) -> anyhow::Result<()> {
+        if enabled.is_some() {
+            let change = PolicyChange {
+                enabled,
+                ..PolicyChange::default()
+            };
+            let changed = self.client.send(&endpoints::SET_POLICIES, &change).await;
+            changed.context("turn the policies on or off")?;
+        }
+        Ok(())
     }
 
     /// Returns the desired and the actual placement.

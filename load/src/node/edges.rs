@@ -10,8 +10,9 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-use protocol::SpanKind;
 use protocol::api::edge_costs::EdgeCosts;
+use protocol::span::SpanStatus;
+use protocol::{ErrorCode, SpanKind};
 use serde::{Deserialize, Serialize};
 
 use crate::node::api::Api;
@@ -107,6 +108,19 @@ async fn count(
             let Some(trace) = api.complete_trace(summary.trace_id, deadline).await else {
                 continue;
             };
+            // A request that was shed lacks some of its calls.
+            let mut statuses = trace.spans.iter().map(|row| &row.span.status);
+            if statuses.any(|status| {
+                matches!(
+                    status,
+                    SpanStatus::Failed {
+                        code: ErrorCode::Overloaded,
+                        ..
+                    }
+                )
+            }) {
+                continue;
+            }
             let messages = api.message_traces(&trace, deadline).await;
             statements.add_request(&trace, &messages);
             for span in messages.iter().chain([&trace]).flat_map(|trace| &trace.spans) {

@@ -87,7 +87,8 @@ async fn read(api: &Api) -> anyhow::Result<QueryCounts> {
                 .queries
                 .insert((edge.caller, database.to_owned()), edge.calls);
         } else if edge.caller == HandlerName::ingress() {
-            counts.requests += edge.calls;
+            let decisions = edge.policy_status.unwrap_or_default().decisions;
+            counts.requests += edge.calls.saturating_sub(decisions.shed + decisions.rate_limited);
         }
     }
     Ok(counts)
@@ -95,7 +96,7 @@ async fn read(api: &Api) -> anyhow::Result<QueryCounts> {
 
 /// Waits for a new report of every child node. Each report has a higher number of sent bytes, which includes the report
 /// before it.
-async fn wait_for_reports(api: &Api) -> anyhow::Result<()> {
+pub async fn wait_for_reports(api: &Api) -> anyhow::Result<()> {
     let deadline = Instant::now() + WAIT_MAX;
     // A report that is on its way now can lack the last statements.
     tokio::time::sleep(POLL).await;

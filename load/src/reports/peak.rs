@@ -26,6 +26,12 @@ pub struct PeakReport {
 pub struct PeakSide {
     /// Name, as in the placements of the report.
     pub name: String,
+    /// True if the policies were on. Absent unless they were compared.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub policies: Option<bool>,
+    /// Failed calls that went to a fallback, including those of the warm-up. Absent if that is unknown.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub fallbacks: Option<u64>,
     /// Requests that were due before the peak.
     pub before: TimeSlice,
     /// Requests that were due during the peak.
@@ -72,6 +78,7 @@ impl PeakSide {
             during: part(start, end),
             after: part(end, 1.0),
             queue,
+            ..Self::default()
         }
     }
 

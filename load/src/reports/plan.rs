@@ -113,6 +113,9 @@ pub struct PeakPlan {
     /// Operations to measure one after the other. If empty, the mix of the scenario is measured.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub operations: Vec<String>,
+    /// True if each side is measured without policies, and then with them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub compares_policies: bool,
 }
 
 impl PeakPlan {

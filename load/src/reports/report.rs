@@ -18,6 +18,7 @@ mod placement_map;
 mod placements;
 mod quality;
 mod queries;
+mod shed;
 mod summary;
 mod terms;
 pub(crate) mod warnings;
@@ -148,6 +149,12 @@ pub struct PlacementResult {
     pub requests: u64,
     /// Failed requests.
     pub errors: u64,
+    /// Failed requests that the target has refused with status 429 or 503. Absent if there were none.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub shed: u64,
+    /// Attempts after the first one of each request, if the scenario has `retries`. Absent if there were none.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub retries: u64,
     /// Failures by kind: `status 500`, `timeout`, `unsent`, `connect`, `broken`, `body`.
     pub errors_by_kind: BTreeMap<String, u64>,
     /// Requests per second that were due in the open loop.
@@ -166,7 +173,8 @@ pub struct PlacementResult {
     pub service_ns: Option<Latency>,
     /// Time from the intended to the actual send, including the wait for a free user.
     pub lag_ns: Option<Latency>,
-    /// CPU time of the home node and its children on all machines, without the load generator.
+    /// CPU time of the home node and its children on all machines, without the load generator. Shed requests do not
+    /// count as requests here.
     pub cpu_seconds_per_request: Option<f64>,
     /// Bytes sent between nodes, in both directions.
     pub bytes_per_request: Option<f64>,
@@ -268,8 +276,8 @@ impl PlacementResult {
     /// Converts the totals of a placement. `operations` are the names of the scenario's operations.
     pub fn new(totals: &PlacementTotals, operations: &[String]) -> Self {
         let recorder = &totals.recorder;
-        let sent = recorder.sent();
-        let each = |sum: Option<f64>| sum.filter(|_| sent > 0).map(|sum| sum / sent as f64);
+        let served = recorder.served();
+        let each = |sum: Option<f64>| sum.filter(|_| served > 0).map(|sum| sum / served as f64);
         let mut errors_by_kind = BTreeMap::new();
         for (failure, count) in &recorder.failures {
             let kind = match failure {
@@ -282,6 +290,8 @@ impl PlacementResult {
             name: totals.name.clone(),
             requests: recorder.requests,
             errors: recorder.errors,
+            shed: recorder.shed(),
+            retries: recorder.retries,
             errors_by_kind,
             offered_per_s: totals.per_second(totals.due.requests),
             answered_per_s: totals.per_second(recorder.window.answered),
@@ -382,7 +392,7 @@ impl BlockStats {
             errors: block.errors,
             p50_ns: latency(0.5),
             p99_ns: latency(0.99),
-            cpu_seconds_per_request: block.cpu_seconds.map(|cpu| cpu / block.sent.max(1) as f64),
+            cpu_seconds_per_request: block.cpu_seconds.map(|cpu| cpu / block.served.max(1) as f64),
         }
     }
 }
@@ -459,6 +469,10 @@ impl Report {
             0
         }
     }
+}
+
+pub(crate) fn is_zero(count: &u64) -> bool {
+    *count == 0
 }
 
 /// Formats any report as indented JSON that ends with a newline.

@@ -1,6 +1,7 @@
 //! Thresholds of a run for scripts and CI: `p99<50ms`, `apart.errors<0.1%`, `together.capacity>500`.
 //!
-//! A threshold without a placement applies to every placement. A metric that was not measured misses its threshold.
+//! A threshold without a placement applies to every placement. A metric that was not measured misses its threshold. Shed
+//! requests count as slower than all others.
 
 use std::fmt;
 use std::str::FromStr;
@@ -135,7 +136,22 @@ impl Metric {
         .filter(|limit| limit.is_finite() && *limit >= 0.0)
     }
 
+    /// Returns the quantile of a latency.
+    fn quantile(self) -> Option<f64> {
+        match self {
+            Self::P50 => Some(0.5),
+            Self::P90 => Some(0.9),
+            Self::P99 => Some(0.99),
+            Self::P999 => Some(0.999),
+            Self::Max => Some(1.0),
+            _ => None,
+        }
+    }
+
     fn value(self, of: &PlacementResult) -> Option<f64> {
+        if let Some(quantile) = self.quantile().filter(|_| of.shed > 0) {
+            return of.latency_with_shed_ns(quantile).map(|ns| ns as f64);
+        }
         let latency = |value: fn(Latency) -> u64| of.latency_ns.map(|latency| value(latency) as f64);
         match self {
             Self::P50 => latency(|latency| latency.p50),
@@ -183,13 +199,7 @@ impl Threshold {
 
     /// Returns quantile and ns if this is an upper limit of a percentile, for every placement.
     pub fn latency_limit(&self) -> Option<(f64, f64)> {
-        let quantile = match self.metric {
-            Metric::P50 => 0.5,
-            Metric::P90 => 0.9,
-            Metric::P99 => 0.99,
-            Metric::P999 => 0.999,
-            _ => return None,
-        };
+        let quantile = self.metric.quantile().filter(|_| self.metric != Metric::Max)?;
         let is_limit = self.placement.is_none() && self.comparison == Comparison::Below && self.limit > 0.0;
         is_limit.then_some((quantile, self.limit))
     }
@@ -227,7 +237,13 @@ impl Threshold {
             Comparison::Above => value > self.limit,
             Comparison::AtLeast => value >= self.limit,
         });
-        let found = value.map_or_else(|| "not measured".to_owned(), |value| self.metric.show(value));
+        let has_shed = of.shed > 0 && self.metric.quantile().is_some();
+        let found = match (value, has_shed) {
+            (Some(value), false) => self.metric.show(value),
+            (Some(value), true) => format!("at most {}, counting shed requests", self.metric.show(value)),
+            (None, false) => "not measured".to_owned(),
+            (None, true) => format!("{} of the requests were shed", format::percent(of.shed_share())),
+        };
         ThresholdResult {
             threshold: self.text.clone(),
             placement: of.name.clone(),

@@ -9,6 +9,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::format;
+use crate::generator::recorder::{SHED_SHARE_MAX, quantile_of_timed};
 use crate::statistics::bottleneck::is_overloaded;
 use crate::statistics::jackknife::{self, Distribution};
 use crate::statistics::student;
@@ -42,7 +43,8 @@ impl Slo {
     /// Returns true if a placement met the limit in a measurement, and answered all requests in the long run.
     pub fn is_met(&self, totals: &PlacementTotals) -> bool {
         let recorder = &totals.recorder;
-        let is_fast = recorder.response.value_at_quantile(self.quantile) as f64 <= self.limit_ns;
+        let is_fast = quantile_of_timed(self.quantile, recorder.shed_share())
+            .is_some_and(|quantile| recorder.response.value_at_quantile(quantile) as f64 <= self.limit_ns);
         let has_answers = recorder.errors as f64 <= ERRORS_MAX * recorder.requests as f64;
         !recorder.response.is_empty()
             && is_fast
@@ -189,7 +191,19 @@ impl Knee {
         };
         let solved = knee(None);
         let limit = highest * EXTRAPOLATION_MAX;
-        let rate = |omitted| knee(omitted).unwrap_or(*highest).clamp(0.0, limit);
+        // Shedding keeps the latency low, so the line does not show that the target is at its limit.
+        let shares = loads
+            .iter()
+            .map(|(rate, totals)| (rate, totals.recorder.shed_share()));
+        let shedding = shares.filter(|(_, share)| *share > SHED_SHARE_MAX);
+        let served = shedding
+            .map(|(rate, share)| rate * (1.0 - share))
+            .reduce(f64::min);
+        let rate = |omitted| {
+            knee(omitted)
+                .unwrap_or(*highest)
+                .clamp(0.0, served.unwrap_or(limit))
+        };
         let interval = jackknife::estimate(rounds.len(), rate).map(|estimate| {
             let error = student::combine_errors(estimate.standard_error, RUN_SPREAD * estimate.value);
             let half = student::quantile(0.975, estimate.rounds - 1) * error;
@@ -199,7 +213,7 @@ impl Knee {
             placement: last.name.clone(),
             rate_per_s: rate(None),
             interval,
-            at_least: solved.is_none_or(|rate| rate >= limit),
+            at_least: served.is_none() && solved.is_none_or(|rate| rate >= limit),
             crossing_per_s: None,
         })
     }

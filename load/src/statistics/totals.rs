@@ -83,8 +83,8 @@ pub struct BlockTotals {
     pub round: usize,
     /// Completed requests, including failed ones.
     pub requests: u64,
-    /// Requests that reached the target.
-    pub sent: u64,
+    /// Requests that reached the target and were not shed.
+    pub served: u64,
     /// Failed requests.
     pub errors: u64,
     /// Response times.
@@ -206,7 +206,7 @@ impl PlacementTotals {
             self.blocks.push(BlockTotals {
                 round,
                 requests: recorder.requests,
-                sent: recorder.sent(),
+                served: recorder.served(),
                 errors: recorder.errors,
                 latencies: Distribution::new(&recorder.response),
                 operations: recorder

@@ -1,6 +1,7 @@
 //! Remarks that limit the validity of a comparison.
 
 use crate::format;
+use crate::generator::recorder::SHED_SHARE_MAX;
 use crate::reports::report::{PlacementResult, Report};
 use crate::statistics::jackknife::ROUNDS_MIN;
 
@@ -13,6 +14,18 @@ pub(super) fn caveats(report: &Report) -> Vec<String> {
             format!("no verdict at {rate} requests/s: the load generator was the bottleneck")
         })
         .collect();
+    for level in &report.levels {
+        let rate = format::significant(level.rate_per_s);
+        for side in &level.placements {
+            let share = side.shed as f64 / side.requests.max(1) as f64;
+            if share > SHED_SHARE_MAX {
+                let (name, percent) = (&side.name, format::percent(share));
+                caveats.push(format!(
+                    "no verdict at {rate} requests/s: {name} shed {percent} of the requests"
+                ));
+            }
+        }
+    }
     if let Some(focus) = report.focus().filter(|focus| !focus.untraced.is_empty()) {
         caveats.push(format!(
             "it is unknown if these operations use {}, because they failed or had no trace: {}",

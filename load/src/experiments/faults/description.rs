@@ -9,8 +9,23 @@ use super::impact::{Impact, list};
 use super::report::FaultReport;
 use super::{FaultKind, MODES};
 use crate::format;
+use crate::node::policies::side_name;
 use crate::reports::document::{Cell, Document, Section, Table, Tone};
 use crate::reports::report::warnings::{headline, texts};
+
+/// A placement, and the setting of the policies if they were compared.
+type Side = (Mode, Option<bool>);
+
+fn sides(report: &FaultReport) -> Vec<Side> {
+    let is_compared = report.impacts.iter().any(|impact| impact.policies.is_some());
+    let settings: &[Option<bool>] = if is_compared { &[Some(false), Some(true)] } else { &[None] };
+    let of_mode = |mode| settings.iter().map(move |policies| (mode, *policies));
+    MODES.into_iter().flat_map(of_mode).collect()
+}
+
+fn name((mode, policies): Side) -> String {
+    side_name(mode.as_str(), policies)
+}
 
 pub(super) fn describe(report: &FaultReport) -> Document {
     let kinds: Vec<FaultKind> = FaultKind::ALL
@@ -21,9 +36,10 @@ pub(super) fn describe(report: &FaultReport) -> Document {
     if !report.notes.is_empty() {
         sections.push(Section::with_paragraphs("Remarks", report.notes.clone()));
     }
-    let sentences = kinds
-        .iter()
-        .flat_map(|kind| MODES.map(|mode| sentence(*kind, mode, &impacts(report, *kind, mode))));
+    let sentences = kinds.iter().flat_map(|kind| {
+        let sides = sides(report).into_iter();
+        sides.map(move |side| sentence(*kind, side, &impacts(report, *kind, side)))
+    });
     Document {
         title: headline(title(report, &kinds), &report.warnings),
         warnings: texts(&report.warnings),
@@ -34,9 +50,9 @@ pub(super) fn describe(report: &FaultReport) -> Document {
     }
 }
 
-/// Returns the effects of a kind of fault in one placement.
-fn impacts(report: &FaultReport, kind: FaultKind, mode: Mode) -> Vec<&Impact> {
-    let is_own = |impact: &&Impact| impact.fault == kind && impact.placement == mode;
+/// Returns the effects of a kind of fault on one side.
+fn impacts(report: &FaultReport, kind: FaultKind, side: Side) -> Vec<&Impact> {
+    let is_own = |impact: &&Impact| impact.fault == kind && (impact.placement, impact.policies) == side;
     report.impacts.iter().filter(is_own).collect()
 }
 
@@ -63,12 +79,20 @@ fn title(report: &FaultReport, kinds: &[FaultKind]) -> String {
     let Some(kind) = kinds.first() else {
         return "No fault was injected".to_owned();
     };
-    let share = |mode: Mode| {
-        let percent = broken_percent(&impacts(report, *kind, mode))?;
-        Some(format!("{percent} of the operations {}", mode.as_str()))
+    let result = |policies: Option<bool>| {
+        let share = |mode: Mode| {
+            let percent = broken_percent(&impacts(report, *kind, (mode, policies)))?;
+            Some(format!("{percent} of the operations {}", mode.as_str()))
+        };
+        let shares: Vec<String> = MODES.into_iter().filter_map(share).collect();
+        let subject = side_name(subject(*kind), policies);
+        (!shares.is_empty()).then(|| format!("{subject} breaks {}", shares.join(" and ")))
     };
-    let shares: Vec<String> = MODES.into_iter().filter_map(share).collect();
-    format::capitalized(&format!("{} breaks {}", subject(*kind), shares.join(" and ")))
+    let results: Vec<String> = [None, Some(true), Some(false)]
+        .into_iter()
+        .filter_map(result)
+        .collect();
+    format::capitalized(&results.join("; "))
 }
 
 fn details(report: &FaultReport) -> String {
@@ -89,10 +113,10 @@ fn details(report: &FaultReport) -> String {
     details
 }
 
-/// Summarizes the effects of a kind of fault in one placement.
-fn sentence(kind: FaultKind, mode: Mode, impacts: &[&Impact]) -> Option<String> {
+/// Summarizes the effects of a kind of fault on one side.
+fn sentence(kind: FaultKind, side: Side, impacts: &[&Impact]) -> Option<String> {
     let percent = broken_percent(impacts)?;
-    let (placement, subject) = (format::capitalized(mode.as_str()), subject(kind));
+    let (placement, subject) = (format::capitalized(&name(side)), subject(kind));
     if impacts.iter().all(|impact| impact.failed == 0) {
         return Some(format!("{placement}, {subject} breaks nothing."));
     }
@@ -111,27 +135,44 @@ fn sentence(kind: FaultKind, mode: Mode, impacts: &[&Impact]) -> Option<String> 
         [] => String::new(),
         names => format!(" No operation fails because of {}.", list(names)),
     };
+    let shed = match impacts.iter().map(|impact| impact.shed).sum() {
+        0 => String::new(),
+        shed => {
+            let [shed, failed] = [shed, impacts.iter().map(|impact| impact.failed).sum()].map(format::count);
+            format!(" {shed} of {failed} failures were refusals with status 429 or 503.")
+        }
+    };
     Some(format!(
-        "{placement}, {subject} breaks {average}{percent} of the operations, {time}.{harmless}"
+        "{placement}, {subject} breaks {average}{percent} of the operations, {time}.{shed}{harmless}"
     ))
 }
 
-/// Returns one row per handler, with its effect in both placements.
+/// Returns one row per handler, with its effect on each side.
 fn section(report: &FaultReport, kind: FaultKind) -> Section {
-    let impacts = MODES.map(|mode| impacts(report, kind, mode));
+    let sides = sides(report);
+    let impacts: Vec<_> = sides.iter().map(|side| impacts(report, kind, *side)).collect();
     let handlers: BTreeSet<&HandlerName> = impacts
         .iter()
         .flatten()
         .flat_map(|impact| &impact.handlers)
         .collect();
-    let mut table = Table::new(&["handler", "fails together", "fails apart"]);
+    let columns: Vec<String> = sides
+        .iter()
+        .map(|side| format!("fails {}", name(*side)))
+        .collect();
+    let columns: Vec<&str> = std::iter::once("handler")
+        .chain(columns.iter().map(String::as_str))
+        .collect();
+    let mut table = Table::new(&columns);
     for handler in handlers {
-        let cells = impacts.each_ref().map(|impacts| {
+        let cells = impacts.iter().map(|impacts| {
             let impact = impacts.iter().find(|impact| impact.handlers.contains(handler));
             match impact {
                 None => Cell::new("—", Tone::Soft),
-                Some(impact) if impact.failed == 0 => Cell::new(impact.effect(), Tone::Good),
-                Some(impact) => Cell::new(impact.effect(), Tone::Bad),
+                Some(impact) => {
+                    let tone = if impact.failed == 0 { Tone::Good } else { Tone::Bad };
+                    Cell::new(format!("{}{}", impact.effect(), impact.fallback_text()), tone)
+                }
             }
         });
         table.row([Cell::from(handler.as_str())].into_iter().chain(cells));
@@ -173,6 +214,9 @@ mod tests {
         Impact {
             fault,
             placement,
+            policies: None,
+            shed: 0,
+            fallbacks: None,
             handlers: handlers
                 .iter()
                 .map(|name| HandlerName::parse(name).unwrap())
@@ -224,6 +268,31 @@ mod tests {
         let apart = "Apart, a crash breaks on average 25 % of the operations, for at most 500 ms. \
                      No operation fails because of email.";
         assert_eq!(document.summary[1], apart);
+    }
+
+    #[test]
+    fn policies_have_columns_of_their_own() {
+        let off = Impact {
+            policies: Some(false),
+            shed: 2,
+            ..impact(FaultKind::Slow, Mode::Apart, &["ad"], [3, 0])
+        };
+        let on = Impact {
+            policies: Some(true),
+            fallbacks: Some(12),
+            ..impact(FaultKind::Slow, Mode::Apart, &["ad"], [0, 0])
+        };
+        let document = report(vec![off, on]).to_document();
+        assert_eq!(
+            document.title,
+            "A slow handler with policies breaks 0 % of the operations apart; a slow handler without policies breaks \
+             50 % of the operations apart"
+        );
+        assert!(document.summary[0].contains("2 of 3 failures were refusals"));
+        let html = document.to_html();
+        for part in ["fails apart without policies", "nothing (12 fallbacks)"] {
+            assert!(html.contains(part), "{part}");
+        }
     }
 
     #[test]

@@ -7,6 +7,8 @@ use serde::Serialize;
 use super::FaultKind;
 use super::traffic::{Attempt, Observation};
 use crate::format;
+use crate::generator::client::Failure;
+use crate::node::policies::side_name;
 
 /// Most names in a list.
 const NAMES_MAX: usize = 3;
@@ -18,10 +20,17 @@ pub struct Impact {
     pub fault: FaultKind,
     /// `together` or `apart`.
     pub placement: Mode,
+    /// True if the policies were on. Absent unless they were compared.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub policies: Option<bool>,
     /// Handlers that it happened to. Several if they shared a process that was killed.
     pub handlers: Vec<HandlerName>,
     /// Number of failed operations.
     pub failed: u64,
+    /// Number of those that the target refused with status 429 or 503.
+    pub shed: u64,
+    /// Number of failed calls to these handlers that went to a fallback. `None` if it is unknown.
+    pub fallbacks: Option<u64>,
     /// The longest outage of an operation. `None` if one still failed when the observation ended.
     pub outage_seconds: Option<f64>,
     /// Effect on each operation of the scenario.
@@ -79,9 +88,13 @@ impl Impact {
         };
         let operations: Vec<OperationImpact> = operations.iter().enumerate().map(evaluate).collect();
         let outages = operations.iter().map(|operation| operation.outage_seconds);
+        let failures = observed.attempts.iter().filter_map(Attempt::failure);
         Self {
             fault,
             placement,
+            policies: None,
+            shed: failures.filter(Failure::is_shed).count() as u64,
+            fallbacks: None,
             handlers,
             failed: operations.iter().map(|operation| operation.failed).sum(),
             outage_seconds: outages.reduce(|a, b| Some(a?.max(b?))).flatten(),
@@ -109,14 +122,29 @@ impl Impact {
         }
     }
 
+    /// Describes the answers that came from fallbacks, as the end of a sentence.
+    pub(super) fn fallback_text(&self) -> String {
+        match self.fallbacks.unwrap_or_default() {
+            0 => String::new(),
+            count => format!(" ({})", format::plural(count, "fallback", "fallbacks")),
+        }
+    }
+
     /// Describes the fault and its effect in one line.
     pub(super) fn sentence(&self) -> String {
         let handler = match self.handlers.as_slice() {
             [handler] => handler.as_str(),
             _ => "all handlers",
         };
-        let (placement, fault) = (self.placement.as_str(), self.fault.as_str());
-        format!("{placement}, {handler} {fault}: {} failed", self.effect())
+        let (placement, fault) = (
+            side_name(self.placement.as_str(), self.policies),
+            self.fault.as_str(),
+        );
+        format!(
+            "{placement}, {handler} {fault}: {} failed{}",
+            self.effect(),
+            self.fallback_text()
+        )
     }
 }
 
@@ -138,7 +166,6 @@ mod tests {
     use std::time::{Duration, Instant};
 
     use super::*;
-    use crate::generator::client::Failure;
 
     /// Observes an operation every 100 ms for 3 s, two kinds in turn. Those that `fails` selects by time and kind fail.
     fn impact(fails: impl Fn(u64, usize) -> bool) -> Impact {

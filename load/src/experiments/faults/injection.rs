@@ -10,6 +10,7 @@ use serde::Serialize;
 
 use super::Run;
 use super::impact::Impact;
+use crate::node::policies::FallbackCounter;
 
 /// Shortest time without a failure after which a fault is over.
 const QUIET_MIN: Duration = Duration::from_secs(1);
@@ -85,6 +86,7 @@ impl Run<'_> {
     ) -> anyhow::Result<Option<Impact>> {
         let handler = handlers.first().context("find a handler for the fault")?;
         let calls_per_s = self.calls_per_s.get(handler).copied().unwrap_or_default();
+        let fallbacks = FallbackCounter::start(&self.api, &handlers).await;
         let traffic = self.start_traffic();
         let killed = match kind.fault(self.plan.fault_time, self.plan.visitor_timeout, calls_per_s) {
             None => Some(self.kill(handler).await?),
@@ -111,8 +113,13 @@ impl Run<'_> {
         if let Some((node, incarnation)) = killed {
             self.wait_restarted(&node, incarnation).await?;
         }
+        drop(traffic);
+        let fallbacks = fallbacks.count(&self.api).await;
         let names = &self.prepared.operations;
-        Ok(Some(Impact::new(kind, mode, handlers, names, &observed)))
+        Ok(Some(Impact {
+            fallbacks,
+            ..Impact::new(kind, mode, handlers, names, &observed)
+        }))
     }
 
     /// Kills the process of a handler. Returns its node and incarnation.

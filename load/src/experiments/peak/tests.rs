@@ -22,7 +22,84 @@ fn plan(operations: &[&str]) -> PeakPlan {
         warmup_ns: 100_000_000,
         peak_ns: 1_000_000_000,
         operations: operations.iter().map(|name| (*name).to_owned()).collect(),
+        compares_policies: false,
     }
+}
+
+fn options(server: &TestServer, scenario: &str) -> Options {
+    Options {
+        target: server.url.clone(),
+        server: server.url.as_str().into(),
+        scenario: Scenario::parse(scenario).unwrap(),
+        arrivals: Arrivals::Constant,
+        users: 1,
+        seed: 7,
+        thresholds: Vec::new(),
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn policies_are_restored_also_after_an_interruption() {
+    for is_stopped in [false, true] {
+        let fake = TestServer::start(Behaviour::default()).await;
+        let plan = PeakPlan {
+            compares_policies: true,
+            peak_ns: 50_000_000,
+            ..plan(&[])
+        };
+        let (handle, stop) = stop::channel();
+        let sink: Sink = Arc::new(move |_| {
+            if is_stopped {
+                handle.stop();
+            }
+        });
+        let report = run(&options(&fake, TWO_PAGES), &plan, &stop, &sink)
+            .await
+            .unwrap();
+        let stored = Report::from_json(report.to_json().as_bytes()).unwrap();
+        let sides = stored.peak.unwrap().sides;
+        let sides: Vec<_> = sides
+            .iter()
+            .map(|side| (side.name.as_str(), side.policies))
+            .collect();
+        let all = [("without policies", Some(false)), ("with policies", Some(true))];
+        assert_eq!(sides, all[..2 - usize::from(is_stopped)]);
+        assert_eq!(stored.plan, report.plan);
+        let expected: &[bool] = if is_stopped { &[true, false, true] } else { &[true, false, true, true] };
+        assert_eq!(*fake.state.policies.lock(), expected);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn retried_request_counts_once() {
+    let fake = TestServer::start(Behaviour {
+        close_every: Some(2),
+        ..Behaviour::default()
+    })
+    .await;
+    let plan = PeakPlan {
+        warmup_ns: 0,
+        peak_ns: 50_000_000,
+        ..plan(&[])
+    };
+    let options = options(
+        &fake,
+        &format!(
+            "retries = 1\n{}",
+            TWO_PAGES
+                .replace("path =", "method = \"POST\", path =")
+                .replace("\"/\"", "\"/currency\"")
+        ),
+    );
+    let (_handle, stop) = stop::channel();
+    let sink: Sink = Arc::new(|_| {});
+    let result = run(&options, &plan, &stop, &sink)
+        .await
+        .unwrap()
+        .placements
+        .remove(0);
+    assert_eq!((result.errors, result.retries), (0, result.requests - 1));
+    assert_eq!(result.requests + result.retries, fake.requests());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -171,7 +171,11 @@ fn metrics(run: &PlacementResult, earlier: &[&PlacementResult], error: f64) -> V
             .collect();
         let difference = welch::compare(measured, &earlier, RUN_SPREAD, error)?;
         let margin = difference.base * MARGIN;
-        Some(MetricDiff::new(*metric, measured.value, difference, margin))
+        let mut diff = MetricDiff::new(*metric, measured.value, difference, margin);
+        if run.is_shedding() && diff.change == Change::Improvement {
+            diff.change = Change::None;
+        }
+        Some(diff)
     });
     let mut metrics: Vec<MetricDiff> = compared.collect();
     let counts = |of: &PlacementResult| (of.errors, of.requests);

@@ -24,6 +24,7 @@ pub(super) const STEPS_MAX: usize = 32;
 /// Largest number of operations, and of variables, in one file. Each operation needs a histogram of 270 KB.
 pub(super) const ENTRIES_MAX: usize = 64;
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
+const RETRIES_MAX: u32 = 10;
 const STEPS_EXAMPLE: &str = "`[{ method = …, path = … }]`";
 
 pub(super) fn scenario(source: &str, inputs: Option<&dyn Inputs>) -> Result<Scenario, Problems> {
@@ -85,6 +86,7 @@ impl Reader<'_> {
             &[
                 "name",
                 "timeout",
+                "retries",
                 "headers",
                 "proto",
                 "setup",
@@ -95,6 +97,9 @@ impl Reader<'_> {
         );
         let name = root.item("name").and_then(|item| item.read(non_empty));
         let timeout = root.item("timeout").and_then(|item| item.read(text(duration)));
+        let retries = root
+            .item("retries")
+            .and_then(|item| item.read(integer(0..=RETRIES_MAX)));
         self.variables(root);
         self.proto = root.item("proto").and_then(|item| self.proto_file(&item));
         self.uncaptured = Some(BTreeMap::new());
@@ -110,6 +115,7 @@ impl Reader<'_> {
         Scenario {
             name: name.unwrap_or_else(|| "scenario".to_owned()),
             timeout: timeout.unwrap_or(TIMEOUT_DEFAULT),
+            retries: retries.unwrap_or_default(),
             variables: std::mem::take(&mut self.definitions.variables),
             discoveries,
             setup: setup.unwrap_or_default(),

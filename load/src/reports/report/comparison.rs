@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::generator::recorder::SHED_SHARE_MAX;
 use crate::statistics::jackknife::{self, Distribution};
 use crate::statistics::totals::{BlockTotals, PlacementTotals, pairs};
 use crate::statistics::verdict::{self, Difference, Verdict};
@@ -86,12 +87,16 @@ impl Comparison {
             });
             differences.push(ComparedMetric::new("cpu_per_request", names, &difference));
         }
-        Self {
+        let mut comparison = Self {
             base: base.name.clone(),
             other: other.name.clone(),
             differences,
             operations: Vec::new(),
+        };
+        if is_shedding(base) || is_shedding(other) {
+            comparison.withdraw_verdicts();
         }
+        comparison
     }
 
     /// Compares the median duration of each operation that ran often enough. `names` are those of the operations.
@@ -120,11 +125,15 @@ impl Comparison {
             })
         });
         self.operations = compared.collect();
+        if is_shedding(base) || is_shedding(other) {
+            self.withdraw_verdicts();
+        }
     }
 
     /// Replaces all verdicts by `inconclusive`, because the measurement is not valid.
     pub fn withdraw_verdicts(&mut self) {
-        for metric in &mut self.differences {
+        let operations = self.operations.iter_mut().map(|operation| &mut operation.metric);
+        for metric in self.differences.iter_mut().chain(operations) {
             metric.answer = Verdict::Inconclusive { rounds: None }.describe(&self.base, &self.other);
             metric.rounds_needed = None;
         }
@@ -185,9 +194,17 @@ impl ComparedMetric {
     }
 }
 
+/// Returns true if the times of a placement are those of a selection of its requests.
+fn is_shedding(totals: &PlacementTotals) -> bool {
+    totals.recorder.shed_share() > SHED_SHARE_MAX
+}
+
 fn cpu_per_request<'t>(blocks: impl Iterator<Item = &'t BlockTotals>) -> f64 {
-    let (seconds, sent) = blocks.fold((0.0f64, 0u64), |(seconds, sent), block| {
-        (seconds + block.cpu_seconds.unwrap_or_default(), sent + block.sent)
+    let (seconds, served) = blocks.fold((0.0f64, 0u64), |(seconds, served), block| {
+        (
+            seconds + block.cpu_seconds.unwrap_or_default(),
+            served + block.served,
+        )
     });
-    seconds / sent.max(1) as f64
+    seconds / served.max(1) as f64
 }

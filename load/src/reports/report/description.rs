@@ -5,7 +5,7 @@ use protocol::api::load_tests::LoadSummary;
 use super::warnings::headline;
 use super::{
     Comparison, PlacementResult, Report, answers, cores, distribution, edges, loads, operations, over_time,
-    peak, placements, quality, queries, summary, terms,
+    peak, placements, quality, queries, shed, summary, terms,
 };
 use crate::format;
 use crate::reports::diff::RunDiff;
@@ -21,6 +21,7 @@ impl Report {
             warnings,
             answers: answers::all(self),
             sentences: sentences
+                .chain(shed::sentences(self))
                 .chain(queries::sentences(self))
                 .chain(self.baseline.iter().map(RunDiff::summary))
                 .collect(),

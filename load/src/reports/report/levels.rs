@@ -43,6 +43,9 @@ pub struct LevelResult {
     pub requests: u64,
     /// Failed requests.
     pub errors: u64,
+    /// Failed requests that the target has refused. Absent if there were none.
+    #[serde(skip_serializing_if = "super::is_zero")]
+    pub shed: u64,
     /// Successful responses per second within the recorded time.
     pub answered_per_s: f64,
     /// True if more and more requests waited for a response.
@@ -140,6 +143,7 @@ impl LevelResult {
             name: totals.name.clone(),
             requests: recorder.requests,
             errors: recorder.errors,
+            shed: recorder.shed(),
             answered_per_s: totals.per_second(recorder.window.answered),
             overloaded: is_overloaded(totals.due, recorder.window, totals.in_flight),
             latency_ns: Latency::from_histogram(&recorder.response),

@@ -10,9 +10,28 @@ use crate::reports::document::{Section, Series, Style, Table};
 use crate::reports::peak::{PeakReport, PeakSide};
 use crate::statistics::timeline::TimeSlice;
 
-/// Returns the answer as sentences, the most important first. If only the second side used a queue, they compare both
-/// sides. Otherwise they describe each side.
+/// Returns the answer as sentences, the most important first.
 pub(super) fn sentences(peak: &PeakReport) -> Vec<String> {
+    let fallbacks = peak.sides.iter().filter_map(|side| {
+        let calls = format::plural(
+            side.fallbacks.filter(|count| *count > 0)?,
+            "failed call",
+            "failed calls",
+        );
+        Some(format!(
+            "{}: {calls} went to a fallback, which is no error for a visitor.",
+            format::capitalized(&side.name)
+        ))
+    });
+    results(peak).into_iter().chain(fallbacks).collect()
+}
+
+/// Compares two sides that differ in their policies, or of which only the second used a queue. Otherwise describes each
+/// side.
+fn results(peak: &PeakReport) -> Vec<String> {
+    if peak.sides.iter().all(|side| side.policies.is_some()) {
+        return peak.sides.chunks(2).map(with_and_without_policies).collect();
+    }
     if let [direct, queued] = peak.sides.as_slice()
         && direct.messages_max() == 0
         && queued.messages_max() > 0
@@ -29,6 +48,19 @@ pub(super) fn sentences(peak: &PeakReport) -> Vec<String> {
         return vec![brought, cost(peak, queued)];
     }
     peak.sides.iter().flat_map(|side| describe(peak, side)).collect()
+}
+
+/// Describes the sides of one operation. A run that was stopped can lack the second one.
+fn with_and_without_policies(sides: &[PeakSide]) -> String {
+    let results = sides.iter().rev().map(|side| {
+        format!(
+            "{}, {} of the requests failed, and the p99 was {}",
+            side.name,
+            format::percent(failed_share(&side.during)),
+            format::measured_duration(side.during.p99_ns)
+        )
+    });
+    format!("During the peak {}.", results.collect::<Vec<_>>().join("; "))
 }
 
 /// Compares the failed requests, if there are any.
@@ -75,10 +107,14 @@ fn describe(peak: &PeakReport, side: &PeakSide) -> Vec<String> {
     let before = side.before.p99_ns.map_or_else(String::new, |ns| {
         format!(", and within {} before it", format::duration(ns))
     });
-    let latency = format!(
-        "{name} answered 99 % of the requests within {} during the peak{before}.",
-        format::duration(during)
-    );
+    let during = format::duration(during);
+    let latency = match side.during.errors {
+        0 => format!("{name} answered 99 % of the requests within {during} during the peak{before}."),
+        _ => format!(
+            "{name} failed {} of the requests during the peak. The p99 of the answers and timeouts was {during}.",
+            format::percent(failed_share(&side.during))
+        ),
+    };
     let cost = (side.messages_max() > 0).then(|| cost(peak, side));
     std::iter::once(latency).chain(cost).collect()
 }
@@ -170,6 +206,7 @@ mod tests {
             during: slice(p99_ms),
             after: slice(20),
             queue: (0..).zip(messages).map(depth).collect(),
+            ..PeakSide::default()
         }
     }
 
@@ -217,6 +254,31 @@ mod tests {
         assert!(
             title.ends_with("; 0 % and 12.0 % of the requests failed."),
             "{title}"
+        );
+    }
+
+    #[test]
+    fn failed_requests_are_never_called_answered() {
+        let describe = |sides| sentences(report(sides).peak.as_ref().unwrap());
+        assert!(
+            describe(vec![side("shop", 30, 60, &[])])[0].starts_with("Shop failed 60.0 % of the requests")
+        );
+        let off = PeakSide {
+            policies: Some(false),
+            ..side("without policies", 1_000, 98, &[])
+        };
+        let on = PeakSide {
+            policies: Some(true),
+            fallbacks: Some(7),
+            ..side("with policies", 250, 66, &[])
+        };
+        assert_eq!(
+            describe(vec![off, on]),
+            [
+                "During the peak with policies, 66.0 % of the requests failed, and the p99 was 250 ms; without \
+                 policies, 98.0 % of the requests failed, and the p99 was 1.00 s.",
+                "With policies: 7 failed calls went to a fallback, which is no error for a visitor."
+            ]
         );
     }
 

@@ -58,7 +58,7 @@ impl Server {
             totals.blocks.push(BlockTotals {
                 round,
                 requests,
-                sent: requests,
+                served: requests,
                 errors: 0,
                 latencies: Distribution::from_values(latencies),
                 operations: Vec::new(),

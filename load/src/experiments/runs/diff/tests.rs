@@ -69,6 +69,15 @@ fn changes(diff: &RunDiff) -> Vec<Change> {
 }
 
 #[test]
+fn run_that_sheds_requests_is_no_improvement() {
+    let (before, mut fast) = (baseline(vec![run(10.0)]), run(1.0));
+    assert!(changes(&compare(&before, &fast)).contains(&Change::Improvement));
+    (fast.placements[0].errors, fast.placements[0].shed) = (6_000, 6_000);
+    let diff = compare(&before, &fast);
+    assert!(diff.has_regression() && !changes(&diff).contains(&Change::Improvement));
+}
+
+#[test]
 fn usual_spread_is_no_regression_but_a_slow_run_is() {
     let before = baseline(vec![run(1.0)]);
     for p50_ms in [0.88, 1.0, 1.13] {

@@ -1,0 +1,101 @@
+//! Turns the policies of a node on and off for a comparison, and counts what they decide.
+
+use anyhow::Context;
+use protocol::HandlerName;
+use protocol::api::endpoints;
+
+use crate::format;
+use crate::node::api::Api;
+use crate::node::query_counter::wait_for_reports;
+
+/// The settings of the policies that a run measures, and the one that it has found.
+#[derive(Debug, Clone, Copy)]
+pub struct PolicySwitch {
+    /// `None` if the run leaves the policies as they are.
+    was_enabled: Option<bool>,
+}
+
+impl PolicySwitch {
+    /// Reads the current setting if policies are compared.
+    pub async fn new(api: &Api, is_compared: bool) -> anyhow::Result<Self> {
+        if !is_compared {
+            return Ok(Self { was_enabled: None });
+        }
+        let settings = api
+            .fetch(&endpoints::POLICIES)
+            .await
+            .context("read the policies")?;
+        Ok(Self {
+            was_enabled: Some(settings.enabled),
+        })
+    }
+
+    /// Returns the settings to measure, in their order.
+    pub fn sides(self) -> &'static [Option<bool>] {
+        if self.was_enabled.is_some() { &[Some(false), Some(true)] } else { &[None] }
+    }
+
+    pub async fn restore(self, api: &Api) -> anyhow::Result<()> {
+        let restored = api.enable_policies(self.was_enabled).await;
+        restored.context("restore the policies; check them with `cleave policy ls`")
+    }
+}
+
+/// Appends the setting of the policies to the name of a side: `apart without policies`.
+pub fn side_name(name: &str, policies: Option<bool>) -> String {
+    let setting = match policies {
+        None => "",
+        Some(true) => "with policies",
+        Some(false) => "without policies",
+    };
+    format!("{name} {setting}").trim().to_owned()
+}
+
+/// Counts the failed calls that went to a fallback. The answers of their requests look like any other.
+#[derive(Debug, Default)]
+pub struct FallbackCounter<'c> {
+    /// Handlers whose calls count. If empty, all count.
+    callees: &'c [HandlerName],
+    before: Option<u64>,
+}
+
+impl<'c> FallbackCounter<'c> {
+    pub async fn start(api: &Api, callees: &'c [HandlerName]) -> Self {
+        let before = total(api, callees).await;
+        Self { callees, before }
+    }
+
+    /// Counts the calls to all handlers, if the target has an API.
+    pub async fn start_if(api: Option<&Api>) -> Self {
+        match api {
+            Some(api) => Self::start(api, &[]).await,
+            None => Self::default(),
+        }
+    }
+
+    /// Returns the number since the start, or `None` if it is unknown. Call it after the last request.
+    pub async fn count(self, api: &Api) -> Option<u64> {
+        let before = self.before?;
+        if total(api, self.callees).await? == before {
+            return Some(0);
+        }
+        wait_for_reports(api).await.ok()?;
+        total(api, self.callees).await?.checked_sub(before)
+    }
+
+    /// Returns a remark for a report if there were any.
+    pub async fn note(self, api: &Api) -> Option<String> {
+        let count = self.count(api).await.filter(|count| *count > 0)?;
+        Some(format!(
+            "{} went to a fallback, so some answers took less work than usual",
+            format::plural(count, "failed call", "failed calls")
+        ))
+    }
+}
+
+async fn total(api: &Api, callees: &[HandlerName]) -> Option<u64> {
+    let edges = api.fetch(&endpoints::EDGES).await.ok()?.items.into_iter();
+    let edges = edges.filter(|edge| callees.is_empty() || callees.contains(&edge.callee));
+    let counts = edges.filter_map(|edge| Some(edge.policy_status?.decisions.fallback));
+    Some(counts.sum())
+}
