@@ -530,7 +530,7 @@ mod tests {
             ("audit", "queue")
         );
         let queued_call = call("checkout", None, "shop:email/email@0.1.3");
-        let (target, _) = resolved.replicas.choose(&queued_call).unwrap();
+        let (target, _) = resolved.replicas.choose(&queued_call, 0).unwrap();
         assert_eq!(target.transport, Transport::Queue);
     }
 
