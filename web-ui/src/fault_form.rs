@@ -139,14 +139,17 @@ pub fn subject(fault: &HandlerFault) -> Subject {
     }
 }
 
-/// Returns the effects and the remaining time: `cut · 12 s`.
-pub fn describe(fault: &Fault) -> String {
+/// Returns the effects and the remaining time: `cut · 12 s`, or for a replica `only cart-2: frozen · 12 s`.
+pub fn describe(HandlerFault { fault, replica, .. }: &HandlerFault) -> String {
     let seconds = fault.expires_in_ms.div_ceil(1_000);
     let left = match seconds {
         0..120 => format!("{seconds} s"),
         _ => format!("{} min", seconds / 60),
     };
-    format!("{fault} · {left}")
+    match replica {
+        Some(node) => format!("only {node}: {fault} · {left}"),
+        None => format!("{fault} · {left}"),
+    }
 }
 
 #[cfg(test)]
@@ -184,6 +187,7 @@ mod tests {
                 let injected = HandlerFault {
                     handler: name("cart"),
                     caller,
+                    replica: None,
                     fault,
                 };
                 assert_eq!(injected.check(), Ok(()), "{label}");
@@ -201,8 +205,15 @@ mod tests {
 
     #[test]
     fn describes_effect_and_remaining_time() {
-        let fault = |seconds: &str| describe(&form("drop", "10", seconds).fault().unwrap().unwrap());
-        assert_eq!(fault("11.5"), "drop 10% · 12 s");
-        assert_eq!(fault("600"), "drop 10% · 10 min");
+        let fault = |seconds: &str, replica: Option<&str>| {
+            describe(&HandlerFault {
+                handler: name("cart"),
+                caller: None,
+                replica: replica.map(|node| node.parse().unwrap()),
+                fault: form("errors", "10", seconds).fault().unwrap().unwrap(),
+            })
+        };
+        assert_eq!(fault("11.5", None), "errors 10% · 12 s");
+        assert_eq!(fault("600", Some("cart-2")), "only cart-2: errors 10% · 10 min");
     }
 }

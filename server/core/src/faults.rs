@@ -3,6 +3,8 @@
 //! Home changes its faults and sends numbered snapshots to its children. Each node ends a fault by its own clock, so a
 //! lost message cannot extend it. The runtime applies the effects inside a handler, because only it knows when a call
 //! holds an instance. The router applies those between two handlers. Without a fault, both read one flag.
+//!
+//! Only home knows that a fault concerns one replica. The node of that replica gets it as the fault of the handler.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -12,13 +14,13 @@ use std::time::{Duration, Instant};
 
 use common::splitmix64;
 use parking_lot::Mutex;
-use protocol::HandlerName;
 use protocol::api::faults::{Fault, HandlerFault};
 use protocol::control::NumberedFault;
+use protocol::{HandlerName, NodeName};
 use tokio_util::sync::CancellationToken;
 
-/// Handler of a fault, and the only caller whose calls are affected.
-type Target = (HandlerName, Option<HandlerName>);
+/// Handler of a fault, the only caller whose calls are affected, and the only replica.
+type Target = (HandlerName, Option<HandlerName>, Option<NodeName>);
 type Table = BTreeMap<Target, Arc<ActiveFault>>;
 
 /// The faults of all handlers.
@@ -45,7 +47,7 @@ impl Faults {
             return None;
         }
         let current = self.current.lock();
-        let found = current.table.get(&(handler.clone(), None))?;
+        let found = current.table.get(&(handler.clone(), None, None))?;
         (found.in_handler.has_effect() && found.is_active()).then(|| Arc::clone(found))
     }
 
@@ -62,7 +64,7 @@ impl Faults {
         }
         let current = self.current.lock();
         let find = |handler: &HandlerName, caller: Option<&HandlerName>| {
-            current.table.get(&(handler.clone(), caller.cloned()))
+            current.table.get(&(handler.clone(), caller.cloned(), None))
         };
         let frozen_caller = find(caller, None).filter(|fault| fault.in_handler.freeze);
         let of_edge = find(callee, Some(caller));
@@ -81,16 +83,25 @@ impl Faults {
             .collect()
     }
 
-    /// Returns the generation and the active faults, for other nodes.
-    pub fn snapshot(&self) -> (u64, Vec<NumberedFault>) {
+    /// Returns the generation and the active faults that apply on another node.
+    pub fn snapshot(&self, node: &NodeName) -> (u64, Vec<NumberedFault>) {
         let current = self.current.lock();
-        let active = current.table.values().filter_map(|fault| {
-            Some(NumberedFault {
-                number: fault.number,
-                injected: fault.with_remaining_time()?,
-            })
-        });
-        (current.generation, active.collect())
+        let mut applied = BTreeMap::new();
+        // The fault of a replica is sorted after that of its handler, and so replaces it.
+        for ((handler, caller, replica), active) in &current.table {
+            if replica.as_ref().is_none_or(|replica| replica == node)
+                && let Some(HandlerFault { fault, .. }) = active.with_remaining_time()
+            {
+                let numbered = NumberedFault {
+                    number: active.number,
+                    handler: handler.clone(),
+                    caller: caller.clone(),
+                    fault,
+                };
+                applied.insert((handler, caller), numbered);
+            }
+        }
+        (current.generation, applied.into_values().collect())
     }
 
     /// Replaces all faults by a snapshot of home, unless it is older than the current one. Known faults continue.
@@ -100,8 +111,14 @@ impl Faults {
             return;
         }
         let mut before = std::mem::take(&mut current.table);
-        for NumberedFault { number, injected } in faults {
-            let target = (injected.handler.clone(), injected.caller.clone());
+        for numbered in faults {
+            let injected = HandlerFault {
+                handler: numbered.handler,
+                caller: numbered.caller,
+                replica: None,
+                fault: numbered.fault,
+            };
+            let (number, target) = (numbered.number, target(&injected));
             let fault = match before.entry(target.clone()) {
                 Entry::Occupied(known) if known.get().number == number => known.remove(),
                 _ => Arc::new(ActiveFault::new(number, injected)),
@@ -121,7 +138,7 @@ impl Faults {
         let mut replaced = Vec::new();
         for injected in faults {
             current.last_number += 1;
-            let target = (injected.handler.clone(), injected.caller.clone());
+            let target = target(&injected);
             let fault = Arc::new(ActiveFault::new(current.last_number, injected));
             replaced.extend(current.table.insert(target, fault));
         }
@@ -157,6 +174,10 @@ impl Faults {
     }
 }
 
+fn target(fault: &HandlerFault) -> Target {
+    (fault.handler.clone(), fault.caller.clone(), fault.replica.clone())
+}
+
 /// A fault until its end. Calls can hold it for longer.
 #[derive(Debug)]
 pub struct ActiveFault {
@@ -187,30 +208,10 @@ pub enum Place {
 impl ActiveFault {
     fn new(number: u64, injected: HandlerFault) -> Self {
         let fault = injected.fault;
-        let none = Fault {
-            expires_in_ms: fault.expires_in_ms,
-            seed: fault.seed,
-            ..Fault::default()
-        };
         // All effects on the calls of one caller occur on their way.
         let (in_handler, on_way) = match injected.caller {
-            Some(_) => (none, fault),
-            None => (
-                Fault {
-                    delay_ms: fault.delay_ms,
-                    cpu_ms: fault.cpu_ms,
-                    error_share: fault.error_share,
-                    freeze: fault.freeze,
-                    ..none
-                },
-                Fault {
-                    delay_ms: 0,
-                    cpu_ms: 0,
-                    error_share: 0.0,
-                    freeze: false,
-                    ..fault
-                },
-            ),
+            Some(_) => (Fault::default(), fault),
+            None => fault.split(),
         };
         Self {
             number,
@@ -314,6 +315,7 @@ mod tests {
         HandlerFault {
             handler: name(handler),
             caller: None,
+            replica: None,
             fault,
         }
     }
@@ -328,6 +330,7 @@ mod tests {
         HandlerFault {
             handler: name(handler),
             caller: caller.map(name),
+            replica: None,
             fault,
         }
     }
@@ -338,18 +341,41 @@ mod tests {
         let (home, child) = (Faults::default(), Faults::default());
         let delay_of = |handler| child.in_handler(handler).map(|fault| fault.in_handler.delay_ms);
         assert_eq!(home.set(vec![delay("email", 10, 60_000)]), []);
-        let (old, old_faults) = home.snapshot();
+        let (old, old_faults) = home.snapshot(&node("email"));
         let replaced = home.set(vec![delay("email", 20, 60_000)]);
         assert_eq!(replaced[0].fault.delay_ms, 10);
-        let (new, new_faults) = home.snapshot();
+        let (new, new_faults) = home.snapshot(&node("email"));
         child.replace(new, new_faults);
         child.replace(old, old_faults);
         assert_eq!((delay_of(&email), delay_of(&cart)), (Some(20), None));
         assert_eq!(home.remove(|fault, _| fault.handler == cart), []);
         assert_eq!(home.remove(|fault, _| fault.handler == email).len(), 1);
-        let (newest, none) = home.snapshot();
+        let (newest, none) = home.snapshot(&node("email"));
         child.replace(newest, none);
         assert_eq!((delay_of(&email), home.next_end()), (None, None));
+    }
+
+    fn node(text: &str) -> NodeName {
+        NodeName::parse(text).unwrap()
+    }
+
+    #[test]
+    fn only_its_node_gets_the_fault_of_a_replica() {
+        let home = Faults::default();
+        let of_replica = HandlerFault {
+            replica: Some(node("email-2")),
+            ..delay("email", 20, 60_000)
+        };
+        let delay_on = |name_of_node| {
+            let (child, (generation, faults)) = (Faults::default(), home.snapshot(&node(name_of_node)));
+            child.replace(generation, faults);
+            Some(child.in_handler(&name("email"))?.in_handler.delay_ms)
+        };
+        home.set(vec![of_replica]);
+        assert_eq!(["email", "email-2"].map(delay_on), [None, Some(20)]);
+        assert!(home.in_handler(&name("email")).is_none());
+        assert_eq!(home.set(vec![delay("email", 10, 60_000)]), []);
+        assert_eq!(["email", "email-2"].map(delay_on), [Some(10), Some(20)]);
     }
 
     #[test]
@@ -385,14 +411,14 @@ mod tests {
             let mut decisions = fault.decide(Place::Way, &cart);
             (decisions.happens(0.5), decisions.up_to_ms(1_000))
         };
-        let (generation, snapshot) = home.snapshot();
+        let (generation, snapshot) = home.snapshot(&node("email"));
         child.replace(generation, snapshot);
         let first: Vec<_> = (0..20).map(|_| next(&home)).collect();
         let second: Vec<_> = (0..20)
             .map(|_| {
                 // An unrelated change does not start the sequence again.
                 home.set(vec![drop_half("cart", None)]);
-                let (generation, snapshot) = home.snapshot();
+                let (generation, snapshot) = home.snapshot(&node("email"));
                 child.replace(generation, snapshot);
                 next(&child)
             })

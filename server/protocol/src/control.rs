@@ -8,7 +8,7 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
-use crate::api::faults::HandlerFault;
+use crate::api::faults::Fault;
 use crate::encoding_layout::EncodingLayout;
 use crate::grants::Grants;
 use crate::log_record::LogRecord;
@@ -73,11 +73,15 @@ pub enum Control {
     Kill { handler: HandlerName },
 }
 
-/// An injected fault with its number. A fault that replaces another one has a new number.
+/// An injected fault with its number. A fault that replaces another one has a new number. It names no replica, because a
+/// node gets only the faults that apply to it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct NumberedFault {
     pub number: u64,
-    pub injected: HandlerFault,
+    pub handler: HandlerName,
+    /// The only caller whose calls are affected.
+    pub caller: Option<HandlerName>,
+    pub fault: Fault,
 }
 
 /// Credentials by which a node is authenticated.

@@ -702,6 +702,7 @@ fn inject(harness: &Harness, fault: Fault) {
     harness.router.faults().set(vec![HandlerFault {
         handler: name("email"),
         caller: Some(name("checkout")),
+        replica: None,
         fault: Fault {
             expires_in_ms: 3_600_000,
             ..fault

@@ -83,6 +83,7 @@ EXAMPLES:
   cleave load --verify together,apart                        find code that breaks when it is split
   cleave load --faults                                       see which pages fail when a handler does
   cleave load --peak 3                                       see how the target stands three times the load
+  cleave load --peak 3 --users 1000 --compare-policies       see what shedding and the other policies change
   cleave load scenario --from session.har -o scenario.toml   write the requests of your own application
   cleave load repeat last                                    send the identical requests again
   cleave load --baseline main.json --junit load.xml          fail if the target became slower
@@ -169,6 +170,11 @@ pub struct LoadArgs {
 
     #[command(flatten)]
     peak: PeakArgs,
+
+    /// With --faults or --peak: measure everything twice, with the policies of Cleave turned off and on. Their setting
+    /// is restored afterwards
+    #[arg(long)]
+    compare_policies: bool,
 
     /// Exit with an error unless this holds, e.g. `p99<50ms` or `apart.errors<1%`; can be repeated
     #[arg(long, value_name = "EXPR")]
@@ -350,6 +356,9 @@ impl LoadArgs {
         check_sides("--verify", &self.verify.verify)?;
         if !self.is_comparison() && self.rate.len() > 1 {
             return Err("several values of --rate need --compare or --split".to_owned());
+        }
+        if self.compare_policies && !self.faults.is_requested() && !self.peak.is_requested() {
+            return Err("--compare-policies needs --faults or --peak".to_owned());
         }
         if self.rate.len() > RATES_MAX {
             return Err(format!("--rate takes at most {RATES_MAX} values"));

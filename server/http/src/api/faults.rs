@@ -1,15 +1,16 @@
 //! `faults`, `faults/{name}`, `faults/{name}/kill`: faults that are injected into handlers and their calls.
 //!
-//! With `?from=CALLER`, a fault concerns only the calls from one handler to another.
+//! With `?from=CALLER`, a fault concerns only the calls from one handler to another, and with `?replica=NODE` only one
+//! replica.
 
 use std::collections::BTreeSet;
 
 use axum::Json;
 use axum::extract::State;
 use http::StatusCode;
-use protocol::HandlerName;
 use protocol::api::Page;
 use protocol::api::faults::{Fault, FaultQuery, FaultSelection, HandlerFault};
+use protocol::{HandlerName, NodeName};
 
 use super::extract::{EmptyBody, JsonBody, PathParam, QueryParams};
 use super::handlers::handler_not_found;
@@ -23,12 +24,14 @@ pub(super) async fn list(State(shared): State<AppState>) -> Json<Page<HandlerFau
 pub(super) async fn put(
     State(shared): State<AppState>,
     PathParam(handler): PathParam<HandlerName>,
-    QueryParams(FaultQuery { from: caller }): QueryParams<FaultQuery>,
+    QueryParams(FaultQuery { from, replica }): QueryParams<FaultQuery>,
     JsonBody(fault): JsonBody<Fault>,
 ) -> Result<Json<HandlerFault>, Failure> {
+    let replica = replica.map(|text| find_replica(&shared, &handler, &text));
     let fault = HandlerFault {
         handler,
-        caller,
+        caller: from,
+        replica: replica.transpose()?,
         fault,
     };
     inject(&shared, vec![fault.clone()]).await?;
@@ -72,26 +75,59 @@ async fn inject(shared: &AppState, faults: Vec<HandlerFault>) -> Result<(), Fail
         if let Some(unknown) = named.find(|name| !handlers.contains(*name)) {
             return Err(handler_not_found(unknown));
         }
+        if let Some(node) = &fault.replica {
+            find_replica(shared, &fault.handler, node.as_str())?;
+        }
     }
     home.set_faults(faults).await;
     Ok(())
 }
 
+/// Returns the node of a replica, given its name or its number from 1.
+fn find_replica(shared: &AppState, handler: &HandlerName, text: &str) -> Result<NodeName, Failure> {
+    let home = &shared.context.home;
+    if home.handler(handler).is_none() {
+        return Err(handler_not_found(handler));
+    }
+    let nodes = home.nodes().into_iter();
+    let own = nodes.filter(|node| node.name != NodeName::home() && node.handlers == [handler.clone()]);
+    let mut replicas: Vec<NodeName> = own.map(|node| node.name).collect();
+    // `catalog-10` comes after `catalog-9`.
+    replicas.sort_by_key(|name| (name.as_str().len(), name.clone()));
+    let mut numbered = replicas.iter().zip(1u32..);
+    if let Some((node, _)) =
+        numbered.find(|(node, number)| node.as_str() == text || text.parse() == Ok(*number))
+    {
+        return Ok(node.clone());
+    }
+    let names: Vec<&str> = replicas.iter().map(NodeName::as_str).collect();
+    Err(Failure::not_found(match names.len() {
+        0 => format!("`{handler}` has no replicas, because it has no node of its own; leave out the replica"),
+        count => format!(
+            "`{handler}` has no replica `{}`; write a number from 1 to {count}, or a node: {}",
+            text.escape_debug(),
+            names.join(", ")
+        ),
+    }))
+}
+
 pub(super) async fn delete(
     State(shared): State<AppState>,
     PathParam(handler): PathParam<HandlerName>,
-    QueryParams(FaultSelection { from, own }): QueryParams<FaultSelection>,
+    QueryParams(FaultSelection { from, replica, own }): QueryParams<FaultSelection>,
 ) -> Result<StatusCode, Failure> {
-    let of = match &from {
-        None => format!("`{handler}` has"),
-        Some(caller) => format!("the calls from `{caller}` to `{handler}` have"),
+    // A fault outlasts the node of its replica, so a name is not looked up.
+    let replica =
+        replica.map(|text| NodeName::parse(&text).or_else(|_| find_replica(&shared, &handler, &text)));
+    let replica = replica.transpose()?;
+    let of = match (&from, &replica) {
+        (Some(caller), _) => format!("the calls from `{caller}` to `{handler}` have"),
+        (None, Some(node)) => format!("`{handler}` on `{node}` has"),
+        (None, None) => format!("`{handler}` has"),
     };
+    let selects_all = !own && from.is_none() && replica.is_none();
     let selected = move |fault: &HandlerFault| {
-        let is_selected = match &from {
-            None => !own || fault.caller.is_none(),
-            caller => fault.caller == *caller,
-        };
-        is_selected && fault.handler == handler
+        fault.handler == handler && (selects_all || (fault.caller == from && fault.replica == replica))
     };
     match shared.context.home.clear_faults(Box::new(selected)).await {
         0 => Err(Failure::not_found(format!(

@@ -21,8 +21,7 @@ impl NodeRegistry {
         self.local_node.router.faults()
     }
 
-    /// Injects faults, instead of earlier ones of the same handlers and callers. Returns when all running nodes apply
-    /// them.
+    /// Injects faults, instead of earlier ones with the same targets. Returns when all running nodes apply them.
     pub(crate) async fn set_faults(self: &Arc<Self>, new: Vec<HandlerFault>) {
         let replaced = self.faults().set(new.clone());
         self.log_faults(EventKind::FaultEnded, &replaced, |fault| {
@@ -124,7 +123,11 @@ impl NodeRegistry {
     ) {
         let mut events: BTreeMap<(&HandlerName, String), Vec<&str>> = BTreeMap::new();
         for fault in faults {
-            let callers = events.entry((&fault.handler, to_text(fault))).or_default();
+            let text = match &fault.replica {
+                Some(node) => format!("{}, replica on {node}", to_text(fault)),
+                None => to_text(fault),
+            };
+            let callers = events.entry((&fault.handler, text)).or_default();
             callers.extend(fault.caller.as_ref().map(HandlerName::as_str));
         }
         for ((handler, mut text), callers) in events {
@@ -138,17 +141,14 @@ impl NodeRegistry {
     /// Applies the faults here and sends them to all children. Returns when the running ones apply them.
     async fn publish_faults(self: &Arc<Self>) {
         self.local_node.router.apply_faults();
-        let (generation, faults) = self.faults().snapshot();
-        let message = match ControlMessage::new(&Control::Faults { generation, faults }) {
-            Ok(message) => Arc::new(message),
-            Err(error) => {
-                tracing::error!("the faults cannot be sent to other nodes: {error}");
-                return;
-            }
-        };
         let updates = self.addresses().into_iter().map(|(name, address)| {
-            let (nodes, message) = (Arc::clone(self), Arc::clone(&message));
+            let nodes = Arc::clone(self);
+            let (generation, faults) = self.faults().snapshot(&name);
             async move {
+                let message = match ControlMessage::new(&Control::Faults { generation, faults }) {
+                    Ok(message) => message,
+                    Err(error) => return tracing::error!("the faults cannot be sent to node `{name}`: {error}"),
+                };
                 let step = ExpectedReply::FaultsApplied(name.clone(), generation);
                 let incarnation = nodes.incarnation(&name);
                 let route = NodeRoute {
@@ -168,7 +168,7 @@ impl NodeRegistry {
 
     /// Sends the current faults to a node before it serves calls. Its later messages arrive after them.
     pub(super) async fn send_faults(&self, node: &NodeRoute) -> Result<(), String> {
-        let (generation, faults) = self.faults().snapshot();
+        let (generation, faults) = self.faults().snapshot(&node.name);
         if faults.is_empty() {
             return Ok(());
         }

@@ -1,13 +1,13 @@
 //! `faults`: faults that are injected into handlers and into the calls between them, to see how others react.
 //!
-//! A fault concerns a handler, or only its calls from one caller. Each of these has at most one fault, which expires by
-//! itself. Faults are not stored, so a restart of home ends all.
+//! A fault concerns a handler, one of its replicas, or its calls from one caller. Each of these has at most one fault,
+//! which expires by itself. Faults are not stored, so a restart of home ends all.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::name::HandlerName;
+use crate::name::{HandlerName, NodeName};
 
 /// Longest time until a fault expires, in ms.
 pub const EXPIRES_IN_MS_MAX: u64 = 3_600_000;
@@ -72,6 +72,27 @@ impl Fault {
             || self.down
             || self.delay_ms.max(self.cpu_ms).max(self.reorder_ms) > 0
             || shares.iter().any(|share| *share > 0.0)
+    }
+
+    /// Returns the effects inside a handler, and those on calls on their way to it.
+    pub fn split(self) -> (Self, Self) {
+        let in_handler = Self {
+            delay_ms: self.delay_ms,
+            cpu_ms: self.cpu_ms,
+            error_share: self.error_share,
+            freeze: self.freeze,
+            seed: self.seed,
+            expires_in_ms: self.expires_in_ms,
+            ..Self::default()
+        };
+        let on_way = Self {
+            delay_ms: 0,
+            cpu_ms: 0,
+            error_share: 0.0,
+            freeze: false,
+            ..self
+        };
+        (in_handler, on_way)
     }
 
     /// Checks the ranges, and that there is an effect. The error names the field, its value and the range.
@@ -139,25 +160,29 @@ impl fmt::Display for Fault {
 }
 
 /// Parameters of `PUT faults/{name}`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct FaultQuery {
     /// The only caller whose calls are affected.
     pub from: Option<HandlerName>,
+    /// The only replica that is affected: the name of its node, or its number from 1.
+    pub replica: Option<String>,
 }
 
-/// Selects faults of a handler. By default all are selected, also those of its calls from one caller.
+/// Selects faults of a handler. By default all are selected, also those of a replica or of one caller.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct FaultSelection {
     /// Only the fault of the calls from this handler.
     pub from: Option<HandlerName>,
-    /// Only the fault that concerns all callers.
+    /// Only the fault of this replica: the name of its node, or its number from 1.
+    pub replica: Option<String>,
+    /// Only the fault that concerns all callers and replicas.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub own: bool,
 }
 
-/// The fault of a handler or of its calls from one caller, as in `GET faults`.
+/// The fault of a handler, of a replica or of the calls from one caller, as in `GET faults`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct HandlerFault {
     /// Handler that is affected, or whose calls are.
@@ -165,12 +190,15 @@ pub struct HandlerFault {
     /// The only caller whose calls are affected. `None` if all are.
     #[serde(default)]
     pub caller: Option<HandlerName>,
+    /// Node of the only replica that is affected. There, this fault takes the place of the handler's fault.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replica: Option<NodeName>,
     /// Its fault, with the remaining time.
     pub fault: Fault,
 }
 
 impl HandlerFault {
-    /// Checks the fault, and that its effects are possible for the calls of one caller if there is one.
+    /// Checks the fault, and that its effects are possible for one caller or one replica if it names one.
     pub fn check(&self) -> Result<(), String> {
         self.fault.check()?;
         let Fault {
@@ -182,14 +210,23 @@ impl HandlerFault {
                     .to_owned(),
             );
         }
+        if self.replica.is_some() && (self.caller.is_some() || self.fault.split().1.has_effect()) {
+            return Err(
+                "a replica can be delayed or frozen, use CPU time or fail, for all callers; other faults meet a call \
+                 before its replica is chosen, so leave out the replica"
+                    .to_owned(),
+            );
+        }
         Ok(())
     }
 
-    /// Returns what is affected: `payment`, or `checkout -> payment` for the calls of one caller.
+    /// Returns what is affected: `payment`, `payment on payment-2` for a replica, or `checkout -> payment` for the calls
+    /// of one caller.
     pub fn target(&self) -> String {
-        match &self.caller {
-            None => self.handler.to_string(),
-            Some(caller) => format!("{caller} -> {}", self.handler),
+        match (&self.caller, &self.replica) {
+            (Some(caller), _) => format!("{caller} -> {}", self.handler),
+            (None, Some(node)) => format!("{} on {node}", self.handler),
+            (None, None) => self.handler.to_string(),
         }
     }
 
@@ -237,6 +274,7 @@ mod tests {
             let injected = HandlerFault {
                 handler: name("payment"),
                 caller: caller.map(name),
+                replica: None,
                 fault: fault(json),
             };
             injected.check().is_ok()

@@ -11,7 +11,7 @@ use proptest::prelude::*;
 
 use super::call::REMAINING_MAX;
 use super::*;
-use crate::api::faults::{Fault, HandlerFault};
+use crate::api::faults::Fault;
 use crate::control::{
     Affinity, Control, Credentials, EdgeProvider, EdgeTimeout, EdgeTransport, HandlerRoute, InterfaceRoute,
     Limits, NodeRoute, NumberedFault, Permission, QueuedEdge, Routes, incarnation,
@@ -413,12 +413,13 @@ fn version_5_gets_no_names_of_services() {
         generation: 1,
         faults,
     };
-    let injected = HandlerFault {
+    let injected = NumberedFault {
+        number: 1,
         handler: name,
         caller: None,
         fault: Fault::default(),
     };
-    let old = v5::encode_control(&faults(vec![NumberedFault { number: 1, injected }]));
+    let old = v5::encode_control(&faults(vec![injected]));
     assert_eq!(old.unwrap(), encode_control(&faults(Vec::new())).ok());
 }
 
@@ -476,16 +477,14 @@ fn control_messages_round_trip() {
             generation: 3,
             faults: vec![NumberedFault {
                 number: 9,
-                injected: HandlerFault {
-                    handler: HandlerName::parse("email").unwrap(),
-                    caller: Some(HandlerName::queue()),
-                    fault: Fault {
-                        delay_ms: 200,
-                        drop_share: 0.25,
-                        seed: Some(7),
-                        expires_in_ms: 60_000,
-                        ..Fault::default()
-                    },
+                handler: HandlerName::parse("email").unwrap(),
+                caller: Some(HandlerName::queue()),
+                fault: Fault {
+                    delay_ms: 200,
+                    drop_share: 0.25,
+                    seed: Some(7),
+                    expires_in_ms: 60_000,
+                    ..Fault::default()
                 },
             }],
         },

@@ -48,7 +48,7 @@ pub fn encode_control(control: &Control) -> Result<Option<Bytes>, FrameError> {
         Control::Prepare(routes) => (PREPARE, routes),
         Control::Faults { generation, faults } => {
             let (generation, mut faults) = (*generation, faults.clone());
-            faults.retain(|fault| !fault.injected.handler.is_external());
+            faults.retain(|fault| !fault.handler.is_external());
             return encode_message(&Control::Faults { generation, faults }).map(Some);
         }
         Control::Metrics(metrics) => {

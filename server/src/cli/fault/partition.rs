@@ -111,6 +111,7 @@ fn cuts(groups: &[Group], fault: Fault) -> Result<Vec<HandlerFault>, Error> {
                 cuts.extend(other.0.iter().map(|caller| HandlerFault {
                     handler: handler.clone(),
                     caller: Some(caller.clone()),
+                    replica: None,
                     fault,
                 }));
             }

@@ -83,6 +83,7 @@ pub(super) async fn run(args: &LoadArgs, scenario: Scenario) -> ExitCode {
         kinds,
         fault_time,
         visitor_timeout: VISITOR_TIMEOUT,
+        compares_policies: args.compare_policies,
     };
     let (handle, stop) = stop::channel();
     let sink = args.progress.sink(args.is_json_shown());

@@ -14,7 +14,7 @@ pub(in crate::cli) async fn stop_on_ctrl_c(handle: StopHandle) -> std::convert::
     };
     signals.next().await;
     handle.stop();
-    eprint_line("stopping; press Ctrl-C again to exit immediately without restoring the placement");
+    eprint_line("stopping; press Ctrl-C again to exit immediately without restoring placement and policies");
     signals.skip_duplicates().await;
     signals.next().await;
     std::process::exit(INTERRUPTED)

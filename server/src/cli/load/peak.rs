@@ -28,6 +28,10 @@ pub(super) struct PeakArgs {
 }
 
 impl PeakArgs {
+    pub(super) fn is_requested(&self) -> bool {
+        self.peak.is_some()
+    }
+
     /// Fails if the scenario lacks an operation, or one is named twice.
     pub(super) fn check(&self, scenario: &Scenario) -> Result<(), String> {
         for (index, name) in self.operations.iter().enumerate() {
@@ -40,7 +44,13 @@ impl PeakArgs {
     }
 
     /// Returns the load to send, if a peak is requested. `duration` is the length of the peak.
-    pub(super) fn plan(&self, rate_per_s: f64, warmup: Duration, duration: Duration) -> Option<PeakPlan> {
+    pub(super) fn plan(
+        &self,
+        rate_per_s: f64,
+        warmup: Duration,
+        duration: Duration,
+        compares_policies: bool,
+    ) -> Option<PeakPlan> {
         let ns = |time: Duration| u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
         Some(PeakPlan {
             rate_per_s,
@@ -48,6 +58,7 @@ impl PeakArgs {
             warmup_ns: ns(warmup),
             peak_ns: ns(duration),
             operations: self.operations.clone(),
+            compares_policies,
         })
     }
 }

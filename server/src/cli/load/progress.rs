@@ -12,7 +12,7 @@ use crate::cli::output::eprint_line;
 /// Selects the format of the progress.
 #[derive(Debug, Clone, Copy, Default, Args)]
 pub(super) struct ProgressArgs {
-    /// Progress on standard error: `auto` is text on a terminal, `json` one object per line, `none` nothing
+    /// Progress on standard error: `auto` is text on a terminal, `text` the same anywhere, `json` one object per line, `none` nothing
     #[arg(long, value_name = "FORMAT", value_enum, default_value_t)]
     progress: ProgressFormat,
 }
@@ -21,6 +21,7 @@ pub(super) struct ProgressArgs {
 enum ProgressFormat {
     #[default]
     Auto,
+    Text,
     Json,
     None,
 }
@@ -30,6 +31,7 @@ impl ProgressArgs {
     pub(super) fn sink(self, is_quiet: bool) -> Sink {
         match self.progress {
             ProgressFormat::Json => Arc::new(|event| print(&to_api(event))),
+            ProgressFormat::Text => Arc::new(|event| eprint_line(&event.to_string())),
             ProgressFormat::Auto if !is_quiet && std::io::stderr().is_terminal() => {
                 Arc::new(|event| eprint_line(&event.to_string()))
             }

@@ -139,6 +139,7 @@ fn fault(handler: &HandlerName, caller: Option<&HandlerName>, fault: Fault) -> H
     HandlerFault {
         handler: handler.clone(),
         caller: caller.cloned(),
+        replica: None,
         fault,
     }
 }

@@ -3,10 +3,10 @@
 
 use leptos::prelude::*;
 use leptos::task::spawn_local;
-use protocol::HandlerName;
 use protocol::api::endpoint::Endpoint;
 use protocol::api::endpoints;
 use protocol::api::faults::{FaultQuery, HandlerFault};
+use protocol::{HandlerName, NodeName};
 
 use super::{MapState, side_panel};
 use crate::activity::Subject;
@@ -15,8 +15,12 @@ use crate::app::components::text_field::{FormError, error_of, text_field};
 use crate::app::live::Live;
 use crate::fault_form::{self, FaultEffect, FaultForm, Unit};
 
-/// Handler and caller of a fault.
-type FaultKey = (HandlerName, Option<HandlerName>);
+/// Handler, caller and replica of a fault.
+type FaultKey = (HandlerName, Option<HandlerName>, Option<NodeName>);
+
+fn key(fault: &HandlerFault) -> FaultKey {
+    (fault.handler.clone(), fault.caller.clone(), fault.replica.clone())
+}
 
 /// Returns the fault of a handler or an edge with its remaining time. The past has none.
 pub fn mark(view: MapState, subject: Subject) -> Memo<Option<String>> {
@@ -25,9 +29,13 @@ pub fn mark(view: MapState, subject: Subject) -> Memo<Option<String>> {
             return None;
         }
         view.live.faults.with(|faults| {
-            let mut faults = faults.ready()?.iter();
-            let found = faults.find(|fault| fault_form::subject(fault) == subject)?;
-            Some(fault_form::describe(&found.fault))
+            let faults = faults.ready()?.iter();
+            let mut found = faults.filter(|fault| fault_form::subject(fault) == subject);
+            let first = fault_form::describe(found.next()?);
+            Some(match found.count() {
+                0 => first,
+                others => format!("{first} · {others} more"),
+            })
         })
     })
 }
@@ -104,41 +112,43 @@ fn list(view: MapState, is_shown: impl Fn(&HandlerFault) -> bool + Send + Sync +
         view.live.faults.with(|faults| {
             let faults = faults.ready().into_iter().flatten();
             let shown = faults.filter(|fault| is_shown(fault));
-            shown
-                .map(|fault| (fault.handler.clone(), fault.caller.clone()))
-                .collect::<Vec<FaultKey>>()
+            shown.map(key).collect::<Vec<FaultKey>>()
         })
     };
     view! { <ul class="fault-list small"><For each=keys key=Clone::clone children=move |key| row(view, key) /></ul> }
         .into_any()
 }
 
-fn row(view: MapState, (handler, caller): FaultKey) -> AnyView {
+fn row(view: MapState, own_key: FaultKey) -> AnyView {
+    let (handler, caller, replica) = own_key.clone();
     let subject = match &caller {
         None => Subject::Handler(handler.clone()),
         Some(caller) => Subject::Edge(caller.clone(), handler.clone()),
     };
     let (name, parameter) = (subject.to_string(), subject.to_parameter());
-    let href = side_panel::address(view, subject.clone());
+    let href = side_panel::address(view, subject);
     let text = move || {
         view.live.faults.with(|faults| {
             let mut faults = faults.ready()?.iter();
-            let found = faults.find(|fault| fault_form::subject(fault) == subject)?;
-            Some(fault_form::describe(&found.fault))
+            faults
+                .find(|fault| key(fault) == own_key)
+                .map(fault_form::describe)
         })
     };
     let error = RwSignal::new(None);
-    let path = match &caller {
-        // Faults of single callers have rows of their own.
-        None => endpoints::CLEAR_FAULT.at(&handler).with("own", true),
-        Some(caller) => endpoints::CLEAR_FAULT.at(&handler).with("from", caller),
+    let path = endpoints::CLEAR_FAULT.at(&handler);
+    let (path, target) = match (&caller, &replica) {
+        (Some(caller), _) => (path.with("from", caller), name.clone()),
+        (None, Some(node)) => (path.with("replica", node), format!("{name} on {node}")),
+        // Faults of single callers and replicas have rows of their own.
+        (None, None) => (path.with("own", true), name.clone()),
     };
     let end = move |_| end_faults(view.live, path.clone(), error);
     view! {
         <li data-fault=parameter>
-            <a data-in-place="" href=href>{name.clone()}</a>
+            <a data-in-place="" href=href>{name}</a>
             <span class="warn">{text}</span>
-            <button class="btn tiny" data-action="end-fault" aria-label=format!("End the fault of {name}") on:click=end>"End"</button>
+            <button class="btn tiny" data-action="end-fault" aria-label=format!("End the fault of {target}") on:click=end>"End"</button>
             {error_text(error)}
         </li>
     }
@@ -220,7 +230,9 @@ impl FormState {
             Subject::Handler(name) => (name, None),
             Subject::Edge(caller, callee) => (callee, Some(caller)),
         };
-        let path = endpoints::SET_FAULT.at(&handler).query(&FaultQuery { from });
+        let path = endpoints::SET_FAULT
+            .at(&handler)
+            .query(&FaultQuery { from, replica: None });
         self.error.set(None);
         self.is_sending.set(true);
         spawn_local(async move {
