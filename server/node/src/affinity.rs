@@ -45,7 +45,8 @@ fn exported_functions(
     artifact.exports.iter().flat_map(|interface| &interface.functions)
 }
 
-fn affinity_routes(handler: &HandlerName, artifact: &Artifact, parameter: &str) -> Vec<Affinity> {
+/// Returns the position of a parameter in each function that has it.
+pub(super) fn affinity_routes(handler: &HandlerName, artifact: &Artifact, parameter: &str) -> Vec<Affinity> {
     let routes = exported_functions(artifact).filter_map(|function| {
         let (before, parameter) = parameter_layouts(&function.ty, parameter)?;
         Some(Affinity {

@@ -1,5 +1,7 @@
 //! `ApiBackend`: home's state for the HTTP API, collected for each request.
 
+mod canaries;
+
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -10,13 +12,14 @@ use bytes::Bytes;
 use cleave_core::rejection::Rejection;
 use cleave_core::telemetry::Sampling;
 use cleave_grpc::public::PublicApi;
-use cleave_http::{CallableFunction, FaultFilter, HomeApi};
+use cleave_http::{CallableFunction, CanaryCommand, FaultFilter, HomeApi};
 use cleave_placement::PlacementController;
 use cleave_router::edges::Edges;
 use cleave_runtime::load_component::check_size;
 use cleave_traces::Traces;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
+use protocol::api::canaries::Canary;
 use protocol::api::edges::Delivery;
 use protocol::api::event_log::{EventKind, EventLogQuery, LifecycleEvent};
 use protocol::api::faults::HandlerFault;
@@ -329,6 +332,18 @@ impl HomeApi for ApiBackend {
             Ok(deployed)
         }
         .boxed()
+    }
+
+    fn canaries(&self) -> Vec<Canary> {
+        self.list_canaries()
+    }
+
+    fn control_canary(
+        &self,
+        name: HandlerName,
+        command: CanaryCommand,
+    ) -> BoxFuture<'_, Result<(), Rejection>> {
+        async move { self.run_canary_command(&name, command).await }.boxed()
     }
 
     fn delete_handler(&self, name: HandlerName) -> BoxFuture<'_, bool> {

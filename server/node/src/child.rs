@@ -242,7 +242,12 @@ impl ChildContext {
             Control::Routes(routes) => {
                 let failed = self.prepare(&routes);
                 let generation = routes.generation;
+                let has_canaries = !routes.policies.0.canaries.is_empty();
                 self.local_node.apply(&Arc::new(*routes));
+                // So home knows which canaries run here when the routes are published.
+                if has_canaries {
+                    self.send(Control::Metrics(Box::new(self.node_stats()))).await;
+                }
                 self.send(Control::Ready { generation, failed }).await;
             }
             Control::Credentials(credentials) => {
@@ -280,6 +285,7 @@ impl ChildContext {
             instances: self.local_node.runtime.instance_stats(),
             policies: WithNames(PolicyMetrics {
                 edges: self.local_node.router.export_decisions(),
+                canaries: self.local_node.runtime.canary_metrics(),
             }),
         }
     }

@@ -23,6 +23,7 @@ use super::grpc_services::GrpcServices;
 
 /// Time for which a handler stays loaded after it moved to another node.
 const UNLOAD_GRACE: Duration = Duration::from_secs(5);
+const NO_CODE: &str = "its compiled code is neither on disk nor in home's memory";
 
 /// The runtime, router and endpoint of one node.
 pub(super) struct LocalNode {
@@ -89,15 +90,38 @@ impl LocalNode {
                     .runtime
                     .deploy(&handler.name, &artifact, wanted.1)
                     .map_err(|error| error.to_string()),
-                None => Err("its compiled code is neither on disk nor in home's memory".to_owned()),
+                None => Err(NO_CODE.to_owned()),
             };
             if let Err(reason) = outcome {
                 tracing::warn!(handler = %handler.name, "cannot load handler `{}`: {reason}", handler.name);
                 failed.push((handler.name.clone(), reason));
             }
         }
+        self.prepare_canaries(routes);
         self.publish_exports();
         failed
+    }
+
+    /// Starts, changes and ends the canaries of the loaded handlers. A promoted version must be deployed before. If a
+    /// canary cannot be loaded, the stable version serves all calls, and home misses the canary in the metrics.
+    fn prepare_canaries(&self, routes: &Routes) {
+        for (name, ..) in self.runtime.deployed() {
+            let mut canaries = routes.policies.0.canaries.iter();
+            let Some(canary) = canaries.find(|canary| canary.handler == name) else {
+                self.runtime.end_canary(&name);
+                continue;
+            };
+            let outcome = match self.runtime.cached_artifact(&canary.artifact) {
+                Some(artifact) => {
+                    (self.runtime.set_canary(canary, &artifact)).map_err(|error| error.to_string())
+                }
+                None => Err(NO_CODE.to_owned()),
+            };
+            if let Err(reason) = outcome {
+                tracing::warn!(handler = %name, "cannot load the canary of `{name}`: {reason}");
+                self.runtime.end_canary(&name);
+            }
+        }
     }
 
     /// Switches to these routes. Handlers that they do not assign are unloaded later.

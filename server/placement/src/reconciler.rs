@@ -315,14 +315,18 @@ impl<F: NodeManager> Reconciler<F> {
         self.pending.insert(NodeName::home(), home);
     }
 
-    /// Prepares child nodes that stay and have handlers with new versions or limits.
+    /// Prepares child nodes that stay and have handlers with new versions, limits or canaries.
     fn reload_changed_handlers(&mut self) {
         let (Some(transition), Some(applied)) = (&self.transition, &self.applied) else {
             return;
         };
         let version = |inventory: &Inventory, name: &HandlerName| {
             let handler = inventory.handlers.iter().find(|handler| handler.name == *name);
-            handler.map(|handler| (handler.artifact.clone(), handler.limits))
+            let mut canaries = inventory.policies.canaries.iter();
+            let canary = canaries
+                .find(|canary| canary.handler == *name)
+                .map(|canary| canary.id);
+            handler.map(|handler| (handler.artifact.clone(), handler.limits, canary))
         };
         let is_renewed = |name: &HandlerName| {
             version(&transition.desired.inventory, name) != version(&applied.inventory, name)

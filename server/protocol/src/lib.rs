@@ -8,6 +8,7 @@
 
 pub mod api;
 pub mod builtin;
+pub mod canary;
 pub mod control;
 pub mod edge;
 pub mod encoding_layout;

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::canary::{CanaryMetrics, CanaryRoute};
 use crate::name::{HandlerName, InterfaceName, NodeName, TypeHash};
 
 /// The entry of [`EdgePolicy::idempotent`] that means all functions.
@@ -17,6 +18,8 @@ pub const ALL_FUNCTIONS: &str = "*";
 pub struct Policies {
     pub defaults: DefaultPolicies,
     pub edges: Vec<EdgePolicyRoute>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub canaries: Vec<CanaryRoute>,
 }
 
 /// The policies that need no settings.
@@ -146,6 +149,8 @@ pub struct ConstantResult {
 #[serde(default)]
 pub struct PolicyMetrics {
     pub edges: Vec<EdgeDecisions>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub canaries: Vec<CanaryMetrics>,
 }
 
 /// The decisions about the calls of an edge.

@@ -94,6 +94,11 @@ pub struct ImportedFunction {
 }
 
 impl Artifact {
+    /// Returns the name of this version for users: the first 12 characters of the hash.
+    pub fn version(&self) -> &str {
+        self.hash.get(..12).unwrap_or(&self.hash)
+    }
+
     /// Returns the functions that the component imports from interfaces whose names begin with `prefix`.
     pub(super) fn imported<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a FunctionPath> {
         let imports = self.imports.iter();

@@ -8,6 +8,7 @@
 //! A missing function does not prevent its importer from being served, nor the callers of that importer. The rules for
 //! replacing a deployed version are in `compat`.
 
+pub mod changes;
 pub mod compat;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -19,6 +19,7 @@ use wasmtime::component::{InstancePre, Linker};
 use wasmtime_wasi_http::p2::bindings::ProxyIndices;
 
 use super::artifact::{Artifact, ExportedFunction};
+use super::canary::Role;
 use super::engine::{EngineKind, Executor};
 use super::grants::HandlerPolicy;
 use super::host::Denials;
@@ -37,6 +38,7 @@ use super::store_state::StoreState;
 pub(super) struct Deployed {
     pub(super) name: HandlerName,
     pub(super) artifact: Arc<Artifact>,
+    pub(super) role: Role,
     pub(super) policy: Arc<HandlerPolicy>,
     /// What the handler was denied.
     pub(super) denials: Arc<Denials>,
@@ -156,12 +158,7 @@ impl Deployed {
         policy: HandlerPolicy,
         stats: Arc<InstanceStats>,
     ) -> wasmtime::Result<Self> {
-        let LinkContext {
-            router,
-            tasks,
-            shedding,
-            ..
-        } = *link_context;
+        let (router, tasks, shedding) = (link_context.router, link_context.tasks, link_context.shedding);
         let mut linker = crate::host::linker_for(link_context.base, &artifact)?;
         match artifact.engine {
             EngineKind::Sync => imports::define(&mut linker, &artifact, &name, router)?,
@@ -211,6 +208,7 @@ impl Deployed {
             name,
             functions: index_functions(&artifact),
             artifact,
+            role: Role::stable(),
             policy,
             denials,
             settings,

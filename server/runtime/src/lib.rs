@@ -13,6 +13,7 @@
 mod arguments;
 pub mod artifact;
 pub mod cache;
+mod canary;
 pub mod catalog;
 mod code_cleanup;
 mod codec;
@@ -352,9 +353,14 @@ impl Runtime {
         policy: impl Into<HandlerPolicy>,
     ) -> Result<(), Error> {
         let before = self.deployed.load().get(name).cloned();
-        let stats = before.map(|before| Arc::clone(before.stats()));
+        let stats = before.as_ref().map(|before| Arc::clone(before.stats()));
         let stats = stats.unwrap_or_default();
-        let deployed = Arc::new(self.link(name, artifact, policy.into(), stats, &self.router)?);
+        let mut deployed = self.link(name, artifact, policy.into(), stats, &self.router)?;
+        if let Some(before) = before {
+            deployed.role = before.role.clone();
+            self.renew_canary(&deployed)?;
+        }
+        let deployed = Arc::new(deployed);
         let replaced = self.deployed.rcu(|table| {
             let mut table = DeployedHandlers::clone(table);
             table.insert(name.clone(), Arc::clone(&deployed));
@@ -439,9 +445,13 @@ impl Runtime {
         let Some(killed) = self.deployed.load().get(name).cloned() else {
             return Ok(());
         };
+        let canary = killed.role.canary();
         // First, so that a retry does not reach the killed instances.
         self.deploy(name, &killed.artifact, HandlerPolicy::clone(&killed.policy))?;
         killed.kill();
+        if let Some(canary) = canary {
+            canary.deployed.kill();
+        }
         Ok(())
     }
 
@@ -486,13 +496,20 @@ impl Runtime {
         }
     }
 
-    /// Returns the instance metrics of each handler.
+    /// Returns the instance metrics of each handler, including the instances of its canary.
     pub fn instance_stats(&self) -> Vec<(HandlerName, InstanceMetrics)> {
         let table = self.deployed.load();
-        table
-            .values()
-            .map(|deployed| (deployed.name.clone(), deployed.instance_stats()))
-            .collect()
+        let metrics = table.values().map(|deployed| {
+            let mut metrics = deployed.instance_stats();
+            // The versions share all other counters.
+            if let Some(canary) = deployed.role.canary() {
+                let of_canary = canary.deployed.instance_stats();
+                metrics.idle += of_canary.idle;
+                metrics.busy += of_canary.busy;
+            }
+            (deployed.name.clone(), metrics)
+        });
+        metrics.collect()
     }
 }
 

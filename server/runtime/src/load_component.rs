@@ -149,7 +149,8 @@ pub fn exported_interfaces(
     Ok(inspect_with_comments(&read_file(path)?, wit_folder)?.exports)
 }
 
-fn read_file(path: &Path) -> Result<Vec<u8>, Rejection> {
+/// Reads a regular file that is not too large for a component.
+pub fn read_file(path: &Path) -> Result<Vec<u8>, Rejection> {
     let unreadable = |error| {
         Rejection::new(
             format!("the file cannot be read: {error}"),

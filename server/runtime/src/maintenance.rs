@@ -72,7 +72,7 @@ impl Runtime {
     }
 
     pub(super) fn drop_idle(&self, now: Instant) {
-        for deployed in self.deployed.load().values() {
+        for deployed in self.all_versions() {
             deployed.maintain(now);
         }
         self.prewarm_needed.notify_one();
@@ -80,12 +80,12 @@ impl Runtime {
 
     /// Creates the wanted instances, one after the other.
     async fn prewarm(&self) {
-        let table = Arc::clone(&self.deployed.load());
-        let mut free: u64 = table
-            .values()
+        let versions = self.all_versions();
+        let mut free: u64 = versions
+            .iter()
             .map(|deployed| deployed.instance_stats().idle)
             .sum();
-        for deployed in table.values() {
+        for deployed in &versions {
             while free < PREWARMED_MAX && self.prewarm_one(deployed).await {
                 free += 1;
             }

@@ -32,7 +32,10 @@ use exchange::HttpExchange;
 impl Dispatch for Runtime {
     fn dispatch(&self, call: Call) -> ReplyFuture<'_> {
         match self.resolve(&call) {
-            Ok(deployed) => self.serve(deployed, None, call),
+            Ok(deployed) => match deployed.role.canary() {
+                None => self.serve(deployed, None, call),
+                Some(canary) => self.serve_either(deployed, &canary, call),
+            },
             Err(error) => ready_error(error),
         }
     }
@@ -66,11 +69,11 @@ struct BoundFunction {
 }
 
 impl BoundFunction {
-    /// Returns the bound version if it is still deployed and the call's type matches.
+    /// Returns the bound version if it is still deployed, has no canary, and the call's type matches.
     fn deployed(&self, call: &Call) -> Option<Arc<Deployed>> {
         let matches = call.type_hash.is_none_or(|hash| hash == self.hash);
         let deployed = self.deployed.upgrade()?;
-        (matches && !deployed.is_replaced()).then_some(deployed)
+        (matches && !deployed.is_replaced() && !deployed.role.has_canary()).then_some(deployed)
     }
 }
 
@@ -167,7 +170,7 @@ impl Runtime {
         })
     }
 
-    fn serve(
+    pub(super) fn serve(
         &self,
         deployed: Arc<Deployed>,
         index: Option<FunctionIndex>,
@@ -272,6 +275,7 @@ impl Runtime {
             &name,
         )?;
         span.span_mut().peer = Some(call.caller.clone());
+        deployed.name_version(span.span_mut());
         Some(span)
     }
 

@@ -36,6 +36,10 @@ pub const MESSAGE_ATTEMPT: &str = "cleave.message.attempt";
 pub const EDGE: &str = "cleave.edge";
 /// The transport of a call: `direct`, `codec`, `uds`, `tcp`, `quic` or `queue`.
 pub const TRANSPORT: &str = "cleave.transport";
+/// `stable` or `canary`: the version that ran a call of a handler with a canary.
+pub const CANARY: &str = "cleave.canary";
+/// The first characters of the content hash of that version.
+pub const VERSION: &str = "cleave.version";
 /// The version of the active placement.
 pub const PLACEMENT: &str = "cleave.placement";
 /// True if the call had to wait for a new instance.

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use cleave_core::rejection::Rejection;
 use protocol::HandlerName;
 
-use super::Handlers;
+use super::{Handlers, Version};
 
 /// A file that is deleted on drop, unless it was renamed.
-struct TemporaryFile(PathBuf);
+pub(super) struct TemporaryFile(PathBuf);
 
 impl Drop for TemporaryFile {
     fn drop(&mut self) {
@@ -27,24 +27,29 @@ impl Handlers {
         name: &HandlerName,
         bytes: &[u8],
     ) -> Result<String, Rejection> {
-        let target = folder.join(format!("{name}.wasm"));
-        let failed = |error| {
-            Rejection::new(
-                format!("`{}` cannot be written: {error}", target.display()),
-                "check the permissions of the directory",
-            )
-        };
+        let (version, temporary) = self.load_bytes(folder, name, bytes).await?;
+        self.check_replaces(name, &version)?;
+        let renamed = tokio::fs::rename(&temporary.0, folder.join(format!("{name}.wasm"))).await;
+        renamed.map_err(|error| write_rejection(folder, name, &error))?;
+        Ok(version.short_hash().to_owned())
+    }
+
+    /// Loads a component from a hidden file in `folder`, without activating it.
+    pub(super) async fn load_bytes(
+        &self,
+        folder: &Path,
+        name: &HandlerName,
+        bytes: &[u8],
+    ) -> Result<(Version, TemporaryFile), Rejection> {
+        let failed = |error| write_rejection(folder, name, &error);
         let number = rand::random::<u32>();
         let temporary = TemporaryFile(folder.join(format!(".{name}.{number:08x}.upload")));
         tokio::fs::create_dir_all(folder).await.map_err(failed)?;
         tokio::fs::write(&temporary.0, bytes).await.map_err(failed)?;
-        let version = self.validate(&temporary.0, name).await?;
-        tokio::fs::rename(&temporary.0, &target).await.map_err(failed)?;
-        Ok(version)
+        Ok((self.load(&temporary.0, name, None).await?, temporary))
     }
 
-    async fn validate(&self, path: &Path, name: &HandlerName) -> Result<String, Rejection> {
-        let version = self.load(path, name, None).await?;
+    fn check_replaces(&self, name: &HandlerName, version: &Version) -> Result<(), Rejection> {
         let table = self.table.read();
         let mut newer = table.pending_versions();
         let entry = table.entries.get(name);
@@ -52,9 +57,14 @@ impl Handlers {
             newer.insert(name.clone(), Arc::clone(version.artifact()));
         }
         let mut refused = table.incompatible_versions(&newer, &self.config);
-        match refused.remove(name) {
-            Some(rejection) => Err(rejection),
-            None => Ok(version.short_hash().to_owned()),
-        }
+        refused.remove(name).map_or(Ok(()), Err)
     }
+}
+
+fn write_rejection(folder: &Path, name: &HandlerName, error: &std::io::Error) -> Rejection {
+    let target = folder.join(format!("{name}.wasm"));
+    Rejection::new(
+        format!("`{}` cannot be written: {error}", target.display()),
+        "check the permissions of the directory",
+    )
 }

@@ -42,7 +42,11 @@ fn table_with_policy(
             interface: interface(),
             providers: vec![name("email")],
         }],
-        policies: WithNames(Policies { defaults, edges }),
+        policies: WithNames(Policies {
+            defaults,
+            edges,
+            ..Policies::default()
+        }),
         ..Routes::default()
     };
     RouteTable::build(&routes, |node, _| {

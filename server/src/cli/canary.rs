@@ -1,0 +1,263 @@
+//! `cleave canary`: runs a new version of a handler beside the stable one, compares them, and ends that either way.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+use cleave_runtime::load_component::read_file;
+use protocol::HandlerName;
+use protocol::api::canaries::{Canary, CanarySettings, CanaryShare, CanaryState, VersionStats, percent};
+use protocol::api::endpoints;
+use protocol::format::count;
+
+use super::Remote;
+use super::error::Error;
+use super::output::{Table, duration, print, print_json};
+
+/// Time in which all machines must have compiled a component.
+const COMPILE_TIMEOUT: Duration = Duration::from_secs(600);
+
+/// Arguments of `cleave canary`.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Both versions have the handler's name, and so its state, queues, databases and grants.
+
+EXAMPLES:
+  cleave canary start cart new.wasm --share 10%
+  cleave canary start cart new.wasm --sticky parameter:user-id --rollback-if errors=+2%,p99=3x
+  cleave canary show cart          calls, errors and latencies of both versions
+  cleave canary share cart 50%
+  cleave canary promote cart
+  cleave canary rollback cart")]
+pub(super) struct CanaryArgs {
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(Debug, Subcommand)]
+enum Action {
+    /// Give a new version a share of a handler's calls
+    Start(StartArgs),
+    /// List the running or the last canary of each handler
+    Ls(Remote),
+    /// Compare both versions
+    Show(Selection),
+    /// Change the share. A larger one only moves keys to the canary
+    Share {
+        #[command(flatten)]
+        selection: Selection,
+        /// From 0% to 100%
+        #[arg(value_parser = share)]
+        share: f64,
+    },
+    /// Replace the handler's file with the canary
+    Promote(Selection),
+    /// End the canary, so that the stable version gets all calls
+    Rollback(Selection),
+}
+
+#[derive(Debug, Args)]
+struct Selection {
+    /// Name of the handler
+    #[arg(value_name = "HANDLER")]
+    name: HandlerName,
+
+    #[command(flatten)]
+    remote: Remote,
+}
+
+#[derive(Debug, Args)]
+struct StartArgs {
+    #[command(flatten)]
+    selection: Selection,
+
+    /// Component of the new version
+    file: PathBuf,
+
+    /// Its share of the calls, or of the keys
+    #[arg(long, default_value = "10%", value_parser = share)]
+    share: f64,
+
+    /// Calls with an equal key get the same version: parameter:NAME, header:NAME, cookie:NAME or none [default: the
+    /// handler's `affinity`, or none]
+    #[arg(long, value_name = "KEY")]
+    sticky: Option<String>,
+
+    /// Roll back if it is worse than the stable version: errors=+5% for its share of errors, p99=2x for its latency
+    #[arg(long, value_name = "CONDITION", value_delimiter = ',', value_parser = condition)]
+    rollback_if: Vec<Condition>,
+
+    /// Number of calls that the canary gets before a condition applies [default: 100]
+    #[arg(long, value_name = "N", requires = "rollback_if")]
+    min_calls: Option<u64>,
+}
+
+#[derive(Debug, Clone, Copy)]
+enum Condition {
+    Errors(f64),
+    P99(f64),
+}
+
+pub(super) async fn run(args: &CanaryArgs) -> Result<(), Error> {
+    let selection = match &args.action {
+        Action::Ls(remote) => return remote.print_list(&endpoints::CANARIES, list).await,
+        Action::Start(StartArgs { selection, .. })
+        | Action::Share { selection, .. }
+        | Action::Show(selection)
+        | Action::Promote(selection)
+        | Action::Rollback(selection) => selection,
+    };
+    let (client, name) = (selection.remote.client(), &selection.name);
+    let patient = client.waiting(COMPILE_TIMEOUT);
+    let canary = match &args.action {
+        Action::Start(start) => {
+            let endpoint = endpoints::START_CANARY.at(name).query(&start.settings()?);
+            let file = read_file(&start.file);
+            let file =
+                file.map_err(|rejection| Error::Failed(format!("`{}`: {rejection}", start.file.display())))?;
+            patient.upload(&endpoint, "application/wasm", file.into()).await?
+        }
+        Action::Share { share, .. } => {
+            let endpoint = endpoints::SET_CANARY_SHARE.at(name);
+            patient.send(&endpoint, &CanaryShare { share: *share }).await?
+        }
+        Action::Promote(_) => patient.fetch(&endpoints::PROMOTE_CANARY.at(name)).await?,
+        Action::Rollback(_) => patient.fetch(&endpoints::ROLL_BACK_CANARY.at(name)).await?,
+        Action::Show(_) | Action::Ls(_) => client.fetch(&endpoints::CANARY.at(name)).await?,
+    };
+    if selection.remote.json {
+        print_json(&canary)
+    } else {
+        print(&comparison(&canary))
+    }
+}
+
+impl StartArgs {
+    fn settings(&self) -> Result<CanarySettings, Error> {
+        let mut settings = CanarySettings {
+            share: self.share,
+            sticky: self.sticky.clone(),
+            calls_min: self.min_calls,
+            ..CanarySettings::default()
+        };
+        for condition in &self.rollback_if {
+            let before = match *condition {
+                Condition::Errors(margin) => settings.error_margin.replace(margin),
+                Condition::P99(factor) => settings.p99_factor.replace(factor),
+            };
+            if before.is_some() {
+                return Err(Error::Usage(
+                    "--rollback-if has a condition twice; keep one".to_owned(),
+                ));
+            }
+        }
+        settings.rule().map_err(Error::Usage)?;
+        Ok(settings)
+    }
+}
+
+fn comparison(canary: &Canary) -> String {
+    let mut text = format!("canary of {}: {}", canary.handler, canary.state.label());
+    if let Some(reason) = &canary.reason {
+        text.push_str(&format!(", because {reason}"));
+    }
+    text.push('\n');
+    if canary.state == CanaryState::Running {
+        text.push_str(&format!(
+            "sticky    {}\nrollback  {}\n",
+            canary.sticky,
+            canary.rule.text()
+        ));
+    }
+    let mut table = Table::new(
+        &[
+            "",
+            "VERSION",
+            "SHARE",
+            "CALLS",
+            "FAILED",
+            "RETURNED ERRORS",
+            "ERRORS",
+            "P50",
+            "P99",
+        ],
+        &[2, 3, 4, 5, 6, 7, 8],
+    );
+    for (role, share, stats) in [
+        ("stable", 1.0 - canary.share, &canary.stable),
+        ("canary", canary.share, &canary.canary),
+    ] {
+        let counts = [stats.calls, stats.failed, stats.returned_errors].map(count);
+        let names = [role.to_owned(), stats.version.clone(), percent(share)];
+        let measured = [errors(stats), latency(stats.p50_ns), latency(stats.p99_ns)];
+        table.row(names.into_iter().chain(counts).chain(measured));
+    }
+    let notes: Vec<String> = canary
+        .notes
+        .iter()
+        .map(|note| format!("note: {note}\n"))
+        .collect();
+    format!("{text}\n{}", table.render_with_notes(&notes.concat()))
+}
+
+fn list(canaries: &[Canary]) -> String {
+    if canaries.is_empty() {
+        return "no canaries; start one with `cleave canary start HANDLER FILE`\n".to_owned();
+    }
+    let heading = [
+        "HANDLER",
+        "STATE",
+        "VERSION",
+        "SHARE",
+        "CALLS",
+        "ERRORS",
+        "STABLE ERRORS",
+        "P99",
+        "STABLE P99",
+    ];
+    let mut table = Table::new(&heading, &[3, 4, 5, 6, 7, 8]);
+    for listed in canaries {
+        let Canary { stable, canary, .. } = listed;
+        table.row([
+            listed.handler.to_string(),
+            listed.state.label().to_owned(),
+            canary.version.clone(),
+            percent(listed.share),
+            count(canary.calls),
+            errors(canary),
+            errors(stable),
+            latency(canary.p99_ns),
+            latency(stable.p99_ns),
+        ]);
+    }
+    table.render()
+}
+
+fn errors(stats: &VersionStats) -> String {
+    if stats.calls == 0 { "-".to_owned() } else { percent(stats.error_share()) }
+}
+
+fn latency(ns: Option<u64>) -> String {
+    ns.map_or_else(|| "-".to_owned(), duration)
+}
+
+fn share(text: &str) -> Result<f64, String> {
+    let percent = text
+        .strip_suffix('%')
+        .and_then(|number| number.trim().parse::<f64>().ok());
+    let percent = percent.filter(|percent| (0.0..=100.0).contains(percent));
+    percent
+        .map(|percent| percent / 100.0)
+        .ok_or_else(|| "write a percentage from 0% to 100%, e.g. 10%".to_owned())
+}
+
+fn condition(text: &str) -> Result<Condition, String> {
+    let parsed = match text.split_once('=') {
+        Some(("errors", margin)) => share(margin).ok().map(Condition::Errors),
+        Some(("p99", factor)) => (factor.strip_suffix('x'))
+            .and_then(|factor| factor.parse().ok())
+            .map(Condition::P99),
+        _ => None,
+    };
+    parsed.ok_or_else(|| "write errors=+5% or p99=2x".to_owned())
+}

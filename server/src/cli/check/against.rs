@@ -1,0 +1,174 @@
+//! `cleave check NEW --against OLD`: says whether a new version can answer every call that an old one answers.
+//!
+//! The old version is a file, or a handler of a running node. The new one is loaded with the handler's limits and grants.
+//! Whether other handlers provide its new imports is not checked.
+
+use std::path::Path;
+
+use cleave_core::rejection::Rejection;
+use cleave_node::config::Config;
+use cleave_runtime::catalog::changes::{Changes, Contract};
+use cleave_runtime::load_component::{ComponentFile, LoadedComponent};
+use cleave_runtime::{HandlerPolicy, Runtime, folder, grants};
+use protocol::HandlerName;
+use protocol::api::endpoints;
+use serde_json::json;
+
+use super::CheckArgs;
+use crate::cli::error::Error;
+use crate::cli::output::{list, print, print_json};
+use crate::cli::{SERVER, client};
+
+/// The version to compare with.
+struct Old {
+    name: HandlerName,
+    terms: HandlerPolicy,
+    contract: Contract,
+}
+
+pub(super) async fn run(
+    args: &CheckArgs,
+    against: &str,
+    runtime: &Runtime,
+    config: &Config,
+) -> Result<(), Error> {
+    let [file] = args.files.as_slice() else {
+        return Err(Error::Usage(
+            "--against compares one file; pass only the new version".to_owned(),
+        ));
+    };
+    let old = match against.parse::<HandlerName>() {
+        Ok(name) if !Path::new(against).is_file() => {
+            from_node(args.server.as_deref().unwrap_or(SERVER), name).await?
+        }
+        _ if args.server.is_some() => {
+            return Err(Error::Usage(
+                "--server has no effect with a file; write --against HANDLER".to_owned(),
+            ));
+        }
+        _ => from_file(runtime, Path::new(against), file, config)?,
+    };
+    let new = load(runtime, file, &old.name, &old.terms, config);
+    let (changes, warnings) = match new {
+        Ok(new) => {
+            let mut changes = Changes::between(&old.contract, &Contract::of(&new.artifact));
+            let started = runtime
+                .try_start(&old.name, &new.artifact, old.terms.clone())
+                .await;
+            (changes.breaking).extend(started.err().map(|rejection| rejection.to_string()));
+            (
+                changes,
+                grants::import_warnings(&new.artifact, &old.name, &old.terms.grants),
+            )
+        }
+        Err(rejection) => {
+            let breaking = vec![rejection.to_string()];
+            (
+                Changes {
+                    breaking,
+                    ..Changes::default()
+                },
+                Vec::new(),
+            )
+        }
+    };
+    let is_compatible = changes.breaking.is_empty();
+    if args.json {
+        print_json(&json!({
+            "file": file.to_string_lossy(),
+            "against": against,
+            "handler": old.name,
+            "compatible": is_compatible,
+            "breaking": changes.breaking,
+            "added": changes.added,
+            "new_imports": changes.new_imports,
+            "warnings": warnings,
+        }))?;
+    } else {
+        let verdict = if is_compatible { "compatible" } else { "not compatible" };
+        print(&format!(
+            "{} is {verdict} with {against}\n{}",
+            file.display(),
+            details(&changes, &warnings)
+        ))?;
+    }
+    if is_compatible { Ok(()) } else { Err(Error::AlreadyReported) }
+}
+
+async fn from_node(server: &str, name: HandlerName) -> Result<Old, Error> {
+    let handler = client::for_server(server)
+        .fetch(&endpoints::HANDLER.at(&name))
+        .await?
+        .handler;
+    if handler.version.is_empty() {
+        return Err(Error::Failed(format!(
+            "no version of `{name}` is loaded; see `cleave ls handlers`"
+        )));
+    }
+    Ok(Old {
+        name,
+        terms: HandlerPolicy {
+            limits: handler.limits,
+            grants: handler.grants,
+        },
+        contract: Contract {
+            http: handler.http,
+            exports: handler.exports,
+            imports: handler.imports,
+        },
+    })
+}
+
+/// Loads the old file. One of the two files is usually renamed, so the handler has the first of their names for which the
+/// configuration has limits or grants.
+fn from_file(runtime: &Runtime, old: &Path, new: &Path, config: &Config) -> Result<Old, Error> {
+    let failed = |rejection: Rejection| Error::Failed(format!("`{}`: {rejection}", old.display()));
+    let terms = |name: &HandlerName| HandlerPolicy {
+        limits: config.limits(name),
+        grants: config.grants(name),
+    };
+    let names = [old, new]
+        .into_iter()
+        .filter_map(|file| folder::handler_name(file).ok());
+    let name = names.min_by_key(|name| terms(name) == HandlerPolicy::default());
+    let name = name
+        .map_or_else(|| folder::handler_name(old), Ok)
+        .map_err(failed)?;
+    let terms = terms(&name);
+    let loaded = load(runtime, old, &name, &terms, config).map_err(failed)?;
+    Ok(Old {
+        name,
+        terms,
+        contract: Contract::of(&loaded.artifact),
+    })
+}
+
+fn load(
+    runtime: &Runtime,
+    file: &Path,
+    name: &HandlerName,
+    terms: &HandlerPolicy,
+    config: &Config,
+) -> Result<LoadedComponent, Rejection> {
+    ComponentFile::read(runtime, file, &config.folder_sources(name), None)?.compile(
+        runtime,
+        name,
+        terms.clone(),
+    )
+}
+
+fn details(changes: &Changes, warnings: &[String]) -> String {
+    let imports = changes.new_imports.iter();
+    let imports: Vec<String> = imports
+        .map(|import| format!("{}: {}", import.interface, list(&import.functions)))
+        .collect();
+    let groups = [
+        ("breaking", changes.breaking.as_slice()),
+        ("added", &changes.added),
+        ("new import", &imports),
+        ("warning", warnings),
+    ];
+    let lines = (groups.iter())
+        .flat_map(|(label, lines)| lines.iter().map(move |line| format!("  {label:<12}{line}\n")));
+    lines.collect()
+}
