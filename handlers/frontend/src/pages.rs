@@ -47,10 +47,12 @@ fn recommended_products(
     product_ids: Vec<String>,
 ) -> Vec<Product> {
     let ids = world
-        .list_recommendations(product_ids)
+        .list_recommendations(product_ids.clone())
         .optional(world, "recommendation")
         .unwrap_or_default();
     ids.into_iter()
+        // A constant fallback does not know what the visitor already sees.
+        .filter(|id| !product_ids.contains(id))
         .filter_map(|id| world.get_product(id).optional(world, "catalog"))
         .collect()
 }

@@ -100,10 +100,10 @@ struct Run<'r> {
 impl Run<'_> {
     /// Measures one side, and waits until the queues are empty.
     async fn measure(&mut self, scenario: Scenario, policies: Option<bool>) -> anyhow::Result<()> {
-        let name = match (self.plan.operations.is_empty(), policies) {
-            (true, None) => self.server.placement.clone(),
-            (true, Some(_)) => side_name("", policies),
-            (false, _) => side_name(&scenario.operations[0].name, policies),
+        let name = if self.plan.operations.is_empty() {
+            side_name(&self.server.placement, policies)
+        } else {
+            side_name(&scenario.operations[0].name, policies)
         };
         let operations: Vec<String> = scenario
             .operations

@@ -113,9 +113,13 @@ pub struct Recorder {
 }
 
 impl Recorder {
-    /// Returns the number of requests that reached the target and were not shed. Costs per request are relative to these.
+    /// Returns the number of requests that were sent and not refused. Costs per request are relative to these. Every
+    /// unexpected status counts as a refusal, because an application can report a shed call with any.
     pub fn served(&self) -> u64 {
-        self.requests - self.shed() - self.failures.get(&Failure::Unsent).copied().unwrap_or_default()
+        let failures = self.failures.iter();
+        let unserved =
+            failures.filter(|(failure, _)| matches!(failure, Failure::Unsent | Failure::Status(_)));
+        self.requests - unserved.map(|(_, count)| count).sum::<u64>()
     }
 
     /// Returns the number of requests that the target has refused.

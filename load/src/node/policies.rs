@@ -43,12 +43,11 @@ impl PolicySwitch {
 
 /// Appends the setting of the policies to the name of a side: `apart without policies`.
 pub fn side_name(name: &str, policies: Option<bool>) -> String {
-    let setting = match policies {
-        None => "",
-        Some(true) => "with policies",
-        Some(false) => "without policies",
-    };
-    format!("{name} {setting}").trim().to_owned()
+    match policies {
+        None => name.to_owned(),
+        Some(true) => format!("{name} with policies"),
+        Some(false) => format!("{name} without policies"),
+    }
 }
 
 /// Counts the failed calls that went to a fallback. The answers of their requests look like any other.

@@ -173,7 +173,7 @@ pub struct PlacementResult {
     pub service_ns: Option<Latency>,
     /// Time from the intended to the actual send, including the wait for a free user.
     pub lag_ns: Option<Latency>,
-    /// CPU time of the home node and its children on all machines, without the load generator. Shed requests do not
+    /// CPU time of the home node and its children on all machines, without the load generator. Refused requests do not
     /// count as requests here.
     pub cpu_seconds_per_request: Option<f64>,
     /// Bytes sent between nodes, in both directions.

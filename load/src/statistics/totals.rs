@@ -83,7 +83,7 @@ pub struct BlockTotals {
     pub round: usize,
     /// Completed requests, including failed ones.
     pub requests: u64,
-    /// Requests that reached the target and were not shed.
+    /// Requests that were sent and not refused.
     pub served: u64,
     /// Failed requests.
     pub errors: u64,

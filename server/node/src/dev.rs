@@ -99,11 +99,11 @@ mod tests {
             "[ingress]\nroot = \"greeter\"\n\n[edge.\"checkout -> shop:email/email\"]\ntimeout = \"1s\"\n";
         let mut config = Config::parse(text).unwrap();
         let shop = Config::parse(embedded::demo_config()).unwrap();
-        assert_eq!(shop.edges.len(), 1);
+        assert_eq!(shop.edges.len(), 3);
         add_shop(&mut config, shop);
         assert_eq!(config.ingress.root.as_str(), "frontend");
         let rules: Vec<_> = config.edges.values().collect();
-        assert_eq!(rules.len(), 1);
+        assert_eq!(rules.len(), 3);
         assert_eq!(rules[0].timeout, Some(std::time::Duration::from_secs(1)));
     }
 }

@@ -1,5 +1,6 @@
 //! Injected faults: their effects in every placement, their end, and the comparison of placements under faults.
 
+use protocol::api::endpoints;
 use protocol::api::event_log::{EventKind, LifecycleEvent};
 use protocol::api::faults::HandlerFault;
 use protocol::api::traces::TraceDetail;
@@ -173,6 +174,97 @@ fn killed_handler_fails_its_calls_and_starts_again() {
             }
         });
     }
+}
+
+#[test]
+fn fault_of_a_replica_spares_the_others() {
+    let home = Home::with(&["catalog"])
+        .more_rules("[policies]\nenabled = false\n")
+        .start();
+    let set = |replica, effect| fault(&home, &["set", "catalog", "--replica", replica, effect, "100%"]);
+    assert!(
+        set("1", "--errors")
+            .failed(1)
+            .stderr
+            .contains("no node of its own")
+    );
+    home.place(&json!({ "mode": "apart", "replicas": { "catalog": 2 } }));
+    let unknown = set("3", "--errors").failed(1).stderr;
+    assert!(
+        unknown.contains("from 1 to 2, or a node: catalog, catalog-2"),
+        "{unknown}"
+    );
+    let on_way = set("catalog-2", "--drop").stderr;
+    assert!(on_way.contains("before its replica is chosen"), "{on_way}");
+
+    set("2", "--errors").ok();
+    let listed = fault(&home, &["ls"]).ok().stdout;
+    assert!(listed.contains("catalog on catalog-2"), "{listed}");
+    let status = || {
+        home.call("shop:catalog/catalog", "list-products", &json!([]))
+            .status
+            .as_u16()
+    };
+    for expected in [200, 503] {
+        wait_for("an answer of each replica", || match status() {
+            status if status == expected => Ok(()),
+            status => Err(status.to_string()),
+        });
+    }
+    let events: Vec<LifecycleEvent> = home.api.list("/api/v1/chronicle?handler=catalog");
+    let started = events.iter().find(|event| event.kind == EventKind::FaultStarted);
+    assert_eq!(started.unwrap().text, "errors 100% for 1m, replica on catalog-2");
+    fault(&home, &["clear", "catalog", "--replica", "1"]).failed(1);
+    fault(&home, &["clear", "catalog", "--replica", "catalog-2"]).ok();
+    assert!((0..10).all(|_| status() == 200));
+}
+
+/// Scenario: in the demo shop, `ad` and `recommendation` are killed, stopped and frozen.
+#[test]
+fn pages_of_the_shop_stay_complete_through_fallbacks() {
+    let home = Home::shop().rules(cleave_embedded::demo_config()).start();
+    let page = || {
+        let response = home.ingress.send(Req::get("/product/tern-compass"));
+        assert_eq!(response.status.as_u16(), 200);
+        response.text()
+    };
+    let both = |command: [&str; 2], options: &[&str]| {
+        for handler in ["ad", "recommendation"] {
+            cleave(&[&command[..], &[handler], options, &["--server", &home.url()]].concat()).ok();
+        }
+    };
+    let wait_page = |has_fallbacks: bool| {
+        wait_for("a complete page", || {
+            let page = page();
+            assert!(
+                page.contains("You may also like") && page.contains("data-ad="),
+                "{page}"
+            );
+            let constants = ["there is always tea", "/product/harbour-mug"];
+            let is_expected = constants.iter().all(|text| page.contains(text) == has_fallbacks);
+            if is_expected { Ok(()) } else { Err(page) }
+        });
+    };
+    wait_page(false);
+    both(["handler", "stop"], &[]);
+    wait_page(true);
+    both(["handler", "start"], &[]);
+    wait_page(false);
+    both(["fault", "kill"], &["--for", "10m"]);
+    wait_page(true);
+    both(["fault", "set"], &["--freeze", "--for", "10m"]);
+    // An open breaker answers without the timeout.
+    wait_for("open breakers", || {
+        std::thread::scope(|scope| (0..5).for_each(|_| _ = scope.spawn(|| wait_page(true))));
+        let edges = home.api.fetch(&endpoints::EDGES).items;
+        let open = edges.iter().filter(|edge| edge.has_open_breaker()).count();
+        if open == 2 { Ok(()) } else { Err(format!("{open} are open")) }
+    });
+    fault(&home, &["clear"]).ok();
+    wait_page(false);
+    // Without the catalog there is no page, and a load test must see that it was refused.
+    fault(&home, &["set", "catalog", "--errors", "100%"]).ok();
+    assert_eq!(home.ingress.send(Req::get("/")).status.as_u16(), 503);
 }
 
 #[test]

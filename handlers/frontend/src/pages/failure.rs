@@ -7,6 +7,9 @@ use crate::Backends;
 use crate::markup::{escape, layout};
 use crate::session::Session;
 
+/// Code of a call that was refused because of an overload.
+const OVERLOADED: u16 = 7;
+
 #[derive(Debug)]
 pub(crate) enum Failure {
     /// The requested object does not exist.
@@ -34,8 +37,10 @@ pub(crate) fn failure(world: &impl Backends, session: &Session, failure: &Failur
         ),
         Failure::HandlerUnavailable(handler, error) => {
             let again = if error.retryable { " Please try again in a moment." } else { "" };
+            // Proxies and load tests recognize a shed request by its status.
+            let status = if error.code == OVERLOADED { 503 } else { 502 };
             (
-                502,
+                status,
                 "Service unavailable",
                 format!("The {handler} handler does not respond.{again}"),
                 Some(*handler),

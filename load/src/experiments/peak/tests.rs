@@ -62,7 +62,10 @@ async fn policies_are_restored_also_after_an_interruption() {
             .iter()
             .map(|side| (side.name.as_str(), side.policies))
             .collect();
-        let all = [("without policies", Some(false)), ("with policies", Some(true))];
+        let all = [
+            ("together without policies", Some(false)),
+            ("together with policies", Some(true)),
+        ];
         assert_eq!(sides, all[..2 - usize::from(is_stopped)]);
         assert_eq!(stored.plan, report.plan);
         let expected: &[bool] = if is_stopped { &[true, false, true] } else { &[true, false, true, true] };

@@ -53,14 +53,17 @@ fn results(peak: &PeakReport) -> Vec<String> {
 /// Describes the sides of one operation. A run that was stopped can lack the second one.
 fn with_and_without_policies(sides: &[PeakSide]) -> String {
     let results = sides.iter().rev().map(|side| {
+        if side.during.requests == 0 {
+            return format!("{} got no request", side.name);
+        }
         format!(
-            "{}, {} of the requests failed, and the p99 was {}",
+            "{} failed {} of the requests, and the p99 was {}",
             side.name,
             format::percent(failed_share(&side.during)),
             format::measured_duration(side.during.p99_ns)
         )
     });
-    format!("During the peak {}.", results.collect::<Vec<_>>().join("; "))
+    format!("During the peak, {}.", results.collect::<Vec<_>>().join("; "))
 }
 
 /// Compares the failed requests, if there are any.
@@ -265,19 +268,19 @@ mod tests {
         );
         let off = PeakSide {
             policies: Some(false),
-            ..side("without policies", 1_000, 98, &[])
+            ..side("shop without policies", 1_000, 98, &[])
         };
         let on = PeakSide {
             policies: Some(true),
             fallbacks: Some(7),
-            ..side("with policies", 250, 66, &[])
+            ..side("shop with policies", 250, 66, &[])
         };
         assert_eq!(
             describe(vec![off, on]),
             [
-                "During the peak with policies, 66.0 % of the requests failed, and the p99 was 250 ms; without \
-                 policies, 98.0 % of the requests failed, and the p99 was 1.00 s.",
-                "With policies: 7 failed calls went to a fallback, which is no error for a visitor."
+                "During the peak, shop with policies failed 66.0 % of the requests, and the p99 was 250 ms; shop \
+                 without policies failed 98.0 % of the requests, and the p99 was 1.00 s.",
+                "Shop with policies: 7 failed calls went to a fallback, which is no error for a visitor."
             ]
         );
     }

@@ -33,17 +33,15 @@ pub(super) fn sentences(report: &Report) -> Vec<String> {
         let name = format::capitalized(&placement.name);
         let [shed, retries, requests] =
             [placement.shed, placement.retries, placement.requests].map(format::count);
-        // `With policies` is no subject.
-        let subject = if name.ends_with(" policies") { format!("{name}, the target") } else { name };
         if placement.shed > 0 {
             sentences.push(format!(
-                "{subject} shed {shed} of {requests} requests or was unavailable for them. They count as errors, and \
+                "{name} shed {shed} of {requests} requests or was unavailable for them. They count as errors, and \
                  the latencies are those of the other requests."
             ));
         }
         if placement.retries > 0 {
             sentences.push(format!(
-                "{subject} got {retries} retries in addition to {requests} requests. Each request counts once, with \
+                "{name} got {retries} retries in addition to {requests} requests. Each request counts once, with \
                  its last result and the time of all its attempts."
             ));
         }

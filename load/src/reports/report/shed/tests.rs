@@ -64,7 +64,7 @@ fn shed_requests_make_no_request_cheaper() {
         assert_eq!(half.blocks[0].cpu_seconds_per_request, Some(0.002));
     }
     let failing = result(&totals("apart", 1, 500, 500));
-    assert_eq!((failing.shed, failing.cpu_seconds_per_request), (0, Some(0.001)));
+    assert_eq!((failing.shed, failing.cpu_seconds_per_request), (0, Some(0.002)));
 }
 
 #[test]
