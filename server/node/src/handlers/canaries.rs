@@ -1,4 +1,4 @@
-//! `Release`: the canary of a handler on home: its component, its share, and the calls that the nodes report.
+//! The canary of each handler on home: its component, its share, and the calls that the nodes report.
 //!
 //! A canary belongs to one stable version, and ends when that is replaced, stopped or removed. It is kept only in
 //! memory. `api_backend/canaries.rs` has the order of the steps by which no call fails.

@@ -1,6 +1,7 @@
 //! Handler page: state, contract, callers, imports, logs and a form to call a function.
 
 mod call;
+mod canary;
 mod contract;
 mod control;
 mod dependencies;
@@ -21,7 +22,7 @@ use super::handlers::{compile_time, upload};
 use crate::activity::Subject;
 use crate::app::components::activity::activity;
 use crate::app::components::{async_state, badges, confirm, event_log};
-use crate::app::live::{FetchState, live, store_result};
+use crate::app::live::{FetchState, follow, live, store_result};
 use crate::app::navigation::navigation;
 use crate::app::{api, shell};
 use crate::route::Route;
@@ -137,9 +138,10 @@ fn body(detail: Detail, name: &HandlerName) -> AnyView {
     });
     let imported =
         Memo::new(move |_| detail.with(|detail| detail.ready().map(|detail| detail.handler.imports.clone())));
-    let (called, own) = (name.clone(), name.clone());
+    let (called, own, canary) = (name.clone(), name.clone(), canary::follow(name));
     view! {
         {part(warnings_card)}
+        {canary::card(canary, name)}
         {part(facts)}
         <section class="card" aria-label="Activity"><h2>"Last hour"</h2>{activity(Subject::Handler(name.clone()))}</section>
         {part(limits_and_grants)}
@@ -149,7 +151,7 @@ fn body(detail: Detail, name: &HandlerName) -> AnyView {
             {move || exported.get().map(|(exports, wit)| contract::card(&exports, interfaces.get(), wit))}
             <div class="stack">
                 {move || imported.get().map(|imports| dependencies::imports(&imports, &own))}
-                {history(detail, name)}
+                {history(detail, canary, name)}
                 {logs::card(name)}
             </div>
         </div>
@@ -158,16 +160,19 @@ fn body(detail: Detail, name: &HandlerName) -> AnyView {
 }
 
 /// Returns the versions that were deployed or removed since startup.
-fn history(detail: Detail, name: &HandlerName) -> AnyView {
+fn history(detail: Detail, canary: canary::Shown, name: &HandlerName) -> AnyView {
     let entries: RwSignal<FetchState<Vec<LifecycleEvent>>> = RwSignal::new(FetchState::Loading);
     let path = StoredValue::new(endpoints::EVENT_LOG.with("handler", name).with("limit", 20));
     let read = move || {
         let path = path.get_value();
         spawn_local(async move { store_result(entries, api::fetch(&path).await.map(|page| page.items)) });
     };
-    // A new version adds an entry.
+    // A new version adds an entry, and so does each step of a canary.
+    let step =
+        Memo::new(move |_| canary.with(|canary| canary.as_ref().map(|canary| (canary.state, canary.share))));
     Effect::new(move |_| {
         detail.track();
+        follow(step);
         read();
     });
     let empty = || async_state::empty("No versions yet", "New and removed versions are listed here.", "");

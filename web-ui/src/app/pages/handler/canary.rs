@@ -1,0 +1,183 @@
+//! Card that compares the stable version of a handler with its canary, changes the share, promotes and rolls back.
+
+use std::time::Duration;
+
+use leptos::prelude::*;
+use leptos::task::spawn_local;
+use protocol::HandlerName;
+use protocol::api::canaries::{Canary, CanaryShare, CanaryState, VersionStats, percent};
+use protocol::api::endpoint::Endpoint;
+use protocol::api::endpoints;
+use protocol::api::problem::Problem;
+
+use crate::app::components::confirm;
+use crate::app::live::fetch_repeatedly;
+use crate::app::{api, shell};
+use crate::{format, headlines};
+
+/// Nodes report their counts equally often.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The shares that the user can choose, besides the current one.
+const SHARES: [f64; 7] = [0.0, 0.01, 0.05, 0.1, 0.25, 0.5, 1.0];
+
+/// The running or the last canary of the handler.
+pub type Shown = RwSignal<Option<Canary>>;
+
+/// Follows the canary of a handler until the page is closed.
+pub fn follow(name: &HandlerName) -> Shown {
+    let (shown, name): (Shown, _) = (RwSignal::new(None), StoredValue::new(name.clone()));
+    let read = move || {
+        let name = name.get_value();
+        spawn_local(async move {
+            // The list, because a handler without a canary is no error.
+            if let Ok(page) = api::fetch(&endpoints::CANARIES).await {
+                let _ = shown.try_set(page.items.into_iter().find(|canary| canary.handler == name));
+            }
+        });
+    };
+    fetch_repeatedly(read, POLL_INTERVAL);
+    shown
+}
+
+/// Returns the card, which is absent without a canary.
+pub fn card(shown: Shown, name: &HandlerName) -> AnyView {
+    // The controls keep their focus and their question while the numbers change.
+    let state = Memo::new(move |_| shown.with(|canary| canary.as_ref().map(|canary| canary.state)));
+    let name = name.clone();
+    (move || {
+        let state = state.get()?;
+        let class = match state {
+            CanaryState::Running => "state warn",
+            CanaryState::Promoted => "state ok",
+            CanaryState::RolledBack => "state bad",
+        };
+        Some(view! {
+            <section class="card canary" aria-label="Canary" data-canary=state.label()>
+                <div class="card-head"><h2>"Canary"</h2><span class=class>{state.label()}</span></div>
+                {move || shown.with(|canary| canary.as_ref().map(comparison))}
+                {(state == CanaryState::Running).then(|| controls(shown, &name))}
+            </section>
+        })
+    })
+    .into_any()
+}
+
+fn comparison(shown: &Canary) -> AnyView {
+    let cells = |label: &'static str, texts: [String; 2]| {
+        let [stable, canary] = texts;
+        view! { <tr data-row=label><th scope="row">{label}</th><td class="num">{stable}</td><td class="num">{canary}</td></tr> }
+    };
+    let row =
+        |label, text: fn(&VersionStats) -> String| cells(label, [&shown.stable, &shown.canary].map(text));
+    let about = match (shown.state, &shown.reason) {
+        (CanaryState::Running, _) => format!(
+            "Sticky key: {}. Automatic rollback: {}.",
+            shown.sticky,
+            shown.rule.text()
+        ),
+        (_, Some(reason)) => format!("Rolled back, because {reason}."),
+        (_, None) => "It has replaced the stable version.".to_owned(),
+    };
+    let notes = shown
+        .notes
+        .iter()
+        .map(|note| format!("{}.", headlines::sentence_case(note)));
+    let notes: Vec<_> = notes
+        .map(|note| view! { <p class="small warn">{note}</p> })
+        .collect();
+    view! {
+        <p class="small soft">{format!("Started at {}. {about}", shell::time_of_day(shown.started_unix_ms))}</p>
+        <table class="rows">
+            <thead><tr><td></td><th scope="col" class="num">"stable"</th><th scope="col" class="num">"canary"</th></tr></thead>
+            <tbody>
+                {row("version", |stats| stats.version.clone())}
+                {cells("share", [1.0 - shown.share, shown.share].map(percent))}
+                {row("calls", |stats| format::count(stats.calls))}
+                {row("failed", |stats| part(stats.failed, stats))}
+                {row("returned errors", |stats| part(stats.returned_errors, stats))}
+                {row("p50", |stats| latency(stats.p50_ns))}
+                {row("p99", |stats| latency(stats.p99_ns))}
+            </tbody>
+        </table>
+        {notes}
+    }
+    .into_any()
+}
+
+fn part(count: u64, stats: &VersionStats) -> String {
+    match count {
+        0 => "0".to_owned(),
+        _ => format!(
+            "{} ({})",
+            format::count(count),
+            percent(count as f64 / stats.calls as f64)
+        ),
+    }
+}
+
+fn latency(ns: Option<u64>) -> String {
+    ns.map_or_else(|| "–".to_owned(), format::duration)
+}
+
+fn controls(shown: Shown, name: &HandlerName) -> AnyView {
+    let end = |label, action, warning: &'static str, endpoint: Endpoint<(), (), Canary>| {
+        confirm::button(
+            label,
+            action,
+            move || warning.to_owned(),
+            move |error| {
+                let endpoint = endpoint.clone();
+                spawn_local(async move { store(shown, error, api::fetch(&endpoint).await) });
+            },
+        )
+    };
+    let promote = "Replaces the handler's file with the canary.";
+    let roll_back = "The stable version gets all calls, and the canary is discarded.";
+    view! {
+        <div class="buttons">
+            {share_choice(shown, name)}
+            {end("Promote", "promote", promote, endpoints::PROMOTE_CANARY.at(name))}
+            {end("Roll back", "rollback", roll_back, endpoints::ROLL_BACK_CANARY.at(name))}
+        </div>
+    }
+    .into_any()
+}
+
+/// Returns the list of shares. A button applies the choice, so that arrow keys do not move calls.
+fn share_choice(shown: Shown, name: &HandlerName) -> AnyView {
+    let current = Memo::new(move |_| shown.with(|canary| canary.as_ref().map_or(0.0, |canary| canary.share)));
+    let (chosen, error) = (RwSignal::new(None::<f64>), RwSignal::new(None::<String>));
+    let options = move || {
+        let (current, mut shares) = (current.get(), SHARES.to_vec());
+        chosen.set(None);
+        shares.push(current);
+        shares.sort_by(f64::total_cmp);
+        shares.dedup();
+        let option = |share: f64| {
+            let is_current = share.total_cmp(&current).is_eq();
+            view! { <option value=share.to_string() prop:selected=is_current>{percent(share)}</option> }
+        };
+        shares.into_iter().map(option).collect::<Vec<_>>()
+    };
+    let endpoint = endpoints::SET_CANARY_SHARE.at(name);
+    let apply = move |_| {
+        let (endpoint, share) = (endpoint.clone(), chosen.get_untracked());
+        let Some(share) = share else { return };
+        spawn_local(async move { store(shown, error, api::send(&endpoint, &CanaryShare { share }).await) });
+    };
+    view! {
+        <select aria-label="Share of the canary" data-canary-share
+            on:change=move |event| chosen.set(event_target_value(&event).parse().ok())>{options}</select>
+        <button class="btn small" type="button" data-action="share" on:click=apply>"Set share"</button>
+        {move || error.get().map(|error| view! { <span class="small bad" role="alert">{error}</span> })}
+    }
+    .into_any()
+}
+
+/// Shows the result of a command. The card may be gone.
+fn store(shown: Shown, error: RwSignal<Option<String>>, result: Result<Canary, Problem>) {
+    let _ = error.try_set(result.as_ref().err().map(|problem| problem.detail.clone()));
+    if let Ok(canary) = result {
+        let _ = shown.try_set(Some(canary));
+    }
+}
