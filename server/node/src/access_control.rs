@@ -15,7 +15,8 @@ use cleave_runtime::host::names::selects_callees;
 use cleave_transport::{PeerTransport, Permissions};
 use parking_lot::Mutex;
 use protocol::control::{NodeRoute, Routes};
-use protocol::{HandlerName, NodeName, builtin, http_call};
+use protocol::policy::Fallback;
+use protocol::{HandlerName, InterfaceName, NodeName, builtin, http_call};
 
 /// Time for which replaced routes still grant access. It is the maximum duration of a call by those routes.
 pub(super) const ACCESS_GRACE: Duration = Duration::from_secs(60);
@@ -133,7 +134,16 @@ fn grants_equal(one: &Routes, other: &Routes) -> bool {
         && one.interfaces == other.interfaces
         && one.edge_providers == other.edge_providers
         && one.queued_edges == other.queued_edges
+        && fallbacks(one).eq(fallbacks(other))
         && handler_nodes(one) == handler_nodes(other)
+}
+
+/// Returns the caller, the interface and the handler of each fallback to a handler.
+fn fallbacks(routes: &Routes) -> impl Iterator<Item = (&HandlerName, &InterfaceName, &HandlerName)> {
+    (routes.policies.0.edges.iter()).filter_map(|edge| match &edge.policy.fallback {
+        Some(Fallback::Handler(handler)) => Some((&edge.caller, &edge.interface, handler)),
+        _ => None,
+    })
 }
 
 fn update_endpoint(quic: &PeerTransport, state: &mut AccessState) {
@@ -154,8 +164,8 @@ fn update_callers(quic: &PeerTransport, state: &mut AccessState) {
     }
 }
 
-/// Adds the calls that these routes allow, each with its callee: another handler, the queue of the edge, or a built-in
-/// service. A caller that selects its callees by name can call every provider of an interface that it imports.
+/// Adds the calls that these routes allow, each with its callee: another handler, the fallback or the queue of the edge,
+/// or a built-in service. A caller that selects its callees by name can call every provider of an interface that it imports.
 /// HTTP requests always name their callee.
 fn add_permissions(routes: &Routes, permissions: &mut Permissions) {
     let queue = HandlerName::queue();
@@ -173,6 +183,9 @@ fn add_permissions(routes: &Routes, permissions: &mut Permissions) {
         .edge_providers
         .iter()
         .map(|edge| ((&edge.caller, edge.interface.semver_range()), &edge.provider))
+        .collect();
+    let fallbacks: HashMap<(&HandlerName, String), &HandlerName> = fallbacks(routes)
+        .map(|(caller, interface, handler)| ((caller, interface.semver_range()), handler))
         .collect();
     for permission in &routes.permissions {
         let caller = &permission.caller;
@@ -193,6 +206,9 @@ fn add_permissions(routes: &Routes, permissions: &mut Permissions) {
                 others.for_each(|callee| permissions.allow(caller, callee, function));
             } else if let Some(callee) = edge_providers.get(&key).copied().or_else(|| others.next()) {
                 permissions.allow(caller, callee, function);
+            }
+            if let Some(fallback) = fallbacks.get(&key) {
+                permissions.allow(caller, fallback, function);
             }
             if queued.contains(&key) {
                 permissions.allow(caller, &queue, function);
