@@ -32,6 +32,7 @@ pub mod message_form;
 pub mod message_search;
 pub mod palette;
 pub mod period;
+pub mod policy_form;
 pub mod queues;
 pub mod route;
 pub mod saved_searches;

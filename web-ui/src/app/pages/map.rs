@@ -15,6 +15,7 @@ mod links;
 mod menu;
 mod placement_change;
 mod placement_toggle;
+mod policies;
 mod side_panel;
 mod traffic;
 

@@ -22,7 +22,7 @@ use wasm_bindgen::prelude::Closure;
 
 use self::edges::EdgeLayer;
 use super::links::{drawn_links, handler_caption, links};
-use super::{MapState, faults, menu};
+use super::{MapState, faults, menu, policies};
 use crate::activity::Subject;
 use crate::headlines::HealthIssue;
 
@@ -187,8 +187,8 @@ fn handler_box(view: MapState, name: HandlerName) -> AnyView {
     let fault = faults::mark(view, Subject::Handler(name.clone()));
     let wanted = name.clone();
     let caption = move || {
-        if let Some(fault) = fault.get() {
-            return Some(fault);
+        if let Some(text) = fault.get().or_else(|| policies::ingress_note(view, &wanted)) {
+            return Some(text);
         }
         live.handlers.with(|list| {
             let handler = list.ready()?.iter().find(|handler| handler.name == wanted)?;

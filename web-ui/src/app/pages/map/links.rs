@@ -37,6 +37,9 @@ pub struct MapLink {
     pub p99: u64,
     pub failing: bool,
     pub depth: Option<u64>,
+    pub has_open_breaker: bool,
+    /// What policies do to the calls now.
+    pub policy_notes: Vec<String>,
     /// True if the caller imports functions of the other handler, and has not called them yet.
     pub is_unused: bool,
 }
@@ -52,6 +55,8 @@ impl MapLink {
             p99: 0,
             failing: false,
             depth: None,
+            has_open_breaker: false,
+            policy_notes: Vec::new(),
             is_unused: true,
         }
     }
@@ -83,7 +88,18 @@ impl MapLink {
             other => format!(" by {}", other.as_str()),
         };
         let rate = format::rate(*rate);
-        format!("{from} → {to}{by}: {rate}{latency}{failing}{waiting}")
+        let notes = self.policy_notes.iter().flat_map(|note| [", ", note]);
+        let notes: String = notes.collect();
+        format!("{from} → {to}{by}: {rate}{latency}{failing}{waiting}{notes}")
+    }
+
+    /// Returns the label that replaces the others while policies act. It has room for one note; the title has all.
+    pub fn policy_label(&self) -> Option<String> {
+        match self.policy_notes.as_slice() {
+            [] => None,
+            [only] => Some(only.clone()),
+            [first, more @ ..] => Some(format!("{first} +{}", more.len())),
+        }
     }
 
     pub fn label(&self) -> String {
@@ -156,6 +172,12 @@ pub fn links(live: Live, edges: &[Edge], imports: &BTreeSet<(HandlerName, Handle
                 link.p50 = link.p50.max(edge.latency_ns.p50);
                 link.p99 = link.p99.max(edge.latency_ns.p99);
                 link.failing |= failing;
+                link.has_open_breaker |= edge.has_open_breaker();
+                for note in edge.policy_notes() {
+                    if !link.policy_notes.contains(&note) {
+                        link.policy_notes.push(note);
+                    }
+                }
                 if link.transport == Transport::Queue {
                     link.transport = edge.transport;
                 }
@@ -172,6 +194,8 @@ pub fn links(live: Live, edges: &[Edge], imports: &BTreeSet<(HandlerName, Handle
                 p99: edge.latency_ns.p99,
                 failing,
                 depth: edge.queue.as_ref().map(|queue| queue.depth),
+                has_open_breaker: edge.has_open_breaker(),
+                policy_notes: edge.policy_notes(),
                 is_unused: false,
             });
     }

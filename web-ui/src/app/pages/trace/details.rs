@@ -77,31 +77,32 @@ fn steps_query(detail: &CallDetail) -> Option<StepsQuery> {
 fn details(state: TraceState, detail: &CallDetail, typical: TypicalByTransport) -> AnyView {
     let (own, server) = (&detail.own, detail.server.as_ref());
     let (explanation, table) = stages(own, server, typical);
+    let fault = attribute_text(own, server, "cleave.fault").map(|text| {
+        view! { <section class="card note" data-fault=""><h2>"Injected fault"</h2><p>{text}</p></section> }
+    });
+    let policy = attribute_text(own, server, "cleave.policy").map(|text| {
+        view! { <section class="card note" data-policy=""><h2>"Decision of a policy"</h2><p>{text}</p></section> }
+    });
     view! {
         <div class="columns details" data-details=detail.key.span.to_string()>
             {ancestors(state, detail)}
-            <div class="stack">{fault_note(own, server)} {explanation} {replay::card(detail)} {facts(own, server)}</div>
+            <div class="stack">{fault} {policy} {explanation} {replay::card(detail)} {facts(own, server)}</div>
             <div class="stack">{table} {links(detail)} {logs(own, server)}</div>
         </div>
     }
     .into_any()
 }
 
-/// Returns the effects of injected faults on the call, on its way and in the callee.
-fn fault_note(own: &SpanRow, server: Option<&SpanRow>) -> AnyView {
+/// Returns the values of an attribute in the caller's and the callee's span as a sentence.
+fn attribute_text(own: &SpanRow, server: Option<&SpanRow>, key: &str) -> Option<String> {
     let both = own
         .span
         .attributes
         .iter()
         .chain(server.iter().flat_map(|server| &server.span.attributes));
-    let effects = both.filter(|(name, _)| name.as_ref() == "cleave.fault");
+    let effects = both.filter(|(name, _)| name.as_ref() == key);
     let effects: Vec<String> = effects.map(|(_, value)| value_text(value)).collect();
-    (!effects.is_empty())
-        .then(|| {
-            let text = format!("{}.", headlines::sentence_case(&effects.join(", ")));
-            view! { <section class="card note" data-fault=""><h2>"Injected fault"</h2><p>{text}</p></section> }
-        })
-        .into_any()
+    (!effects.is_empty()).then(|| format!("{}.", headlines::sentence_case(&effects.join(", "))))
 }
 
 /// Returns the path from the root to the call.

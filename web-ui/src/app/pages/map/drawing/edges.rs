@@ -49,6 +49,7 @@ impl EdgeLayer {
             <svg class="map-lines" aria-hidden="true">
                 <defs>{TIPS.map(tip)}</defs>
                 <For each=move || self.line_keys() key=Clone::clone children=move |key| self.line(key) />
+                <For each=move || self.open_keys() key=Clone::clone children=move |key| self.open_switch(key) />
             </svg>
         }
         .into_any()
@@ -118,6 +119,30 @@ impl EdgeLayer {
                 .map(|line| (line.caller.clone(), line.callee.clone()));
             keys.collect()
         })
+    }
+
+    /// Returns the lines with an open breaker.
+    fn open_keys(self) -> Vec<LinkKey> {
+        self.links.with(|links| {
+            let open = links.iter().filter(|link| link.has_open_breaker);
+            open.map(|link| (link.from.clone(), link.to.clone())).collect()
+        })
+    }
+
+    /// Returns the symbol of an open switch, which interrupts a line before its tip.
+    fn open_switch(self, key: LinkKey) -> AnyView {
+        let name = format!("{}-{}", key.0, key.1);
+        let drawn = self.line_layout(key);
+        let path = move || drawn.with(|line| line.as_ref().map(|line| format!("path('{}')", line.path)));
+        view! {
+            <g class="map-switch" class:unplaced=move || drawn.with(Option::is_none) data-switch=name style:offset-path=move || path().unwrap_or_default()>
+                <rect x="-11" y="-11" width="22" height="16" rx="4"></rect>
+                <path d="M-9 0L6 -9"></path>
+                <circle cx="-9" r="2.4"></circle>
+                <circle cx="9" r="2.4"></circle>
+            </g>
+        }
+        .into_any()
     }
 
     fn link(self, (from, to): LinkKey) -> Memo<Option<MapLink>> {
@@ -198,6 +223,10 @@ impl EdgeLayer {
                 ("failing", is_failing(link)),
                 ("queued", is_queued(link)),
                 ("faulty", fault.with(Option::is_some)),
+                (
+                    "policy",
+                    link.with(|link| link.as_ref().is_some_and(|link| !link.policy_notes.is_empty())),
+                ),
             ];
             let states = states
                 .into_iter()
@@ -207,7 +236,8 @@ impl EdgeLayer {
         let place = Memo::new(move |_| drawn.with(|line| line.as_ref().and_then(|line| line.label)));
         let text = move || {
             let label = || link.with(|link| link.as_ref().map(MapLink::label).unwrap_or_default());
-            fault.get().unwrap_or_else(label)
+            let policy = link.with(|link| link.as_ref()?.policy_label());
+            policy.or_else(|| fault.get()).unwrap_or_else(label)
         };
         let title = move || link.with(|link| link.as_ref().map(MapLink::title));
         // The accessible text begins with the visible one.
