@@ -10,6 +10,7 @@
 
 mod axe;
 mod benchmark_probe;
+mod canary;
 mod chat;
 mod cleave;
 mod edges;
@@ -24,6 +25,7 @@ mod load_runs;
 mod malformed_trace;
 mod map;
 mod own_application;
+mod policies;
 mod queues;
 mod resilience;
 mod shop;

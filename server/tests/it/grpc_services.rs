@@ -286,6 +286,30 @@ fn services_replace_handlers_in_every_placement() {
     let before = server.requests().len();
     visitor.get("/");
     assert_eq!(server.requests().len(), before);
+    assert_policy_applies(&home);
+}
+
+/// Gives the failing service a breaker and a fallback.
+fn assert_policy_applies(home: &Home) {
+    let policy = json!({
+        "edge": format!("frontend -> {CURRENCY}"),
+        "breaker": { "failures": 1, "pause_ms": 3_600_000 },
+        "fallback": { "values": { "supported-currencies": { "ok": ["EUR", "XFB"] } } },
+    });
+    let request = Req::to(&protocol::api::endpoints::SET_EDGE_POLICY).json(&policy);
+    home.api.send(request).expect::<Value>();
+    for _ in 0..2 {
+        let page = home.visitor().get("/").text();
+        assert!(page.contains("XFB"), "{page}");
+    }
+    // A page also calls `convert` once, which has no fallback.
+    let expected = protocol::policy::Decisions {
+        breaker_opened: 1,
+        breaker_refused: 3,
+        fallback: 2,
+        ..Default::default()
+    };
+    crate::policies::wait_decisions(home, ("frontend", "grpc:rates"), expected);
 }
 
 #[test]
