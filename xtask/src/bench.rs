@@ -15,7 +15,7 @@ use crate::up::free_bytes;
 use crate::{command, needs};
 
 /// Names of the benchmarks.
-const NAMES: [&str; 15] = [
+const NAMES: [&str; 16] = [
     CALIBRATION,
     CALLS,
     "cluster",
@@ -26,6 +26,7 @@ const NAMES: [&str; 15] = [
     "predict",
     "public",
     QUEUE,
+    RESILIENCE,
     "shop",
     SQL,
     "traces",
@@ -38,6 +39,7 @@ const CALIBRATION: &str = "calibration";
 const CALLS: &str = "calls";
 const HTTP: &str = "http";
 const QUEUE: &str = "queue";
+const RESILIENCE: &str = "resilience";
 const SQL: &str = "sql";
 /// Defaults of the options of `calibration`. The time includes everything except the build.
 const REPETITIONS: u32 = 20;
@@ -84,6 +86,9 @@ Names:
              and processing messages, and the latency of a single one; throughput with 10,000
              order keys and with ten million waiting messages, which need 5 GB in the directory for
              temporary files (about three minutes)
+  resilience The shop with and without policies: answers at three times its capacity, a slow and a
+             failing replica, calls to a dead handler, recovery, a canary, and the time that they
+             add to a call (about five minutes; needs `cargo xtask build` first)
   shop       CPU time per request of the shop in one process, compared with the same handlers
              linked natively, at 150 requests/s and under full load; one process per handler,
              compared with one process; memory of an idle server
@@ -110,7 +115,7 @@ pub struct Options {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=10_000))]
     minutes: Option<u32>,
 
-    /// With `calls` and `queue`: only rows whose names begin with this
+    /// With `calls`, `queue` and `resilience`: only rows whose names begin with this
     #[arg(long, value_name = "PREFIX")]
     only: Option<String>,
 
@@ -123,8 +128,10 @@ pub fn run(project: &Project, options: &Options) -> Result<()> {
     let name = options.name.as_str();
     check_options(options)?;
     server::check_c_compiler()?;
-    if matches!(name, CALIBRATION | "moves" | "predict" | "public" | "shop" | "ui")
-        && !project.components_dir().join("frontend.wasm").exists()
+    if matches!(
+        name,
+        CALIBRATION | "moves" | "predict" | "public" | RESILIENCE | "shop" | "ui"
+    ) && !project.components_dir().join("frontend.wasm").exists()
     {
         bail!("the shop's handlers are not built: run `cargo xtask build` first");
     }
@@ -157,8 +164,8 @@ fn check_options(options: &Options) -> Result<()> {
     if has_calibration && name != CALIBRATION {
         bail!("--repetitions and --minutes belong to `{CALIBRATION}`, not to `{name}`");
     }
-    if options.only.is_some() && !matches!(name, CALLS | QUEUE) {
-        bail!("--only belongs to `{CALLS}` and `{QUEUE}`, not to `{name}`");
+    if options.only.is_some() && !matches!(name, CALLS | QUEUE | RESILIENCE) {
+        bail!("--only belongs to `{CALLS}`, `{QUEUE}` and `{RESILIENCE}`, not to `{name}`");
     }
     if options.waiting.is_some() && name != QUEUE {
         bail!("--waiting belongs to `{QUEUE}`, not to `{name}`");
@@ -175,7 +182,7 @@ fn arguments(options: &Options) -> Vec<String> {
             let minutes = options.minutes.unwrap_or(MINUTES);
             vec![repetitions.to_string(), minutes.to_string()]
         }
-        CALLS => vec![only()],
+        CALLS | RESILIENCE => vec![only()],
         QUEUE => vec![only(), waiting_messages(options).to_string()],
         _ => Vec::new(),
     }

@@ -118,7 +118,15 @@ const WEBSOCKETS: SoakTest = SoakTest {
     count: 4_000,
 };
 
-const TESTS: [&SoakTest; 10] = [
+const STORMS: SoakTest = SoakTest {
+    name: "storms",
+    binary: INTEGRATION,
+    test: "examples::retry_storm::",
+    variable: "CLEAVE_STORMS",
+    count: 1,
+};
+
+const TESTS: [&SoakTest; 11] = [
     &POWER_CUTS,
     &KILLS,
     &SERVERS,
@@ -129,6 +137,7 @@ const TESTS: [&SoakTest; 10] = [
     &UPGRADE,
     &QUERIES,
     &WEBSOCKETS,
+    &STORMS,
 ];
 
 /// Options of `cargo xtask soak`.
@@ -156,6 +165,7 @@ Names (default: all):
   queries     3 comparisons of two placements, whose numbers of queries must be exact
   websockets  4,000 idle WebSocket connections in 20 placement changes, 5 restarts and 5 new
               versions, beside busy ones. Prints their memory
+  storms      1 round of examples/retry-storm, without and with policies (about a minute)
 
 Examples:
   cargo xtask soak

@@ -6,6 +6,7 @@
 
 pub mod guests;
 mod instances;
+pub mod policies;
 mod sizes;
 mod val;
 
@@ -79,9 +80,9 @@ impl Harness {
         });
         let router = Arc::new(Router::new(Arc::clone(&recorder), Arc::new(Edges::new(clock))));
         let dispatcher = Arc::clone(&router) as Dispatcher;
-        let runtime = Arc::new(
-            cleave_wasi::runtime(&code.path().join("code"), dispatcher, recorder).expect("an engine"),
-        );
+        let runtime =
+            cleave_wasi::runtime(&code.path().join("code"), dispatcher, recorder).expect("an engine");
+        let runtime = Arc::new(runtime.with_shedding(Arc::clone(router.shedding())));
         let routes = Routes {
             generation: 1,
             placement: "together".into(),

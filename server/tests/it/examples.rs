@@ -5,6 +5,7 @@
 
 mod load_levelling;
 mod redis_queue;
+mod retry_storm;
 
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
