@@ -41,9 +41,10 @@ impl Router {
             return;
         };
         let mut state = route.counters.policy_state();
-        let (count, decision) = match error.is_shed() {
-            true => (&mut state.decisions.shed, "shed"),
-            false => (&mut state.decisions.rate_limited, "rate limit"),
+        let (count, decision) = if error.is_shed() {
+            (&mut state.decisions.shed, "shed")
+        } else {
+            (&mut state.decisions.rate_limited, "rate limit")
         };
         *count += 1;
         drop(state);

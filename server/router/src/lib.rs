@@ -221,9 +221,10 @@ impl Router {
         }
         let successes = route.counters.successes();
         let is_allowed = route.counters.policy_state().try_retry(successes);
-        history.decision = Some(match is_allowed {
-            true => format!("retry, refused by {}", replica.node()).into(),
-            false => NO_BUDGET.into(),
+        history.decision = Some(if is_allowed {
+            format!("retry, refused by {}", replica.node()).into()
+        } else {
+            NO_BUDGET.into()
         });
         is_allowed
     }

@@ -260,9 +260,8 @@ fn ejected_replica_comes_back_and_the_last_one_is_never_ejected() {
         ..DefaultPolicies::default()
     };
     let failing = |is_down: fn(usize, u32) -> bool| {
-        balance(policies, move |replica, second| match is_down(replica, second) {
-            true => Outcome::Failed,
-            false => Outcome::Answered(MS),
+        balance(policies, move |replica, second| {
+            if is_down(replica, second) { Outcome::Failed } else { Outcome::Answered(MS) }
         })
     };
     // Five failures, and probes after 1, 3 and 7 s. That after 15 s succeeds.
