@@ -123,6 +123,9 @@ fn example_documents_every_key() {
         "[handler.catalog]",
         "[edge.",
         "[interface.",
+        "[service.",
+        "[public.",
+        "[websocket]",
         "[policies]",
         "[ingress]",
         "[ui]",
@@ -143,9 +146,9 @@ fn example_documents_every_key() {
         "[dev]",
     ];
     for header in headers {
-        let (before, section) = example.split_once(header).expect(header);
+        let (before, section) = example.split_once(&format!("\n{header}")).expect(header);
         let (title, body) = section.split_once('\n').unwrap();
-        let spoiled = format!("{before}{header}{title}\nzzzzzzzz = 1\n{body}");
+        let spoiled = format!("{before}\n{header}{title}\nzzzzzzzz = 1\n{body}");
         let problems = Config::parse(&spoiled).expect_err(header);
         assert_eq!(problems.len(), 1, "{header}: {problems:?}");
         let (_, known) = problems[0].reason.split_once("known keys: ").unwrap();
@@ -248,7 +251,7 @@ concurrency = 4
     line 8: `handler.catalog.memory` = "64": not a size; write a whole number and its unit, e.g. `64MiB` or `1GiB`
     line 9: `handler.catalog.instances` = 0: expected a whole number, 1 to 1000
     line 10: `handler.catalog.timeout` = "10": not a duration; write a number and its unit, e.g. `10s` or `500ms`
-    line 11: `handler.catalog.colour` = "red": unknown key; known keys: `replicas`, `affinity`, `machines`, `memory`, `tables`, `host_call_bytes`, `instances`, `concurrency`, `policy`, `instance_calls`, `warm`, `timeout`, `max_wait`, `keep_prefix`, `interfaces`, `queues`, `topics`, `hosts`, `temp_folder`, `data_folder`, `sockets`, `databases`, `settings`, `secrets`, `files`
+    line 11: `handler.catalog.colour` = "red": unknown key; known keys: `replicas`, `affinity`, `machines`, `memory`, `tables`, `host_call_bytes`, `instances`, `concurrency`, `policy`, `instance_calls`, `warm`, `timeout`, `max_wait`, `keep_prefix`, `interfaces`, `queues`, `topics`, `hosts`, `temp_folder`, `data_folder`, `sockets`, `databases`, `settings`, `secrets`, `files`, `wit`
     line 13: `handler.queue`: `queue` is a reserved name; choose another name for the handler
     line 16: `edge."checkout shop:email/email"`: not an edge; write `CALLER -> INTERFACE`, such as `checkout -> shop:email/email`
     line 20: `edge."checkout -> shop:email/email".via` = "mail": expected "call" or "queue"; did you mean `call`?
@@ -256,11 +259,11 @@ concurrency = 4
     line 27: `ingress.listen` = "0.0.0.0": not an address with a port; write it as `127.0.0.1:8080`
     line 28: `ingress.certificate` = "tls.crt": `certificate` and `key` belong together; set both
     line 29: `ingress.proxies` = "10.0.0.0/99": not an address or a network; write it as `10.0.0.5` or `10.0.0.0/8`
-    line 30: `ingress.timeot` = "3s": unknown key; known keys: `root`, `listen`, `certificate`, `key`, `proxies`, `timeout`, `max_body`, `routes`, `static`; did you mean `timeout`?
+    line 30: `ingress.timeot` = "3s": unknown key; known keys: `root`, `listen`, `certificate`, `key`, `proxies`, `timeout`, `max_body`, `origins`, `routes`, `static`; did you mean `timeout`?
     line 33: `ui.listen` = 7070: expected a string in quotes, found an integer
     line 36: `traces.sampling` = "often": `often` is not a sampling mode: write `all`, `off` or a rate such as `100/s`
     line 37: `traces.retention` = "1MiB": out of range; write 16MiB to 1TiB
-    line 39: `quue`: unknown key; known keys: `placement`, `database`, `handler`, `edge`, `policies`, `interface`, `ingress`, `ui`, `otlp`, `traces`, `logs`, `queue`, `topic`, `schedule`, `state`, `blobs`, `code`, `cluster`, `store`, `tls`, `dev`; did you mean `queue`?
+    line 39: `quue`: unknown key; known keys: `placement`, `database`, `handler`, `edge`, `policies`, `interface`, `service`, `public`, `ingress`, `ui`, `websocket`, `otlp`, `traces`, `logs`, `queue`, `topic`, `schedule`, `state`, `blobs`, `code`, `cluster`, `store`, `tls`, `dev`; did you mean `queue`?
     "#);
 }
 
