@@ -10,7 +10,6 @@ use std::time::{Duration, Instant};
 
 use load::model::scenario::Scenario;
 use load::reports::report::PlacementResult;
-use protocol::api::handlers::HandlerStats;
 use tokio::runtime::Runtime;
 
 use self::shop::{Load, PATIENCE, Shop};
@@ -18,8 +17,6 @@ use crate::table::{Bound, Row, format_rounded};
 
 /// Requests per second of the rows without an overload.
 const RATE: f64 = 200.0;
-/// Time in which every child has reported its counters.
-const REPORT_TIME: Duration = Duration::from_millis(1_500);
 
 /// Runs the benchmarks with names that start with `only`; an empty string selects all of them.
 pub fn rows(executor: &Runtime, only: &str) -> Vec<Row> {
@@ -90,7 +87,10 @@ fn overload(shop: &Shop<'_>, name: &'static str, load: &Load) -> Row {
         rate_per_s: 3.0 * capacity,
         ..load.clone()
     };
-    let instances = || total(shop, None, |stats| stats.instances_created);
+    let instances = || -> u64 {
+        let handlers = shop.handlers().into_iter();
+        handlers.map(|handler| handler.stats.instances_created).sum()
+    };
     let ((percent, on), (_, off)) = shop.on_and_off(|| {
         let before = instances();
         let result = shop.send(&load).0;
@@ -113,13 +113,6 @@ fn overload(shop: &Shop<'_>, name: &'static str, load: &Load) -> Row {
         target: 95.0,
         detail: format!("capacity {capacity:.0}/s; {on}; policies off {off}"),
     }
-}
-
-/// Adds up a counter of one handler, or of all.
-fn total(shop: &Shop<'_>, name: Option<&str>, count: fn(&HandlerStats) -> u64) -> u64 {
-    let mut handlers = shop.handlers();
-    handlers.retain(|handler| name.is_none_or(|name| handler.name.as_str() == name));
-    handlers.iter().map(|handler| count(&handler.stats)).sum()
 }
 
 /// Calls take 5 ms, but 50 ms in one of three replicas.
@@ -177,12 +170,11 @@ fn failing_replica(shop: &Shop<'_>, name: &'static str, effect: &str) -> Row {
 fn dead_callee(executor: &Runtime, name: &'static str) -> Row {
     let shop = Shop::with_replicas(executor, "idempotent = true\nretries = 3");
     shop.run("fault set catalog --errors 100% --for 1h");
-    let calls = || total(&shop, Some("catalog"), |stats| stats.calls);
+    // The calls of a handler do not include the attempts on another replica, but the retries do.
     let (on, off) = shop.on_and_off(|| {
-        let before = calls();
+        let before = shop.retries();
         let requests = shop.send(&Load::home_page(RATE, 0, 5)).0.requests;
-        thread::sleep(REPORT_TIME);
-        (calls() - before, requests)
+        (requests + shop.retries() - before, requests)
     });
     let detail = format!(
         "{} calls for {} requests; policies off {} for {}",

@@ -126,12 +126,23 @@ impl<'e> Shop<'e> {
         handlers.expect("the handlers").items
     }
 
+    /// Returns the number of further attempts on all edges.
+    pub fn retries(&self) -> u64 {
+        let client = self.client();
+        let edges = self.executor.block_on(client.fetch(&endpoints::EDGES));
+        let edges = edges.expect("the edges").items.into_iter();
+        edges
+            .filter_map(|edge| Some(edge.policy_status?.decisions.retried))
+            .sum()
+    }
+
     /// Sends an open loop. Returns its result, and the start of its warm-up. Requests that could no longer be answered in
     /// time are not sent after the end.
     pub fn send(&self, load: &Load) -> (PlacementResult, Instant) {
         let mut options = Options {
             target: self.process.url("ingress").to_owned(),
-            server: self.client(),
+            // The ingress has no API, so the run spends no time on reading traces.
+            server: self.process.url("ingress").into(),
             scenario: load.scenario.clone(),
             arrivals: Arrivals::Poisson,
             users: load.users,
