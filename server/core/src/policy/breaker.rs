@@ -46,6 +46,8 @@ impl Breaker {
             return Some(Admission::Normal);
         };
         let now = now();
+        // The policy can have changed to a shorter pause.
+        *probe_at = (*probe_at).min(now + pause);
         (now >= *probe_at).then(|| {
             *probe_at = now + pause;
             Admission::Probe
@@ -66,5 +68,21 @@ impl Breaker {
 
     pub(super) fn open(&mut self, probe_at: Instant) {
         self.probe_at = Some(probe_at);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn shorter_pause_applies_to_an_open_breaker() {
+        let (mut breaker, start, pause) = (Breaker::default(), Instant::now(), Duration::from_secs(1));
+        breaker.open(start + pause * 3_600);
+        let admissions = [0, 1, 1, 2].map(|pauses| breaker.admit(pause, || start + pause * pauses));
+        assert_eq!(
+            admissions,
+            [None, Some(Admission::Probe), None, Some(Admission::Probe)]
+        );
     }
 }
