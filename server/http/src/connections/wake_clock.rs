@@ -1,10 +1,13 @@
 //! `WakeClock`: tells when the task of a connection was woken, which is when its request arrived.
 //!
 //! If all threads are busy, requests wait in the queue of the scheduler, where no other code can see them.
+//!
+//! hyper wakes its own task once for each request with a body. The scheduler would wake another thread for that, so such a
+//! wake is answered here with another poll.
 
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Wake, Waker};
+use std::task::{Context, Poll, Wake, Waker};
 use std::time::Instant;
 
 use futures_util::task::AtomicWaker;
@@ -17,10 +20,21 @@ pub(crate) struct Arrival(pub(crate) Instant);
 #[derive(Default)]
 pub(super) struct WakeClock {
     task: AtomicWaker,
-    /// The first wake since the last poll began.
-    next: Mutex<Option<Instant>>,
-    /// The wake that has caused the current poll.
-    current: Mutex<Option<Instant>>,
+    state: Mutex<State>,
+}
+
+#[derive(Clone, Copy)]
+enum State {
+    /// With the first wake since the last poll.
+    Waiting(Option<Instant>),
+    /// With the wake that has caused the poll.
+    Polling { since: Option<Instant>, is_woken: bool },
+}
+
+impl Default for State {
+    fn default() -> Self {
+        Self::Waiting(None)
+    }
 }
 
 impl WakeClock {
@@ -29,21 +43,47 @@ impl WakeClock {
         let waker = Waker::from(Arc::clone(self));
         std::future::poll_fn(|context| {
             self.task.register(context.waker());
-            *self.current.lock() = self.next.lock().take();
-            future.as_mut().poll(&mut Context::from_waker(&waker))
+            // More polls would be unfair to other tasks.
+            for _ in 0..2 {
+                self.begin_poll();
+                let polled = future.as_mut().poll(&mut Context::from_waker(&waker));
+                let state = std::mem::take(&mut *self.state.lock());
+                if polled.is_ready() || !matches!(state, State::Polling { is_woken: true, .. }) {
+                    return polled;
+                }
+            }
+            waker.wake_by_ref();
+            Poll::Pending
         })
         .await
     }
 
     /// Returns the arrival of a request that is read now.
     pub(super) fn arrival(&self) -> Arrival {
-        Arrival(self.current.lock().unwrap_or_else(Instant::now))
+        let (State::Waiting(since) | State::Polling { since, .. }) = *self.state.lock();
+        Arrival(since.unwrap_or_else(Instant::now))
+    }
+
+    fn begin_poll(&self) {
+        let mut state = self.state.lock();
+        let (State::Waiting(since) | State::Polling { since, .. }) = *state;
+        *state = State::Polling {
+            since,
+            is_woken: false,
+        };
     }
 }
 
 impl Wake for WakeClock {
     fn wake(self: Arc<Self>) {
-        self.next.lock().get_or_insert_with(Instant::now);
+        self.wake_by_ref();
+    }
+
+    fn wake_by_ref(self: &Arc<Self>) {
+        match &mut *self.state.lock() {
+            State::Polling { is_woken, .. } => return *is_woken = true,
+            State::Waiting(since) => since.get_or_insert_with(Instant::now),
+        };
         self.task.wake();
     }
 }
@@ -55,6 +95,19 @@ mod tests {
     use futures_util::FutureExt as _;
 
     use super::*;
+
+    #[tokio::test]
+    async fn no_wake_during_a_poll_is_lost() {
+        let mut polls = 0;
+        let restless = pin!(std::future::poll_fn(|context| {
+            polls += 1;
+            context.waker().wake_by_ref();
+            if polls < 9 { Poll::Pending } else { Poll::Ready(polls) }
+        }));
+        let clock = Arc::new(WakeClock::default());
+        let ended = tokio::time::timeout(std::time::Duration::from_secs(60), clock.run(restless));
+        assert_eq!(ended.await, Ok(9));
+    }
 
     #[test]
     fn arrival_is_the_time_of_the_wake_and_not_of_the_poll() {
