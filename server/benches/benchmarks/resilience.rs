@@ -92,6 +92,8 @@ fn overload(shop: &Shop<'_>, name: &'static str, load: &Load) -> Row {
         handlers.map(|handler| handler.stats.instances_created).sum()
     };
     let ((percent, on), (_, off)) = shop.on_and_off(|| {
+        // Without shedding, the node still works for visitors who have left.
+        thread::sleep(3 * PATIENCE);
         let before = instances();
         let result = shop.send(&load).0;
         // A timeout ends after the visitor's patience, so it is not in these bars.

@@ -205,6 +205,9 @@ impl Router {
         let transport = route.replicas.transport().unwrap_or(Transport::Direct);
         let failed = edge_record(&Err(error.clone()), transport, Default::default(), 0);
         route.counters.record(failed);
+        if !call.trace.sampled && !route.counters.may_trace_refusal() {
+            return;
+        }
         let decision = Arc::from(decision);
         let fields = SpanFields {
             decision: Some(&decision),

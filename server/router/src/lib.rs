@@ -377,6 +377,7 @@ impl Router {
             Err(error) => {
                 match &mut span {
                     Some(span) => span.span_mut().status = failed_status(&error),
+                    None if error.is_shed() && !counters.may_trace_refusal() => {}
                     None => self.record_standalone_span(
                         span_fields,
                         Some(attempt.route_and_transport()),

@@ -1,7 +1,7 @@
 //! `Shop`: the demo shop in its own process, with commands and load from this one.
 
 use std::path::PathBuf;
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -86,13 +86,13 @@ impl<'e> Shop<'e> {
 
     /// Runs a command of `cleave`.
     pub fn run(&self, command: &str) {
-        let status = Command::new(program("cleave"))
+        let output = Command::new(program("cleave"))
             .current_dir(self.directory.path())
             .args(command.split(' '))
             .args(["--server", self.process.url("Cleave")])
-            .stdout(Stdio::null())
-            .status();
-        assert!(status.is_ok_and(|status| status.success()), "`{command}` failed");
+            .output();
+        let is_ok = output.as_ref().is_ok_and(|output| output.status.success());
+        assert!(is_ok, "`{command}`: {output:?}");
     }
 
     fn client(&self) -> Client {

@@ -6,10 +6,12 @@
 use std::fmt;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU8, AtomicU64, AtomicUsize, Ordering};
+use std::time::Instant;
 
-use cleave_core::policy::EdgeState;
+use cleave_core::policy::{EdgeState, RateLimiter};
 use parking_lot::{Mutex, MutexGuard};
 use protocol::Transport;
+use protocol::policy::RateLimit;
 
 use super::histogram::{BUCKETS, Histogram, bucket, upper};
 use super::{CallStatus, CompletedCall};
@@ -21,6 +23,13 @@ const STRIPES: usize = 4;
 /// a change of placement within that many calls.
 const SLOW_THRESHOLD_CALLS: u64 = 1_000;
 
+/// Limit of the spans for refused calls in traces that are not sampled. Storing one costs more than the refusal.
+const REFUSAL_SPANS: RateLimit = RateLimit {
+    calls: 20,
+    period_ms: 1_000,
+    burst: 100,
+};
+
 /// Counters of one edge.
 pub struct EdgeCounters {
     stripes: [OnceLock<Box<Stripe>>; STRIPES],
@@ -31,6 +40,7 @@ pub struct EdgeCounters {
     previous_buckets: Mutex<Vec<u64>>,
     /// It is here because it must outlast route tables, as the counters do.
     policy_state: Mutex<EdgeState>,
+    refusal_spans: Mutex<RateLimiter>,
 }
 
 #[repr(align(128))]
@@ -69,6 +79,7 @@ impl EdgeCounters {
             slow_ns: AtomicU64::new(u64::MAX),
             previous_buckets: Mutex::new(Vec::new()),
             policy_state: Mutex::default(),
+            refusal_spans: Mutex::default(),
         }
     }
 
@@ -114,6 +125,14 @@ impl EdgeCounters {
 
     pub(crate) fn policy_state(&self) -> MutexGuard<'_, EdgeState> {
         self.policy_state.lock()
+    }
+
+    /// Returns true if a call that was shed or refused by a policy gets a span although its trace is not sampled.
+    pub(crate) fn may_trace_refusal(&self) -> bool {
+        self.refusal_spans
+            .lock()
+            .try_take(REFUSAL_SPANS, Instant::now())
+            .is_ok()
     }
 
     /// Returns the number of calls that were answered.

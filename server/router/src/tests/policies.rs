@@ -278,6 +278,21 @@ async fn only_idempotent_functions_run_twice() {
     assert_eq!(most(1), Some(1));
 }
 
+#[tokio::test]
+async fn all_shed_calls_are_counted_but_only_some_get_a_span() {
+    let callee = fake_dispatch(async |_| Err(CallError::shed("as the test says")));
+    let mut harness = Harness::with_policy(EdgePolicy::default(), &[("email", callee)]);
+    for _ in 0..2_000 {
+        assert_eq!(harness.value(call(false)).await, Err(ErrorCode::Overloaded));
+    }
+    assert_eq!(
+        (harness.status().decisions.shed, harness.counts()),
+        (2_000, Some((2_000, 2_000, 0)))
+    );
+    let decisions = harness.decisions_in_spans();
+    assert!((100..1_500).contains(&decisions.len()) && decisions[0] == "shed");
+}
+
 #[test]
 fn decisions_of_ended_processes_stay_without_their_state() {
     let (harness, node) = (harness(), NodeName::parse("checkout").unwrap());
