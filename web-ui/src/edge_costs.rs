@@ -304,6 +304,7 @@ pub(crate) mod tests {
             calls: 200,
             edges,
             handlers: Vec::new(),
+            foreign: None,
         }
     }
 

@@ -189,7 +189,7 @@ pub fn with_filter(query: &TraceQuery, part: Filter, value: Option<&str>) -> Tra
     let text = value.map(str::to_owned);
     match part {
         Filter::Status => query.status = text,
-        Filter::Handler => query.handler = value.and_then(|name| HandlerName::parse(name).ok()),
+        Filter::Handler => query.handler = value.and_then(|name| HandlerName::parse_traced(name).ok()),
         Filter::Placement => query.placement = text,
         Filter::Edge => query.edge = text,
         Filter::Name | Filter::Node => {

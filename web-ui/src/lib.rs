@@ -17,6 +17,7 @@ pub mod edge_costs;
 pub mod edge_id;
 pub mod fault_form;
 pub mod filters;
+pub mod foreign;
 pub mod form;
 pub mod format;
 pub mod global_search;

@@ -15,6 +15,7 @@ use protocol::{HandlerName, QueueName, SpanId, TraceId};
 pub use self::trace_view::{TraceView, ViewMode};
 use crate::activity::Subject;
 use crate::edge_costs::Sort;
+use crate::foreign::plan::Plan;
 use crate::map::Move;
 use crate::message_search::MessageSearch;
 use crate::period::Period;
@@ -72,6 +73,10 @@ pub struct MapUrl {
     pub hidden: BTreeSet<HandlerName>,
     /// Text in the search field.
     pub find: String,
+    /// Period of the traces of foreign services. With one, the page shows only these services.
+    pub period: Period,
+    /// Changes of foreign services to predict.
+    pub plan: Plan,
 }
 
 /// Parameters of the edges page.
@@ -264,6 +269,8 @@ fn parse_map_url(query: &str) -> MapUrl {
             .filter_map(|name| HandlerName::parse(name).ok())
             .collect(),
         find: parameter(query, "find").unwrap_or_default(),
+        period: Period::parse(|name| parameter(query, name)),
+        plan: Plan::parse(|name| parameter(query, name)),
     }
 }
 
@@ -283,6 +290,8 @@ fn map_parameters(address: &MapUrl) -> Vec<(&'static str, String)> {
     if !address.find.is_empty() {
         out.push(("find", address.find.clone()));
     }
+    out.extend(address.period.parameters());
+    out.extend(address.plan.parameters());
     out
 }
 
@@ -326,7 +335,7 @@ pub fn log_parameters(query: &LogQuery) -> Vec<(&'static str, String)> {
 fn parse_log_query(query: &str) -> LogQuery {
     let text = |name| parameter(query, name).filter(|text| !text.trim().is_empty());
     LogQuery {
-        handler: text("handler").and_then(|name| HandlerName::parse(&name).ok()),
+        handler: text("handler").and_then(|name| HandlerName::parse_traced(&name).ok()),
         trace: text("trace").and_then(|trace| trace.parse().ok()),
         level: text("level").and_then(|level| Severity::parse(&level)),
         q: text("q"),
@@ -394,7 +403,6 @@ mod tests {
             ..TraceQuery::default()
         };
         for route in [
-            Route::Map(MapUrl::default()),
             Route::Map(MapUrl {
                 change: Some(Move {
                     handler: HandlerName::parse("cart").unwrap(),
@@ -406,6 +414,7 @@ mod tests {
                     .map(|name| HandlerName::parse(name).unwrap())
                     .into(),
                 find: "car & co".to_owned(),
+                ..MapUrl::default()
             }),
             Route::Traces(TraceQuery::default()),
             Route::Traces(query),
@@ -445,6 +454,18 @@ mod tests {
             Route::Lab("raft".to_owned(), Some(3)),
             Route::Missing("/nowhere/at/all".to_owned()),
         ] {
+            assert_eq!(parse(&route.path()), route, "{}", route.path());
+        }
+    }
+
+    #[test]
+    fn plans_for_foreign_services_round_trip() {
+        let planned = MapUrl {
+            period: Period::Between(Some(3), Some(7)),
+            plan: Plan::parse(|_| Some("库存,a+b & c".to_owned())),
+            ..MapUrl::default()
+        };
+        for route in [MapUrl::default(), planned].map(Route::Map) {
             assert_eq!(parse(&route.path()), route, "{}", route.path());
         }
     }

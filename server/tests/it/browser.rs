@@ -14,6 +14,7 @@ mod canary;
 mod chat;
 mod cleave;
 mod edges;
+mod foreign;
 mod gallery;
 mod handlers;
 mod jobs;

@@ -64,20 +64,56 @@ pub async fn send<Q, B: Serialize, R: DeserializeOwned>(
 
 /// Uploads a component. `progress` receives the share that was sent, from 0 to 1.
 ///
-/// The server responds once the handler is running, or with the reason why it is not. The file is read first, so that a
-/// file that was changed or deleted is not reported as a server error.
+/// The server responds once the handler is running, or with the reason why it is not.
 pub async fn upload<T: DeserializeOwned>(
     endpoint: &Endpoint<(), Wasm, T>,
     file: &web_sys::File,
     progress: impl Fn(f64) + 'static,
 ) -> Result<T, Problem> {
+    parse(
+        &send_file(
+            endpoint.route.method,
+            endpoint.url(),
+            "application/wasm",
+            file,
+            progress,
+        )
+        .await?,
+    )
+}
+
+/// Uploads a file with JSON, which can be compressed. `progress` is that of [`upload`].
+pub async fn upload_json<T: DeserializeOwned>(
+    endpoint: &Endpoint<(), serde_json::Value, T>,
+    file: &web_sys::File,
+    progress: impl Fn(f64) + 'static,
+) -> Result<T, Problem> {
+    parse(
+        &send_file(
+            endpoint.route.method,
+            endpoint.url(),
+            "application/json",
+            file,
+            progress,
+        )
+        .await?,
+    )
+}
+
+/// Sends a file. It is read first, so that a file that was changed or deleted is not reported as a server error.
+async fn send_file(
+    method: &str,
+    url: &str,
+    media_type: &str,
+    file: &web_sys::File,
+    progress: impl Fn(f64) + 'static,
+) -> Result<String, Problem> {
     let bytes = JsFuture::from(file.array_buffer()).await;
     let bytes = bytes.map_err(|_| unreadable_file(&file.name()))?;
     let sender = XmlHttpRequest::new().map_err(network_error)?;
-    let (method, url) = (endpoint.route.method, endpoint.url());
     sender.open(method, url).map_err(network_error)?;
     sender
-        .set_request_header("content-type", "application/wasm")
+        .set_request_header("content-type", media_type)
         .map_err(network_error)?;
     sender.set_timeout(UPLOAD_TIMEOUT_MS);
     let callback = Closure::<dyn FnMut(ProgressEvent)>::new(move |event: ProgressEvent| {
@@ -95,23 +131,12 @@ pub async fn upload<T: DeserializeOwned>(
         .map_err(network_error)?;
     JsFuture::from(ended).await.map_err(network_error)?;
     let status = sender.status().unwrap_or_default();
-    let text = sender.response_text().ok().flatten().unwrap_or_default();
+    let text = escape_bidi(sender.response_text().ok().flatten().unwrap_or_default());
     match status {
         0 => Err(network_error(JsValue::NULL)),
-        200..=299 => parse(&text),
+        200..=299 => Ok(text),
         _ => Err(problem_from_response(&text, status, &format!("{method} {url}"))),
     }
-}
-
-/// Sends a file with JSON.
-pub async fn upload_json<T: DeserializeOwned>(
-    endpoint: &Endpoint<(), serde_json::Value, T>,
-    file: &web_sys::File,
-) -> Result<T, Problem> {
-    let text = JsFuture::from(file.text()).await;
-    let text = text.ok().and_then(|text| text.as_string());
-    let text = text.ok_or_else(|| unreadable_file(&file.name()))?;
-    parse(&request(endpoint.route.method, endpoint.url(), Some(text)).await?)
 }
 
 /// Returns a problem as a sentence.
@@ -181,7 +206,8 @@ fn unreadable_file(name: &str) -> Problem {
         title: format!("{name} cannot be read"),
         status: 0,
         code: "unread".to_owned(),
-        detail: "The file was changed, moved or is not readable. Choose it again.".to_owned(),
+        detail: "The file was changed, moved or is not readable, or it is a folder. Choose a file again."
+            .to_owned(),
         pointer: None,
         trace_id: None,
     }

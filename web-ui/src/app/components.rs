@@ -6,6 +6,7 @@ pub mod badges;
 pub mod confirm;
 pub mod event_log;
 pub mod first_handler;
+pub mod foreign_edges;
 pub mod form;
 pub mod hold;
 pub mod log_lines;

@@ -35,7 +35,7 @@ const KEYS: [(&str, &str); 24] = [
     ("w  s  0", "Zoom in, zoom out, reset zoom"),
     ("a  d", "Pan left / right"),
     ("p", "Pause / resume a live list"),
-    ("m", "Move the handler (map)"),
+    ("m", "Move the handler or service (map)"),
     ("l", "Back to live (map)"),
     ("?", "Show this help"),
 ];

@@ -1,37 +1,34 @@
 //! `map` and `edges/history`: the map's layout, now or at a time in the last hour, and the history of that hour.
+//! `map/layout`: the same layout for a graph of the client.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::State;
 use protocol::api::handlers::Handler;
 use protocol::api::history::{History, HistoryQuery};
-use protocol::api::map::{HandlerBox, MapLayout, MapQuery, Rect};
+use protocol::api::map::{GRAPH_BOXES_MAX, GRAPH_LINES_MAX, HandlerBox, MapGraph, MapLayout, MapQuery, Rect};
 use protocol::{HandlerName, NodeName};
 
 use super::AppState;
-use super::extract::QueryParams;
+use super::extract::{JsonBody, QueryParams};
 use crate::Context;
 use crate::blocking::run_blocking;
 use crate::error::Failure;
 use crate::map::{LayoutInput, PlacedHandler};
 
 /// Allowed widths in pixels, from a phone to a video wall.
-const WIDTHS: std::ops::RangeInclusive<u32> = 200..=8_000;
+const WIDTHS: RangeInclusive<u32> = 200..=8_000;
+const BOX_WIDTHS: RangeInclusive<u32> = 100..=400;
 const MINUTES_MAX: u32 = 60;
 
 pub(super) async fn show(
     State(shared): State<AppState>,
     QueryParams(query): QueryParams<MapQuery>,
 ) -> Result<Json<Arc<MapLayout>>, Failure> {
-    if !WIDTHS.contains(&query.width) {
-        let (min, max) = (WIDTHS.start(), WIDTHS.end());
-        return Err(Failure::invalid(format!(
-            "`width` is {}; write a number of pixels from {min} to {max}",
-            query.width
-        )));
-    }
+    check_pixels("width", query.width, WIDTHS)?;
     let hidden = parse_names(query.hidden.as_deref().unwrap_or_default())?;
     let handlers = shared.context.home.handlers();
     let (hidden, shown): (Vec<_>, Vec<_>) = placed_handlers(&shared.context, &query, &handlers)
@@ -42,6 +39,64 @@ pub(super) async fn show(
     run_blocking(move || add_hidden(layouts.get_or_compute(input), hidden))
         .await
         .map(Json)
+}
+
+pub(super) async fn lay_out(
+    State(shared): State<AppState>,
+    JsonBody(graph): JsonBody<MapGraph>,
+) -> Result<Json<Arc<MapLayout>>, Failure> {
+    let (input, layouts) = (graph_input(graph)?, Arc::clone(&shared.layouts));
+    run_blocking(move || layouts.get_or_compute(input))
+        .await
+        .map(Json)
+}
+
+fn graph_input(graph: MapGraph) -> Result<LayoutInput, Failure> {
+    check_pixels("width", graph.width, WIDTHS)?;
+    check_pixels("box_width", graph.box_width, BOX_WIDTHS)?;
+    if graph.boxes.len() > GRAPH_BOXES_MAX || graph.lines.len() > GRAPH_LINES_MAX {
+        return Err(Failure::invalid(format!(
+            "the graph is too large; send at most {GRAPH_BOXES_MAX} boxes and {GRAPH_LINES_MAX} lines"
+        )));
+    }
+    let places = graph.boxes.into_iter().map(|known| PlacedHandler {
+        handler: known.name,
+        node: known.node,
+        is_entry: false,
+    });
+    let mut places = Vec::from_iter(places);
+    places.sort_by(|a, b| a.handler.cmp(&b.handler));
+    if let Some(pair) = places.windows(2).find(|pair| pair[0].handler == pair[1].handler) {
+        let name = &pair[0].handler;
+        return Err(Failure::invalid(format!(
+            "two boxes are called `{name}`; give each its own name"
+        )));
+    }
+    let at = |name: &HandlerName| places.binary_search_by(|place| place.handler.cmp(name)).ok();
+    let mut calls = BTreeMap::new();
+    for line in &graph.lines {
+        let Some(edge) = at(&line.caller)
+            .zip(at(&line.callee))
+            .filter(|(from, to)| from != to)
+        else {
+            return Err(Failure::invalid(format!(
+                "the line from `{}` to `{}` is not valid; name two different boxes",
+                line.caller, line.callee
+            )));
+        };
+        calls.insert(edge, line.calls);
+    }
+    Ok(LayoutInput::new(places, &calls, graph.width).with_box_width(graph.box_width))
+}
+
+fn check_pixels(name: &str, pixels: u32, allowed: RangeInclusive<u32>) -> Result<(), Failure> {
+    if allowed.contains(&pixels) {
+        return Ok(());
+    }
+    let (min, max) = allowed.into_inner();
+    Err(Failure::invalid(format!(
+        "`{name}` is {pixels}; write a number of pixels from {min} to {max}"
+    )))
 }
 
 fn parse_names(list: &str) -> Result<BTreeSet<HandlerName>, Failure> {

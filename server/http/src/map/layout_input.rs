@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use protocol::{HandlerName, MachineName, NodeName};
 
+use super::HANDLER_WIDTH;
 use super::columns::find_blocks;
 
 /// Maximum number of edges within blocks. More would only hide each other.
@@ -33,6 +34,8 @@ pub struct LayoutInput {
     /// Pairs of caller and callee, as indices of `handlers`, sorted.
     pub(super) edges: Vec<(usize, usize)>,
     pub(super) width: u32,
+    /// Width of the boxes in the wide layout.
+    pub(super) box_width: u32,
 }
 
 /// A machine with its nodes, and the indices of their handlers.
@@ -58,7 +61,14 @@ impl LayoutInput {
             blocks,
             edges,
             width,
+            box_width: HANDLER_WIDTH as u32,
         }
+    }
+
+    /// Changes the width of the boxes, for names that need more room than those of handlers.
+    #[must_use]
+    pub fn with_box_width(self, box_width: u32) -> Self {
+        Self { box_width, ..self }
     }
 
     /// Returns the machines, that of the home node first.

@@ -14,7 +14,7 @@ use super::curves::{Route, STRAIGHT, TURN_MIN};
 use super::layout_input::Machine;
 use super::ordering::{self, Graph, Segment};
 use super::parts::{Kind, Part};
-use super::{HANDLER_HEIGHT, HANDLER_WIDTH, LayoutInput, PADDING, ROW_GAP, Scene, columns};
+use super::{HANDLER_HEIGHT, LayoutInput, PADDING, ROW_GAP, Scene, columns};
 
 /// Smallest and largest gap between two columns.
 const COLUMN_GAP: (f64, f64) = (64.0, 280.0);
@@ -38,21 +38,21 @@ struct Plan<'a> {
 }
 
 pub(super) fn scene(input: &LayoutInput) -> Scene {
-    let machines = input.machines();
+    let (machines, box_width) = (input.machines(), f64::from(input.box_width));
     let margin = if machines.len() > 1 { 2.0 * PADDING } else { PADDING };
     let room = f64::from(input.width) - 2.0 * margin;
-    let fitting = ((room + COLUMN_GAP.0) / (HANDLER_WIDTH + COLUMN_GAP.0)) as usize;
+    let fitting = ((room + COLUMN_GAP.0) / (box_width + COLUMN_GAP.0)) as usize;
     let plan = Plan::new(input, machines, fitting);
     let graph = plan.graph();
     let map = ordering::arrange(plan.parts(), &graph);
 
     let gaps = *map.columns.end() as f64;
-    let boxes = (gaps + 1.0) * HANDLER_WIDTH;
+    let boxes = (gaps + 1.0) * box_width;
     let gap = ((room - boxes) / gaps.max(1.0)).clamp(COLUMN_GAP.0, COLUMN_GAP.1);
     let content = boxes + gaps * gap;
     // A layout that is narrower than its frame is centered.
     let first = margin + (room - content).max(0.0) / 2.0;
-    let left = |column: usize| first + column as f64 * (HANDLER_WIDTH + gap);
+    let left = |column: usize| first + column as f64 * (box_width + gap);
     let mut scene = Scene {
         width: content.max(room) + 2.0 * margin,
         height: map.height,
@@ -62,7 +62,7 @@ pub(super) fn scene(input: &LayoutInput) -> Scene {
     map.visit(0.0, &mut |part, top| {
         let (y, h) = (top + ROW_GAP / 2.0, part.height - ROW_GAP);
         let x = left(*part.columns.start());
-        let w = left(*part.columns.end()) + HANDLER_WIDTH - x;
+        let w = left(*part.columns.end()) + box_width - x;
         match part.kind {
             Kind::Leaf(at) if at < input.handlers.len() => scene.handlers[at] = Rect { x, y, w, h },
             Kind::Node(at) => {
@@ -205,18 +205,19 @@ impl<'a> Plan<'a> {
 
     /// Returns the route of each edge. `left` returns the left side of a column.
     fn routes(&self, centers: &[f64], left: impl Fn(usize) -> f64) -> Vec<Route> {
+        let box_width = f64::from(self.input.box_width);
         let route = |(at, &(from, to)): (usize, &(usize, usize))| {
             let column = self.columns[from];
             let distance = TURN_MIN + (at % TURNS.0) as f64 * TURNS.1;
             match &self.tracks[at] {
                 Some((leaf, passed)) => Route::Track {
                     left: left(*passed.start()) - STRAIGHT,
-                    right: left(*passed.end()) + HANDLER_WIDTH + STRAIGHT,
+                    right: left(*passed.end()) + box_width + STRAIGHT,
                     y: centers[*leaf],
                 },
                 None if column != self.columns[to] => Route::Direct,
                 None if column == self.last_column() => Route::Turn(left(column) - distance),
-                None => Route::Turn(left(column) + HANDLER_WIDTH + distance),
+                None => Route::Turn(left(column) + box_width + distance),
             }
         };
         self.input.edges.iter().enumerate().map(route).collect()

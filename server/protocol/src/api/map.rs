@@ -16,6 +16,45 @@ pub struct MapQuery {
     pub hidden: Option<String>,
 }
 
+/// Maximum number of boxes in a [`MapGraph`].
+pub const GRAPH_BOXES_MAX: usize = 300;
+/// Maximum number of lines in a [`MapGraph`].
+pub const GRAPH_LINES_MAX: usize = 1_000;
+
+/// Body of `map/layout`: boxes and lines to arrange like handlers and their calls. The names only identify them.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct MapGraph {
+    /// Width of the frame in pixels, 200 to 8,000.
+    pub width: u32,
+    /// Width of each box in pixels, 100 to 400. A narrow layout uses the whole frame.
+    pub box_width: u32,
+    /// At most 300 boxes with different names.
+    pub boxes: Vec<GraphBox>,
+    /// At most 1,000 lines, each between two different boxes.
+    pub lines: Vec<GraphLine>,
+}
+
+/// Box of a [`MapGraph`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct GraphBox {
+    pub name: HandlerName,
+    /// Boxes of one node have a common frame. Those without one are placed last, like databases.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub node: Option<NodeName>,
+}
+
+/// Line of a [`MapGraph`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct GraphLine {
+    pub caller: HandlerName,
+    pub callee: HandlerName,
+    /// Number of calls. Within large cycles, only the lines with the most are drawn.
+    pub calls: u64,
+}
+
 /// Rectangle in pixels from the top left corner.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
 pub struct Rect {

@@ -64,7 +64,7 @@ fn send(home: &Home, path: &str, count: usize) -> String {
 }
 
 /// Waits until the rows have these texts in the given columns, in any order.
-async fn wait_rows(page: &mut Page, rows: &str, columns: &[usize], expected: Value) {
+pub(super) async fn wait_rows(page: &mut Page, rows: &str, columns: &[usize], expected: Value) {
     let shown = format!(
         "Array.from(document.querySelectorAll({rows:?}), row => {columns:?}.map(at => row.cells[at].textContent.trim()))"
     );

@@ -6,8 +6,8 @@ use super::badges;
 use crate::app::live::live;
 use crate::format;
 
-/// Returns the instructions. `upload` says where to upload a file; it follows the word "or".
-pub fn first_handler(upload: impl IntoView) -> AnyView {
+/// Returns the instructions. `upload` says where to upload a file; it follows the word "or". `more` are further sections.
+pub fn first_handler(upload: impl IntoView, more: impl IntoView) -> AnyView {
     let live = live();
     // The path of the handlers folder comes from the server. The command is shown once it is known.
     let copy = Memo::new(move |_| {
@@ -32,6 +32,7 @@ pub fn first_handler(upload: impl IntoView) -> AnyView {
                 </p>
                 {move || copy.get().map(command)}
             </section>
+            {more.into_any()}
         </div>
     }
     .into_any()

@@ -4,6 +4,7 @@
 //! automatically, and an expanded edge stays expanded.
 
 mod detail;
+mod foreign;
 mod suggestion;
 
 use std::time::Duration;
@@ -112,9 +113,16 @@ pub fn page() -> AnyView {
         address,
         navigation,
     };
+    let foreign = foreign::edges_of(edges.costs);
+    let is_empty = Memo::new(move |_| {
+        edges
+            .costs
+            .with(|costs| costs.ready().is_some_and(|costs| costs.edges.is_empty()))
+    });
+    let is_foreign = Memo::new(move |_| is_empty.get() && foreign.with(Option::is_some));
     let title = move || {
         edges.costs.with(|costs| match (period.get(), costs.ready()) {
-            (Period::Newest, Some(costs)) => edge_costs::headline(costs),
+            (Period::Newest, Some(costs)) if !is_foreign.get() => edge_costs::headline(costs),
             _ => "Edges".to_owned(),
         })
     };
@@ -122,14 +130,10 @@ pub fn page() -> AnyView {
         edges.costs.with(|costs| {
             costs
                 .ready()
+                .filter(|_| !is_foreign.get())
                 .map(|costs| edge_costs::coverage(costs, period.get()))
         })
     };
-    let is_empty = Memo::new(move |_| {
-        edges
-            .costs
-            .with(|costs| costs.ready().is_some_and(|costs| costs.edges.is_empty()))
-    });
     // Depends only on the set of edges. Values are updated in place.
     let data = move || {
         (move || if is_empty.get() {
@@ -145,11 +149,12 @@ pub fn page() -> AnyView {
     };
     let choose_period = move |period| edges.edit_address(&|address| address.period = period);
     view! {
-        {badges::page_header(title, about, legend())}
+        {badges::page_header(title, about, move || (!is_foreign.get()).then(legend))}
         {period_fields::fields(period, "Newest requests", choose_period)}
-        <section class="card flush bill-card">
+        <section class="card flush bill-card" hidden=move || is_foreign.get()>
             {async_state::single(edges.costs, move || fetch_costs(edges.costs, period), data)}
         </section>
+        {foreign::card(foreign, period)}
     }
     .into_any()
 }

@@ -21,7 +21,7 @@ pub fn page() -> AnyView {
                 .map_or_else(|| "Handlers".to_owned(), |list| headline(list))
         })
     };
-    let empty = || first_handler("drop it on the card above");
+    let empty = || first_handler("drop it on the card above", ());
     view! {
         {badges::page_header(title, "Every component in the handlers folder is a handler, named after its file.", ())}
         {upload::drop_zone(None)}

@@ -1,6 +1,6 @@
 //! Map page: handlers on their nodes, calls between them, and problems, live or at a moment of the last hour. Handlers
 //! can be moved between nodes; the page shows the predicted and the measured cost. Faults can be injected into handlers
-//! and edges.
+//! and edges. Services that do not run in Cleave are in `map/foreign.rs`.
 //!
 //! The address holds the proposed change, the selected moment, the side panel and the hidden handlers. The server
 //! computes the layout. The old layout stays visible until the next one arrives. Past and present use the same data
@@ -10,6 +10,7 @@ mod drawing;
 mod faults;
 mod find_bar;
 mod footer;
+mod foreign;
 mod history_slider;
 mod links;
 mod menu;
@@ -31,6 +32,7 @@ use protocol::api::history::History;
 use protocol::api::map::{MapLayout, MapQuery};
 use protocol::api::placement::PlacementStatus;
 
+use self::foreign::ForeignState;
 pub use self::traffic::LastChange;
 use super::handlers::upload::drop_zone;
 use crate::app::components::first_handler::first_handler;
@@ -79,9 +81,29 @@ pub struct MapState {
 
 pub fn page() -> AnyView {
     shell::set_title("Map");
+    let services = ForeignState::start();
+    let is_foreign = services.alone();
+    (move || {
+        if is_foreign.get() {
+            foreign::page(services)
+        } else {
+            untrack(|| handlers_page(services))
+        }
+    })
+    .into_any()
+}
+
+fn handlers_page(services: ForeignState) -> AnyView {
     let view = MapState::start();
     let live = view.live;
-    let empty = || view! { {first_handler("drop it below")} {drop_zone(None)} }.into_any();
+    let is_loading = services.loading();
+    let empty = move || {
+        if is_loading.get() {
+            // Foreign services may still replace the instructions.
+            return async_state::skeleton();
+        }
+        view! { {first_handler("drop it below", services.import.offer())} {drop_zone(None)} }.into_any()
+    };
     let shown = move || {
         async_state::single(
             view.fetched_layout,
@@ -91,7 +113,8 @@ pub fn page() -> AnyView {
     };
     view! {
         {badges::page_header(move || title(view), move || subtitle(view), stats(view))}
-        <div class="map-controls">{placement_toggle::bar(live)} {app_link(live)}</div>
+        <div class="map-controls">{placement_toggle::bar(live)} {services.import.button()} {app_link(live)}</div>
+        {services.import.status()}
         <div class="map-area">
             <div class="map-main">
                 {find_bar::bar(view)}
@@ -103,6 +126,7 @@ pub fn page() -> AnyView {
             {side_panel::panel(view)}
         </div>
         <div class="map-dock">{placement_change::panel(view)} {traffic::card(live)}</div>
+        {foreign::section(services)}
         {faults::card(view)}
         {history_slider::card(view)}
         <div class="columns map-foot">
@@ -242,13 +266,12 @@ impl MapState {
                 placed.map_or(at, |placed| placed.unix_ms)
             })
         });
-        let width = (self.width.get() / WIDTH_STEP).floor() * WIDTH_STEP;
         let hidden = self.hidden.with(|hidden| {
             let names: Vec<&str> = hidden.iter().map(HandlerName::as_str).collect();
             (!names.is_empty()).then(|| names.join(","))
         });
         MapQuery {
-            width: width.clamp(200.0, 8_000.0) as u32,
+            width: layout_width(self.width.get()),
             at_unix_ms,
             hidden,
         }
@@ -279,6 +302,11 @@ impl MapState {
             }
         });
     }
+}
+
+/// Returns the width to request for a frame, in px.
+fn layout_width(frame: f64) -> u32 {
+    ((frame / WIDTH_STEP).floor() * WIDTH_STEP).clamp(200.0, 8_000.0) as u32
 }
 
 /// Returns the link to the application, if a handler serves HTTP.

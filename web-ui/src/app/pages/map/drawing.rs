@@ -5,7 +5,7 @@
 //! that are set through CSSOM. The stylesheet defines the animation and respects `prefers-reduced-motion`. The lines
 //! are in `drawing/edges.rs`; `crate::map` computes the effect of a drop.
 
-mod drag;
+pub(super) mod drag;
 mod edges;
 mod external;
 mod machine;
@@ -20,9 +20,11 @@ use protocol::api::map::{MapLayout, Rect};
 use wasm_bindgen::JsCast;
 use wasm_bindgen::prelude::Closure;
 
+use self::drag::{DragArea, HandlerDrag};
 use self::edges::EdgeLayer;
+pub(super) use self::edges::tip;
 use super::links::{drawn_links, handler_caption, links};
-use super::{MapState, faults, menu, policies};
+use super::{MapState, faults, menu, placement_change, policies};
 use crate::activity::Subject;
 use crate::headlines::HealthIssue;
 
@@ -132,7 +134,7 @@ fn handler_rect(view: MapState, name: &HandlerName) -> Rect {
 }
 
 /// Keeps `width` in sync with the width of the frame.
-fn track_width(frame: NodeRef<html::Div>, width: RwSignal<f64>) {
+pub(super) fn track_width(frame: NodeRef<html::Div>, width: RwSignal<f64>) {
     Effect::new(move |_| {
         let Some(frame) = frame.get() else { return };
         let element = frame.clone();
@@ -154,7 +156,7 @@ fn track_width(frame: NodeRef<html::Div>, width: RwSignal<f64>) {
     });
 }
 
-fn css_rect(rect: Rect) -> (String, String, String) {
+pub(super) fn css_rect(rect: Rect) -> (String, String, String) {
     (
         format!("translate({:.1}px, {:.1}px)", rect.x, rect.y),
         format!("{:.1}px", rect.w),
@@ -166,21 +168,19 @@ fn handler_box(view: MapState, name: HandlerName) -> AnyView {
     let (live, issues) = (view.live, view.health_issues);
     let wanted = name.clone();
     let at = Memo::new(move |_| handler_rect(view, &wanted));
-    let wanted = name.clone();
-    let dragged = Memo::new(move |_| {
-        view.change.drag.with(|drag| {
-            let drag = drag
-                .as_ref()
-                .filter(|drag| drag.is_past_threshold && drag.handler == wanted);
-            drag.map(|drag| drag.offset)
-        })
-    });
-    let rect = Memo::new(move |_| {
-        let (mut rect, (x, y)) = (at.get(), dragged.get().unwrap_or_default());
-        (rect.x, rect.y) = (rect.x + x, rect.y + y);
-        css_rect(rect)
-    });
-    let drag = drag::HandlerDrag::new(view, name.clone());
+    let area = DragArea {
+        state: view.change.drag,
+        layout: view.layout,
+        on_drop: Callback::new(move |change| placement_change::apply_move(view, change)),
+    };
+    let drag = HandlerDrag::new(area, name.clone());
+    let (rect, is_dragged) = drag.follow(at);
+    let begin = move |event| {
+        // The past cannot be changed.
+        if view.shown_unix_ms.get_untracked().is_none() {
+            drag.begin(&event);
+        }
+    };
     let wanted = name.clone();
     let issue =
         Memo::new(move |_| issues.with(|all| all.iter().find(|issue| issue.handler == wanted).cloned()));
@@ -209,12 +209,12 @@ fn handler_box(view: MapState, name: HandlerName) -> AnyView {
             class=move || format!("map-handler {}", hue())
             class:sick=is_failing
             class:uneasy=has_warning
-            class:dragged=move || dragged.get().is_some()
+            class:dragged=move || is_dragged.get()
             class:faulty=move || fault.with(Option::is_some)
             class:matching=is_match
             draggable="false"
             aria-describedby="map-hint"
-            on:pointerdown=move |event| drag.begin(&event)
+            on:pointerdown=begin
             on:pointermove=move |event| drag.update(&event)
             on:pointerup=move |_| drag.end()
             on:pointercancel=move |_| view.change.drag.set(None)
@@ -230,7 +230,7 @@ fn handler_box(view: MapState, name: HandlerName) -> AnyView {
             <b>{shown}</b>
             <span>{caption}</span>
         </a>
-        {menu::button(view, name.clone(), at)}
+        {menu::button(view.change.menu, name.clone(), name.as_str(), at)}
     }
     .into_any()
 }

@@ -4,7 +4,7 @@
 use leptos::ev::KeyboardEvent;
 use leptos::html;
 use leptos::prelude::*;
-use protocol::api::map::Rect;
+use protocol::api::map::{MapLayout, Rect};
 use protocol::{HandlerName, NodeName};
 use wasm_bindgen::JsCast;
 use web_sys::HtmlElement;
@@ -12,6 +12,7 @@ use web_sys::HtmlElement;
 use super::{MapState, find_bar, placement_change, side_panel};
 use crate::activity::Subject;
 use crate::app::focus;
+use crate::app::live::FetchState;
 use crate::map::{Move, describe_move};
 
 /// Maximum number of nodes in the menu. Dragging reaches all nodes.
@@ -19,8 +20,13 @@ const NODES_MAX: usize = 16;
 /// Width with a margin, in px. The style sheet sets 300 px.
 const MENU_WIDTH: f64 = 304.0;
 
-/// Returns the button beside a box.
-pub fn button(view: MapState, name: HandlerName, rect: Memo<Rect>) -> AnyView {
+/// Returns the button beside the box `name`, which shows `title`. `menu` has the box whose menu is open.
+pub fn button(
+    menu: RwSignal<Option<HandlerName>>,
+    name: HandlerName,
+    title: &str,
+    rect: Memo<Rect>,
+) -> AnyView {
     let at = move || {
         let rect = rect.get();
         format!(
@@ -29,21 +35,11 @@ pub fn button(view: MapState, name: HandlerName, rect: Memo<Rect>) -> AnyView {
             rect.y + 3.0
         )
     };
-    let label = format!("Actions for {name}");
+    let label = format!("Actions for {title}");
     let wanted = name.clone();
-    let open = move || {
-        view.change
-            .menu
-            .with(|menu| menu.as_ref() == Some(&wanted))
-            .to_string()
-    };
-    let press = move |_| {
-        let next = view
-            .change
-            .menu
-            .with_untracked(|menu| menu.as_ref() != Some(&name));
-        view.change.menu.set(next.then(|| name.clone()));
-    };
+    let is_open = Memo::new(move |_| menu.with(|menu| menu.as_ref() == Some(&wanted)));
+    let open = move || is_open.get().to_string();
+    let press = move |_| menu.set((!is_open.get_untracked()).then(|| name.clone()));
     view! {
         <button class="map-more" data-action="menu" tabindex="-1" aria-haspopup="menu" aria-expanded=open aria-label=label style:transform=at on:click=press>
             <span aria-hidden="true">"···"</span>
@@ -60,17 +56,15 @@ pub fn menu(
     let open = move || {
         let handler = view.change.menu.get()?;
         let named = handler.clone();
-        let place = move || place_below(view, rect_of(&named));
+        let place = move || place_below(view.layout, rect_of(&named));
         Some(list(view, handler, place))
     };
     open.into_any()
 }
 
 /// Returns the position of the menu below a box. The menu stays within the map.
-fn place_below(view: MapState, rect: Rect) -> String {
-    let width = view
-        .layout
-        .with(|layout| layout.ready().map_or(0.0, |layout| layout.width));
+pub fn place_below(layout: Memo<FetchState<MapLayout>>, rect: Rect) -> String {
+    let width = layout.with(|layout| layout.ready().map_or(0.0, |layout| layout.width));
     let x = rect.x.min((width - MENU_WIDTH).max(0.0));
     format!("translate({x:.1}px, {:.1}px)", rect.y + rect.h + 6.0)
 }
@@ -126,6 +120,33 @@ fn possible_moves(view: MapState, handler: &HandlerName) -> Vec<(Move, String)> 
 }
 
 fn list(view: MapState, handler: HandlerName, place: impl Fn() -> String + Send + Sync + 'static) -> AnyView {
+    let (name, moved, hidden) = (handler.clone(), handler.clone(), handler.clone());
+    let moves = move || possible_moves(view, &moved);
+    let leave = move || {
+        view.change.menu.set(None);
+        focus::focus(&find_bar::box_selector(&name));
+    };
+    let activity = side_panel::address(view, Subject::Handler(handler.clone()));
+    let close = move |_| view.change.menu.set(None);
+    let hide = move |_| {
+        view.change.menu.set(None);
+        find_bar::hide(view, hidden.clone());
+    };
+    let entries = view! {
+        <For each=moves key=Clone::clone children=move |(change, label)| entry(view, change, label) />
+        <a role="menuitem" data-action="activity" data-in-place="" href=activity on:click=close><b>"Show activity"</b></a>
+        <button role="menuitem" data-action="hide" on:click=hide><b>"Hide"</b></button>
+    };
+    popup(handler.as_str(), place, leave, entries.into_any())
+}
+
+/// Returns a menu that takes the focus. The arrow keys move within it, and Escape calls `leave`.
+pub fn popup(
+    title: &str,
+    place: impl Fn() -> String + Send + Sync + 'static,
+    leave: impl Fn() + 'static,
+    entries: AnyView,
+) -> AnyView {
     let frame = NodeRef::<html::Div>::new();
     Effect::new(move |_| {
         if let Some(first) = frame.get().and_then(|frame| items(&frame).into_iter().next()) {
@@ -133,14 +154,6 @@ fn list(view: MapState, handler: HandlerName, place: impl Fn() -> String + Send 
             let _ = first.focus();
         }
     });
-    let label = format!("Actions for {handler}");
-    let name = handler.clone();
-    let moved = handler.clone();
-    let moves = move || possible_moves(view, &moved);
-    let leave = move || {
-        view.change.menu.set(None);
-        focus::focus(&find_bar::box_selector(&name));
-    };
     let key = move |event: KeyboardEvent| {
         let Some(frame) = frame.get_untracked() else {
             return;
@@ -158,20 +171,9 @@ fn list(view: MapState, handler: HandlerName, place: impl Fn() -> String + Send 
         event.prevent_default();
         move_focus(&frame, by);
     };
-    let activity = side_panel::address(view, Subject::Handler(handler.clone()));
-    let close = move |_| view.change.menu.set(None);
-    let hide = move |_| {
-        view.change.menu.set(None);
-        find_bar::hide(view, handler.clone());
-    };
-    view! {
-        <div class="map-menu" role="menu" aria-label=label node_ref=frame style:transform=place on:keydown=key>
-            <For each=moves key=Clone::clone children=move |(change, label)| entry(view, change, label) />
-            <a role="menuitem" data-action="activity" data-in-place="" href=activity on:click=close><b>"Show activity"</b></a>
-            <button role="menuitem" data-action="hide" on:click=hide><b>"Hide"</b></button>
-        </div>
-    }
-    .into_any()
+    let label = format!("Actions for {title}");
+    view! { <div class="map-menu" role="menu" aria-label=label node_ref=frame style:transform=place on:keydown=key>{entries}</div> }
+        .into_any()
 }
 
 /// Returns the entry of a move, with its forecast.

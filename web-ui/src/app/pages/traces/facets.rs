@@ -203,7 +203,7 @@ fn entry(traces: TracesState, part: Filter, text: String) -> AnyView {
         );
     };
     let dot = (part == Filter::Handler)
-        .then(|| HandlerName::parse(&text).ok())
+        .then(|| HandlerName::parse_traced(&text).ok())
         .flatten()
         .map(|name| {
             let hue = live().hue_class(name);

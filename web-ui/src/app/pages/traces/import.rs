@@ -26,7 +26,7 @@ pub fn button() -> AnyView {
         let Some(file) = file else { return };
         result.set(Some(Ok("Importing …".to_owned())));
         spawn_local(async move {
-            let imported = api::upload_json(&endpoints::IMPORT_TRACES, &file).await;
+            let imported = api::upload_json(&endpoints::IMPORT_TRACES, &file, |_| ()).await;
             if let Ok(Imported {
                 traces, refused: 0, ..
             }) = &imported
@@ -50,9 +50,9 @@ pub fn button() -> AnyView {
         })
     };
     view! {
-        <label class="btn" title="Add traces of an OTLP JSON file">
+        <label class="btn" title="Add the traces of a file of OpenTelemetry, Jaeger or Zipkin">
             "Import"
-            <input class="unseen" type="file" accept=".json,.jsonl,application/json" data-action="import" node_ref=input on:change=chosen />
+            <input class="unseen" type="file" accept=".json,.jsonl,.gz,application/json" data-action="import" node_ref=input on:change=chosen />
         </label>
         {shown}
     }

@@ -1,38 +1,64 @@
-//! Drag and drop of a handler box.
+//! Drag and drop of the box of a handler, or of a foreign service.
 //!
-//! Touch input scrolls and never drags. A click stays a click. Past states cannot be changed.
+//! Touch input scrolls and never drags. A click stays a click.
 
 use leptos::ev::PointerEvent;
 use leptos::prelude::*;
 use protocol::HandlerName;
+use protocol::api::map::{MapLayout, Rect};
 use wasm_bindgen::JsCast;
 
-use super::super::MapState;
-use super::super::placement_change::{self, DragState};
-use crate::map::drop_target;
+use super::super::placement_change::DragState;
+use super::css_rect;
+use crate::app::live::FetchState;
+use crate::map::{Move, drop_target};
 
 /// Minimum pointer movement of a drag, in px. A shorter one is a click.
 const DRAG_THRESHOLD: f64 = 6.0;
 
+/// A map whose boxes can be dragged.
+#[derive(Clone, Copy)]
+pub struct DragArea {
+    pub state: RwSignal<Option<DragState>>,
+    pub layout: Memo<FetchState<MapLayout>>,
+    pub on_drop: Callback<Move>,
+}
+
 /// Drag state of one handler box.
 #[derive(Clone, Copy)]
 pub struct HandlerDrag {
-    view: MapState,
+    area: DragArea,
     name: StoredValue<HandlerName>,
 }
 
 impl HandlerDrag {
-    pub fn new(view: MapState, name: HandlerName) -> Self {
+    pub fn new(area: DragArea, name: HandlerName) -> Self {
         Self {
-            view,
+            area,
             name: StoredValue::new(name),
         }
     }
 
+    /// Returns the CSS of a box that rests `at` and follows the pointer, and whether it is dragged.
+    pub fn follow(self, at: Memo<Rect>) -> (Memo<(String, String, String)>, Memo<bool>) {
+        let offset = Memo::new(move |_| {
+            self.area.state.with(|drag| {
+                let drag = drag.as_ref().filter(|drag| drag.is_past_threshold)?;
+                self.name
+                    .with_value(|name| *name == drag.handler)
+                    .then_some(drag.offset)
+            })
+        });
+        let rect = Memo::new(move |_| {
+            let (mut rect, (x, y)) = (at.get(), offset.get().unwrap_or_default());
+            (rect.x, rect.y) = (rect.x + x, rect.y + y);
+            css_rect(rect)
+        });
+        (rect, Memo::new(move |_| offset.get().is_some()))
+    }
+
     pub fn begin(self, event: &PointerEvent) {
-        // Touch input scrolls, and the past cannot be changed.
-        let plain = event.button() == 0 && event.pointer_type() != "touch";
-        if !plain || self.view.shown_unix_ms.get_untracked().is_some() {
+        if event.button() != 0 || event.pointer_type() == "touch" {
             return;
         }
         if let Some(target) = event
@@ -42,7 +68,7 @@ impl HandlerDrag {
             // Without the capture, the drag ends when the pointer leaves the box.
             let _ = target.set_pointer_capture(event.pointer_id());
         }
-        self.view.change.drag.set(Some(DragState {
+        self.area.state.set(Some(DragState {
             handler: self.name.get_value(),
             start: (f64::from(event.client_x()), f64::from(event.client_y())),
             offset: (0.0, 0.0),
@@ -60,17 +86,17 @@ impl HandlerDrag {
         else {
             return;
         };
-        if self.view.change.drag.with_untracked(Option::is_none) {
+        if self.area.state.with_untracked(Option::is_none) {
             return;
         }
         let corner = frame.get_bounding_client_rect();
         let point = (at.0 - corner.left(), at.1 - corner.top());
         let name = self.name.get_value();
         let change = self
-            .view
+            .area
             .layout
             .with_untracked(|layout| drop_target(layout.ready()?, &name, point));
-        self.view.change.drag.update(|drag| {
+        self.area.state.update(|drag| {
             let Some(drag) = drag else { return };
             drag.offset = (at.0 - drag.start.0, at.1 - drag.start.1);
             drag.is_past_threshold |= drag.offset.0.hypot(drag.offset.1) >= DRAG_THRESHOLD;
@@ -80,26 +106,24 @@ impl HandlerDrag {
 
     /// Ends the drag. The state is kept until the following click event was handled.
     pub fn end(self) {
-        let Some(drag) = self.view.change.drag.get_untracked() else {
+        let Some(drag) = self.area.state.get_untracked() else {
             return;
         };
         if !drag.is_past_threshold {
-            self.view.change.drag.set(None);
+            self.area.state.set(None);
             return;
         }
         if let Some(change) = drag.change {
-            placement_change::apply_move(self.view, change);
+            self.area.on_drop.run(change);
         }
-        let view = self.view;
-        set_timeout(move || view.change.drag.set(None), std::time::Duration::ZERO);
+        set_timeout(move || self.area.state.set(None), std::time::Duration::ZERO);
     }
 
     /// Ignores the click event that follows a drag.
     pub fn click(self, event: &web_sys::MouseEvent) {
         if self
-            .view
-            .change
-            .drag
+            .area
+            .state
             .with_untracked(|drag| drag.as_ref().is_some_and(|drag| drag.is_past_threshold))
         {
             event.prevent_default();

@@ -33,7 +33,7 @@ const TIPS: [&str; 13] = [
 ];
 
 /// Returns an arrowhead with a short shaft, which joins it to a dashed line. The layout keeps this length straight.
-fn tip(class: &'static str) -> AnyView {
+pub fn tip(class: &'static str) -> AnyView {
     view! {
         <marker id=format!("tip-{class}") class=format!("map-tip {class}") markerUnits="userSpaceOnUse" markerWidth="14" markerHeight="9" refX="14" refY="4.5" orient="auto">
             <path d="M0 3.8H5V.5L14 4.5 5 8.5V5.2H0z"></path>

@@ -99,7 +99,7 @@ pub fn capture_palette() {
 
 /// Returns the CSS class of a handler's colour.
 pub fn class(handler: &str) -> &'static str {
-    let Ok(name) = HandlerName::parse(handler) else {
+    let Ok(name) = HandlerName::parse_traced(handler) else {
         return "hue-none";
     };
     let class = |palette: Memo<Palette>| palette.try_with_untracked(|palette| palette.class(&name));

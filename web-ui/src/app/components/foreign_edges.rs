@@ -1,0 +1,69 @@
+//! Table of the edges of foreign services, with their figures in stored traces.
+
+use std::cmp::Reverse;
+
+use leptos::prelude::*;
+use protocol::api::foreign_edges::{EdgeEnd, EdgeEndKind, ForeignEdge, ForeignEdges};
+
+use crate::{foreign, format};
+
+/// Returns the table. The edges with the most overhead come first.
+pub fn table(edges: &ForeignEdges) -> AnyView {
+    let mut sorted: Vec<&ForeignEdge> = edges.edges.iter().collect();
+    sorted.sort_by_key(|edge| {
+        let overhead = edge
+            .overhead
+            .map(|overhead| overhead.p50_ns.saturating_mul(overhead.calls));
+        Reverse((overhead, edge.calls))
+    });
+    let rows: Vec<AnyView> = sorted.into_iter().map(row).collect();
+    let omitted = (edges.edges_omitted > 0).then(|| {
+        let text = format::plural(
+            edges.edges_omitted,
+            "edge with fewer calls is",
+            "edges with fewer calls are",
+        );
+        view! { <p class="small faint">{text}" left out."</p> }
+    });
+    view! {
+        <table class="foreign-table">
+            <thead>
+                <tr>
+                    <th>"edge"</th>
+                    <th class="num">"calls in traces"</th>
+                    <th class="num wide">"p50"</th>
+                    <th class="num wide">"p99"</th>
+                    <th class="num">"overhead"</th>
+                    <th class="num wide">"share of request"</th>
+                </tr>
+            </thead>
+            <tbody>{rows}</tbody>
+        </table>
+        {omitted}
+    }
+    .into_any()
+}
+
+fn row(edge: &ForeignEdge) -> AnyView {
+    let failed = (edge.errors > 0).then(|| format!(" {} failed", format::count(edge.errors)));
+    let share = edge
+        .overhead
+        .map_or_else(|| "–".to_owned(), |overhead| format::percent(overhead.share, 1.0));
+    view! {
+        <tr data-foreign-edge=format!("{} -> {}", edge.caller.name, edge.callee.name)>
+            <td>{end(&edge.caller)}<span class="faint">" → "</span>{end(&edge.callee)}<span class="small bad">{failed}</span></td>
+            <td class="num">{format::count(edge.calls)}</td>
+            <td class="num wide">{format::duration(edge.p50_ns)}</td>
+            <td class="num wide">{format::duration(edge.p99_ns)}</td>
+            <td class="num">{foreign::duration(edge.overhead.map(|overhead| overhead.p50_ns))}</td>
+            <td class="num wide strong">{share}</td>
+        </tr>
+    }
+    .into_any()
+}
+
+/// Returns a name, with its kind unless it is a foreign service.
+fn end(end: &EdgeEnd) -> AnyView {
+    let kind = (end.kind != EdgeEndKind::Service).then(|| format!(" ({})", foreign::kind_label(end.kind)));
+    view! { <bdi class="strong">{end.name.clone()}</bdi><span class="small soft">{kind}</span> }.into_any()
+}

@@ -1,0 +1,52 @@
+//! Card with the edges of foreign services. Their figures come from stored traces only, so they have no rates.
+
+use leptos::prelude::*;
+use protocol::api::edge_costs::EdgeCosts;
+use protocol::api::foreign_edges::ForeignEdges;
+
+use crate::app::components::foreign_edges;
+use crate::app::live::FetchState;
+use crate::app::shell;
+use crate::foreign;
+use crate::period::Period;
+use crate::route::{MapUrl, Route};
+
+/// Returns the foreign edges of the report, if it has any.
+pub fn edges_of(costs: RwSignal<FetchState<EdgeCosts>>) -> Memo<Option<ForeignEdges>> {
+    Memo::new(move |_| {
+        costs.with(|costs| {
+            costs
+                .ready()?
+                .foreign
+                .clone()
+                .filter(|foreign| !foreign.edges.is_empty())
+        })
+    })
+}
+
+pub fn card(edges: Memo<Option<ForeignEdges>>, period: Memo<Period>) -> AnyView {
+    let exists = Memo::new(move |_| edges.with(Option::is_some));
+    let map = move || {
+        Route::Map(MapUrl {
+            period: period.get(),
+            ..MapUrl::default()
+        })
+        .path()
+    };
+    let card = move || {
+        view! {
+            <section class="card foreign-edges">
+                <div class="card-head">
+                    <h2>{move || edges.with(|edges| edges.as_ref().map(foreign::title))}</h2>
+                    <a class="btn small" href=map>"Map and predictions"</a>
+                </div>
+                <p class="soft small">
+                    {move || edges.with(|edges| Some(foreign::source(edges.as_ref()?, shell::moment)))}
+                    " The overhead is the median of the caller's time minus the callee's."
+                </p>
+                {move || edges.with(|edges| edges.as_ref().map(foreign_edges::table))}
+            </section>
+        }
+    };
+    (move || exists.get().then(card)).into_any()
+}

@@ -1,0 +1,271 @@
+//! Foreign services on the map: their calls in stored traces, and what merging or splitting them would do.
+//!
+//! They are below the handlers. They have the page to themselves if there are no handlers, or if the address names a
+//! period. Dragging changes only the address, which holds the plan.
+
+mod drawing;
+pub mod import;
+mod prediction;
+
+use std::time::Duration;
+
+use leptos::prelude::*;
+use leptos::task::spawn_local;
+use protocol::api::endpoints;
+use protocol::api::foreign_edges::{ForeignEdges, ForeignEdgesQuery};
+use protocol::api::predictions::Prediction;
+
+use self::import::Import;
+use crate::app::components::{async_state, badges, foreign_edges, period_fields};
+use crate::app::live::{FetchState, fetch_repeatedly, follow, live, store_result};
+use crate::app::navigation::{Navigation, navigation};
+use crate::app::{api, shell};
+use crate::foreign::plan::Plan;
+use crate::period::Period;
+use crate::route::{MapUrl, Route};
+use crate::{foreign, format};
+
+/// Interval between requests for the edges. Other programs can send spans at any time.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
+
+/// State that the parts of this map share.
+#[derive(Clone, Copy)]
+pub struct ForeignState {
+    navigation: Navigation,
+    address: Memo<MapUrl>,
+    period: Memo<Period>,
+    plan: Memo<Plan>,
+    fetched: RwSignal<FetchState<ForeignEdges>>,
+    /// The fetched edges. Readers are not notified of a response without changes.
+    edges: Memo<Option<ForeignEdges>>,
+    has_services: Memo<bool>,
+    /// Prediction without changes, which has the ranking and the modules.
+    ranking: RwSignal<FetchState<Prediction>>,
+    /// Prediction of the plan.
+    prediction: RwSignal<FetchState<Prediction>>,
+    /// Incremented to request everything again.
+    reloads: RwSignal<u32>,
+    pub import: Import,
+}
+
+impl ForeignState {
+    pub fn start() -> Self {
+        let navigation = navigation();
+        let address = Memo::new(move |previous: Option<&MapUrl>| match navigation.route.get() {
+            Route::Map(address) => address,
+            // Another page replaces this one, so nothing needs to be fetched.
+            _ => previous.cloned().unwrap_or_default(),
+        });
+        let fetched: RwSignal<FetchState<ForeignEdges>> = RwSignal::new(FetchState::Loading);
+        let edges = Memo::new(move |_| fetched.with(|edges| edges.ready().cloned()));
+        let reloads = RwSignal::new(0);
+        let state = Self {
+            navigation,
+            address,
+            period: Memo::new(move |_| address.with(|address| address.period)),
+            plan: Memo::new(move |_| address.with(|address| address.plan.clone())),
+            fetched,
+            edges,
+            has_services: Memo::new(move |_| {
+                edges.with(|edges| edges.iter().any(|edges| !edges.services.is_empty()))
+            }),
+            ranking: RwSignal::new(FetchState::Loading),
+            prediction: RwSignal::new(FetchState::Loading),
+            reloads,
+            import: Import::start(navigation, reloads),
+        };
+        fetch_repeatedly(move || state.fetch_edges(), REFRESH_INTERVAL);
+        Effect::new(move |previous: Option<()>| {
+            follow(state.period);
+            reloads.track();
+            if previous.is_some() {
+                // The old figures would be taken for those of the new period.
+                fetched.set(FetchState::Loading);
+                state.fetch_edges();
+            }
+        });
+        let settings = Memo::new(move |_| Some(state.plan.with(Plan::without_changes)));
+        state.predict(settings, state.ranking);
+        state.predict(
+            Memo::new(move |_| Some(state.plan.get()).filter(Plan::has_changes)),
+            state.prediction,
+        );
+        state
+    }
+
+    /// Returns true while it is not known whether there are foreign services.
+    pub fn loading(self) -> Memo<bool> {
+        Memo::new(move |_| self.fetched.with(FetchState::is_loading))
+    }
+
+    /// Returns true while the foreign services have the page to themselves.
+    pub fn alone(self) -> Memo<bool> {
+        let (handlers, is_loading) = (live().handlers, self.loading());
+        Memo::new(move |previous: Option<&bool>| {
+            let has_no_handlers = handlers.with(|list| list.ready().is_some_and(Vec::is_empty));
+            let has_services = self.has_services.get() || is_loading.get() && previous == Some(&true);
+            self.period.get() != Period::Newest || has_no_handlers && has_services
+        })
+    }
+
+    fn fetch_edges(self) {
+        let Some(period) = self.period.try_get_untracked() else {
+            return;
+        };
+        let reloads = self.reloads.try_get_untracked();
+        let (since, until) = period.range(js_sys::Date::now() as u64);
+        let path = endpoints::FOREIGN_EDGES.query(&ForeignEdgesQuery { since, until });
+        spawn_local(async move {
+            let response = api::fetch(&path).await;
+            // The user may have chosen another period, imported more, or closed the page.
+            if self.reloads.try_get_untracked() == reloads && self.period.try_get_untracked() == Some(period)
+            {
+                store_result(self.fetched, response);
+            }
+        });
+    }
+
+    /// Keeps the prediction of a plan in `result`. New traces renew it only if they add a service or double the number
+    /// of traces, because it takes the server much longer than the edges.
+    fn predict(self, plan: Memo<Option<Plan>>, result: RwSignal<FetchState<Prediction>>) {
+        let traces = Memo::new(move |_| {
+            self.edges.with(|edges| {
+                let edges = edges.as_ref().filter(|edges| !edges.services.is_empty())?;
+                Some((edges.services.len(), edges.traces_read.checked_ilog2()))
+            })
+        });
+        let version = StoredValue::new(0_u32);
+        Effect::new(move |_| {
+            version.update_value(|version| *version = version.wrapping_add(1));
+            result.set(FetchState::Loading);
+            self.reloads.track();
+            let (Some(plan), Some(_), period) = (plan.get(), traces.get(), self.period.get()) else {
+                return;
+            };
+            let (request, current) = (
+                plan.request(period.range(js_sys::Date::now() as u64)),
+                version.get_value(),
+            );
+            spawn_local(async move {
+                let response = api::send(&endpoints::PREDICTIONS, &request).await;
+                if version.try_get_value() == Some(current) {
+                    store_result(result, response);
+                }
+            });
+        });
+    }
+
+    fn reload(self) {
+        self.reloads.update(|count| *count += 1);
+    }
+
+    /// Returns the route of this page with another plan.
+    fn route_of(self, plan: Plan) -> Route {
+        Route::Map(MapUrl {
+            plan,
+            ..self.address.get()
+        })
+    }
+
+    /// Shows the prediction of a plan. The browser's back button undoes this.
+    fn choose(self, plan: Plan) {
+        self.navigation.push(&untrack(|| self.route_of(plan)));
+    }
+
+    fn title(self) -> String {
+        self.edges.with(|edges| {
+            edges
+                .as_ref()
+                .map_or_else(|| "Foreign services".to_owned(), foreign::title)
+        })
+    }
+
+    fn source(self) -> Option<String> {
+        self.edges
+            .with(|edges| Some(foreign::source(edges.as_ref()?, shell::moment)))
+    }
+}
+
+/// Returns the page without handlers.
+pub fn page(state: ForeignState) -> AnyView {
+    view! {
+        {badges::page_header(move || state.title(), move || state.source(), state.import.button())}
+        {state.import.status()}
+        {content(state)}
+    }
+    .into_any()
+}
+
+/// Returns the part of the page below the handlers, if there are foreign services.
+pub fn section(state: ForeignState) -> AnyView {
+    let section = move || {
+        view! {
+            <div class="foreign-head">
+                <h2>{move || state.title()}</h2>
+                <p class="soft small">{move || state.source()}</p>
+            </div>
+            {content(state)}
+        }
+    };
+    (move || state.has_services.get().then(section)).into_any()
+}
+
+fn content(state: ForeignState) -> AnyView {
+    let choose_period = move |period| {
+        let address = MapUrl {
+            period,
+            ..state.address.get_untracked()
+        };
+        state.navigation.replace(&Route::Map(address));
+    };
+    // The fields are filled only once, so an import needs new ones.
+    let fields = move || {
+        state.reloads.track();
+        period_fields::fields(state.period, "All stored traces", choose_period)
+    };
+    let services = move || {
+        if state.has_services.get() {
+            map_and_predictions(state)
+        } else {
+            async_state::empty(
+                "No foreign services in this period",
+                "Choose another period, or drop files with traces on this page.",
+                "cleave trace --import traces/",
+            )
+        }
+    };
+    view! {
+        <div data-foreign="">
+            {fields}
+            {async_state::single(state.fetched, move || state.reload(), move || services.into_any())}
+        </div>
+    }
+    .into_any()
+}
+
+fn map_and_predictions(state: ForeignState) -> AnyView {
+    let count = move || {
+        let count = state
+            .edges
+            .with(|edges| edges.as_ref().map_or(0, |edges| edges.edges.len()));
+        format::plural(count as u64, "edge as a table", "edges as a table")
+    };
+    view! {
+        <div>
+            <section class="card map-card foreign-card">
+                {drawing::drawing(state)}
+                <details class="map-edges">
+                    <summary class="small">{count}</summary>
+                    {move || state.edges.with(|edges| edges.as_ref().map(foreign_edges::table))}
+                </details>
+                <p class="small faint" id="foreign-hint">
+                    "Labels show the median overhead of a call, or the number of calls if that is unknown. Drag a service onto another \
+                     one, or a module out of its service, to see a prediction. Your system does not change. Keyboard: J and K select, M moves."
+                </p>
+            </section>
+            <div class="map-dock" role="status">{prediction::headline(state)}</div>
+        </div>
+        {prediction::cards(state)}
+    }
+    .into_any()
+}

@@ -1,0 +1,350 @@
+//! Drawing of foreign services. Layout, dragging, menu and styles are those of the handlers.
+//!
+//! A foreign box has a dashed border, and its caption says what it is. `crate::foreign::diagram` decides what is drawn.
+
+use leptos::html;
+use leptos::prelude::*;
+use leptos::task::spawn_local;
+use protocol::api::endpoints;
+use protocol::api::foreign_edges::EdgeEndKind;
+use protocol::api::map::{MapGraph, MapLayout, MapLine, Rect};
+use protocol::api::predictions::Prediction;
+use protocol::api::traces::TraceQuery;
+use protocol::{HandlerName, NodeName};
+
+use super::super::drawing::drag::{DragArea, HandlerDrag};
+use super::super::drawing::{css_rect, tip, track_width};
+use super::super::{WIDTH_DEFAULT, layout_width, menu};
+use super::ForeignState;
+use crate::app::components::async_state;
+use crate::app::live::{FetchState, store_result};
+use crate::app::{api, focus};
+use crate::foreign::diagram::{Diagram, Line, Part};
+use crate::foreign::plan::Plan;
+use crate::map::Move;
+use crate::route::Route;
+
+/// What the boxes and lines are drawn from.
+#[derive(Clone, Copy)]
+struct Drawing {
+    state: ForeignState,
+    diagram: Memo<Diagram>,
+    area: DragArea,
+    /// Box whose menu is open.
+    menu: RwSignal<Option<HandlerName>>,
+}
+
+pub fn drawing(state: ForeignState) -> AnyView {
+    let (frame, width) = (NodeRef::<html::Div>::new(), RwSignal::new(WIDTH_DEFAULT));
+    track_width(frame, width);
+    // The modules stay while the next ranking is computed.
+    let ranking = Memo::new(move |previous: Option<&Option<Prediction>>| {
+        state
+            .ranking
+            .with(|ranking| ranking.ready().or_else(|| previous?.as_ref()).cloned())
+    });
+    let diagram = Memo::new(move |_| {
+        let (edges, plan) = (state.edges.get().unwrap_or_default(), state.plan.get());
+        ranking.with(|ranking| Diagram::new(&edges, ranking.as_ref(), &plan))
+    });
+    let graph = Memo::new(move |_| diagram.with(|diagram| diagram.graph(layout_width(width.get()))));
+    let (fetched, drawn) = fetch_layouts(graph);
+    let on_drop = Callback::new(move |change: Move| {
+        if let Some(plan) = untrack(|| plan_after(state, diagram, &change)) {
+            state.choose(plan);
+        }
+    });
+    let area = DragArea {
+        state: RwSignal::new(None),
+        layout: Memo::new(move |_| fetched.get()),
+        on_drop,
+    };
+    let drawing = Drawing {
+        state,
+        diagram,
+        area,
+        menu: RwSignal::new(None),
+    };
+    let is_stale =
+        Memo::new(move |_| drawn.get() != Some(graph.get()) || state.ranking.with(FetchState::is_loading));
+    view! {
+        <div class="map-frame" node_ref=frame>
+            {async_state::single(fetched, move || state.reload(), move || drawing.map(is_stale))}
+        </div>
+        <p class="small soft" hidden=move || !diagram.with(|diagram| diagram.is_partial)>
+            "The map has no room for everything. It shows the services with the most calls, and some of their modules."
+        </p>
+    }
+    .into_any()
+}
+
+/// Returns the newest layout and its graph. The old layout stays visible until the next one arrives.
+fn fetch_layouts(graph: Memo<MapGraph>) -> (RwSignal<FetchState<MapLayout>>, RwSignal<Option<MapGraph>>) {
+    let (layout, drawn) = (RwSignal::new(FetchState::Loading), RwSignal::new(None));
+    Effect::new(move |_| {
+        let wanted = graph.get();
+        spawn_local(async move {
+            let response = api::send(&endpoints::LAY_OUT_GRAPH, &wanted).await;
+            if graph.try_with_untracked(|graph| *graph == wanted) == Some(true) {
+                store_result(layout, response);
+                drawn.set(Some(wanted));
+            }
+        });
+    });
+    (layout, drawn)
+}
+
+/// Returns the plan after a drop, unless that changes nothing.
+fn plan_after(state: ForeignState, diagram: Memo<Diagram>, change: &Move) -> Option<Plan> {
+    diagram.with(|diagram| {
+        let target = match &change.target {
+            Some(target) => Some(diagram.part(target)?),
+            None => None,
+        };
+        state.plan.get().moved(diagram.part(&change.handler)?, target)
+    })
+}
+
+impl Drawing {
+    fn read<T: Default>(self, read: impl FnOnce(&MapLayout) -> T) -> T {
+        self.area
+            .layout
+            .with(|layout| layout.ready().map(read).unwrap_or_default())
+    }
+
+    fn map(self, is_stale: Memo<bool>) -> AnyView {
+        // Where a drop would move the dragged box: to the box of another process, or to its own one.
+        let destination = Memo::new(move |_| {
+            let change = self.area.state.with(|drag| drag.as_ref()?.change.clone())?;
+            plan_after(self.state, self.diagram, &change).map(|_| change.target)
+        });
+        let frames = move || {
+            self.read(|layout| {
+                layout
+                    .nodes
+                    .iter()
+                    .map(|node| node.name.clone())
+                    .collect::<Vec<_>>()
+            })
+        };
+        // The order does not depend on the layout, because an element that is reordered loses the focus.
+        let parts = move || {
+            let parts = self.diagram.with(|diagram| diagram.parts.clone()).into_iter();
+            let mut parts: Vec<_> = parts
+                .filter_map(|(id, (part, _))| self.rect(&id).map(|_| (id, part)))
+                .collect();
+            parts.sort_by(|(_, a), (_, b)| a.name().cmp(b.name()));
+            parts
+        };
+        let lines = Memo::new(move |_| {
+            let with_figures = |drawn: &MapLine| {
+                let key = (drawn.caller.clone(), drawn.callee.clone());
+                Some((
+                    drawn.clone(),
+                    self.diagram.with(|diagram| diagram.lines.get(&key).cloned())?,
+                ))
+            };
+            self.read(|layout| layout.lines.iter().filter_map(with_figures).collect::<Vec<_>>())
+        });
+        view! {
+            <div
+                class="map foreign-map"
+                class:splitting=move || destination.get() == Some(None)
+                data-stale=move || is_stale.get().to_string()
+                style:height=move || format!("{:.0}px", self.read(|layout| layout.height))
+                style:width=move || format!("{:.0}px", self.read(|layout| layout.width))
+            >
+                <For each=frames key=Clone::clone children=move |name| self.frame(name, destination) />
+                <svg class="map-lines" aria-hidden="true">
+                    <defs>{["foreign", "foreign-failing"].map(tip)}</defs>
+                    {move || lines.get().into_iter().map(path).collect_view()}
+                </svg>
+                <For each=parts key=Clone::clone children=move |(id, part)| self.part(id, part) />
+                {move || lines.get().into_iter().filter_map(label).collect_view()}
+                {move || self.menu.get().map(|id| self.popup(id))}
+            </div>
+        }
+        .into_any()
+    }
+
+    fn rect(self, id: &HandlerName) -> Option<Rect> {
+        self.read(|layout| {
+            let inside = layout.handlers.iter().map(|known| (&known.name, known.rect));
+            let outside = layout.externals.iter().map(|known| (&known.name, known.rect));
+            inside
+                .chain(outside)
+                .find(|(name, _)| *name == id)
+                .map(|(_, rect)| rect)
+        })
+    }
+
+    /// Returns the frame of a process. That of a single service shows only as the target of a drop.
+    fn frame(self, name: NodeName, destination: Memo<Option<Option<HandlerName>>>) -> AnyView {
+        let name = StoredValue::new(name);
+        let rect = Memo::new(move |_| {
+            let own = |layout: &MapLayout| {
+                Some(
+                    layout
+                        .nodes
+                        .iter()
+                        .find(|node| node.name == name.get_value())?
+                        .rect,
+                )
+            };
+            css_rect(self.read(own).unwrap_or_default())
+        });
+        let title = Memo::new(move |_| {
+            self.diagram
+                .with(|diagram| diagram.frames.get(&name.get_value()).copied())
+        });
+        let is_target = move || {
+            let target = destination.get().flatten();
+            self.diagram
+                .with(|diagram| target.and_then(|id| diagram.parts.get(&id)?.1.clone()))
+                == Some(name.get_value())
+        };
+        view! {
+            <div
+                class="map-node"
+                class:bare=move || title.get().is_none()
+                class:target=is_target
+                style:transform=move || rect.get().0
+                style:width=move || rect.get().1
+                style:height=move || rect.get().2
+            >
+                <p class="map-node-head"><span>{move || title.get()}</span></p>
+            </div>
+        }
+        .into_any()
+    }
+
+    fn part(self, id: HandlerName, part: Part) -> AnyView {
+        let own = StoredValue::new(id.clone());
+        let at = Memo::new(move |_| self.rect(&own.get_value()).unwrap_or_default());
+        let drag = HandlerDrag::new(self.area, id.clone());
+        let (rect, is_dragged) = drag.follow(at);
+        let (name, caption) = (part.name().to_owned(), part.caption());
+        let class = match &part {
+            Part::Module { .. } => "map-handler foreign-module",
+            Part::End {
+                kind: EdgeEndKind::Handler,
+                ..
+            } => "map-handler",
+            Part::End {
+                kind: EdgeEndKind::Service,
+                ..
+            } => "map-handler foreign",
+            Part::End {
+                kind: EdgeEndKind::Database,
+                ..
+            } => "map-handler map-external database foreign",
+            Part::End {
+                kind: EdgeEndKind::Broker,
+                ..
+            } => "map-handler map-external server foreign",
+        };
+        let content = view! { <b dir="auto">{name.clone()}</b><span>{caption}</span> }.into_any();
+        let (transform, width, height) = (move || rect.get().0, move || rect.get().1, move || rect.get().2);
+        if !part.is_movable() {
+            return view! { <div class=class data-part=name.clone() title=name.clone() style:transform=transform style:width=width style:height=height>{content}</div> }.into_any();
+        }
+        let click = move |event: web_sys::MouseEvent| {
+            drag.click(&event);
+            if !event.default_prevented() {
+                self.menu
+                    .update(|open| *open = Some(own.get_value()).filter(|id| open.as_ref() != Some(id)));
+            }
+        };
+        view! {
+            <button
+                id=id.to_string()
+                class=class
+                class:dragged=move || is_dragged.get()
+                aria-haspopup="menu"
+                aria-describedby="foreign-hint"
+                on:pointerdown=move |event| drag.begin(&event)
+                on:pointermove=move |event| drag.update(&event)
+                on:pointerup=move |_| drag.end()
+                on:pointercancel=move |_| self.area.state.set(None)
+                on:click=click
+                data-row=""
+                data-part=name.clone()
+                title=name.clone()
+                style:transform=transform
+                style:width=width
+                style:height=height
+            >
+                {content}
+            </button>
+            {menu::button(self.menu, id.clone(), &name, at)}
+        }
+        .into_any()
+    }
+
+    /// Returns the menu of a box, which has the same moves as dragging.
+    fn popup(self, id: HandlerName) -> AnyView {
+        let Some(part) = self.diagram.with_untracked(|diagram| diagram.part(&id).cloned()) else {
+            return ().into_any();
+        };
+        let id = StoredValue::new(id);
+        let leave = move || {
+            focus::focus(&format!("#{}", id.get_value()));
+            self.menu.set(None);
+        };
+        let moves = self
+            .diagram
+            .with_untracked(|diagram| diagram.moves(&part, &self.state.plan.get_untracked()));
+        let entry = move |(label, plan): (String, Plan)| {
+            let choose = move |_| {
+                leave();
+                self.state.choose(plan.clone());
+            };
+            view! { <button role="menuitem" data-move=label.clone() on:click=choose><b>{label.clone()}</b></button> }
+        };
+        let (from, to) = self
+            .state
+            .period
+            .get_untracked()
+            .range(js_sys::Date::now() as u64);
+        let handler = Plan::default()
+            .service_around(&part)
+            .and_then(|name| HandlerName::parse_traced(name).ok());
+        let traces = Route::Traces(TraceQuery {
+            handler,
+            from,
+            to,
+            ..TraceQuery::default()
+        });
+        let entries = view! {
+            {moves.into_iter().map(entry).collect_view()}
+            <a role="menuitem" href=traces.path()><b>"Show traces"</b></a>
+        };
+        let place =
+            move || menu::place_below(self.area.layout, self.rect(&id.get_value()).unwrap_or_default());
+        menu::popup(part.name(), place, leave, entries.into_any())
+    }
+}
+
+fn path((drawn, line): (MapLine, Line)) -> AnyView {
+    let kind = if line.is_crossing { "crossing" } else { "inside" };
+    let (state, tip) = if line.is_failing {
+        ("failing", "url(#tip-foreign-failing)")
+    } else {
+        ("", "url(#tip-foreign)")
+    };
+    view! { <path class=format!("map-line {kind} {state}") d=drawn.path stroke-width="1.6" marker-end=tip></path> }.into_any()
+}
+
+fn label((drawn, line): (MapLine, Line)) -> Option<AnyView> {
+    let (x, y) = drawn.label.filter(|_| !line.label.is_empty())?;
+    let Line {
+        label,
+        title,
+        is_failing,
+        is_merged,
+        ..
+    } = line;
+    let transform = format!("translate({x:.1}px, {y:.1}px) translate(-50%, -50%)");
+    let label = view! { <span class="map-label" class:failing=is_failing class:merged=is_merged title=title style:transform=transform>{label}</span> };
+    Some(label.into_any())
+}

@@ -1,0 +1,269 @@
+//! The prediction for the plan, the ranking of all boundaries, and what the traces do not tell.
+
+use std::collections::BTreeSet;
+
+use leptos::prelude::*;
+use protocol::api::predictions::{PredictedOperation, Prediction, RankedBoundary};
+
+use super::ForeignState;
+use crate::app::api;
+use crate::app::components::async_state;
+use crate::app::live::FetchState;
+use crate::foreign::plan::Plan;
+use crate::{foreign, format};
+
+/// Maximum number of rows of a ranking, and of operations.
+const RANKS_MAX: usize = 10;
+const OPERATIONS_MAX: usize = 30;
+
+/// Returns the result in one sentence, which stays visible beside a tall map.
+pub fn headline(state: ForeignState) -> AnyView {
+    let has_changes = Memo::new(move |_| state.plan.with(Plan::has_changes));
+    let text = move || {
+        state.prediction.with(|prediction| match prediction {
+            FetchState::Loading => "Replaying the stored traces …".to_owned(),
+            FetchState::Ready(prediction) => prediction.headline.clone(),
+            FetchState::Failed(problem) => api::problem_text(problem),
+        })
+    };
+    let reset = move |_| state.choose(state.plan.with_untracked(Plan::without_changes));
+    let panel = move || {
+        view! {
+            <div class="foreign-headline">
+                <p data-headline="">{text}</p>
+                <button class="btn small" data-action="reset-plan" on:click=reset>"Reset"</button>
+            </div>
+        }
+    };
+    (move || has_changes.get().then(panel)).into_any()
+}
+
+/// Returns the cards below the map.
+pub fn cards(state: ForeignState) -> AnyView {
+    let of = |source: RwSignal<FetchState<Prediction>>, card: fn(&Prediction) -> AnyView| {
+        move || source.with(|prediction| prediction.ready().map(card))
+    };
+    let rankings = move || {
+        state
+            .ranking
+            .with(|ranking| ranking.ready().map(|ranking| rankings(state, ranking)))
+    };
+    // The notes of a plan are about its changes, so they replace those of the ranking.
+    let caveats = move || of(state.prediction, caveats)().or_else(of(state.ranking, caveats));
+    view! {
+        <div class="stack foreign-cards">
+            {of(state.prediction, operations)}
+            <section class="card" data-ranking="">
+                <div class="card-head"><h2>"Boundaries"</h2>{settings(state)}</div>
+                {async_state::single(state.ranking, move || state.reload(), move || rankings.into_any())}
+            </section>
+            {caveats}
+        </div>
+    }
+    .into_any()
+}
+
+fn operations(prediction: &Prediction) -> AnyView {
+    let mut operations: Vec<&PredictedOperation> = prediction.operations.iter().collect();
+    operations.sort_by_key(|operation| !operation.affected);
+    let omitted = operations.len().saturating_sub(OPERATIONS_MAX) as u64;
+    let total = (operations.len() > 1).then_some(&prediction.total);
+    let shown = total
+        .into_iter()
+        .chain(operations.into_iter().take(OPERATIONS_MAX));
+    let rows: Vec<AnyView> = shown.map(operation_row).collect();
+    let request = &prediction.request;
+    let notes = [
+        prediction.no_number.as_ref().map(|_| prediction.headline.clone()),
+        (!request.merge.is_empty()).then(|| "The gain of a merge is an upper limit.".to_owned()),
+        foreign::call_cost(prediction).filter(|_| !request.split.is_empty()),
+        (omitted > 0).then(|| {
+            format!(
+                "{} left out.",
+                format::plural(omitted, "operation is", "operations are")
+            )
+        }),
+    ];
+    let notes = notes.into_iter().flatten().collect::<Vec<_>>().join(" ");
+    let heads = ["p50", "p99"].map(|name| {
+        view! { <th class="num wide">{name}" in traces"</th><th class="num">{name}" predicted"</th><th class="num wide">"change"</th> }
+    });
+    view! {
+        <section class="card" data-prediction="">
+            <div class="card-head"><h2>"Prediction"</h2></div>
+            <p class="soft small">{notes}</p>
+            <table class="foreign-table">
+                <thead><tr><th>"operation"</th><th class="num wide">"requests"</th>{heads}</tr></thead>
+                <tbody>{rows}</tbody>
+            </table>
+        </section>
+    }
+    .into_any()
+}
+
+fn operation_row(operation: &PredictedOperation) -> AnyView {
+    let name = if operation.service.is_empty() {
+        "all requests".to_owned()
+    } else {
+        operation.name.clone()
+    };
+    let cells =
+        foreign::comparison(operation.current_ns, operation.predicted_ns).map(|[now, then, change]| {
+            let before = format!("was {now}");
+            view! {
+                <td class="num wide">{now}</td>
+                <td class="num strong">{then}<span class="narrow-only soft">{before}</span></td>
+                <td class="num wide">{change}</td>
+            }
+        });
+    view! {
+        <tr data-operation=name.clone()>
+            <td><bdi class="strong">{name.clone()}</bdi>" "<bdi class="small soft">{operation.service.clone()}</bdi></td>
+            <td class="num wide">{format::count(operation.count)}</td>
+            {cells}
+        </tr>
+    }
+    .into_any()
+}
+
+/// Returns the fields for the attribute that names modules, and for the cost of a new call.
+fn settings(state: ForeignState) -> AnyView {
+    let attributes = Memo::new(move |previous: Option<&BTreeSet<String>>| {
+        state.ranking.with(|ranking| match ranking.ready() {
+            Some(ranking) => ranking
+                .attributes
+                .iter()
+                .map(|attribute| attribute.by.clone())
+                .collect(),
+            None => previous.cloned().unwrap_or_default(),
+        })
+    });
+    let option = move |by: String| {
+        let own = Some(by.clone());
+        view! { <option value=by.clone() selected=move || state.plan.with(|plan| plan.by == own)>{by.clone()}</option> }
+    };
+    let choose_attribute = move |event| {
+        let by = Some(event_target_value(&event)).filter(|by| !by.is_empty());
+        state.choose(Plan {
+            by,
+            split: Vec::new(),
+            ..state.plan.get_untracked()
+        });
+    };
+    let choose_cost = move |event| {
+        let call_cost_us = event_target_value(&event)
+            .parse::<f64>()
+            .ok()
+            .map(|us| us.round() as u64);
+        state.choose(Plan {
+            call_cost_us,
+            ..state.plan.get_untracked()
+        });
+    };
+    let cost = move || {
+        state
+            .plan
+            .with(|plan| plan.call_cost_us.map(|us| us.to_string()).unwrap_or_default())
+    };
+    view! {
+        <div class="foreign-settings small soft" hidden=move || attributes.with(BTreeSet::is_empty) && state.plan.with(|plan| plan.by.is_none())>
+            <label>
+                "Modules by "
+                <select data-action="modules-by" on:change=choose_attribute>
+                    <option value="" selected=move || state.plan.with(|plan| plan.by.is_none())>"automatic"</option>
+                    {move || attributes.get().into_iter().map(option).collect_view()}
+                </select>
+            </label>
+            <label>
+                "Cost of a new call in µs "
+                <input type="number" min="0" placeholder="from traces" data-action="call-cost" prop:value=cost on:change=choose_cost />
+            </label>
+        </div>
+    }
+    .into_any()
+}
+
+fn rankings(state: ForeignState, ranking: &Prediction) -> AnyView {
+    let merge = |plan: Plan, names| Plan {
+        merge: vec![names],
+        ..plan
+    };
+    let split = |plan: Plan, names| Plan { split: names, ..plan };
+    let notes = [
+        Some(ranking.headline.clone()),
+        ranking.total.current_ns.map(|ns| {
+            format!(
+                "In the traces, p50 of all requests is {}.",
+                format::duration(ns.p50)
+            )
+        }),
+        foreign::call_cost(ranking).filter(|_| !ranking.splits.is_empty()),
+    ];
+    let notes = notes.into_iter().flatten().collect::<Vec<_>>().join(" ");
+    view! {
+        <p class="soft small">{notes}</p>
+        {ranking_table(state, ["merge", "mean, at best"], &ranking.merges, merge)}
+        {ranking_table(state, ["split off", "mean"], &ranking.splits, split)}
+    }
+    .into_any()
+}
+
+/// Returns one ranking. Each row is a link to the plan that `to_plan` makes of its names.
+fn ranking_table(
+    state: ForeignState,
+    [action, effect]: [&'static str; 2],
+    boundaries: &[RankedBoundary],
+    to_plan: fn(Plan, Vec<String>) -> Plan,
+) -> Option<AnyView> {
+    let row = |boundary: &RankedBoundary| {
+        let (names, text) = (boundary.names.clone(), boundary.names.join(" + "));
+        let href = move || {
+            state
+                .route_of(to_plan(state.plan.with(Plan::without_changes), names.clone()))
+                .path()
+        };
+        let predicted = boundary.predicted_ns;
+        view! {
+            <tr data-boundary=text.clone()>
+                <td><a class="strong" data-row="" data-in-place="" href=href>{text.clone()}</a></td>
+                <td class="num wide">{format!("{:.1}", boundary.calls_per_request)}</td>
+                <td class="num strong">{foreign::change(boundary.mean_change_ns)}</td>
+                <td class="num">{foreign::estimate(predicted.map(|ns| ns.p50))}</td>
+                <td class="num wide">{foreign::estimate(predicted.and_then(|ns| ns.p99))}</td>
+            </tr>
+        }
+        .into_any()
+    };
+    let rows: Vec<AnyView> = boundaries.iter().take(RANKS_MAX).map(row).collect();
+    (!rows.is_empty()).then(|| {
+        view! {
+            <table class="foreign-table ranking">
+                <thead>
+                    <tr>
+                        <th>{action}</th>
+                        <th class="num wide">"calls per request"</th>
+                        <th class="num">"change of the " {effect}</th>
+                        <th class="num">"p50 predicted"</th>
+                        <th class="num wide">"p99 predicted"</th>
+                    </tr>
+                </thead>
+                <tbody>{rows}</tbody>
+            </table>
+        }
+        .into_any()
+    })
+}
+
+fn caveats(prediction: &Prediction) -> AnyView {
+    let card = |title: &'static str, texts: Vec<String>| {
+        (!texts.is_empty()).then(|| {
+            let items = texts.into_iter().map(|text| view! { <li>{text}</li> }).collect_view();
+            view! { <section class="card" data-notes=title><h2>{title}</h2><ul class="foreign-notes">{items}</ul></section> }
+        })
+    };
+    view! {
+        {card("Loops, cycles and shared tables", foreign::findings(prediction))}
+        {card("What is not known", foreign::unknowns(prediction))}
+    }
+    .into_any()
+}
