@@ -2,7 +2,7 @@
 //!
 //! A program on this machine needs no token. Its connection and its `Host` are both loopback. All other requests need TLS,
 //! or a proxy that terminates it, and the token or session of a user with the role for the route. Files and pages of the UI
-//! need any role. Changes and refusals are recorded in the audit log. `open_request` ends a request with its token.
+//! need the role `view`. Changes and refusals are recorded in the audit log. `open_request` ends a request with its token.
 //!
 //! Reverse proxies on this machine have a socket of their own. Otherwise, their clients could pretend to be local with a
 //! `Host` header.
@@ -154,7 +154,7 @@ impl AccessGuard {
         let needed = role_of(request);
         // The login page sends a form. Its only effect is a session for a valid token.
         if needed.is_some() {
-            request_guard::check_content_type(method, headers)?;
+            request_guard::check_content_type(method, uri, headers)?;
         }
         let ip = self.client_address(peer, headers);
         let user = match credential(headers) {
@@ -162,7 +162,7 @@ impl AccessGuard {
             None => Err(Refusal::NotLoggedIn),
         };
         match (user, needed) {
-            (Ok(user), Some(needed)) if user.role < needed => {
+            (Ok(user), Some(needed)) if !user.role.includes(needed) => {
                 let failure = Failure::role_required(role_problem(&user, needed));
                 Err(Refusal::Role(user, failure))
             }

@@ -24,6 +24,7 @@ mod map;
 mod nodes;
 mod placement;
 mod policies;
+mod predictions;
 mod queues;
 mod recorded_calls;
 mod schedules;
@@ -57,6 +58,7 @@ use typed_router::TypedRouter;
 /// Returns the router for all paths on the UI's port.
 pub(super) fn router(context: Arc<Context>, hub: Arc<Hub>, guard: AccessGuard) -> Router {
     routes(hub)
+        .merge(crate::otlp::routes())
         .fallback(fallback)
         .method_not_allowed_fallback(method_not_allowed)
         .layer(axum::middleware::from_fn_with_state(
@@ -104,6 +106,7 @@ fn node_routes() -> Router<AppState> {
         .serve(endpoints::RECORDED_CALLS_IN_PACKAGE, recorded_calls::list)
         .serve(endpoints::MEASURE_CALL, call_measurements::measure)
         .serve(endpoints::EDGES, edges::list)
+        .serve(endpoints::FOREIGN_EDGES, edges::foreign)
         .serve(endpoints::SET_DELIVERY, edges::set_delivery)
         .serve(endpoints::EDGE_COSTS, edge_costs::show)
         .serve(endpoints::EDGE_HISTORY, map::history)
@@ -182,6 +185,8 @@ fn measurement_routes() -> Router<AppState> {
         .serve(endpoints::FACETS, facets::show)
         .serve(endpoints::DIFF, diff::diff)
         .serve(endpoints::STEPS, traces::steps)
+        .serve(endpoints::LAY_OUT_GRAPH, map::lay_out)
+        .serve(endpoints::PREDICTIONS, predictions::predict)
         .serve(endpoints::TRACE, traces::show)
         .serve(endpoints::TRACE_ROWS, trace_view::rows)
         .serve(endpoints::TRACE_OVERVIEW, trace_view::overview)

@@ -4,10 +4,11 @@
 //! Times in v1 are whole microseconds, which is a limit of that API; v3 has nanoseconds. `trace_search` limits the cost
 //! of a search. Each version has its own form of errors.
 
+mod dependencies;
 mod params;
 mod v1;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use axum::Router;
 use axum::extract::{Path, Query, State};
@@ -146,21 +147,7 @@ fn summary(of: &TraceSummary, columns: &SpanColumns) -> Value {
     })
 }
 
-/// Returns the number of calls by caller and callee since startup, including unsampled ones.
-fn calls_between_handlers(shared: &AppState) -> BTreeMap<(String, String), u64> {
-    let mut calls = BTreeMap::new();
-    for edge in shared.context.edges.snapshot() {
-        *calls
-            .entry((edge.caller.to_string(), edge.callee.to_string()))
-            .or_default() += edge.calls;
-    }
-    calls
-}
-
-async fn dependencies(State(shared): State<AppState>) -> axum::Json<Value> {
-    let dependencies: Vec<Value> = calls_between_handlers(&shared)
-        .into_iter()
-        .map(|((parent, child), calls)| json!({ "parent": parent, "child": child, "callCount": calls.to_string() }))
-        .collect();
-    axum::Json(json!({ "dependencies": dependencies }))
+async fn dependencies(State(shared): State<AppState>, Query(parameters): Query<QueryPairs>) -> JaegerResult {
+    let dependencies = dependencies::list(&shared, &parameters, |calls| calls.to_string().into()).await?;
+    Ok(axum::Json(json!({ "dependencies": dependencies })))
 }

@@ -23,6 +23,7 @@ mod connections;
 mod edge_list;
 mod error;
 mod events;
+mod foreign_edge_cache;
 mod forwarded;
 #[cfg(test)]
 mod heatmap_tests;
@@ -76,7 +77,6 @@ use cleave_router::edges::Edges;
 use cleave_storage::queue::{Consumers, Queues};
 use cleave_traces::Traces;
 use cleave_traces::logs::Logs;
-use cleave_traces::otlp::SpanConverter;
 use futures_util::future::{BoxFuture, join_all};
 use hyper::body::Incoming;
 use hyper_util::service::TowerToHyperService;
@@ -128,8 +128,8 @@ pub struct Context {
     pub machines: Option<Arc<dyn MachineApi>>,
     /// Users on other machines. `None` if only programs on this machine can reach the UI.
     pub access: Option<Arc<Access>>,
-    /// Converts imported spans.
-    pub intake: Arc<SpanConverter>,
+    /// Receives and converts the spans of other programs.
+    pub otlp: Arc<OtlpReceiver>,
     /// Handlers of the ingress.
     pub ingress_routes: IngressRoutes,
     /// Refuses requests to the ingress during an overload.

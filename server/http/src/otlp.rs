@@ -1,6 +1,8 @@
 //! The OTLP receivers: accept spans of other programs over HTTP/1.1 (`/v1/traces`) and gRPC.
 //!
-//! Invariants: they listen only on loopback and reject requests from web pages. A body has a limit in time and in size,
+//! Their own ports are only on loopback. The UI's port has both too, where `access_guard` admits other machines.
+//!
+//! Invariants: they reject requests from other sites' pages. A body has a limit in time and in size,
 //! also after decompression. Only a few bodies are read at once, which bounds the memory. Overload errors tell the
 //! sender when to retry. An invalid span does not affect the others. A response has the encoding of its request.
 //!
@@ -15,8 +17,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use axum::Router;
 use axum::body::Body;
+use axum::extract::State;
 use axum::response::Response;
+use axum::routing::post;
 use cleave_core::shutdown::Tasks;
 use cleave_traces::Traces;
 use cleave_traces::otlp::{self, BODY_BYTES_MAX, Encoding, SpanConverter, TracesData};
@@ -32,9 +37,12 @@ use tokio::time::Instant;
 use super::blocking::run_blocking;
 use super::connections::{self, ClientKind, Protocol};
 use super::error::Failure;
+use super::state::AppState;
 use super::{body, request_guard};
 use decompress::decompress;
 
+/// Paths of OTLP over HTTP.
+const PATHS: [&str; 3] = ["/v1/traces", "/v1/logs", "/v1/metrics"];
 /// Maximum number of bodies that are read and decoded at once.
 const BODIES_MAX: usize = 4;
 /// Maximum time that a request waits for a permit.
@@ -46,7 +54,7 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Debug)]
 pub struct OtlpReceiver {
     traces: Traces,
-    intake: Arc<SpanConverter>,
+    pub(super) intake: Arc<SpanConverter>,
     decode_permits: Semaphore,
     received: AtomicU64,
     refused: AtomicU64,
@@ -108,7 +116,8 @@ impl OtlpReceiver {
         Ok(otlp::response(converted.rejected, reasons.join("; ")))
     }
 
-    async fn respond(self: Arc<Self>, request: Request<Incoming>, port: u16) -> Response {
+    /// `port` is that of a listener of its own. On the UI's port, the request is checked already.
+    async fn respond(self: Arc<Self>, request: Request<Body>, port: Option<u16>) -> Response {
         let encoding = request_encoding(request.headers());
         let outcome = self.handle(request, port, encoding).await;
         // Without a known request encoding, the error is sent as JSON.
@@ -125,14 +134,16 @@ impl OtlpReceiver {
 
     async fn handle(
         self: Arc<Self>,
-        request: Request<Incoming>,
-        port: u16,
+        request: Request<Body>,
+        port: Option<u16>,
         encoding: Option<Encoding>,
     ) -> Result<ExportTraceServiceResponse, Failure> {
-        request_guard::check_otlp(request.uri(), request.headers(), port)?;
+        if let Some(port) = port {
+            request_guard::check_otlp(request.uri(), request.headers(), port)?;
+        }
         let (parts, body) = request.into_parts();
         let path = parts.uri.path();
-        if !["/v1/traces", "/v1/logs", "/v1/metrics"].contains(&path) {
+        if !PATHS.contains(&path) {
             return Err(Failure::not_found(format!(
                 "unknown path `{path}`; send spans to `/v1/traces`"
             )));
@@ -168,6 +179,25 @@ fn decode_failure(error: &otlp::Error) -> Failure {
     }
 }
 
+/// Returns true for the paths of [`routes`].
+pub(super) fn is_path(path: &str) -> bool {
+    PATHS.contains(&path) || path == grpc::EXPORT_PATH
+}
+
+/// Returns the routes of OTLP on the UI's port.
+pub(super) fn routes() -> Router<AppState> {
+    let by_http = async |State(shared): State<AppState>, request: Request<Body>| {
+        Arc::clone(&shared.context.otlp).respond(request, None).await
+    };
+    let by_grpc = async |State(shared): State<AppState>, request: Request<Body>| {
+        grpc::respond(Arc::clone(&shared.context.otlp), request, None).await
+    };
+    let router = Router::new().route(grpc::EXPORT_PATH, post(by_grpc));
+    PATHS
+        .iter()
+        .fold(router, |router, path| router.route(path, post(by_http)))
+}
+
 /// Serves OTLP over HTTP or gRPC until the tasks are cancelled.
 pub async fn serve_otlp(listener: TcpListener, receiver: Arc<OtlpReceiver>, is_grpc: bool, tasks: Tasks) {
     let port = match listener.local_addr() {
@@ -177,7 +207,8 @@ pub async fn serve_otlp(listener: TcpListener, receiver: Arc<OtlpReceiver>, is_g
             return;
         }
     };
-    let service = hyper::service::service_fn(move |request| {
+    let service = hyper::service::service_fn(move |request: Request<Incoming>| {
+        let (request, port) = (request.map(Body::new), Some(port));
         let receiver = Arc::clone(&receiver);
         async move {
             let response = if is_grpc {

@@ -21,6 +21,13 @@ pub(super) const APPLICATION_JSON: &str = "application/json";
 /// Media type of components.
 pub(super) const APPLICATION_WASM: &str = "application/wasm";
 
+/// Further media types of spans. Forms cannot send them either.
+const OTLP_TYPES: [&str; 3] = [
+    "application/x-protobuf",
+    "application/grpc",
+    "application/grpc+proto",
+];
+
 /// URL of a listener for programs on this machine.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct LocalUrl {
@@ -47,7 +54,7 @@ pub(super) fn check(method: &Method, uri: &Uri, headers: &HeaderMap, own: LocalU
         let authority = origin.strip_prefix(own.scheme)?.strip_prefix("://")?;
         Some(loopback_port(authority)? == host_port)
     })?;
-    check_content_type(method, headers)
+    check_content_type(method, uri, headers)
 }
 
 /// Fails if a request that can change something comes from a page whose origin is not `is_own`.
@@ -126,8 +133,9 @@ pub(super) fn loopback_port(authority: &str) -> Option<u16> {
 }
 
 /// Fails if a request that can change something has a body that an HTML form could send.
-pub(super) fn check_content_type(method: &Method, headers: &HeaderMap) -> Result<(), Failure> {
-    if is_read(method) {
+pub(super) fn check_content_type(method: &Method, uri: &Uri, headers: &HeaderMap) -> Result<(), Failure> {
+    let is_otlp = |media_type: &&str| super::otlp::is_path(uri.path()) && has_media_type(headers, media_type);
+    if is_read(method) || OTLP_TYPES.iter().any(is_otlp) {
         return Ok(());
     }
     let has_body = headers.contains_key(TRANSFER_ENCODING)

@@ -20,6 +20,9 @@ pub(super) fn needed_role(method: &Method, route: Option<&str>) -> Option<Role> 
     if PUBLIC.contains(&path) {
         return None;
     }
+    if super::otlp::is_path(path) {
+        return Some(Role::Ingest);
+    }
     let is_for_tools = path == "/metrics" || path.starts_with("/jaeger/") || path.starts_with("/tempo/");
     if is_for_tools && is_read(method) {
         return Some(Role::View);

@@ -7,6 +7,7 @@ use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use super::Context;
+use super::foreign_edge_cache::ForeignEdgeCache;
 use super::work_streams::WorkStreams;
 use crate::map::LayoutCache;
 
@@ -21,8 +22,11 @@ pub(super) struct AppState {
     pub(super) cost_report: Arc<Mutex<Option<TimedCostReport>>>,
     /// Locked while a call is measured, because two measurements would slow each other down.
     pub(super) measuring: Arc<Mutex<()>>,
+    /// Locked while a prediction is computed, so that only one has its traces in memory.
+    pub(super) predicting: Arc<Mutex<()>>,
     /// Recent layouts of the map.
     pub(super) layouts: Arc<LayoutCache>,
+    pub(super) foreign_edges: Arc<ForeignEdgeCache>,
     /// Running foreground consumers.
     pub(super) work_streams: Arc<WorkStreams>,
 }
@@ -33,7 +37,9 @@ impl AppState {
             context,
             cost_report: Arc::default(),
             measuring: Arc::default(),
+            predicting: Arc::default(),
             layouts: Arc::default(),
+            foreign_edges: Arc::default(),
             work_streams: Arc::default(),
         }
     }

@@ -15,6 +15,7 @@ use cleave_router::{RouteTable, Target};
 use cleave_storage::queue::{ConsumerConfig, ConsumerSettings, QueueSettings};
 use cleave_traces::Retention;
 use cleave_traces::logs::{self, Logs};
+use cleave_traces::otlp::SpanConverter;
 use http::{HeaderMap, Request, StatusCode};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
@@ -454,7 +455,7 @@ impl Harness {
             websockets: Arc::new(WebsocketService::new(Default::default(), Arc::clone(&recorder))),
             recorder,
             sampler: Arc::new(Sampler::new(Sampling::All)),
-            traces,
+            traces: traces.clone(),
             load_tests: load_tests(folder.path(), [&ingress, &ui], &clock, &tasks),
             logs,
             edges,
@@ -464,7 +465,7 @@ impl Harness {
             home: Arc::clone(&home) as Arc<dyn HomeApi>,
             machines: None,
             access: Some(access),
-            intake: Arc::new(SpanConverter::new(clock)),
+            otlp: Arc::new(OtlpReceiver::new(traces, Arc::new(SpanConverter::new(clock)))),
             ingress_routes: IngressRoutes::new(name("till"), Vec::new(), BTreeSet::new()),
             admission: Default::default(),
             policies: Arc::new(NoPolicies),

@@ -65,7 +65,6 @@ struct Export {
 /// OTLP endpoints of a home node.
 #[derive(Debug)]
 pub(super) struct OtlpEndpoints {
-    pub(super) intake: Arc<SpanConverter>,
     pub(super) receiver: Arc<OtlpReceiver>,
     http: Option<SocketAddr>,
     grpc: Option<SocketAddr>,
@@ -89,8 +88,7 @@ impl OtlpEndpoints {
             })
         });
         Self {
-            receiver: Arc::new(OtlpReceiver::new(stores.traces.clone(), Arc::clone(&intake))),
-            intake,
+            receiver: Arc::new(OtlpReceiver::new(stores.traces.clone(), intake)),
             http: address(&listeners.http),
             grpc: address(&listeners.grpc),
             export,
@@ -127,11 +125,11 @@ impl OtlpEndpoints {
         http.into_iter().chain(grpc).collect()
     }
 
-    /// Returns the status for the API, or `None` if OTLP is disabled.
+    /// Returns the status for the API, or `None` if OTLP is disabled and the UI's port has received no spans.
     pub(super) fn status(&self) -> Option<api::Otlp> {
         let is_on = self.http.is_some() || self.grpc.is_some() || self.export.is_some();
         let (received, refused) = self.receiver.counts();
-        is_on.then(|| api::Otlp {
+        (is_on || received + refused > 0).then(|| api::Otlp {
             listen: self.http.map(|address| address.to_string()),
             grpc: self.grpc.map(|address| address.to_string()),
             received,

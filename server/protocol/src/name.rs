@@ -1,7 +1,9 @@
 //! Validated names of handlers, nodes, queues, interfaces and functions.
 //!
 //! Names are cheap to clone (`Arc<str>`). A value of these types is always valid, because parsing and deserialization
-//! check it.
+//! check it. Only in traces, a `HandlerName` can also be the name of a foreign service (`traced`).
+
+pub mod traced;
 
 use std::fmt;
 use std::str::FromStr;
@@ -159,7 +161,8 @@ impl HandlerName {
 
     /// Returns true for a callee that no node runs: a database, a gRPC service, or a server that is reached by TCP.
     pub fn is_external(&self) -> bool {
-        self.0.contains(':')
+        let prefixes = [DATABASE_PREFIX, SERVICE_PREFIX, TCP_PREFIX];
+        prefixes.iter().any(|prefix| self.0.starts_with(prefix))
     }
 
     /// Returns the callee of the statements of a database.

@@ -131,7 +131,9 @@ pub struct Span {
     /// Parent span, `None` for a root.
     pub parent_id: Option<SpanId>,
     pub kind: SpanKind,
-    /// Handler that did the work, or a platform name such as `ingress`. It is the `service.name` of OpenTelemetry.
+    /// Handler that did the work, a foreign service, or a platform name such as `ingress`. It is the `service.name` of
+    /// OpenTelemetry.
+    #[serde(deserialize_with = "crate::name::traced::one")]
     pub handler: HandlerName,
     /// Node that recorded the span.
     pub node: NodeName,
@@ -144,6 +146,7 @@ pub struct Span {
     /// Outcome.
     pub status: SpanStatus,
     /// Other end of a call: the callee of a client span, the caller of a server span.
+    #[serde(default, deserialize_with = "crate::name::traced::optional")]
     pub peer: Option<HandlerName>,
     /// Transport of the call, `None` if the span is not a call.
     pub transport: Option<Transport>,

@@ -1,10 +1,13 @@
 //! `cleave ls`: lists handlers, nodes, edges or queues as tables.
 
+mod foreign_edges;
+
 use clap::{Args, ValueEnum};
 use cleave_core::text::escape;
 use protocol::Grants;
 use protocol::api::edges::Edge;
 use protocol::api::endpoints;
+use protocol::api::foreign_edges::ForeignEdgesQuery;
 use protocol::api::handlers::{Handler, HandlerState, describe_unsupported};
 use protocol::api::nodes::Node;
 use protocol::api::queues::Queue;
@@ -13,8 +16,9 @@ use protocol::format::age;
 use protocol::{Transport, TransportChoice, TransportOptions, TransportSetting};
 
 use super::Remote;
-use super::error::Error;
-use super::output::{Table, duration, enum_name, list, size};
+use super::error::{ApiError, Error};
+use super::output::{Table, duration, enum_name, eprint_line, list, print, print_json, size};
+use super::trace::parse_time;
 
 /// Arguments of `cleave ls`.
 #[derive(Debug, Args)]
@@ -24,11 +28,24 @@ EXAMPLES:
   cleave ls nodes              processes, with their CPU time and memory
   cleave ls edges              edges, with call counts, transport and latency
   cleave ls edges --json       the same with all metrics, for scripts
+  cleave ls edges --foreign    only edges of services outside Cleave, from their stored traces
   cleave ls queues             queues, what hinders them, and the durability of their engine")]
 pub(super) struct LsArgs {
     /// Resource to list
     #[arg(value_enum, default_value_t = Resource::Handlers)]
     what: Resource,
+
+    /// Only the edges of services outside Cleave. With --json, they need this option
+    #[arg(long)]
+    foreign: bool,
+
+    /// Only foreign edges in traces that started after this: an age such as `10m`, or a time such as `2026-11-22T09:30:00Z`
+    #[arg(long, value_name = "WHEN", value_parser = parse_time, requires = "foreign")]
+    since: Option<u64>,
+
+    /// Only foreign edges in traces that started before this
+    #[arg(long, value_name = "WHEN", value_parser = parse_time, requires = "foreign")]
+    until: Option<u64>,
 
     #[command(flatten)]
     remote: Remote,
@@ -45,11 +62,40 @@ enum Resource {
 pub(super) async fn run(args: &LsArgs) -> Result<(), Error> {
     let remote = &args.remote;
     match args.what {
+        Resource::Edges => list_edges(args).await,
+        _ if args.foreign => Err(Error::Usage(
+            "--foreign applies only to edges; write `cleave ls edges --foreign`".to_owned(),
+        )),
         Resource::Handlers => remote.print_list(&endpoints::HANDLERS, handlers).await,
         Resource::Nodes => remote.print_list(&endpoints::NODES, nodes).await,
-        Resource::Edges => remote.print_list(&endpoints::EDGES, edges).await,
         Resource::Queues => remote.print_list(&endpoints::QUEUES, queues).await,
     }
+}
+
+async fn list_edges(args: &LsArgs) -> Result<(), Error> {
+    let (remote, since, until) = (&args.remote, args.since, args.until);
+    let query = ForeignEdgesQuery { since, until };
+    let foreign = remote
+        .client()
+        .fetch(&endpoints::FOREIGN_EDGES.query(&query))
+        .await;
+    let foreign = match foreign {
+        Ok(foreign) if args.foreign && remote.json => return print_json(&foreign),
+        Ok(foreign) if args.foreign => return print(&foreign_edges::render(&foreign)),
+        Ok(foreign) => Some(foreign).filter(|foreign| !foreign.services.is_empty()),
+        // A node of an earlier version.
+        Err(ApiError::Refused(problem)) if problem.status == 404 && !args.foreign => None,
+        Err(error) => return Err(error.into()),
+    };
+    if remote.json && foreign.is_some() {
+        eprint_line("there are also foreign services; add --foreign to get their edges");
+    }
+    let both = |own: &[Edge]| match &foreign {
+        None => edges(own),
+        Some(foreign) if own.is_empty() => foreign_edges::render(foreign),
+        Some(foreign) => format!("{}\n{}", edges(own), foreign_edges::render(foreign)),
+    };
+    remote.print_list(&endpoints::EDGES, both).await
 }
 
 fn handlers(handlers: &[Handler]) -> String {

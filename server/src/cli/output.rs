@@ -10,6 +10,7 @@ use cleave_core::text::{escape, escape_json, escape_lines};
 use serde::Serialize;
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
+use unicode_width::UnicodeWidthStr as _;
 
 pub(super) use protocol::format::{duration, size};
 
@@ -91,7 +92,7 @@ impl Table {
             self.rows
                 .iter()
                 .filter_map(|row| row.get(column))
-                .map(|cell| cell.chars().count())
+                .map(|cell| cell.width())
                 .filter(|chars| *chars <= CELL_CHARS_MAX)
                 .max()
                 .unwrap_or(0)
@@ -104,7 +105,7 @@ impl Table {
                 .zip(&widths)
                 .enumerate()
                 .map(|(column, (cell, width))| {
-                    let pad = " ".repeat(width.saturating_sub(cell.chars().count()));
+                    let pad = " ".repeat(width.saturating_sub(cell.width()));
                     if self.right_aligned.contains(&column) {
                         format!("{pad}{cell}")
                     } else {
@@ -158,9 +159,10 @@ mod tests {
         let mut table = Table::new(&["NAME", "TIME", "NOTE"], &[1]);
         table.row(["catalog".into(), "12.3 µs".into(), "x".into()]);
         table.row(["ad".into(), "5 ns".into(), String::new()]);
+        table.row(["库存".into(), "6 ns".into()]);
         assert_eq!(
             table.render(),
-            "NAME        TIME  NOTE\ncatalog  12.3 µs  x\nad          5 ns\n"
+            "NAME        TIME  NOTE\ncatalog  12.3 µs  x\nad          5 ns\n库存        6 ns\n"
         );
     }
 

@@ -21,6 +21,7 @@ the login page. To let other machines in, set `listen` in [ui], or start the nod
 EXAMPLES:
   cleave token create ada --role admin                     prints the token once
   cleave token create prometheus --role view --expires 90d
+  cleave token create collector --role ingest              for OpenTelemetry's exporters on other machines
   cleave token revoke 3f2a9c0d51e8b746                     ends its sessions, too
   CLEAVE_TOKEN=cleave1-… cleave ls --server https://10.0.0.1:7070")]
 pub(super) struct TokenArgs {
@@ -70,9 +71,11 @@ struct CreateArgs {
 /// [`UserRole`] as an argument.
 #[derive(Debug, Clone, Copy, ValueEnum)]
 enum Role {
+    /// Send spans over OTLP, and nothing else
+    Ingest,
     /// See everything except secrets
     View,
-    /// Also call functions, change the placement, and work with queues, faults and load tests
+    /// Also send spans, call functions, change the placement, and work with queues, faults and load tests
     Operate,
     /// Also manage handler files, machines and tokens, and read the audit log
     Admin,
@@ -81,6 +84,7 @@ enum Role {
 impl From<Role> for UserRole {
     fn from(role: Role) -> Self {
         match role {
+            Role::Ingest => Self::Ingest,
             Role::View => Self::View,
             Role::Operate => Self::Operate,
             Role::Admin => Self::Admin,
@@ -122,9 +126,13 @@ async fn create(args: &CreateArgs) -> Result<(), Error> {
         return print_json(&created);
     }
     let server = created.url.as_deref().unwrap_or("https://HOST:PORT");
-    eprint_line(&format!(
-        "log in with it at {server}, or set it as CLEAVE_TOKEN and use --server {server}; it is not shown again:"
-    ));
+    let usage = match args.role {
+        Role::Ingest => format!(
+            "set OTEL_EXPORTER_OTLP_ENDPOINT={server} and OTEL_EXPORTER_OTLP_HEADERS=authorization=Bearer%20TOKEN"
+        ),
+        _ => format!("log in with it at {server}, or set it as CLEAVE_TOKEN and use --server {server}"),
+    };
+    eprint_line(&format!("{usage}; it is not shown again:"));
     print(&format!("{}\n", created.token))
 }
 

@@ -1,6 +1,7 @@
 //! `cleave trace`: lists the newest traces, shows one as a tree with its log lines, or prints traces as they end.
 
-mod import_export;
+mod export;
+mod import;
 mod log_lines;
 mod pagination;
 mod tree;
@@ -9,6 +10,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use cleave_core::text::escape;
+use cleave_traces::otlp::service_slug;
 use protocol::api::endpoints;
 use protocol::api::events::Event;
 use protocol::api::logs::LINES_MAX;
@@ -35,7 +37,8 @@ EXAMPLES:
   cleave trace --follow                           print each trace as it ends
   cleave trace 4bf92f3577b34da6a3ce929d0e0e4736 --export trace.json   as OTLP JSON
   cleave trace --since 10m --export run.jsonl --limit 20000   the last ten minutes, one trace per line
-  cleave trace --import run.jsonl                 store them on this node")]
+  cleave trace --import run.jsonl                 store them on this node
+  cleave trace --import downloads/ old.json.gz    files of Jaeger, Zipkin or OpenTelemetry; prints the link to their map")]
 pub(super) struct TraceArgs {
     /// Trace ID to show; every HTTP response carries it in the `x-trace-id` header
     #[arg(conflicts_with_all = ["follow", "handler", "edge", "min_ms", "status", "query"])]
@@ -45,8 +48,8 @@ pub(super) struct TraceArgs {
     #[arg(long, conflicts_with_all = ["edge", "limit", "query"])]
     follow: bool,
 
-    /// Only traces that involve this handler
-    #[arg(long)]
+    /// Only traces that involve this handler or foreign service
+    #[arg(long, value_parser = HandlerName::parse_traced)]
     handler: Option<HandlerName>,
 
     /// Only traces with a call on this edge, e.g. `checkout -> shop:email/email`
@@ -85,17 +88,17 @@ pub(super) struct TraceArgs {
     #[arg(long, value_name = "FILE", conflicts_with = "follow")]
     export: Option<PathBuf>,
 
-    /// Import traces from an OTLP JSON file, of Cleave or of another program
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["id", "follow", "export", "handler", "edge", "min_ms", "status", "query", "since", "until"])]
-    import: Option<PathBuf>,
+    /// Import files and folders with JSON of OTLP, Jaeger or Zipkin, also as gzip. A damaged file is skipped; the exit code is then 1
+    #[arg(long, value_name = "PATH", num_args = 1.., conflicts_with_all = ["id", "follow", "export", "handler", "edge", "min_ms", "status", "query", "since", "until"])]
+    import: Vec<PathBuf>,
 
     #[command(flatten)]
     remote: Remote,
 }
 
 pub(super) async fn run(args: &TraceArgs) -> Result<(), Error> {
-    if let Some(file) = &args.import {
-        return import(args, file).await;
+    if !args.import.is_empty() {
+        return import::run(&args.remote, &args.import).await;
     }
     if let Some(file) = &args.export {
         return export(args, file).await;
@@ -129,35 +132,11 @@ async fn export(args: &TraceArgs, file: &Path) -> Result<(), Error> {
             page.items.iter().rev().map(|summary| summary.trace_id).collect()
         }
     };
-    let bytes = import_export::export(&client, &traces, file).await?;
+    let bytes = export::export(&client, &traces, file).await?;
     eprint_line(&format!(
         "wrote {}, {bytes} bytes, to `{}`",
         plural(traces.len() as u64, "trace", "traces"),
         file.display()
-    ));
-    Ok(())
-}
-
-async fn import(args: &TraceArgs, file: &Path) -> Result<(), Error> {
-    let imported = import_export::import(&args.remote.client(), file).await?;
-    if args.remote.json {
-        return print_json(&imported);
-    }
-    imported
-        .traces
-        .iter()
-        .try_for_each(|id| print(&format!("{id}\n")))?;
-    if imported.refused > 0 {
-        let reasons = imported.reasons.join("; ");
-        return Err(Error::Failed(format!(
-            "{} rejected: {reasons}",
-            plural(imported.refused, "span was", "spans were")
-        )));
-    }
-    eprint_line(&format!(
-        "{} of {}",
-        plural(imported.spans, "span", "spans"),
-        plural(imported.traces.len() as u64, "trace", "traces")
     ));
     Ok(())
 }
@@ -234,9 +213,11 @@ impl TraceArgs {
     }
 
     fn matches(&self, trace: &TraceSummary) -> bool {
-        self.handler
-            .as_ref()
-            .is_none_or(|handler| trace.handlers.contains(handler))
+        let is_in_trace = |wanted: &HandlerName| {
+            let mut names = trace.handlers.iter();
+            names.any(|name| name == wanted || service_slug(name.as_str()) == wanted.as_str())
+        };
+        self.handler.as_ref().is_none_or(is_in_trace)
             && self
                 .min_ms
                 .is_none_or(|ms| trace.duration_ns >= ms.saturating_mul(1_000_000))

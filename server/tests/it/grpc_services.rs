@@ -257,6 +257,7 @@ fn services_replace_handlers_in_every_placement() {
     }
     let edge = wait_edge(&home, "frontend", "grpc:rates", server.requests().len());
     assert_eq!((edge.transport, edge.errors), (Transport::External, 0));
+    assert_own_spans_add_no_edge(&home, &server);
 
     // The shop's edge to the e-mail interface is queued.
     visitor.buy_something();
@@ -287,6 +288,33 @@ fn services_replace_handlers_in_every_placement() {
     visitor.get("/");
     assert_eq!(server.requests().len(), before);
     assert_policy_applies(&home);
+}
+
+/// Adds the service's own span to its last call.
+fn assert_own_spans_add_no_edge(home: &Home, server: &Server) {
+    let (headers, _) = server.requests().pop().expect("it was called");
+    let parent = headers["traceparent"]
+        .to_str()
+        .ok()
+        .and_then(TraceContext::from_header);
+    let parent = parent.expect("the call is traced");
+    let span = json!([{
+        "traceId": parent.trace_id, "parentId": parent.span_id, "id": "a1", "kind": "SERVER", "timestamp": 1,
+        "localEndpoint": { "serviceName": "Bank" },
+    }]);
+    let request = Req::to(&protocol::api::endpoints::IMPORT_TRACES).json(&span);
+    home.api.send(request).expect::<Value>();
+    let report: Value = home.api.get("/api/v1/edges/foreign");
+    assert_eq!(
+        (&report["services"][0]["known_as"], &report["edges"]),
+        (&json!("grpc:rates"), &json!([]))
+    );
+    let graph = home.api.get::<Value>("/jaeger/api/dependencies").to_string();
+    assert_eq!(
+        (graph.matches("Bank").count(), graph.matches("grpc:rates").count()),
+        (1, 0),
+        "{graph}"
+    );
 }
 
 /// Gives the failing service a breaker and a fallback.

@@ -31,6 +31,7 @@ mod examples;
 mod failover;
 mod faults;
 mod files;
+mod foreign_services;
 mod grpc_services;
 mod handler_control;
 mod home_services;

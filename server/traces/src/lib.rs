@@ -18,6 +18,7 @@ mod ingest;
 pub mod logs;
 pub mod otlp;
 mod query;
+pub mod service_calls;
 mod store;
 #[cfg(test)]
 mod test_harness;
@@ -52,6 +53,7 @@ use store::confirmed_time::ConfirmedTime;
 pub use store::span_columns::SpanColumns;
 use store::{Store, StringTable, links, sample};
 use view::detail::run_blocking;
+pub use view::foreign_traces::ForeignTraces;
 pub use view::full_trace::{FULL_TRACE_SPANS_MAX, FullTrace};
 pub use view::request_samples::RequestSample;
 use view::rows::LayoutCache;
@@ -61,7 +63,7 @@ use view::rows::LayoutCache;
 pub struct Retention {
     /// Maximum size of the store in bytes.
     pub bytes: u64,
-    /// Maximum age of a trace, from the end of its last span.
+    /// Maximum age of a trace, from the end of its last span, or from its import.
     pub age: Duration,
     /// Tail-sampling policy, applied before traces are stored.
     pub tail_sampling: TailSamplingPolicy,

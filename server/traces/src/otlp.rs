@@ -28,9 +28,10 @@ use opentelemetry_proto::tonic::collector::trace::v1::{
 use prost::Message;
 
 pub use budget::{SPANS_MAX, VALUES_MAX};
-pub use incoming::{SpanConverter, attribute_to_json, handler_name_for_service};
+pub use incoming::slug::service_slug;
+pub use incoming::{Ingested, SpanConverter, attribute_to_json, handler_name_for_service, printable_name};
 pub use model::TracesData;
-pub use outgoing::{resource_attributes, span_name, traces_data};
+pub use outgoing::{is_foreign, resource_attributes, span_name, traces_data};
 pub use time::parse_rfc3339;
 
 /// Maximum size of a body after decompression. Senders' batches usually have some hundred spans of one kilobyte.

@@ -14,6 +14,7 @@ mod parser;
 pub(super) mod scan;
 pub(super) mod search;
 pub(super) mod search_api;
+mod service_names;
 #[cfg(test)]
 mod tests;
 

@@ -13,6 +13,7 @@ pub(super) mod block;
 pub(super) mod blocks;
 pub(super) mod column_cache;
 pub(super) mod confirmed_time;
+pub(super) mod foreign;
 pub(super) mod id_set;
 mod insert;
 pub(super) mod links;
@@ -47,7 +48,7 @@ use insert::TraceRow;
 use pending_blocks::PendingBlocks;
 pub(super) use strings::StringTable;
 
-pub(super) const MIGRATIONS: [Migration; 5] = [
+pub(super) const MIGRATIONS: [Migration; 6] = [
     Migration {
         version: 2_026_112_201,
         sql: include_str!("../../../migrations/traces/2026112201_create_spans.sql"),
@@ -67,6 +68,10 @@ pub(super) const MIGRATIONS: [Migration; 5] = [
     Migration {
         version: 2_026_122_601,
         sql: include_str!("../../../migrations/traces/2026122601_allow_external_calls.sql"),
+    },
+    Migration {
+        version: 2_026_122_602,
+        sql: include_str!("../../../migrations/traces/2026122602_mark_foreign_traces.sql"),
     },
 ];
 
@@ -151,9 +156,13 @@ impl Store {
     }
 
     /// Stores the whole batch or, after an error, nothing. Removes the spans that exceed a limit from `spans`.
-    pub(super) async fn write(&mut self, spans: &mut Vec<Span>) -> Result<WriteOutcome, db::Error> {
+    pub(super) async fn write(
+        &mut self,
+        spans: &mut Vec<Span>,
+        now_ns: u64,
+    ) -> Result<WriteOutcome, db::Error> {
         let first_new = self.next_id;
-        let outcome = self.write_all(spans).await;
+        let outcome = self.write_all(spans, now_ns).await;
         if outcome.is_err() {
             // The cached traces may contain changes that were rolled back.
             self.active.clear();
@@ -163,7 +172,7 @@ impl Store {
         outcome.map_err(|error| self.writer.error(error))
     }
 
-    async fn write_all(&mut self, spans: &mut Vec<Span>) -> Result<WriteOutcome, sqlx::Error> {
+    async fn write_all(&mut self, spans: &mut Vec<Span>, now_ns: u64) -> Result<WriteOutcome, sqlx::Error> {
         let Self {
             writer,
             strings,
@@ -195,8 +204,14 @@ impl Store {
         }
         let mut pending = PendingBlocks::default();
         let mut changed = Vec::with_capacity(groups.len());
+        let mut origins = Vec::new();
         for (trace_id, rows) in &groups {
             let trace = open.touch(*trace_id);
+            origins.extend(foreign::Origin::new(
+                trace.id,
+                rows.iter().map(|(span, _)| *span),
+                now_ns,
+            ));
             let before = pending.spans;
             for rows in rows.chunks(BLOCK_SPANS_MAX) {
                 let room = TRACE_SPANS_MAX.saturating_sub(trace.spans());
@@ -213,6 +228,7 @@ impl Store {
         insert::blocks(connection, &pending.blocks)?;
         insert::links(connection, &pending.links)?;
         update_traces(connection, strings, open, &changed).await?;
+        foreign::mark(connection, &origins)?;
         connection.commit()?;
         written.changed = changed_summaries(open, strings, &changed);
         open.end_batch(written.recorded as usize);
@@ -228,7 +244,7 @@ impl Store {
         outcome.map_err(|error| self.writer.error(error))
     }
 
-    /// Deletes a slice of the traces that ended before a time, up to the first one that ended later. The newest trace
+    /// Deletes a slice of the traces that ended and arrived before a time, up to the first later one. The newest trace
     /// can be deleted too. Returns true if any were deleted.
     pub(super) async fn prune_ended_before(&mut self, before_ns: u64) -> Result<bool, db::Error> {
         let outcome = self.prune_slice(row::saturating_i64(before_ns), i64::MAX).await;
@@ -236,11 +252,12 @@ impl Store {
         outcome.map_err(|error| self.writer.error(error))
     }
 
-    /// Returns the end of the oldest trace, if there is one.
+    /// Returns the time from which the age of the oldest trace counts, if there is one.
     pub(super) async fn oldest_end(&mut self) -> Result<Option<u64>, db::Error> {
-        let end: Result<Option<i64>, _> = sqlx::query_scalar("SELECT end_at FROM traces ORDER BY id LIMIT 1")
-            .fetch_optional(self.writer.connection())
-            .await;
+        let end: Result<Option<i64>, _> =
+            sqlx::query_scalar("SELECT max(end_at, received_at) FROM traces ORDER BY id LIMIT 1")
+                .fetch_optional(self.writer.connection())
+                .await;
         let end = end.map_err(|error| self.writer.error(error))?;
         Ok(end.map(i64::unsigned_abs))
     }
@@ -282,7 +299,7 @@ impl Store {
 
     async fn prune_slice(&mut self, ended_before: i64, newest: i64) -> Result<bool, sqlx::Error> {
         let oldest: Vec<(i64, i64, i64)> =
-            sqlx::query_as("SELECT id, spans, end_at FROM traces ORDER BY id LIMIT ?")
+            sqlx::query_as("SELECT id, spans, max(end_at, received_at) FROM traces ORDER BY id LIMIT ?")
                 .bind(retention::SLICE_TRACES)
                 .fetch_all(self.writer.connection())
                 .await?;

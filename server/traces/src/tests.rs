@@ -2,6 +2,7 @@
 
 mod blocks;
 mod external_calls;
+mod foreign_services;
 #[cfg(test)]
 mod golden;
 mod heatmap;

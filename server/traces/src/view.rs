@@ -7,6 +7,8 @@ pub(super) mod detail;
 pub(super) mod diff;
 pub(super) mod end_to_end_path;
 pub(super) mod facets;
+pub(super) mod foreign_edges;
+pub(super) mod foreign_traces;
 pub(super) mod full_trace;
 pub(super) mod heatmap;
 pub(super) mod log_records;

@@ -140,6 +140,50 @@ async fn routes_need_their_role_with_each_credential() {
 }
 
 #[tokio::test]
+async fn spans_need_a_token_that_can_do_nothing_else() {
+    let guarded = GuardedRouter::open().await;
+    let (tls, protobuf) = (remote(true, false), ("content-type", "application/x-protobuf"));
+    let export = "POST /opentelemetry.proto.collector.trace.v1.TraceService/Export";
+    assert_eq!(guarded.status(tls, "POST /v1/traces", &[JSON]).await, 401);
+    for (role, expected) in [
+        (UserRole::Ingest, 200),
+        (UserRole::View, 403),
+        (UserRole::Operate, 200),
+    ] {
+        let value = format!("Bearer {}", guarded.token(role).await);
+        let token = ("authorization", value.as_str());
+        let response = guarded.send(tls, "POST /v1/traces", &[protobuf, token], "").await;
+        assert_eq!(response.status(), expected, "{role:?}");
+        let grpc = [("content-type", "application/grpc"), token];
+        let response = guarded.send(tls, export, &grpc, "\0\0\0\0\0").await;
+        assert_eq!(response.status(), expected, "{role:?}");
+        assert!(!response.headers().contains_key("grpc-message"));
+        assert_ne!(
+            guarded
+                .status(remote(false, false), "POST /v1/traces", &[JSON, token])
+                .await,
+            200
+        );
+    }
+    let value = format!("Bearer {}", guarded.token(UserRole::Ingest).await);
+    for line in [
+        "GET /",
+        "GET /metrics",
+        "GET /api/v1/traces",
+        "POST /api/v1/traces/import",
+        "POST /api/v1/tokens",
+    ] {
+        assert_eq!(
+            guarded
+                .status(tls, line, &[JSON, ("authorization", &value)])
+                .await,
+            403,
+            "{line}"
+        );
+    }
+}
+
+#[tokio::test]
 async fn only_local_programs_need_no_token() {
     let guarded = GuardedRouter::open().await;
     let line = "GET /api/v1/status";

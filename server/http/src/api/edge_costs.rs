@@ -10,6 +10,7 @@ use cleave_router::edges::{EdgeKey, costs};
 use cleave_traces::RequestSample;
 use protocol::api::edge_costs::{EdgeCosts, EdgeCostsQuery};
 use protocol::api::edges::Edge;
+use protocol::api::foreign_edges::ForeignEdgesQuery;
 use protocol::{HandlerName, edge_name};
 use tokio::time::Instant;
 
@@ -26,26 +27,35 @@ const CACHE_TTL: Duration = Duration::from_secs(2);
 pub(super) async fn show(
     State(shared): State<AppState>,
     QueryParams(query): QueryParams<EdgeCostsQuery>,
-) -> Result<Json<Arc<EdgeCosts>>, Failure> {
+) -> Result<Json<EdgeCosts>, Failure> {
     let EdgeCostsQuery { since, until } = query;
-    if since.zip(until).is_some_and(|(since, until)| since > until) {
-        return Err(Failure::invalid("`since` is later than `until`"));
-    }
+    // This also checks the period.
+    let foreign = shared
+        .foreign_edges
+        .get(&shared.context, ForeignEdgesQuery { since, until })
+        .await?;
+    Ok(Json(EdgeCosts {
+        foreign: (!foreign.services.is_empty()).then_some(foreign),
+        ..Arc::unwrap_or_clone(of_handlers(&shared, query).await?)
+    }))
+}
+
+async fn of_handlers(shared: &AppState, query: EdgeCostsQuery) -> Result<Arc<EdgeCosts>, Failure> {
     // One report is computed at a time.
     let mut newest = shared.cost_report.lock().await;
     if query != EdgeCostsQuery::default() {
-        return Ok(Json(Arc::new(compute_for_period(&shared.context, query).await?)));
+        return Ok(Arc::new(compute_for_period(&shared.context, query).await?));
     }
     let placed_ms = shared.context.edges.placed_since_unix_ns().div_ceil(1_000_000);
     let fresh = newest
         .as_ref()
         .filter(|(computed, report)| computed.elapsed() < CACHE_TTL && report.now_unix_ms > placed_ms);
     if let Some((_, report)) = fresh {
-        return Ok(Json(Arc::clone(report)));
+        return Ok(Arc::clone(report));
     }
     let report = Arc::new(compute(&shared.context).await?);
     *newest = Some((Instant::now(), Arc::clone(&report)));
-    Ok(Json(report))
+    Ok(report)
 }
 
 async fn compute(context: &Context) -> Result<EdgeCosts, Failure> {

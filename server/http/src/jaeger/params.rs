@@ -198,7 +198,7 @@ fn tag_condition(key: &str, value: &str) -> Result<Condition, Failure> {
     })
 }
 
-fn invalid_param(name: &str, value: &str, expected: &str) -> Failure {
+pub(super) fn invalid_param(name: &str, value: &str, expected: &str) -> Failure {
     Failure::invalid(format!("malformed parameter {name}: `{value}` is not {expected}"))
 }
 

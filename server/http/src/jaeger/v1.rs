@@ -11,7 +11,7 @@ use cleave_traces::otlp::model::{
 use serde_json::{Value, json};
 
 use super::params::{QueryPairs, parse_v1_search, service_to_handler};
-use super::{AppState, Failure, MatchedTrace, calls_between_handlers, search, trace_search};
+use super::{AppState, Failure, MatchedTrace, search, trace_search};
 
 /// Largest integer that JavaScript represents exactly.
 const SAFE_INTEGER_MAX: i64 = (1 << 53) - 1;
@@ -103,13 +103,13 @@ pub(super) async fn trace(State(shared): State<AppState>, Path(id): Path<String>
     Ok(wrap_data(vec![trace_json(&hit)]))
 }
 
-pub(super) async fn dependencies(State(shared): State<AppState>) -> axum::Json<Value> {
-    let calls = calls_between_handlers(&shared).into_iter();
-    wrap_data(
-        calls
-            .map(|((parent, child), calls)| json!({ "parent": parent, "child": child, "callCount": calls }))
-            .collect(),
-    )
+pub(super) async fn dependencies(
+    State(shared): State<AppState>,
+    Query(parameters): Query<QueryPairs>,
+) -> JaegerV1Result {
+    Ok(wrap_data(
+        super::dependencies::list(&shared, &parameters, Value::from).await?,
+    ))
 }
 
 fn trace_json(hit: &MatchedTrace) -> Value {

@@ -1,4 +1,4 @@
-//! The OTLP receiver for gRPC: the trace service of `opentelemetry-proto`, on HTTP/2 without TLS.
+//! The OTLP receiver for gRPC: the trace service of `opentelemetry-proto`, on HTTP/2.
 //!
 //! A message is read, decompressed and counted before the service decodes it. The service itself limits only the bytes,
 //! and few bytes can contain many spans.
@@ -11,7 +11,6 @@ use bytes::{Buf, Bytes};
 use cleave_traces::otlp::{self, BODY_BYTES_MAX, TracesData};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request};
 use http_body_util::Full;
-use hyper::body::Incoming;
 use opentelemetry_proto::tonic::collector::trace::v1::trace_service_server::{
     TraceService, TraceServiceServer,
 };
@@ -29,7 +28,7 @@ use crate::blocking::run_blocking;
 use crate::error::Failure;
 use crate::{body, request_guard};
 
-const EXPORT_PATH: &str = "/opentelemetry.proto.collector.trace.v1.TraceService/Export";
+pub(super) const EXPORT_PATH: &str = "/opentelemetry.proto.collector.trace.v1.TraceService/Export";
 /// Length of a frame header in bytes: the compression flag and the message length.
 const FRAME_HEADER_BYTES: usize = 5;
 const GRPC_ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
@@ -55,7 +54,11 @@ impl TraceService for TraceReceiver {
     }
 }
 
-pub(super) async fn respond(receiver: Arc<OtlpReceiver>, request: Request<Incoming>, port: u16) -> Response {
+pub(super) async fn respond(
+    receiver: Arc<OtlpReceiver>,
+    request: Request<Body>,
+    port: Option<u16>,
+) -> Response {
     let mut response = match handle(receiver, request, port).await {
         Ok(response) => response,
         Err(status) => status.into_http(),
@@ -67,10 +70,12 @@ pub(super) async fn respond(receiver: Arc<OtlpReceiver>, request: Request<Incomi
 
 async fn handle(
     receiver: Arc<OtlpReceiver>,
-    request: Request<Incoming>,
-    port: u16,
+    request: Request<Body>,
+    port: Option<u16>,
 ) -> Result<Response, Status> {
-    request_guard::check_otlp(request.uri(), request.headers(), port).map_err(to_grpc_status)?;
+    if let Some(port) = port {
+        request_guard::check_otlp(request.uri(), request.headers(), port).map_err(to_grpc_status)?;
+    }
     let (mut parts, body) = request.into_parts();
     let path = parts.uri.path();
     if parts.method != Method::POST || path != EXPORT_PATH {

@@ -212,7 +212,7 @@ mod tests {
             ("{ true }", "{ }"),
             (
                 "{resource.service.name=\"Cart Service\"}",
-                "{ handler = \"cart-service\" }",
+                "{ handler = \"Cart Service\" }",
             ),
             (
                 "{resource.service.name=`cart` && duration>5ms} | select(status, span.x)",

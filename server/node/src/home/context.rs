@@ -36,7 +36,7 @@ impl Home {
                 .clone()
                 .map(|machines| machines as Arc<dyn http::MachineApi>),
             access: self.access.get().cloned(),
-            intake: Arc::clone(&self.otlp.intake),
+            otlp: Arc::clone(&self.otlp.receiver),
             ingress_routes: self.config.ingress_routes(),
             admission: http::Admission::new(Arc::clone(&self.policies.route_limits)),
             policies: Arc::clone(&self.policies) as _,

@@ -288,6 +288,7 @@ fn shortened(text: &str) -> String {
 fn user_role(role: Role) -> Option<UserRole> {
     match role {
         Role::Machine => None,
+        Role::Ingest => Some(UserRole::Ingest),
         Role::View => Some(UserRole::View),
         Role::Operate => Some(UserRole::Operate),
         Role::Admin => Some(UserRole::Admin),

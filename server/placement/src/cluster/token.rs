@@ -11,12 +11,14 @@ use serde::{Deserialize, Serialize};
 /// Beginning of every token. The number changes with the format.
 const PREFIX: &str = "cleave1-";
 
-/// What the holder of a token may do. Each role of a user includes those before it.
+/// What the holder of a token may do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Role {
     /// Join the cluster as a machine, and nothing else.
     Machine,
+    /// Send spans over OTLP, and nothing else.
+    Ingest,
     /// See everything except secrets.
     View,
     /// Call functions, change the placement, and work with queues, faults and load tests.
@@ -28,6 +30,7 @@ pub enum Role {
 impl From<UserRole> for Role {
     fn from(role: UserRole) -> Self {
         match role {
+            UserRole::Ingest => Self::Ingest,
             UserRole::View => Self::View,
             UserRole::Operate => Self::Operate,
             UserRole::Admin => Self::Admin,
@@ -36,10 +39,17 @@ impl From<UserRole> for Role {
 }
 
 impl Role {
+    /// Returns true if this role of a user allows what needs another one. It includes those before it, except that a
+    /// user who may only read cannot send spans.
+    pub fn includes(self, needed: Self) -> bool {
+        self >= needed && (self, needed) != (Self::View, Self::Ingest)
+    }
+
     /// Returns the name, as in JSON.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Machine => "machine",
+            Self::Ingest => "ingest",
             Self::View => "view",
             Self::Operate => "operate",
             Self::Admin => "admin",

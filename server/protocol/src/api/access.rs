@@ -6,10 +6,12 @@ use serde::{Deserialize, Serialize};
 /// it, so no other machine can pretend to be home.
 pub const HOME_NAME: &str = "home.cleave.internal";
 
-/// What a user may do. Each role includes those before it.
+/// What a user may do. Each role includes those before it, except that `view` cannot send spans.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum UserRole {
+    /// Send spans over OTLP, and nothing else.
+    Ingest,
     /// See everything except secrets.
     View,
     /// Call functions, change the placement, and work with queues, faults and load tests.

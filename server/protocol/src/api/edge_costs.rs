@@ -4,6 +4,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::edges::EdgeQueue;
+use super::foreign_edges::ForeignEdges;
 use crate::name::{HandlerName, InterfaceName};
 use crate::span::CallerStages;
 use crate::transport::{Transport, TransportChoice, TransportOptions};
@@ -35,6 +36,9 @@ pub struct EdgeCosts {
     /// Handlers that called others or were called in the analysed requests, sorted by name.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub handlers: Vec<HandlerRequests>,
+    /// Edges of foreign services in the stored traces of the period. Absent if there are no such traces.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub foreign: Option<ForeignEdges>,
 }
 
 /// Number of analysed requests in which a handler called others or was called.

@@ -120,6 +120,9 @@ endpoints! {
     ["Edges"]
     /// Lists the edges with the counters of their calls.
     EDGES: GET "/edges", View => Page<edges::Edge>;
+    /// Returns the foreign services in stored traces, with their edges and overheads.
+    FOREIGN_EDGES: GET "/edges/foreign", View, query foreign_edges::ForeignEdgesQuery
+        => foreign_edges::ForeignEdges;
     /// Makes the calls of an edge direct or queued, until home restarts.
     SET_DELIVERY: PUT "/edges/delivery", Operate, body edges::DeliveryChange => ();
     /// Returns what the calls of each edge cost.
@@ -129,6 +132,10 @@ endpoints! {
     EDGE_HISTORY: GET "/edges/history", View, query history::HistoryQuery => history::History;
     /// Returns the layout of the map of handlers.
     MAP: GET "/map", View, query map::MapQuery => map::MapLayout;
+    /// Arranges any boxes and lines like the map. The web UI draws foreign services with it.
+    LAY_OUT_GRAPH: POST "/map/layout", View, body map::MapGraph => map::MapLayout;
+    /// Predicts the latency after merging or splitting foreign services, from their stored traces. It changes nothing.
+    PREDICTIONS: POST "/predictions", View, body predictions::PredictionRequest => predictions::Prediction;
 
     ["Placement"]
     /// Returns the desired and the actual placement.
@@ -242,7 +249,7 @@ endpoints! {
     TRACE_LINKS: GET "/traces/{id}/links", View, query traces::LinksQuery => Page<traces::LinkedTrace>;
     /// Returns a complete trace as OTLP JSON.
     EXPORT_TRACE: GET "/traces/{id}/export", View => Value;
-    /// Imports traces from OTLP JSON.
+    /// Imports traces from the JSON of OTLP, Jaeger or Zipkin. The body can be gzip.
     IMPORT_TRACES: POST "/traces/import", Operate, body Value => traces::Imported;
 
     ["Load tests"]

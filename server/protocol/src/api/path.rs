@@ -29,6 +29,7 @@ pub struct PathSegment {
     /// Name of the root span.
     pub name: String,
     /// Handler of the root span.
+    #[serde(deserialize_with = "crate::name::traced::one")]
     pub handler: HandlerName,
     /// Node of the root span.
     pub node: NodeName,

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::foreign_edges::TimeRange;
 use crate::name::{HandlerName, NodeName};
 use crate::span::{CallerStages, Span};
 use crate::trace::{SpanId, TraceId};
@@ -13,7 +14,8 @@ pub struct TraceSummary {
     pub trace_id: TraceId,
     /// Name of the root span, such as `POST /cart/checkout`.
     pub name: String,
-    /// Handler of the root span.
+    /// Handler or foreign service of the root span.
+    #[serde(deserialize_with = "crate::name::traced::one")]
     pub handler: HandlerName,
     /// Earliest start of its spans.
     pub start_unix_ns: u64,
@@ -25,7 +27,8 @@ pub struct TraceSummary {
     pub errors: u32,
     /// Number of participating nodes.
     pub nodes: u32,
-    /// Participating handlers, sorted by name.
+    /// Participating handlers and foreign services, sorted by name.
+    #[serde(deserialize_with = "crate::name::traced::list")]
     pub handlers: Vec<HandlerName>,
     /// Placement in which the trace ran: `together`, `apart` or `groups`.
     pub placement: String,
@@ -92,7 +95,8 @@ pub struct LinkedTrace {
     pub wait_ns: u64,
     /// True if the linked trace continues this one, false if this one continues it.
     pub follows: bool,
-    /// Handler of its root span.
+    /// Handler or foreign service of its root span.
+    #[serde(deserialize_with = "crate::name::traced::one")]
     pub handler: HandlerName,
     /// Node of its root span.
     pub node: NodeName,
@@ -193,7 +197,8 @@ impl std::str::FromStr for TraceSort {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TraceQuery {
-    /// Only traces in which this handler took part.
+    /// Only traces in which this handler or foreign service took part.
+    #[serde(default, deserialize_with = "crate::name::traced::optional")]
     pub handler: Option<HandlerName>,
     /// Only traces with a call along this edge, such as `checkout -> shop:email/email`.
     pub edge: Option<String>,
@@ -234,6 +239,9 @@ pub struct Imported {
     pub reasons: Vec<String>,
     /// Traces of the accepted spans.
     pub traces: Vec<TraceId>,
+    /// Period in which the accepted spans started. Absent if there are none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub range: Option<TimeRange>,
 }
 
 /// Parameters of `steps`: the calls of one function by one handler.

@@ -131,6 +131,7 @@ fn report(
         requests: count(current),
         calls: count(sampled.iter().map(|calls| calls.len()).sum()),
         handlers,
+        foreign: None,
         edges: costs
             .map(|(index, edge)| edge_costs(edge, &by_edge[index], index, &medians, &durations))
             .collect(),

@@ -212,7 +212,7 @@ impl TraceWriter {
             .export
             .get()
             .map(|subscription| (subscription, batch.clone()));
-        match self.store.write(&mut batch).await {
+        match self.store.write(&mut batch, self.clock.unix_ns()).await {
             Ok(written) => {
                 self.stats.exemplars.record(&batch);
                 self.stats.recorded.fetch_add(written.recorded, Ordering::Relaxed);

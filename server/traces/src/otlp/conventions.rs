@@ -25,8 +25,9 @@ mod tests {
     const DOCS: &str = include_str!("../../../../docs/reference/span-attributes.md");
 
     #[test]
-    fn document_has_every_key_once() {
-        let external = EXTERNAL.lines().filter(|line| line.starts_with("pub const DB_"));
+    fn document_has_every_key() {
+        let is_key = |line: &&str| line.starts_with("pub const DB_") || line.starts_with("pub const RPC_");
+        let external = EXTERNAL.lines().filter(is_key);
         let keys = FIELDS
             .lines()
             .chain(external)
@@ -34,10 +35,13 @@ mod tests {
             .chain([protocol::span::CONNECT_NS]);
         let rows = DOCS
             .lines()
-            .filter_map(|line| line.strip_prefix("| `")?.split('`').next());
+            .filter_map(|line| line.strip_prefix("| `")?.split('|').next())
+            .flat_map(|cell| cell.split("`, `").filter_map(|key| key.split('`').next()));
         let (mut keys, mut rows): (Vec<&str>, Vec<&str>) = (keys.collect(), rows.collect());
         keys.sort_unstable();
         rows.sort_unstable();
+        // Calls to gRPC services have a table of their own.
+        rows.dedup();
         assert!(keys.len() > 40);
         assert_eq!(keys, rows);
         assert!(DOCS.contains(SCHEMA_URL));

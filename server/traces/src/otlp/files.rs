@@ -1,66 +1,95 @@
-//! Trace files: OTLP's JSON as exporters and collectors write it, files saved by Grafana and by Jaeger's UI, and the
+//! Trace files: OTLP's JSON as exporters and collectors write it, files saved by Grafana, Jaeger and Zipkin, and the
 //! output of the console exporters of Python and Go.
 //!
 //! Promises: an unsupported file is an error and never looks like a file without spans; an empty file has no spans. A
-//! file may hold any number of consecutive documents. Reading stays within the [`budget`] of a body.
+//! file may hold any number of consecutive documents. It is read in parts, each within the [`budget`] of a body.
 
 mod console;
+mod documents;
 mod jaeger;
+pub mod paths;
+#[cfg(test)]
+mod tests;
 mod text;
 mod unsupported;
+mod zipkin;
 
-use std::ops::Range;
-
-use serde::de::{IgnoredAny, MapAccess};
-use serde_json::Deserializer;
+use cleave_core::clock::Clock;
+use serde::de::MapAccess;
 
 use super::json::{self, Fields, Groups, Nested};
 use super::model::{ResourceSpans, TracesData};
-use super::{Decoded, Error, budget};
+use super::{Error, SpanConverter, budget};
 
-pub use text::to_utf8;
+pub use documents::{Damage, Document, Documents};
+use zipkin::ZipkinSpan;
 
+/// Size in bytes from which documents are not read or sent together.
+pub const PART_BYTES: usize = 1 << 20;
 /// Maximum number of field names that an error lists.
 const FIELD_NAMES_LISTED_MAX: usize = 4;
 
-/// Reads a file, or a part of it that consists of complete documents.
-pub fn read(file: &[u8]) -> Result<Decoded, Error> {
-    let file = to_utf8(file)?;
+/// The spans of some consecutive documents.
+#[derive(Debug, Default)]
+pub struct Part {
+    pub data: TracesData,
+    /// Why the file ends after these spans, if it is damaged.
+    pub damage: Option<Damage>,
+}
+
+/// Reads the next part of a file, or returns `None` at its end.
+pub fn read_part(documents: &mut Documents) -> Option<Part> {
     budget::reset();
-    let mut data = TracesData::default();
-    for document in documents(&file) {
-        let range = document.map_err(|error| unsupported::unsupported_text(&file).unwrap_or(error))?;
-        data.resource_spans
-            .extend(read_document(file.get(range).unwrap_or_default())?);
+    let (mut part, mut zipkin, mut bytes) = (Part::default(), Vec::new(), 0);
+    while bytes < PART_BYTES
+        && let Some(document) = documents.next()
+    {
+        let spans = document.and_then(|Document { json, line }| {
+            bytes += json.len();
+            let spans = text::to_utf8(&json).and_then(|json| read_document(&json, &mut zipkin));
+            spans.map_err(|error| Damage { line, error })
+        });
+        match spans {
+            Ok(spans) => part.data.resource_spans.extend(spans),
+            Err(damage) => {
+                part.damage = Some(damage);
+                documents.stop();
+            }
+        }
     }
-    Ok(Decoded {
-        data,
-        dropped_values: budget::dropped(),
-    })
+    part.data.resource_spans.extend(zipkin::convert(zipkin));
+    (bytes > 0 || part.damage.is_some()).then_some(part)
 }
 
-/// Returns the ranges of the JSON documents in a file. If something else follows, the last item is an error.
-pub fn documents(file: &[u8]) -> impl Iterator<Item = Result<Range<usize>, Error>> {
-    let mut stream = Deserializer::from_slice(file).into_iter::<IgnoredAny>();
-    std::iter::from_fn(move || {
-        let remaining = file.get(stream.byte_offset()..).unwrap_or_default();
-        let start = file.len() - remaining.trim_ascii_start().len();
-        Some(match stream.next()? {
-            Ok(IgnoredAny) => Ok(start..stream.byte_offset()),
-            Err(error) => Err(Error::File(format!("the file is not valid JSON: {error}"))),
-        })
-    })
+/// Reads and converts any bytes as a file, for fuzzing. No input may cause a panic.
+pub fn check_input(file: &[u8]) {
+    let Ok(mut documents) = Documents::open(Box::new(std::io::Cursor::new(file.to_vec())), 16 << 20) else {
+        return;
+    };
+    let converter = SpanConverter::new(Clock::system());
+    while let Some(part) = read_part(&mut documents) {
+        converter.convert(&part.data);
+    }
 }
 
-/// Reads the spans of one document in any supported format.
-fn read_document(document: &[u8]) -> Result<Vec<ResourceSpans>, Error> {
+/// Reads the spans of one document in any supported format. Those of Zipkin are added to `zipkin` instead, because
+/// they depend on each other.
+fn read_document(document: &[u8], zipkin: &mut Vec<ZipkinSpan>) -> Result<Vec<ResourceSpans>, Error> {
+    let mut read_zipkin = || {
+        unsupported::check_zipkin(document)?;
+        zipkin.extend(zipkin::read(document)?);
+        Ok(Vec::new())
+    };
     if document.first() != Some(&b'{') {
-        return Err(unsupported::unsupported_list(document));
+        return read_zipkin();
     }
     let FieldNames(names) = json::message(document)?;
     let has = |name: &str| names.iter().any(|known| known == name);
     if has("data") || (has("spans") && has("processes")) {
         return jaeger::read(document);
+    }
+    if has("traceId") && has("id") {
+        return read_zipkin();
     }
     if has("SpanContext") || (has("context") && has("start_time")) {
         let span: console::ConsoleSpan = json::message(document)?;

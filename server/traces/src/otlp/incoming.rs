@@ -8,7 +8,9 @@ use std::collections::HashSet;
 
 use cleave_core::clock::Clock;
 use cleave_core::telemetry::fields;
+use common::characters::is_unsafe;
 use parking_lot::Mutex;
+use protocol::name::traced::TRACED_NAME_BYTES_MAX;
 use protocol::span::{Attribute, CallerStages, Link, Stages, Value};
 use protocol::{
     CalleeStages, EdgeName, ErrorCode, HandlerName, NodeName, Span, SpanId, SpanKind, SpanStatus, TraceId,
@@ -20,11 +22,11 @@ use super::model::{self, InstrumentationScope, KeyValue, Resource, TracesData, f
 
 mod logs;
 mod shared_ids;
-mod slug;
+pub(super) mod slug;
 mod values;
 
 use shared_ids::SharedIds;
-use slug::slug;
+use slug::{service_slug, slug};
 use values::{BoundedAttributes, own_attribute, text_value, truncate};
 
 /// Maximum number of attributes per span, including those that preserve a foreign span. The same as OpenTelemetry's
@@ -170,12 +172,8 @@ impl SpanConverter {
     }
 
     fn handler(&self, service: &str, is_ours: bool) -> HandlerName {
-        let valid = HandlerName::parse(service)
-            .ok()
-            .filter(|name| !name.is_external() && (is_ours || !name.is_reserved()));
-        let name = valid.unwrap_or_else(|| {
-            HandlerName::parse(&slug(service, "service")).expect("a slug is a valid handler name")
-        });
+        let name = handler_name_for_service(service);
+        let name = if is_ours || !name.is_reserved() { name } else { slug_as_handler(service) };
         if self.intern_name(name.as_str()) {
             name
         } else {
@@ -193,7 +191,9 @@ impl SpanConverter {
         });
         let node = node.filter(|node| self.intern_name(node.as_str()));
         node.unwrap_or_else(|| {
-            NodeName::parse(handler.as_str()).expect("a handler name is a valid node name")
+            let name =
+                HandlerName::parse(handler.as_str()).unwrap_or_else(|_| slug_as_handler(handler.as_str()));
+            NodeName::parse(name.as_str()).expect("a handler name is a valid node name")
         })
     }
 
@@ -358,14 +358,24 @@ pub fn attribute_to_json(pair: &KeyValue) -> serde_json::Value {
     values::value_to_json(pair.value.as_ref())
 }
 
-/// Returns the handler name that represents a service: its own name if that is valid, else a slug of it.
+/// Returns the name of a service in traces. It is a slug if the name is empty or looks like an external callee.
 pub fn handler_name_for_service(service: &str) -> HandlerName {
-    let valid = HandlerName::parse(service)
-        .ok()
-        .filter(|name| !name.is_external());
-    valid.unwrap_or_else(|| {
-        HandlerName::parse(&slug(service, "service")).expect("a slug is a valid handler name")
-    })
+    let own = HandlerName::parse_traced(&printable_name(service)).ok();
+    own.filter(|name| !name.is_external())
+        .unwrap_or_else(|| slug_as_handler(service))
+}
+
+fn slug_as_handler(service: &str) -> HandlerName {
+    HandlerName::parse(&service_slug(service)).expect("a slug is a valid handler name")
+}
+
+/// Returns a name of limited length in which U+FFFD replaces the characters that can control a terminal.
+pub fn printable_name(text: &str) -> String {
+    let mut name = text[..text.floor_char_boundary(2 * TRACED_NAME_BYTES_MAX)]
+        .trim()
+        .replace(is_unsafe, "\u{fffd}");
+    name.truncate(name.floor_char_boundary(TRACED_NAME_BYTES_MAX));
+    name
 }
 
 /// Returns true for names with a special meaning in Cleave. Attributes of foreign spans with these names are dropped.

@@ -72,7 +72,7 @@ fn method(span: &Span) -> Option<&str> {
 }
 
 /// Returns true if the span was recorded by another program.
-pub(super) fn is_foreign(span: &Span) -> bool {
+pub fn is_foreign(span: &Span) -> bool {
     find_text(span, fields::SCOPE_NAME).is_some()
 }
 

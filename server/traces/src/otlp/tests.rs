@@ -280,16 +280,15 @@ fn foreign_span_keeps_its_data() {
     let span = &ingested.spans[0];
     assert_eq!(
         (span.handler.as_str(), span.node.as_str()),
-        ("cart-service", "host-home")
+        ("Cart Service", "host-home")
     );
     assert_eq!(span.name.as_ref(), "GET /<script>\u{7}\u{202e}");
-    assert_eq!(span.peer.as_ref().map(|peer| peer.as_str()), Some("billing-eu"));
+    assert_eq!(span.peer.as_ref().map(|peer| peer.as_str()), Some("Billing (EU)"));
     assert_eq!(span.link.map(|link| link.trace_id), Some(TraceId(11)));
     let text = |value: &str| Some(Value::Text(value.into()));
     for (key, value) in [
         ("otel.scope.name", text("my.library")),
         ("otel.scope.version", text("1.2")),
-        ("service.name", text("Cart Service")),
         ("cleave.trace_state", text("vendor=1")),
         ("resource.telemetry.sdk.language", text("python")),
         ("list", text("[1,\"x\"]")),

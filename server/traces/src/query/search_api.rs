@@ -13,7 +13,7 @@ use sqlx::sqlite::SqliteConnection;
 
 use self::search_run::SearchRun;
 use super::search::{Search, TraceFacts, build_prefilter};
-use crate::query::Query;
+use super::{Column, Condition, Field, Literal, Op, Query, service_names};
 use crate::store::read::{Filter, Position, StoredTrace};
 use crate::store::span_columns::SpanColumns;
 use crate::store::{blocks, read};
@@ -36,8 +36,25 @@ impl Traces {
         let inner = &self.0;
         let fault = |error| inner.db.error(error);
         let mut connection = inner.db.readers().acquire().await.map_err(fault)?;
-        if let Some(text) = query.q.as_deref().filter(|text| !text.trim().is_empty()) {
-            let query = Query::parse(text).map_err(|fault| Error::QuerySyntax(fault.to_string()))?;
+        let text = query.q.as_deref().filter(|text| !text.trim().is_empty());
+        let mut search = text.map(|text| inner.parse_query(text)).transpose()?;
+        if let Some(handler) = &query.handler {
+            let name = Literal::Text(handler.to_string());
+            let by_name = Query::Spans(Condition::Compare(
+                Field::Builtin(Column::Handler),
+                Op::Equal,
+                name,
+            ));
+            let resolved = service_names::resolve(by_name.clone(), &inner.strings);
+            if resolved == by_name {
+                // The first string drives the query. Edges are rarer than handlers, so they come first.
+                filter.strings.push(handler.to_string());
+            } else {
+                let both = |left, right| Query::And(Box::new(left), Box::new(right));
+                search = search.into_iter().chain([resolved]).reduce(both);
+            }
+        }
+        if let Some(query) = search {
             apply_prefilter(&mut filter, &query);
             let run = SearchRun::new(inner, query, filter);
             return Ok(run.run(&mut connection).await.map_err(fault)?);
@@ -65,8 +82,8 @@ impl Traces {
         trace_id: TraceId,
         query: &str,
     ) -> Result<Option<(Arc<SpanColumns>, Vec<u32>)>, Error> {
-        let query = Query::parse(query).map_err(|fault| Error::QuerySyntax(fault.to_string()))?;
         let inner = &self.0;
+        let query = inner.parse_query(query)?;
         let found = inner.find(trace_id, Arc::new(query)).await;
         Ok(found.map_err(|error| inner.db.error(error))?)
     }
@@ -113,6 +130,11 @@ impl Traces {
 }
 
 impl Inner {
+    fn parse_query(&self, text: &str) -> Result<Query, Error> {
+        let query = Query::parse(text).map_err(|fault| Error::QuerySyntax(fault.to_string()))?;
+        Ok(service_names::resolve(query, &self.strings))
+    }
+
     async fn find(
         &self,
         trace_id: TraceId,
@@ -221,10 +243,8 @@ fn filter_from_query(query: &TraceQuery) -> Result<Filter, Error> {
     };
     let ns = |ms: u64| i64::try_from(ms.saturating_mul(1_000_000)).unwrap_or(i64::MAX);
     let fine = |us: u64| i64::try_from(us.saturating_mul(1_000)).unwrap_or(i64::MAX);
-    let handler = query.handler.as_ref().map(|handler| handler.as_str().to_owned());
     Ok(Filter {
-        // The first string drives the query. Edges are rarer than handlers, so they come first.
-        strings: query.edge.clone().into_iter().chain(handler).collect(),
+        strings: query.edge.clone().into_iter().collect(),
         min_ns: query.min_ms.map(ns).max(query.min_us.map(fine)),
         max_ns: query
             .max_ms

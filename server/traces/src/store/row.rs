@@ -49,7 +49,7 @@ pub(super) fn span_id(number: i64) -> SpanId {
 
 /// Returns the handler with this string id.
 pub(super) fn handler(string_id: i64, strings: &StringTable) -> Result<HandlerName, sqlx::Error> {
-    HandlerName::parse(&strings.text(string_id)?).map_err(|_| corrupt_value("a handler's name"))
+    HandlerName::parse_traced(&strings.text(string_id)?).map_err(|_| corrupt_value("a handler's name"))
 }
 
 /// Returns the node with this string id.

@@ -7,11 +7,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use parking_lot::RwLock;
-use protocol::Span;
+use protocol::{HandlerName, Span};
 use rustc_hash::FxHashMap;
 use sqlx::Connection;
 use sqlx::sqlite::SqliteConnection;
 
+use crate::otlp::service_slug;
 use crate::store::block::StringIds;
 
 /// Maximum number of strings: thousands of handlers with dozens of edges each.
@@ -25,6 +26,8 @@ pub(crate) struct StringTable(RwLock<Maps>);
 struct Maps {
     ids: FxHashMap<Arc<str>, u32>,
     texts: FxHashMap<u32, Arc<str>>,
+    /// Names of foreign services that no handler can have, by their slugs.
+    by_slug: FxHashMap<String, Vec<Arc<str>>>,
 }
 
 impl StringTable {
@@ -102,6 +105,11 @@ impl StringTable {
         known.ids.get(text).copied()
     }
 
+    /// Returns the names of the foreign services that have this slug, but are not called so.
+    pub(crate) fn with_slug(&self, slug: &str) -> Vec<Arc<str>> {
+        self.0.read().by_slug.get(slug).cloned().unwrap_or_default()
+    }
+
     /// Returns the string with this id.
     pub(crate) fn get(&self, id: u32) -> Option<Arc<str>> {
         let known = self.0.read();
@@ -120,6 +128,13 @@ impl StringTable {
 
     fn insert(&self, id: u32, text: Arc<str>) {
         let mut known = self.0.write();
+        if HandlerName::parse(&text).is_err() && text.parse::<protocol::EdgeName>().is_err() {
+            known
+                .by_slug
+                .entry(service_slug(&text))
+                .or_default()
+                .push(Arc::clone(&text));
+        }
         known.ids.insert(Arc::clone(&text), id);
         known.texts.insert(id, text);
     }

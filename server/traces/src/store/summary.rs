@@ -231,7 +231,7 @@ impl Summary {
         missing: u32,
         resolve: impl Fn(u32) -> Option<Arc<str>>,
     ) -> Option<TraceSummary> {
-        let handler = |string_id| HandlerName::parse(&resolve(string_id)?).ok();
+        let handler = |string_id| HandlerName::parse_traced(&resolve(string_id)?).ok();
         let mut handlers = Vec::with_capacity(self.handlers.len());
         for string_id in &self.handlers {
             handlers.push(handler(*string_id)?);

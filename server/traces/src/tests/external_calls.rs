@@ -37,7 +37,8 @@ async fn file_of_the_previous_version_takes_statements_and_is_then_refused_by_it
     let refused = Db::open(&file, previous, db::Synchronous::Normal)
         .await
         .unwrap_err();
-    assert!(refused.to_string().contains("2026122601"), "{refused}");
+    let newest = store::MIGRATIONS.last().unwrap().version.to_string();
+    assert!(refused.to_string().contains(&newest), "{refused}");
 }
 
 #[tokio::test]

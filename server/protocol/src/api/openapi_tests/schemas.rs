@@ -326,7 +326,7 @@ impl Schemas {
 
 fn options(attributes: &[Attribute]) -> Options {
     const KNOWN: &str = "content default deny_unknown_fields flatten into rename rename_all skip skip_serializing_if \
-                         tag try_from untagged";
+                         tag try_from untagged deserialize_with";
     let mut options = Options::new();
     for attribute in attributes
         .iter()

@@ -272,14 +272,14 @@ fn is_true(pair: &KeyValue) -> bool {
 }
 
 /// Parses an id, which may lack leading zeros. Returns an empty one if it is invalid.
-fn parse_id(text: &str, digits: usize) -> Vec<u8> {
+pub(super) fn parse_id(text: &str, digits: usize) -> Vec<u8> {
     if text.is_empty() || text.len() > digits {
         return Vec::new();
     }
     decode_hex(&format!("{text:0>digits$}")).unwrap_or_default()
 }
 
-fn parse_kind(kind: &str) -> SpanKind {
+pub(super) fn parse_kind(kind: &str) -> SpanKind {
     match kind {
         "server" => SpanKind::Server,
         "client" => SpanKind::Client,

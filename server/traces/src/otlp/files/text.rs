@@ -1,4 +1,4 @@
-//! Decodes the text of a trace file from any supported encoding. A compressed file is rejected with a remedy.
+//! Decodes the text of a trace file from any supported encoding.
 
 use std::borrow::Cow;
 
@@ -6,16 +6,19 @@ use cleave_core::text;
 
 use super::super::Error;
 
-/// First bytes of a gzip file.
-const GZIP: [u8; 2] = [0x1f, 0x8b];
+/// The byte-order mark in UTF-8.
+pub(super) const UTF8_MARK: &[u8] = b"\xef\xbb\xbf";
 
-/// Converts a file to UTF-8 without a byte-order mark.
-pub fn to_utf8(file: &[u8]) -> Result<Cow<'_, [u8]>, Error> {
-    if file.starts_with(&GZIP) {
-        return Err(Error::File(
-            "the file is compressed; decompress it with `gunzip` first".to_owned(),
-        ));
-    }
+/// Returns true if a file begins like JSON in UTF-16 or UTF-32.
+pub(super) fn is_wide(file: &[u8]) -> bool {
+    matches!(
+        file,
+        [0xfe | 0xff, ..] | [1..=0x7f, 0, ..] | [0, 1..=0x7f, ..] | [0, 0, 0xfe, 0xff, ..]
+    )
+}
+
+/// Converts text to UTF-8 without a byte-order mark.
+pub(super) fn to_utf8(file: &[u8]) -> Result<Cow<'_, [u8]>, Error> {
     match text::decode(file) {
         Ok(Cow::Borrowed(text)) => Ok(Cow::Borrowed(text.as_bytes())),
         Ok(Cow::Owned(text)) => Ok(Cow::Owned(text.into_bytes())),
@@ -42,11 +45,7 @@ mod tests {
         ] {
             assert_eq!(to_utf8(&file).unwrap().as_ref(), text.as_bytes(), "{file:?}");
         }
-        for broken in [
-            &[0xff, 0xfe, 1][..],
-            &[0xff, 0xfe, 0, 0xd8, 0, 0],
-            &[0x1f, 0x8b, 8],
-        ] {
+        for broken in [&[0xff, 0xfe, 1][..], &[0xff, 0xfe, 0, 0xd8, 0, 0]] {
             assert!(to_utf8(broken).is_err(), "{broken:?}");
         }
         assert_eq!(to_utf8(b"").unwrap().as_ref(), b"");

@@ -22,6 +22,12 @@ const SNIFF_BYTES_MAX: usize = 64 << 10;
 /// Returns an error that names the format of a text that is not JSON, or `None` if the format is unknown.
 pub(super) fn unsupported_text(file: &[u8]) -> Option<Error> {
     let file = file.get(..SNIFF_BYTES_MAX).unwrap_or(file);
+    let is_tar = file.get(257..262) == Some(b"ustar");
+    if is_tar || file.starts_with(b"PK\x03\x04") || file.starts_with(b"\x28\xb5\x2f\xfd") {
+        return Some(Error::File(
+            "the file is packed with tar, zip or zstd; unpack it first".to_owned(),
+        ));
+    }
     let text = String::from_utf8_lossy(file);
     let (_, exporter) = CONSOLE_FORMATS.iter().find(|(mark, _)| text.contains(mark))?;
     Some(Error::File(format!(
@@ -30,16 +36,17 @@ pub(super) fn unsupported_text(file: &[u8]) -> Option<Error> {
     )))
 }
 
-/// Returns the error for a document that is not an object.
-pub(super) fn unsupported_list(document: &[u8]) -> Error {
+/// Fails unless a document looks like version 2 of Zipkin's format.
+pub(super) fn check_zipkin(document: &[u8]) -> Result<(), Error> {
     let text = String::from_utf8_lossy(document.get(..SNIFF_BYTES_MAX).unwrap_or(document));
-    let is_zipkin = text.starts_with('[') && text.contains("\"traceId\"") && text.contains("\"id\"");
-    Error::File(if is_zipkin {
-        "the file is a list of spans in Zipkin's format, which is not supported; save the trace as OTLP JSON"
-            .to_owned()
+    let reason = if !text.starts_with(['[', '{']) || !text.contains("\"traceId\"") {
+        format!("the file has no spans in a known format; supported are {SUPPORTED_FORMATS}")
+    } else if text.contains("\"binaryAnnotations\"") {
+        "the file has version 1 of Zipkin's format; download the traces from `/api/v2`".to_owned()
     } else {
-        format!("the file is not a JSON object; supported are {SUPPORTED_FORMATS}")
-    })
+        return Ok(());
+    };
+    Err(Error::File(reason))
 }
 
 /// Returns the error for an object of an unknown format. `names` are its fields.
@@ -55,5 +62,4 @@ pub(super) fn unsupported_object(names: &[String]) -> Error {
     ))
 }
 
-const SUPPORTED_FORMATS: &str =
-    "OTLP's JSON, files saved by Grafana or Jaeger, and output of the console exporters of Python and Go";
+const SUPPORTED_FORMATS: &str = "OTLP's JSON, files saved by Grafana, Jaeger or Zipkin, and output of the console exporters of Python and Go";

@@ -8,10 +8,10 @@
 use protocol::{SpanId, TraceId};
 use rustc_hash::FxHashMap;
 
+use crate::service_calls::SECOND_ID_MASK;
+
 /// Maximum number of ids per generation: some seconds of busy senders.
 const IDS_MAX: usize = 65_536;
-/// Mask that derives the second id from the first.
-const SECOND_ID_MASK: u64 = 0x9e37_79b9_7f4a_7c15;
 
 type Id = (TraceId, SpanId);
 

@@ -2,6 +2,11 @@
 
 use protocol::name::{NAME_BYTES_MAX, RESERVED};
 
+/// Returns the slug of a service, by which queries find it too.
+pub fn service_slug(service: &str) -> String {
+    slug(service, "service")
+}
+
 /// Returns the slug of a text. If it has no usable character, the slug is `kind` with a hash.
 pub(super) fn slug(text: &str, kind: &str) -> String {
     let mut slug = String::new();

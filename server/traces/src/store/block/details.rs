@@ -356,7 +356,7 @@ impl<'a> NameResolver<'a> {
         if let Some(known) = self.handlers.get(&string_id) {
             return Ok(known.clone());
         }
-        let name = HandlerName::parse(&self.text(string_id)?).map_err(|_| CorruptBlock {
+        let name = HandlerName::parse_traced(&self.text(string_id)?).map_err(|_| CorruptBlock {
             part: super::head::PART,
             fault: "has an invalid handler name",
         })?;

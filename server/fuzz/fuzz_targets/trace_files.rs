@@ -1,0 +1,6 @@
+//! Reads the input as a trace file of any format, also as gzip. Run it with `cargo fuzz run trace_files` in `server` and
+//! a nightly compiler. Every test run also executes its body with damaged files of Zipkin.
+
+#![no_main]
+
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| cleave_traces::otlp::files::check_input(bytes));

@@ -1,0 +1,77 @@
+//! The table of foreign edges in `cleave ls edges`.
+
+use protocol::api::foreign_edges::{EdgeEnd, EdgeEndKind, ForeignEdges};
+use protocol::format::{count, plural};
+
+use crate::cli::output::{Table, duration, enum_name, list, time};
+
+/// Renders the edges, and says what their numbers cover.
+pub(super) fn render(report: &ForeignEdges) -> String {
+    let Some(range) = report.range.filter(|_| !report.services.is_empty()) else {
+        return "no stored traces of foreign services; send some with `cleave up --otlp`, or use `cleave trace --import`\n"
+            .to_owned();
+    };
+    let heading = &[
+        "FOREIGN EDGE",
+        "STORED CALLS",
+        "FAILED",
+        "P50",
+        "P99",
+        "OVERHEAD",
+        "OF REQUEST",
+    ];
+    let mut table = Table::new(heading, &[1, 2, 3, 4, 5, 6]);
+    let unknown = || "-".to_owned();
+    for edge in &report.edges {
+        table.row([
+            format!("{} -> {}", name(&edge.caller), name(&edge.callee)),
+            edge.calls.to_string(),
+            edge.errors.to_string(),
+            duration(edge.p50_ns),
+            duration(edge.p99_ns),
+            edge.overhead
+                .map_or_else(unknown, |overhead| duration(overhead.p50_ns)),
+            edge.overhead
+                .map_or_else(unknown, |overhead| format!("{:.1} %", overhead.share * 100.0)),
+        ]);
+    }
+    let mut text = if report.edges.is_empty() { String::new() } else { table.render() };
+    let has_edge = |service: &EdgeEnd| {
+        report
+            .edges
+            .iter()
+            .any(|edge| [&edge.caller, &edge.callee].contains(&service))
+    };
+    let alone = report
+        .services
+        .iter()
+        .filter(|service| service.known_as.is_none() && !has_edge(service));
+    let alone: Vec<String> = alone.map(name).collect();
+    if !alone.is_empty() {
+        text += &format!("Foreign services without calls: {}\n", list(alone));
+    }
+    if report.edges_omitted > 0 {
+        text += &format!(
+            "{} with fewer calls left out.\n",
+            plural(report.edges_omitted, "edge is", "edges are")
+        );
+    }
+    let mut traces = plural(report.traces_stored, "stored trace", "stored traces");
+    if report.traces_read < report.traces_stored {
+        traces = format!("a sample of {} of {traces}", count(report.traces_read));
+    }
+    let [since, until] = [range.since_unix_ms, range.until_unix_ms].map(|ms| time(ms.cast_signed()));
+    text += &format!("Foreign numbers cover {traces} from {since} to {until}, not all calls.\n");
+    if !report.edges.is_empty() {
+        text += "OVERHEAD is the median of the caller's time minus the callee's. It needs spans of both.\n";
+    }
+    text
+}
+
+fn name(end: &EdgeEnd) -> String {
+    match (end.kind, &end.known_as) {
+        (_, Some(known_as)) => format!("{} ({known_as})", end.name),
+        (EdgeEndKind::Service, None) => end.name.clone(),
+        (kind, None) => format!("{} ({})", end.name, enum_name(&kind)),
+    }
+}
