@@ -86,7 +86,7 @@ fn graph_input(graph: MapGraph) -> Result<LayoutInput, Failure> {
         };
         calls.insert(edge, line.calls);
     }
-    Ok(LayoutInput::new(places, &calls, graph.width).with_box_width(graph.box_width))
+    Ok(LayoutInput::new(places, &calls, graph.width).for_graph(graph.box_width))
 }
 
 fn check_pixels(name: &str, pixels: u32, allowed: RangeInclusive<u32>) -> Result<(), Failure> {

@@ -14,6 +14,8 @@ const LABELLED_MAX: usize = 200;
 const HEIGHT: f64 = 18.0;
 /// Width of a label between nodes, such as `quic 4.1/s · 35 ms`, and of a label within a node.
 const WIDTHS: (f64, f64) = (130.0, 98.0);
+/// Width of a label with one figure, such as `+2.30 ms`.
+const SHORT_WIDTH: f64 = 72.0;
 /// Space around a label.
 const MARGIN: f64 = 2.0;
 /// Distance between the points that stand for a line.
@@ -51,7 +53,11 @@ pub(super) fn place(scene: &Scene, input: &LayoutInput, curves: &[Curve]) -> Vec
     order.sort_by_key(|at| lines[*at].len());
     for at in order {
         let line = &lines[at];
-        let w = if input.is_within_node(input.edges[at]) { WIDTHS.1 } else { WIDTHS.0 };
+        let w = match (input.has_short_labels, input.is_within_node(input.edges[at])) {
+            (true, _) => SHORT_WIDTH,
+            (false, true) => WIDTHS.1,
+            (false, false) => WIDTHS.0,
+        };
         let candidates = line
             .iter()
             .enumerate()

@@ -36,6 +36,8 @@ pub struct LayoutInput {
     pub(super) width: u32,
     /// Width of the boxes in the wide layout.
     pub(super) box_width: u32,
+    /// True if each label is only one figure.
+    pub(super) has_short_labels: bool,
 }
 
 /// A machine with its nodes, and the indices of their handlers.
@@ -62,13 +64,19 @@ impl LayoutInput {
             edges,
             width,
             box_width: HANDLER_WIDTH as u32,
+            has_short_labels: false,
         }
     }
 
-    /// Changes the width of the boxes, for names that need more room than those of handlers.
+    /// Adapts the layout to the graph of a client: its names can be longer than those of handlers, and its labels are
+    /// shorter.
     #[must_use]
-    pub fn with_box_width(self, box_width: u32) -> Self {
-        Self { box_width, ..self }
+    pub fn for_graph(self, box_width: u32) -> Self {
+        Self {
+            box_width,
+            has_short_labels: true,
+            ..self
+        }
     }
 
     /// Returns the machines, that of the home node first.

@@ -18,6 +18,8 @@ use super::{HANDLER_HEIGHT, LayoutInput, PADDING, ROW_GAP, Scene, columns};
 
 /// Smallest and largest gap between two columns.
 const COLUMN_GAP: (f64, f64) = (64.0, 280.0);
+/// Smallest gap with room for a short label. Its figure is the point of such a map, which may scroll instead.
+const LABELLED_GAP: f64 = 96.0;
 /// Height of a track with room for a label, and of one without.
 const TRACK_HEIGHT: (f64, f64) = (24.0, 8.0);
 /// Number of edges outside of blocks up to which tracks have room for labels.
@@ -41,14 +43,15 @@ pub(super) fn scene(input: &LayoutInput) -> Scene {
     let (machines, box_width) = (input.machines(), f64::from(input.box_width));
     let margin = if machines.len() > 1 { 2.0 * PADDING } else { PADDING };
     let room = f64::from(input.width) - 2.0 * margin;
-    let fitting = ((room + COLUMN_GAP.0) / (box_width + COLUMN_GAP.0)) as usize;
+    let gap_min = if input.has_short_labels { LABELLED_GAP } else { COLUMN_GAP.0 };
+    let fitting = ((room + gap_min) / (box_width + gap_min)) as usize;
     let plan = Plan::new(input, machines, fitting);
     let graph = plan.graph();
     let map = ordering::arrange(plan.parts(), &graph);
 
     let gaps = *map.columns.end() as f64;
     let boxes = (gaps + 1.0) * box_width;
-    let gap = ((room - boxes) / gaps.max(1.0)).clamp(COLUMN_GAP.0, COLUMN_GAP.1);
+    let gap = ((room - boxes) / gaps.max(1.0)).clamp(gap_min, COLUMN_GAP.1);
     let content = boxes + gaps * gap;
     // A layout that is narrower than its frame is centered.
     let first = margin + (room - content).max(0.0) / 2.0;

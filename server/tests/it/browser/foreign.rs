@@ -144,6 +144,9 @@ async fn import(page: &mut Page, folder: &Path) {
         page.texts("[data-part='postgresql'] span").await,
         ["foreign database"]
     );
+    let mut labels = page.texts(".map-label").await;
+    labels.sort();
+    assert_eq!(labels, ["+3.00 ms", "+3.00 ms", "100 calls", "200 calls"]);
     let has_room = format!(
         "(name => name.scrollWidth <= name.clientWidth)(document.querySelector(\"[data-part='{STOCK}'] b\"))"
     );
@@ -158,8 +161,8 @@ async fn wait_prediction(page: &mut Page, predicted: &str, change: &str) {
 
 async fn merge(page: &mut Page) {
     let (merge, split) = (
-        json!(["1.0", "−3.00 ms", "≈ 17.0 ms"]),
-        json!(["2.0", "+6.00 ms", "≈ 26.0 ms"]),
+        json!(["1.00", "−3.00 ms", "≈ 17.0 ms"]),
+        json!(["2.00", "+6.00 ms", "≈ 26.0 ms"]),
     );
     wait_rows(
         page,

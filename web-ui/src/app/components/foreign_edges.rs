@@ -5,7 +5,22 @@ use std::cmp::Reverse;
 use leptos::prelude::*;
 use protocol::api::foreign_edges::{EdgeEnd, EdgeEndKind, ForeignEdge, ForeignEdges};
 
+use crate::app::shell;
 use crate::{foreign, format};
+
+/// Returns where the figures come from. Imported traces can be old, so the times have their year if it is not this one.
+pub fn source(edges: &ForeignEdges) -> String {
+    foreign::source(edges, |unix_ms| {
+        let year = js_sys::Date::new(&(unix_ms as f64).into()).get_full_year();
+        let moment = shell::moment(unix_ms);
+        match moment.rsplit_once(' ') {
+            Some((day, time)) if year != js_sys::Date::new_0().get_full_year() => {
+                format!("{day} {year} {time}")
+            }
+            _ => moment,
+        }
+    })
+}
 
 /// Returns the table. The edges with the most overhead come first.
 pub fn table(edges: &ForeignEdges) -> AnyView {

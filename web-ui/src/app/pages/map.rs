@@ -126,9 +126,9 @@ fn handlers_page(services: ForeignState) -> AnyView {
             {side_panel::panel(view)}
         </div>
         <div class="map-dock">{placement_change::panel(view)} {traffic::card(live)}</div>
-        {foreign::section(services)}
         {faults::card(view)}
         {history_slider::card(view)}
+        {foreign::section(services)}
         <div class="columns map-foot">
             {footer::recent_traces(live)}
             <div class="stack">{footer::health_card(live, view.health_issues)} {footer::events(view)}</div>

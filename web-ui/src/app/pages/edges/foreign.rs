@@ -6,7 +6,6 @@ use protocol::api::foreign_edges::ForeignEdges;
 
 use crate::app::components::foreign_edges;
 use crate::app::live::FetchState;
-use crate::app::shell;
 use crate::foreign;
 use crate::period::Period;
 use crate::route::{MapUrl, Route};
@@ -41,7 +40,7 @@ pub fn card(edges: Memo<Option<ForeignEdges>>, period: Memo<Period>) -> AnyView 
                     <a class="btn small" href=map>"Map and predictions"</a>
                 </div>
                 <p class="soft small">
-                    {move || edges.with(|edges| Some(foreign::source(edges.as_ref()?, shell::moment)))}
+                    {move || edges.with(|edges| edges.as_ref().map(foreign_edges::source))}
                     " The overhead is the median of the caller's time minus the callee's."
                 </p>
                 {move || edges.with(|edges| edges.as_ref().map(foreign_edges::table))}

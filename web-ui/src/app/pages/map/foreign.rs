@@ -16,10 +16,10 @@ use protocol::api::foreign_edges::{ForeignEdges, ForeignEdgesQuery};
 use protocol::api::predictions::Prediction;
 
 use self::import::Import;
+use crate::app::api;
 use crate::app::components::{async_state, badges, foreign_edges, period_fields};
 use crate::app::live::{FetchState, fetch_repeatedly, follow, live, store_result};
 use crate::app::navigation::{Navigation, navigation};
-use crate::app::{api, shell};
 use crate::foreign::plan::Plan;
 use crate::period::Period;
 use crate::route::{MapUrl, Route};
@@ -181,8 +181,7 @@ impl ForeignState {
     }
 
     fn source(self) -> Option<String> {
-        self.edges
-            .with(|edges| Some(foreign::source(edges.as_ref()?, shell::moment)))
+        self.edges.with(|edges| edges.as_ref().map(foreign_edges::source))
     }
 }
 

@@ -226,7 +226,7 @@ fn ranking_table(
         view! {
             <tr data-boundary=text.clone()>
                 <td><a class="strong" data-row="" data-in-place="" href=href>{text.clone()}</a></td>
-                <td class="num wide">{format!("{:.1}", boundary.calls_per_request)}</td>
+                <td class="num wide">{format!("{:.2}", boundary.calls_per_request)}</td>
                 <td class="num strong">{foreign::change(boundary.mean_change_ns)}</td>
                 <td class="num">{foreign::estimate(predicted.map(|ns| ns.p50))}</td>
                 <td class="num wide">{foreign::estimate(predicted.and_then(|ns| ns.p99))}</td>
@@ -235,6 +235,10 @@ fn ranking_table(
         .into_any()
     };
     let rows: Vec<AnyView> = boundaries.iter().take(RANKS_MAX).map(row).collect();
+    let omitted = (boundaries.len() > RANKS_MAX).then(|| {
+        let text = format!("These are the first {RANKS_MAX} of {}.", boundaries.len());
+        view! { <p class="small faint">{text}</p> }
+    });
     (!rows.is_empty()).then(|| {
         view! {
             <table class="foreign-table ranking">
@@ -249,6 +253,7 @@ fn ranking_table(
                 </thead>
                 <tbody>{rows}</tbody>
             </table>
+            {omitted}
         }
         .into_any()
     })
