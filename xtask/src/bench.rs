@@ -77,7 +77,8 @@ Names:
              compared with yamux and h2 (about three minutes)
   moves      Failed calls during a thousand placement changes of every kind under constant load
              (about three minutes; needs `cargo xtask build` first)
-  predict    Errors of `cleave predict` for five placements of the shop (about five minutes; needs
+  predict    Errors of `cleave predict` for five placements of the shop, and for its traces without
+             Cleave's attributes; time and memory for 100,000 traces (about eight minutes; needs
              `cargo xtask build` first)
   public     Public functions of the shop's catalog: calls per second of CPU time, compared with
              native servers of tonic for gRPC and of axum for JSON (about two minutes; needs
@@ -115,7 +116,7 @@ pub struct Options {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=10_000))]
     minutes: Option<u32>,
 
-    /// With `calls`, `queue` and `resilience`: only rows whose names begin with this
+    /// With `calls`, `predict`, `queue` and `resilience`: only rows whose names begin with this
     #[arg(long, value_name = "PREFIX")]
     only: Option<String>,
 
@@ -164,8 +165,8 @@ fn check_options(options: &Options) -> Result<()> {
     if has_calibration && name != CALIBRATION {
         bail!("--repetitions and --minutes belong to `{CALIBRATION}`, not to `{name}`");
     }
-    if options.only.is_some() && !matches!(name, CALLS | QUEUE | RESILIENCE) {
-        bail!("--only belongs to `{CALLS}`, `{QUEUE}` and `{RESILIENCE}`, not to `{name}`");
+    if options.only.is_some() && !matches!(name, CALLS | "predict" | QUEUE | RESILIENCE) {
+        bail!("--only belongs to `{CALLS}`, `predict`, `{QUEUE}` and `{RESILIENCE}`, not to `{name}`");
     }
     if options.waiting.is_some() && name != QUEUE {
         bail!("--waiting belongs to `{QUEUE}`, not to `{name}`");
@@ -182,7 +183,7 @@ fn arguments(options: &Options) -> Vec<String> {
             let minutes = options.minutes.unwrap_or(MINUTES);
             vec![repetitions.to_string(), minutes.to_string()]
         }
-        CALLS | RESILIENCE => vec![only()],
+        CALLS | "predict" | RESILIENCE => vec![only()],
         QUEUE => vec![only(), waiting_messages(options).to_string()],
         _ => Vec::new(),
     }

@@ -4,7 +4,12 @@
 //! replays each `request`, with other costs for the calls that `places` routes differently, and with the CPU load of
 //! `queueing`. A call costs more if its process was `idle` before. All except `source` and `traces` are pure. To
 //! measure the error, both placements get the same load. The original placement is always restored.
+//!
+//! `advice` ranks the boundaries between handlers with the same estimate. `boundaries` predicts for other systems, whose
+//! spans have no stages.
 
+pub mod advice;
+pub mod boundaries;
 mod costs;
 pub mod document;
 mod estimate;

@@ -4,8 +4,13 @@ use crate::format;
 use crate::reports::document::{Section, Table};
 use crate::statistics::statements::SharedTable;
 
-const MEANING: &str = "The split works, but its sides are not independent: they need the same database, and a change of \
-    such a table concerns both. To separate them, let one handler own the table, and let the others call it.";
+/// Says what a shared table means, and how to avoid it. `user` is what uses tables, such as `handler`.
+pub(crate) fn meaning(user: &str) -> String {
+    format!(
+        "The split works, but its sides are not independent: they need the same database, and a change of such a table \
+         concerns both. To separate them, let one {user} own the table, and let the others call it."
+    )
+}
 
 /// Counts the shared tables of a placement, if it has any.
 pub(crate) fn sentence(placement: &str, tables: &[SharedTable]) -> Option<String> {
@@ -29,7 +34,7 @@ pub(crate) fn section(placement: &str, tables: &[SharedTable]) -> Option<Section
         }
     }
     (!tables.is_empty()).then(|| Section {
-        paragraphs: vec![MEANING.to_owned()],
+        paragraphs: vec![meaning("handler")],
         ..Section::with_table(&format!("Tables that both sides use in {placement}"), table)
     })
 }

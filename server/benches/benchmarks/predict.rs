@@ -3,6 +3,8 @@
 //! Each prediction runs as a user would start it, with `--run`. The first one only has the server's built-in estimate of
 //! calls between processes. The later ones know the calls of the earlier placements, but not those of their own.
 
+mod foreign;
+
 use std::process::{Command, Stdio};
 
 use serde_json::Value;
@@ -33,8 +35,21 @@ const PREDICTIONS: [([&str; 2], [&str; 2]); 5] = [
     (["apart_p50", "apart_p99"], ["--placement", "apart"]),
 ];
 
-/// Runs all benchmarks of `predict`.
-pub fn rows() -> Vec<Row> {
+/// Runs the benchmarks of `predict`. `only` selects those for trace files by the beginning of their names.
+pub fn rows(only: &str) -> Vec<Row> {
+    match only {
+        "foreign" => foreign::error_rows(),
+        "size" => foreign::size_rows(),
+        _ => {
+            let all = [handler_rows(), foreign::error_rows(), foreign::size_rows()]
+                .into_iter()
+                .flatten();
+            all.filter(|row| row.name.starts_with(only)).collect()
+        }
+    }
+}
+
+fn handler_rows() -> Vec<Row> {
     let directory = tempfile::tempdir().expect("a directory for home");
     let home = Process::shop(directory.path());
     let mut rows = Vec::new();

@@ -1,8 +1,11 @@
-//! `cleave predict`: estimates the latency of another placement, and measures the error if asked.
+//! `cleave predict`: estimates the latency after a split or a merge, for handlers and for the traces of other systems.
 //!
-//! This module has the arguments and the output. The `load` crate replays the stored requests.
+//! This module has the arguments, chooses the source of the requests, and prints the prediction of a placement.
+//! `boundaries` has the other reports. The `load` crate replays the requests.
 
-use std::path::PathBuf;
+mod boundaries;
+
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,43 +28,92 @@ use super::load::{measured_time, progress_sink, rate, read_scenario, stop_on_ctr
 use super::output::{eprint_line, print, print_json_text};
 use super::split::{Deployment, is_alone};
 
+/// Default age of the stored requests of handlers.
+const AGE_DEFAULT: Duration = Duration::from_secs(10 * 60);
+/// Arguments that are only for the handlers of a node.
+const FOR_HANDLERS: [&str; 8] = [
+    "placement",
+    "processes",
+    "run",
+    "rate",
+    "duration",
+    "warmup",
+    "target",
+    "scenario",
+];
+
 /// Arguments of `cleave predict`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The prediction replays stored requests of the current placement. Calls that would cross processes get the cost of such
-calls in the past. Without --run, nothing is changed and nothing is sent.
+The prediction replays traced requests with other costs for the calls that would change. Without --split, --merge and
+--placement, it ranks the boundaries. Without --run, nothing is changed and nothing is sent.
+
+The requests are those of the node's handlers. Names that are not handlers mean services and modules in the traces of
+other systems that the node stores. --traces reads such traces from files, and needs no node.
 
 --run sends the same requests to the current and to the predicted placement, reports the error of the prediction, and
 restores the placement.
 
 EXAMPLES:
+  cleave predict                                   what each handler would cost in a process of its own
   cleave predict --split checkout                  checkout in a process of its own, the rest as it is
   cleave predict --split checkout,cart --run       two processes more; also measure them
   cleave predict --placement apart+uds             one process per handler, connected by Unix sockets
   cleave predict --placement groups.toml --json    a file with a [placement] section
+  cleave predict --processes 3 --output best.toml  the best placement for three processes, for `cleave place`
+  cleave predict --traces traces/                  which merge saves most, and which module is cheapest to split off
+  cleave predict --traces traces/ --merge search,geo
+  cleave predict --traces traces/ --split billing --by namespace --call-cost 500us
 
-EXIT CODES: 0 ok · 1 failed · 2 usage")]
+EXIT CODES: 0 ok, also if the traces allow no number · 1 failed · 2 usage")]
 pub struct PredictArgs {
-    /// Handlers that get a process of their own
-    #[arg(
-        long,
-        value_name = "HANDLER,…",
-        value_delimiter = ',',
-        required_unless_present = "placement"
-    )]
-    split: Vec<HandlerName>,
+    /// Handlers or modules that get a process of their own
+    #[arg(long, value_name = "NAME,…", value_delimiter = ',')]
+    split: Vec<String>,
 
-    /// Placement to predict; --split changes it further [default: the current one]
+    /// Handlers or services that become one process; repeat it for several groups
+    #[arg(long, value_name = "NAME,NAME,…")]
+    merge: Vec<String>,
+
+    /// Trace files and folders of any system: OTLP, Jaeger or Zipkin as JSON, also with gzip
+    #[arg(long, value_name = "PATH", num_args = 1.., conflicts_with_all = FOR_HANDLERS, conflicts_with_all = ["stored", "since"])]
+    traces: Vec<PathBuf>,
+
+    /// Use the node's stored traces of other systems, even if handlers have the same names
+    #[arg(long, conflicts_with_all = FOR_HANDLERS)]
+    stored: bool,
+
+    /// Attribute that names the module of a span: any key, `module` (Spring Modulith), `namespace` (of the code), `scope` (of the instrumentation) or `service` [default: the first of these that fits]
+    #[arg(long, value_name = "ATTRIBUTE", conflicts_with_all = FOR_HANDLERS)]
+    by: Option<String>,
+
+    /// Cost of a call to a module that is split off, such as `500us` [default: that of the remote calls in the traces]
+    #[arg(long, value_name = "D", conflicts_with_all = FOR_HANDLERS, value_parser = humantime::parse_duration)]
+    call_cost: Option<Duration>,
+
+    /// Placement to predict; --merge and --split change it further [default: the current one]
     #[arg(long, value_name = "together|apart|FILE")]
     placement: Option<String>,
+
+    /// Propose the best placement of the handlers for this number of processes, including home
+    #[arg(long, value_name = "N", conflicts_with_all = ["split", "merge", "placement", "run", "rate", "duration", "warmup", "target", "scenario"], value_parser = clap::value_parser!(u16).range(1..))]
+    processes: Option<u16>,
+
+    /// With --processes: write the proposal as a placement file
+    #[arg(long, value_name = "FILE", requires = "processes", conflicts_with_all = ["split", "merge", "placement", "run", "traces", "stored", "by", "call_cost"])]
+    output: Option<PathBuf>,
+
+    /// Also write the report as one HTML page
+    #[arg(long, value_name = "FILE")]
+    html: Option<PathBuf>,
 
     /// Apply the placement, measure the error, and restore the current placement
     #[arg(long)]
     run: bool,
 
-    /// Maximum age of the stored requests
-    #[arg(long, value_name = "D", default_value = "10m", conflicts_with = "run", value_parser = humantime::parse_duration)]
-    since: Duration,
+    /// Maximum age of the stored requests [default: 10m for handlers, any for other systems]
+    #[arg(long, value_name = "D", conflicts_with = "run", value_parser = humantime::parse_duration)]
+    since: Option<Duration>,
 
     /// With --run: requests per second
     #[arg(long, value_name = "R", default_value = "50", requires = "run", value_parser = rate)]
@@ -83,7 +135,7 @@ pub struct PredictArgs {
     #[arg(long, value_name = "FILE", requires = "run")]
     scenario: Option<PathBuf>,
 
-    /// Random seed of the requests and of the replay; always part of the report [default: random]
+    /// Random seed of the requests and of the replay; always part of the report [default: random for handlers, 0 for other systems]
     #[arg(long, value_name = "N")]
     seed: Option<u32>,
 
@@ -107,19 +159,70 @@ pub async fn run(args: PredictArgs) -> ExitCode {
 }
 
 async fn predict(args: &PredictArgs) -> Result<(), Error> {
-    let predict = prediction(args).await?;
+    boundaries::check(args)?;
+    if !args.traces.is_empty() {
+        return boundaries::report(args, &boundaries::from_files(args)?);
+    }
+    if args.stored || args.by.is_some() || args.call_cost.is_some() {
+        return boundaries::report(args, &boundaries::from_stored(args).await?);
+    }
+    let is_ranking = args.split.is_empty() && args.merge.is_empty() && args.placement.is_none();
+    if is_ranking && args.run {
+        return Err(Error::Usage(
+            "`--run` needs a change: add `--split`, `--merge` or `--placement`".to_owned(),
+        ));
+    }
+    let deployment = Deployment::read(&args.remote.client()).await?;
+    let merged = args.merge.iter().flat_map(|group| group.split(','));
+    let has_other_names = merged
+        .chain(args.split.iter().map(String::as_str))
+        .any(|name| !deployment.has(name));
+    let error = if is_ranking {
+        match boundaries::of_handlers(args, &deployment).await {
+            Ok(ranking) => return boundaries::report(args, &ranking),
+            Err(error) => error,
+        }
+    } else {
+        match other_placement(args, &deployment) {
+            Ok(predict) => return predict_placement(args, &predict).await,
+            Err(error) => error,
+        }
+    };
+    if !(is_ranking || has_other_names) || args.run || args.placement.is_some() || args.processes.is_some() {
+        return Err(error);
+    }
+    // The handlers do not answer the question, so it may be about another system.
+    match boundaries::from_stored(args).await {
+        Ok(prediction) => boundaries::report(args, &prediction),
+        Err(Error::Usage(other)) => Err(Error::Usage(format!(
+            "{other}\n  and among the handlers: {error}"
+        ))),
+        Err(_) => Err(error),
+    }
+}
+
+async fn predict_placement(args: &PredictArgs, predict: &Predict) -> Result<(), Error> {
     let (handle, stop) = stop::channel();
     let sink = progress_sink(args.remote.json);
     let report = tokio::select! {
-        report = load::experiments::predict::run(&predict, &stop, &sink) => report,
+        report = load::experiments::predict::run(predict, &stop, &sink) => report,
         never = stop_on_ctrl_c(handle) => match never {},
     };
     let report = report.map_err(|error| Error::Failed(format!("{error:#}")))?;
+    let document = document::describe(&report);
+    if let Some(path) = &args.html {
+        write_file(path, &document.to_html())?;
+    }
     if args.remote.json {
         print_json_text(&report.to_json())
     } else {
-        print(&document::describe(&report).to_text())
+        print(&document.to_text())
     }
+}
+
+fn write_file(path: &Path, text: &str) -> Result<(), Error> {
+    std::fs::write(path, text)
+        .map_err(|error| Error::Failed(format!("cannot write `{}`: {error}", path.display())))
 }
 
 /// Predicts the latency of another placement from the requests that a node stored in the time `since`. Changes and
@@ -131,10 +234,18 @@ pub(super) async fn predict_stored(
     since: Duration,
 ) -> Result<String, Error> {
     let args = PredictArgs {
-        split,
+        split: split.iter().map(ToString::to_string).collect(),
+        merge: Vec::new(),
+        traces: Vec::new(),
+        stored: false,
+        by: None,
+        call_cost: None,
         placement,
+        processes: None,
+        output: None,
+        html: None,
         run: false,
-        since,
+        since: Some(since),
         rate: 0.0,
         duration: Duration::ZERO,
         warmup: Duration::ZERO,
@@ -143,7 +254,7 @@ pub(super) async fn predict_stored(
         seed: None,
         remote: Remote { server, json: true },
     };
-    let predict = prediction(&args).await?;
+    let predict = other_placement(&args, &Deployment::read(&args.remote.client()).await?)?;
     let (_handle, stop) = stop::channel();
     let sink: Sink = Arc::new(|_| {});
     let report = Box::pin(load::experiments::predict::run(&predict, &stop, &sink)).await;
@@ -151,14 +262,20 @@ pub(super) async fn predict_stored(
     Ok(report.to_json())
 }
 
-async fn prediction(args: &PredictArgs) -> Result<Predict, Error> {
-    let scenario = read_scenario(args.scenario.as_deref()).map_err(Error::Usage)?;
-    let (current, target) = places(args).await?;
-    if current == target {
+/// Returns the prediction to make. Fails if it changes nothing.
+fn other_placement(args: &PredictArgs, deployment: &Deployment) -> Result<Predict, Error> {
+    let predict = prediction(args, deployment)?;
+    if predict.current == predict.target {
         return Err(Error::Usage(
             "this is the current placement; name another one".to_owned(),
         ));
     }
+    Ok(predict)
+}
+
+fn prediction(args: &PredictArgs, deployment: &Deployment) -> Result<Predict, Error> {
+    let scenario = read_scenario(args.scenario.as_deref()).map_err(Error::Usage)?;
+    let (current, target) = places(args, deployment)?;
     Ok(Predict {
         options: Options {
             target: args.target.clone(),
@@ -178,22 +295,21 @@ async fn prediction(args: &PredictArgs) -> Result<Predict, Error> {
                 duration: args.duration,
             })
         } else {
-            Traffic::Stored(args.since)
+            Traffic::Stored(args.since.unwrap_or(AGE_DEFAULT))
         },
         now_ms: || Clock::system().now_ms(),
     })
 }
 
 /// Returns the current and the predicted placement, with the node of each handler.
-async fn places(args: &PredictArgs) -> Result<(Places, Places), Error> {
-    let deployment = Deployment::read(&args.remote.client()).await?;
+fn places(args: &PredictArgs, deployment: &Deployment) -> Result<(Places, Places), Error> {
     if !deployment.is_settled {
         return Err(Error::Failed(
             "a change of the placement is in progress; wait for it with `cleave place`".to_owned(),
         ));
     }
     let current = deployment.placement.clone();
-    let requested = match &args.placement {
+    let mut requested = match &args.placement {
         None => current.clone(),
         Some(text) => {
             let requested =
@@ -205,15 +321,27 @@ async fn places(args: &PredictArgs) -> Result<(Places, Places), Error> {
         let nodes = deployment.nodes(&placement)?;
         Ok(Places { placement, nodes })
     };
-    let alone = args.split.iter().find(|handler| is_alone(&requested, handler));
+    for group in &args.merge {
+        requested = deployment
+            .join(requested, &handler_names(group.split(','))?)
+            .map_err(Error::Usage)?;
+    }
+    let split = handler_names(args.split.iter().map(String::as_str))?;
+    let alone = split.iter().find(|handler| is_alone(&requested, handler));
     let target = deployment
-        .split(requested, &args.split)
+        .split(requested, &split)
         .and_then(|target| match alone {
             Some(alone) => Err(format!("`{alone}` already has a process of its own")),
             None => places(target),
         });
     let current = places(current).map_err(Error::Failed)?;
     Ok((current, target.map_err(Error::Usage)?))
+}
+
+fn handler_names<'n>(names: impl Iterator<Item = &'n str>) -> Result<Vec<HandlerName>, Error> {
+    names
+        .map(|name| HandlerName::parse(name).map_err(|error| Error::Usage(error.to_string())))
+        .collect()
 }
 
 /// Takes replicas and edges over from the current placement if the requested one has none, as `cleave place` does.

@@ -44,6 +44,43 @@ impl Deployment {
         Ok(self.handlers.iter().filter_map(node).collect())
     }
 
+    /// Returns true if a handler has this name.
+    pub(super) fn has(&self, name: &str) -> bool {
+        self.handlers.iter().any(|handler| handler.name.as_str() == name)
+    }
+
+    /// Returns the callers and callees whose calls cannot leave the process.
+    pub(super) fn bound_pairs(&self) -> Vec<[HandlerName; 2]> {
+        let pairs = members(&self.handlers).into_iter().flat_map(|member| {
+            let callees = member.bound_to.into_iter();
+            callees.map(move |edge| [member.name.clone(), edge.callee])
+        });
+        pairs.collect()
+    }
+
+    /// Moves handlers into one process: home if one of them is there, and otherwise that of the first one. Fails if one
+    /// is unknown.
+    pub(super) fn join(&self, placement: Placement, handlers: &[HandlerName]) -> Result<Placement, String> {
+        let mut nodes = self.nodes(&placement)?;
+        if let Some(unknown) = handlers.iter().find(|handler| !nodes.contains_key(*handler)) {
+            // The plan has the message with the most similar name.
+            self.nodes(&split(Placement::default(), std::slice::from_ref(unknown)))?;
+        }
+        let home = NodeName::home();
+        let current = handlers.iter().filter_map(|handler| nodes.get(handler));
+        let target = current.min_by_key(|node| **node != home).unwrap_or(&home).clone();
+        nodes.extend(handlers.iter().map(|handler| (handler.clone(), target.clone())));
+        let mut groups: BTreeMap<NodeName, Vec<HandlerName>> = BTreeMap::new();
+        for (handler, node) in nodes.into_iter().filter(|(_, node)| *node != home) {
+            groups.entry(node).or_default().push(handler);
+        }
+        Ok(Placement {
+            mode: if groups.is_empty() { Mode::Together } else { Mode::Groups },
+            groups: groups.into_values().collect(),
+            ..placement
+        })
+    }
+
     /// Gives each of these handlers a process of its own. Fails if one is unknown or cannot be split off.
     pub(super) fn split(&self, placement: Placement, handlers: &[HandlerName]) -> Result<Placement, String> {
         let split = split(placement.clone(), handlers);

@@ -19,7 +19,7 @@ use super::request::{Call, Replay, Request};
 use crate::model::schedule::splitmix64;
 
 /// Minimum number of replays. With fewer stored requests, each is replayed several times with other costs.
-const REPLAYS_MIN: usize = 10_000;
+pub(super) const REPLAYS_MIN: usize = 10_000;
 /// CPU time of a call between processes, relative to the time that it travels. Both processes also work after the answer.
 /// Measured with the demo shop over QUIC, where it was between 0.9 and 1.9.
 const CPU_SHARE: f64 = 1.3;
@@ -45,6 +45,8 @@ pub struct Input<'i> {
 #[derive(Debug, Clone, PartialEq)]
 pub struct Estimate {
     pub total: Row,
+    /// Change of the mean duration of all requests, in ns.
+    pub mean_change_ns: f64,
     /// Requests by name, the most frequent first.
     pub operations: Vec<Row>,
     /// Calls by edge, those that change a request most first.
@@ -129,6 +131,7 @@ impl<'i> Input<'i> {
             }
         }
         Estimate {
+            mean_change_ns: total.mean_change(),
             total: total.row("all requests"),
             operations: operation_rows(operations),
             edges: edge_rows(edges, self.requests.len()),
@@ -224,6 +227,11 @@ impl Change<'_> {
 }
 
 impl Durations {
+    fn mean_change(&self) -> f64 {
+        let mean = |times: &[f64]| times.iter().sum::<f64>() / times.len().max(1) as f64;
+        mean(&self.predicted) - mean(&self.current)
+    }
+
     fn row(mut self, name: &str) -> Row {
         Row {
             name: name.to_owned(),

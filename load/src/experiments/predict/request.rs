@@ -9,6 +9,7 @@
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap};
 use std::fmt;
+use std::ops::Range;
 
 use protocol::api::traces::{SpanRow, TraceDetail};
 use protocol::span::Stages;
@@ -199,16 +200,11 @@ impl Request {
         if step.is_external {
             return step.duration as f64;
         }
-        let mut timeline = Timeline {
-            slowdown,
-            ..Timeline::default()
-        };
+        let mut timeline = Timeline::new(slowdown);
         for child in &step.children {
             let start = self.start_in(step, *child);
-            let new_start = timeline.advance(start);
             let end = (start + self.steps[*child].duration).min(step.duration);
-            let new_end = new_start + durations[*child];
-            timeline.running.push(Reverse((end, new_end as u64)));
+            timeline.run(start..end, durations[*child]);
         }
         timeline.advance(step.duration)
     }
@@ -222,7 +218,7 @@ impl Request {
 
 /// Maps the recorded times within a step to the times of its replay.
 #[derive(Debug, Default)]
-struct Timeline {
+pub(super) struct Timeline {
     slowdown: f64,
     /// Running children by their recorded end, with their new end.
     running: BinaryHeap<Reverse<(u64, u64)>>,
@@ -233,8 +229,22 @@ struct Timeline {
 }
 
 impl Timeline {
+    /// `slowdown` multiplies the times between children.
+    pub(super) fn new(slowdown: f64) -> Self {
+        Self {
+            slowdown,
+            ..Self::default()
+        }
+    }
+
+    /// Starts a child that ran at these times, and now has another duration. Starts must not decrease.
+    pub(super) fn run(&mut self, recorded: Range<u64>, duration: f64) {
+        let new_end = self.advance(recorded.start) + duration;
+        self.running.push(Reverse((recorded.end, new_end as u64)));
+    }
+
     /// Returns the new time for a recorded one. Recorded times must not decrease.
-    fn advance(&mut self, at: u64) -> f64 {
+    pub(super) fn advance(&mut self, at: u64) -> f64 {
         while let Some(Reverse((end, new_end))) = self.running.peek().copied()
             && end <= at
         {

@@ -5,9 +5,9 @@ use std::ops::Range;
 use std::time::Instant;
 
 use anyhow::Context;
-use protocol::TransportOptions;
 use protocol::api::endpoints;
 use protocol::api::event_log::{ENTRIES_MAX, EventKind, LifecycleEvent};
+use protocol::{Span, TransportOptions};
 
 use super::request::{Request, Unusable};
 use crate::node::api::Api;
@@ -24,6 +24,8 @@ pub struct Stored {
     pub unusable: BTreeMap<Unusable, usize>,
     /// Statements of all traces, also of those that are not used.
     pub statements: TracedStatements,
+    /// Spans of the traces of all requests.
+    pub spans: Vec<Span>,
 }
 
 /// Time in which one placement was active, in ms since the Unix epoch.
@@ -67,6 +69,7 @@ pub async fn read(api: &Api, times: &Range<u64>, requests_max: usize, stop: &Sto
                     Err(reason) => *stored.unusable.entry(reason).or_default() += 1,
                 }
             }
+            stored.spans.extend(trace.spans.into_iter().map(|row| row.span));
         }
         cursor = page.next;
         if cursor.is_none() {

@@ -1,0 +1,115 @@
+//! Ranks the boundaries: each pair of services that call each other, and each module. Each is replayed on its own.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use cleave_traces::service_calls::Name;
+use protocol::api::predictions::{PricedEdgeKind, RankedBoundary};
+
+use super::change::{CallCosts, Change};
+use super::modules::Modules;
+use super::recording::{Ends, Recording};
+
+/// Maximum number of merges, and of splits. Those with the most calls are ranked.
+pub(super) const RANKED_MAX: usize = 200;
+/// Number of replayed steps from which on the ranking uses only some of the requests.
+const STEPS_MAX: usize = 200_000_000;
+
+/// Returns the merges with the largest gain first, and the splits with the lowest cost first.
+pub(super) fn rank(
+    recording: &Recording,
+    modules: &Modules,
+    costs: &CallCosts,
+) -> (Vec<RankedBoundary>, Vec<RankedBoundary>) {
+    let (merges, splits) = (merges(recording), splits(recording, modules));
+    let steps = recording.steps.len() * (merges.len() + splits.len() * costs.repeats);
+    let requests = Vec::from_iter(
+        recording
+            .requests
+            .iter()
+            .step_by(steps.div_ceil(STEPS_MAX).max(1)),
+    );
+    let rank = |candidates: Vec<(Vec<&str>, Change)>| {
+        let mut rows = Vec::from_iter(candidates.into_iter().filter_map(|(names, change)| {
+            let boundaries = recording.boundaries.iter().enumerate();
+            let changed: HashMap<Ends, u64> = boundaries
+                .filter(|(index, _)| change.concerns(*index))
+                .map(|(_, boundary)| (boundary.ends, recording.edges[&boundary.ends].calls))
+                .collect();
+            let durations = (!changed.is_empty()).then(|| change.replay(recording, costs, &requests))?;
+            Some(RankedBoundary {
+                names: names.into_iter().map(str::to_owned).collect(),
+                calls_per_request: recording.per_request(changed.values().sum()),
+                mean_change_ns: durations.mean_change_ns(),
+                predicted_ns: durations.row(String::new(), "", true).predicted_ns,
+            })
+        }));
+        rows.sort_by_key(|row| (row.mean_change_ns.is_none(), row.mean_change_ns));
+        rows
+    };
+    (rank(merges), rank(splits))
+}
+
+/// Returns the pairs of services in different processes, those with the most calls first.
+fn merges(recording: &Recording) -> Vec<(Vec<&str>, Change)> {
+    let mut pairs: BTreeMap<[(&str, Name); 2], u64> = BTreeMap::new();
+    for boundary in recording
+        .boundaries
+        .iter()
+        .filter(|boundary| boundary.is_remote != Some(false))
+    {
+        let Ends { kind, caller, callee } = boundary.ends;
+        if kind == PricedEdgeKind::Service && caller != callee {
+            let mut pair = [caller, callee].map(|name| (recording.names.text(name), name));
+            pair.sort_unstable();
+            let calls = pairs.entry(pair).or_default();
+            *calls = recording.edges[&boundary.ends].calls.max(*calls);
+        }
+    }
+    let mut pairs = Vec::from_iter(pairs);
+    pairs.sort_by_key(|(_, calls)| Reverse(*calls));
+    let candidates = pairs.into_iter().take(RANKED_MAX).map(|(pair, _)| {
+        let group = HashMap::from(pair.map(|(_, name)| (name, 0)));
+        (
+            pair.map(|(text, _)| text).to_vec(),
+            Change::new(recording, &group, HashMap::new(), false),
+        )
+    });
+    candidates.collect()
+}
+
+/// Returns the modules, those with the fewest calls first.
+fn splits<'r>(recording: &'r Recording, modules: &Modules) -> Vec<(Vec<&'r str>, Change)> {
+    let is_by_service = modules.is_by_service();
+    let kind = if is_by_service { PricedEdgeKind::Service } else { PricedEdgeKind::Module };
+    let mut calls: BTreeMap<(&str, Name), u64> = BTreeMap::new();
+    for (ends, edge) in recording.edges.iter().filter(|(ends, _)| ends.kind == kind) {
+        // The rest of a service is no module, and neither is a service that only receives the requests.
+        let caller = Some(ends.caller).filter(|caller| !is_by_service && !modules.is_rest(*caller));
+        for name in caller.into_iter().chain([ends.callee]) {
+            *calls.entry((recording.names.text(name), name)).or_default() += edge.calls;
+        }
+    }
+    let mut calls = Vec::from_iter(calls);
+    calls.sort_by_key(|(_, calls)| Reverse(*calls));
+    let names: BTreeSet<&str> = calls
+        .iter()
+        .take(RANKED_MAX)
+        .map(|((text, _), _)| *text)
+        .collect();
+    let mut candidates = Vec::from_iter(modules.with_parents(&names).into_iter().map(|name| {
+        let selected = Vec::from_iter(calls.iter().filter(|((text, _), _)| modules.selects(name, text)));
+        let sides = selected.iter().map(|((_, module), _)| (*module, 0)).collect();
+        let count: u64 = selected.iter().map(|(_, calls)| *calls).sum();
+        (
+            count,
+            vec![name],
+            Change::new(recording, &HashMap::new(), sides, is_by_service),
+        )
+    }));
+    candidates.sort_by_key(|(count, ..)| *count);
+    candidates
+        .into_iter()
+        .map(|(_, names, change)| (names, change))
+        .collect()
+}

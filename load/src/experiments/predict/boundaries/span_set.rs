@@ -1,0 +1,195 @@
+//! `SpanSet`: the spans behind a prediction, in less than 100 bytes each.
+//!
+//! The spans of a trace can arrive at any time, for example from one file per service. At the limit, every second trace
+//! is dropped, selected by a hash of its id. So the traces that remain are complete.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use cleave_core::telemetry::fields;
+use cleave_traces::service_calls::{Name, Names, PartyKind, SpanFacts};
+use common::splitmix64::mix;
+use protocol::api::predictions::PredictionRequest;
+use protocol::span::Value;
+use protocol::{Span, SpanKind};
+
+use super::labels::{self, TableUse};
+use super::modules::{self, By};
+use super::{Refused, validate};
+
+/// Maximum number of spans. With their requests, they take about 700 MB.
+const SPANS_MAX: usize = 4_000_000;
+/// Number of names from which on new operations and modules are all called [`OTHER`].
+const NAMES_MAX: usize = 250_000;
+const OTHER: &str = "(other)";
+/// Maximum number of further attributes that are offered for `by`, and of the values of each.
+const OFFERED_MAX: usize = 50;
+/// Beginnings of attributes that describe something else than the structure of the code.
+const NOT_MODULES: [&str; 15] = [
+    "cleave.",
+    "code.",
+    "db.",
+    "error",
+    "exception.",
+    "http.",
+    "internal.",
+    "messaging.",
+    "module",
+    "net",
+    "otel.",
+    "peer.",
+    "resource.",
+    "thread.",
+    "url.",
+];
+
+/// Spans of any traces, and the request that they will answer.
+#[derive(Debug)]
+pub struct SpanSet {
+    pub(super) request: PredictionRequest,
+    pub(super) by: Option<By>,
+    pub(super) records: Vec<Record>,
+    pub(super) names: Names,
+    /// The tables of each statement.
+    pub(super) tables: HashMap<Name, Vec<TableUse>>,
+    /// Further attributes of internal spans with their values, by service.
+    pub(super) offered: BTreeMap<Name, BTreeMap<String, BTreeSet<Name>>>,
+    /// True if a span says that only some requests were traced.
+    pub(super) is_sampled: bool,
+    /// How often the traces were halved.
+    pub(super) halvings: u32,
+    pub(super) spans_max: usize,
+}
+
+/// One span.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Record {
+    /// Hash of the id of its trace.
+    pub trace: u64,
+    pub facts: SpanFacts,
+    /// Its operation or statement, without values.
+    pub label: Name,
+    /// Its module by each attribute, in the order of [`By::slot`].
+    pub modules: [Option<Name>; modules::SLOTS],
+}
+
+impl SpanSet {
+    /// Creates an empty set. Fails if the request is invalid.
+    pub fn new(request: &PredictionRequest) -> Result<Self, Refused> {
+        validate(request)?;
+        Ok(Self {
+            request: request.clone(),
+            by: request.by.as_deref().map(By::parse),
+            records: Vec::new(),
+            names: Names::default(),
+            tables: HashMap::new(),
+            offered: BTreeMap::new(),
+            is_sampled: false,
+            halvings: 0,
+            spans_max: SPANS_MAX,
+        })
+    }
+
+    /// Adds spans of any traces.
+    pub fn add(&mut self, spans: &[Span]) {
+        for span in spans {
+            while self.records.len() >= self.spans_max && self.halvings < u64::BITS {
+                self.halvings += 1;
+                let halvings = self.halvings;
+                self.records
+                    .retain(|record| record.trace.trailing_zeros() >= halvings);
+            }
+            let trace = mix((span.trace_id.0 >> 64) as u64 ^ mix(span.trace_id.0 as u64));
+            if trace.trailing_zeros() >= self.halvings && self.records.len() < self.spans_max {
+                let record = self.record(span, trace);
+                self.records.push(record);
+            }
+        }
+    }
+
+    fn record(&mut self, span: &Span, trace: u64) -> Record {
+        let facts = SpanFacts::new(span, &mut self.names);
+        let label = if facts
+            .target
+            .is_some_and(|target| target.kind == PartyKind::Database)
+        {
+            let label = self.name(&labels::statement(span));
+            if self.names.text(label) != OTHER {
+                self.tables.entry(label).or_insert_with(|| labels::tables(span));
+            }
+            label
+        } else {
+            self.name(&labels::operation(span))
+        };
+        let modules = modules::values(span, self.by.as_ref());
+        if span.kind == SpanKind::Internal && span.parent_id.is_some() {
+            self.offer_attributes(span, facts.service);
+        }
+        self.is_sampled = self.is_sampled || (span.parent_id.is_none() && is_sampled(span));
+        Record {
+            trace,
+            facts,
+            label,
+            modules: modules.map(|module| Some(self.name(&module?))),
+        }
+    }
+
+    fn name(&mut self, text: &str) -> Name {
+        if self.names.count() < NAMES_MAX {
+            return self.names.add(text);
+        }
+        self.names.find(text).unwrap_or_else(|| self.names.add(OTHER))
+    }
+
+    /// Notes the attributes of a span that could name its module.
+    fn offer_attributes(&mut self, span: &Span, service: Name) {
+        for (key, value) in &span.attributes {
+            let Value::Text(text) = value else { continue };
+            if !text.starts_with(char::is_alphabetic)
+                || NOT_MODULES.iter().any(|begin| key.starts_with(begin))
+            {
+                continue;
+            }
+            let keys = self.offered.entry(service).or_default();
+            if keys.len() < OFFERED_MAX && !keys.contains_key(key.as_ref()) {
+                keys.insert(key.to_string(), BTreeSet::new());
+            }
+            // One value beyond the limit marks an attribute with too many.
+            if let Some(values) = keys
+                .get_mut(key.as_ref())
+                .filter(|values| values.len() <= OFFERED_MAX)
+            {
+                values.insert(self.names.add(text));
+            }
+        }
+    }
+
+    /// Returns service, key and values of the further attributes that divide a service into a few parts.
+    pub(super) fn offered(&self) -> impl Iterator<Item = (Name, &str, &BTreeSet<Name>)> {
+        let all = self.offered.iter();
+        let all =
+            all.flat_map(|(service, keys)| keys.iter().map(|(key, values)| (*service, key.as_str(), values)));
+        all.filter(|(.., values)| (2..=OFFERED_MAX).contains(&values.len()))
+    }
+}
+
+/// Returns true if the root of a trace has the mark of a sampler that drops traces: Jaeger's, or OpenTelemetry's.
+fn is_sampled(root: &Span) -> bool {
+    let value = |key: &str| {
+        root.attributes
+            .iter()
+            .find(|(name, _)| name == key)
+            .map(|(_, value)| value)
+    };
+    let is_all = matches!(value("sampler.param"), Some(Value::Int(1)))
+        || value("sampler.param") == Some(&Value::Float(1.0));
+    let by_jaeger = match root.text_attribute("sampler.type").map(AsRef::as_ref) {
+        None | Some("const") => false,
+        Some("probabilistic") => !is_all,
+        Some(_) => true,
+    };
+    let state = root.text_attribute(fields::TRACE_STATE).map_or("", AsRef::as_ref);
+    let mut thresholds = state
+        .split([',', ';', '='])
+        .filter_map(|part| part.strip_prefix("th:"));
+    by_jaeger || thresholds.any(|threshold| threshold != "0")
+}

@@ -1,0 +1,114 @@
+//! The forms of `cleave predict` that report on boundaries: for trace files, for stored traces of other systems, and the
+//! ranking of handlers.
+
+use std::time::Duration;
+
+use cleave_client::Error as ApiError;
+use cleave_core::clock::Clock;
+use load::experiments::predict::advice::{Advice, advise};
+use load::experiments::predict::boundaries::{Refused, SpanSet, describe, predict_files};
+use load::stop;
+use protocol::api::endpoints;
+use protocol::api::predictions::{Prediction, PredictionRequest};
+
+use super::{AGE_DEFAULT, PredictArgs, prediction, write_file};
+use crate::cli::error::Error;
+use crate::cli::load::{progress_sink, stop_on_ctrl_c};
+use crate::cli::output::{eprint_line, print, print_json};
+use crate::cli::split::Deployment;
+
+/// Time that a node may need for a prediction.
+const WORK_TIME: Duration = Duration::from_secs(120);
+
+fn request(args: &PredictArgs) -> PredictionRequest {
+    let now_ms = Clock::system().now_ms();
+    PredictionRequest {
+        merge: args
+            .merge
+            .iter()
+            .map(|group| group.split(',').map(str::to_owned).collect())
+            .collect(),
+        split: args.split.clone(),
+        by: args.by.clone(),
+        call_cost_ns: args
+            .call_cost
+            .map(|cost| u64::try_from(cost.as_nanos()).unwrap_or(u64::MAX)),
+        seed: args.seed.map_or(0, u64::from),
+        since: args
+            .since
+            .map(|age| now_ms.saturating_sub(u64::try_from(age.as_millis()).unwrap_or(u64::MAX))),
+        until: None,
+    }
+}
+
+/// Fails if the names of the arguments are invalid for any system.
+pub(super) fn check(args: &PredictArgs) -> Result<(), Error> {
+    SpanSet::new(&request(args))
+        .map(drop)
+        .map_err(|refused| Error::Usage(refused.0))
+}
+
+/// Predicts from the files of `--traces`.
+pub(super) fn from_files(args: &PredictArgs) -> Result<Prediction, Error> {
+    let predicted = predict_files(&args.traces, &request(args), &progress_sink(args.remote.json));
+    predicted.map_err(|error| match error.downcast::<Refused>() {
+        Ok(refused) => Error::Usage(refused.0),
+        Err(error) => Error::Failed(format!("{error:#}")),
+    })
+}
+
+/// Lets the node predict from the traces of other systems that it stores.
+pub(super) async fn from_stored(args: &PredictArgs) -> Result<Prediction, Error> {
+    let client = args.remote.client().waiting(WORK_TIME);
+    match client.send(&endpoints::PREDICTIONS, &request(args)).await {
+        Ok(prediction) if prediction.spans > 0 => Ok(prediction),
+        Ok(_) => Err(Error::Failed(format!(
+            "the node stores no traces of other systems{}; import some with `cleave trace --import PATH`, or read files \
+             with `--traces PATH`",
+            if args.since.is_some() { " of this age" } else { "" }
+        ))),
+        Err(ApiError::Refused(problem)) if problem.code == "invalid" => Err(Error::Usage(problem.detail)),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Ranks the boundaries between the handlers of a node, and writes the proposed placement.
+pub(super) async fn of_handlers(args: &PredictArgs, deployment: &Deployment) -> Result<Prediction, Error> {
+    let advice = Advice {
+        predict: prediction(args, deployment)?,
+        age_max: args.since.unwrap_or(AGE_DEFAULT),
+        bound: deployment.bound_pairs(),
+        processes: args.processes.map(usize::from),
+    };
+    let (handle, stop) = stop::channel();
+    let sink = progress_sink(args.remote.json);
+    let advised = tokio::select! {
+        advised = advise(&advice, &stop, &sink) => advised,
+        never = stop_on_ctrl_c(handle) => match never {},
+    };
+    let advised = advised.map_err(|error| Error::Failed(format!("{error:#}")))?;
+    if let Some(placement) = &advised.placement {
+        deployment.nodes(placement).map_err(Error::Failed)?;
+        if let Some(path) = &args.output {
+            write_file(path, &format!("[placement]\n{}", placement.to_toml()))?;
+            let path = protocol::format::shell_word(&path.to_string_lossy());
+            eprint_line(&format!(
+                "wrote the placement; apply it with `cleave place {path}`"
+            ));
+        }
+    }
+    Ok(advised)
+}
+
+/// Writes the report as the arguments ask.
+pub(super) fn report(args: &PredictArgs, prediction: &Prediction) -> Result<(), Error> {
+    let document = describe(prediction);
+    if let Some(path) = &args.html {
+        write_file(path, &document.to_html())?;
+    }
+    if args.remote.json {
+        print_json(prediction)
+    } else {
+        print(&document.to_text())
+    }
+}
