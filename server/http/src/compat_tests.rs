@@ -65,7 +65,11 @@ async fn serves_jaeger_v3_api() {
         .await;
     assert_eq!(none.status.as_u16(), 404);
     assert_eq!(none.json()["error"]["message"], "No traces found");
-    assert_eq!(get("dependencies").await["dependencies"], serde_json::json!([]));
+    let edge = serde_json::json!({ "parent": "Web Shop", "child": "cart", "callCount": "1", "source": "stored-traces" });
+    assert_eq!(
+        get("dependencies").await["dependencies"],
+        serde_json::json!([edge])
+    );
     for bad in [
         "traces?query.startTimeMin=now",
         "traces?query.attributes=x",

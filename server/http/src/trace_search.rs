@@ -7,9 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cleave_traces::otlp::model::{self, KeyValue, Value};
 use cleave_traces::otlp::{self, TracesData, span_name, traces_data};
+use cleave_traces::service_calls::service_name;
 use cleave_traces::{Column, Condition, Field, FullTrace, KINDS, Literal, Op, Query, SpanColumns, Traces};
 use protocol::api::traces::{TraceQuery, TraceSummary};
-use protocol::{HandlerName, TraceId};
+use protocol::{HandlerName, Span, TraceId};
 
 use super::error::Failure;
 
@@ -192,7 +193,17 @@ pub(super) async fn operations(
 ) -> Result<BTreeSet<(String, &'static str)>, Failure> {
     let hits = sample_traces(traces, handler.clone()).await?;
     let spans = hits.iter().flat_map(|hit| &hit.trace.spans);
-    let own = spans.filter(|span| handler.as_ref().is_none_or(|handler| span.handler == *handler));
+    // As in queries, the name can be a slug, and spans of earlier versions have the real one as an attribute.
+    let is_of = |span: &Span, name: &str| {
+        span.handler.as_str() == name
+            || service_name(span) == name
+            || otlp::service_slug(span.handler.as_str()) == name
+    };
+    let own = spans.filter(|span| {
+        handler
+            .as_ref()
+            .is_none_or(|handler| is_of(span, handler.as_str()))
+    });
     Ok(own
         .map(|span| (span_name(span).to_owned(), KINDS[span.kind as usize]))
         .collect())

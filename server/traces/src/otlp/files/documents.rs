@@ -8,7 +8,6 @@ use std::io::{self, BufRead, BufReader, Read};
 use std::ops::Range;
 
 use flate2::bufread::MultiGzDecoder;
-use protocol::format::size;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::Deserializer;
@@ -106,9 +105,9 @@ impl Documents {
             .read_to_end(&mut self.buffer);
         self.is_complete = read.map_err(unreadable)? < wanted;
         if self.source.limit() == 0 {
-            let limit = size(self.bytes_max);
+            let limit = self.bytes_max >> 20;
             return Err(Error::File(format!(
-                "the file has more than {limit} of JSON; split it"
+                "the file has more than {limit} MiB of JSON; split it"
             )));
         }
         Ok(())
