@@ -2,6 +2,8 @@
 //!
 //! Installs each set of clients from PyPI into a virtual environment below the target directory.
 
+use std::path::Path;
+
 use anyhow::{Context, Result};
 
 use crate::progress::print_detail;
@@ -16,7 +18,10 @@ Installs clients from PyPI below target.
 OpenTelemetry's SDK sends spans to two servers on free ports, over HTTP and gRPC. They are read back through
 the APIs of Cleave, Jaeger and Tempo, through /metrics, and from the second server, to which the first
 one exports them. That of the Model Context Protocol uses every tool of `cleave mcp`. grpcio,
-schemathesis and a client that is generated from the OpenAPI document call the shop's public functions.";
+schemathesis and a client that is generated from the OpenAPI document call the shop's public functions.
+
+The example `bookshop` runs as one process and as three. `cleave predict` predicts each form from the traces
+of the other one, and must be within 20 % of the measured p50. This needs an idle machine.";
 
 /// Only the major versions of the packages are fixed, so that new releases are tested early.
 const OPENTELEMETRY: PythonTool = PythonTool {
@@ -52,7 +57,26 @@ pub fn run(project: &Project) -> Result<()> {
         python.arg(project.root.join("server/tests/interop").join(script));
         command::run(python.arg(project.binary_path()).arg(&data))
     });
+    let outcome = outcome.and_then(|()| validate_predictions(project, &data));
     // A failure to remove the data does not matter, because the output has the result.
     let _ = std::fs::remove_dir_all(&data);
     outcome
+}
+
+/// Compares predictions from the traces of ordinary processes with measurements, and prints the errors.
+fn validate_predictions(project: &Project, data: &Path) -> Result<()> {
+    let installed = OPENTELEMETRY
+        .find_installed(project)?
+        .context("there is no python3")?;
+    print_detail("measuring the bookshop");
+    let mut python = command::program(installed.with_file_name("python"));
+    python
+        .arg("-B")
+        .arg(project.root.join("examples/bookshop/measure.py"));
+    command::run(
+        python
+            .arg(data.join("bookshop"))
+            .arg("--cleave")
+            .arg(project.binary_path()),
+    )
 }

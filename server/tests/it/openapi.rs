@@ -220,6 +220,11 @@ fn responses_fit_their_schemas() {
     checker.get(&endpoints::HANDLER.at("checkout"));
     checker.get(&endpoints::HANDLER_LOGS.at("checkout"));
     checker.get(&endpoints::MAP.with("width", 1_000));
+    let boxes = json!([{"name": "a", "node": "one"}, {"name": "b"}]);
+    let lines = json!([{"caller": "a", "callee": "b", "calls": 1}]);
+    let graph = json!({"width": 1_000, "box_width": 200, "boxes": boxes, "lines": lines});
+    checker.send(&endpoints::LAY_OUT_GRAPH, &graph);
+    checker.send(&endpoints::PREDICTIONS, &json!({}));
     // All other paths without parameters. There is no audit log without users on other machines.
     let skipped = [endpoints::EVENTS.route, endpoints::AUDIT.route];
     for route in endpoints::ROUTES.iter().filter(|route| !skipped.contains(route)) {
