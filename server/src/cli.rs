@@ -115,7 +115,7 @@ enum Command {
     Run(run::RunArgs),
     /// Change which handlers share a process, while calls run
     Place(place::PlaceArgs),
-    /// Estimate the latency of another placement, and measure the error
+    /// Estimate the latency after a split or a merge, for handlers or from the traces of any system
     Predict(predict::PredictArgs),
     /// Change how many processes serve a handler, while calls run
     Scale(scale::ScaleArgs),

@@ -61,7 +61,7 @@ fn main() -> ExitCode {
         "isolation" => isolation::rows(),
         "ladder" => transports::rows(&executor),
         "moves" => placement::rows(),
-        "predict" => predict::rows(),
+        "predict" => predict::rows(words.get(1).map_or("", String::as_str)),
         "public" => public::rows(&executor),
         public::native::AXUM | public::native::TONIC => {
             public::native::run(name);

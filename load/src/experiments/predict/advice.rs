@@ -84,9 +84,9 @@ pub async fn advise(advice: &Advice, stop: &Stop, sink: &Sink) -> anyhow::Result
     estimate.transports.extend(transports);
     prediction.notes = notes(&stored, &estimate, &costs, target);
     prediction.notes.extend(advisor.notes(is_best != Some(false)));
-    let row = |row| operation(row, proposal.is_some());
-    prediction.total = row(&estimate.total);
-    prediction.operations = estimate.operations.iter().map(row).collect();
+    prediction.total = operation(&estimate.total, proposal.is_some());
+    let operations = estimate.operations.iter();
+    prediction.operations = operations.map(|row| operation(row, proposal.is_some())).collect();
     // `cleave place` keeps the replicas and the settings of edges if a file has none.
     prediction.placement = proposal.as_ref().map(|target| Placement {
         replicas: BTreeMap::new(),

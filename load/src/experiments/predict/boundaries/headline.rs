@@ -211,7 +211,8 @@ fn notes(prediction: &Prediction, recording: &Recording) -> Vec<String> {
             prediction.merges.len().max(prediction.splits.len()) >= RANKED_MAX,
             format!("Only the {RANKED_MAX} boundaries with the most calls are ranked."),
         ),
-        (has_number, "CPU time, memory and throughput are not predicted, because spans do not show them.".to_owned()),
+        (has_number, "The work within spans stays as recorded, although caches and locks can change it. CPU time, memory and \
+             throughput are not predicted.".to_owned()),
     ];
     notes
         .into_iter()
