@@ -282,6 +282,15 @@ impl Modules {
         self.rests.values().any(|rest| *rest == name)
     }
 
+    /// Returns true for a path that is the only one of its services, so that it divides none of them.
+    pub(super) fn is_whole_service(&self, module: &str) -> bool {
+        let is_alone = |own: &ServiceModule| {
+            (self.reported.iter()).all(|other| other.service != own.service || other.name == module)
+        };
+        let mut own = self.reported.iter().filter(|own| own.name == module).peekable();
+        self.by.as_ref().is_some_and(By::is_path) && own.peek().is_some() && own.all(is_alone)
+    }
+
     /// Returns true if a name of the user selects a module.
     pub(super) fn selects(&self, name: &str, module: &str) -> bool {
         self.by.as_ref().is_some_and(|by| by.selects(name, module))

@@ -96,6 +96,7 @@ fn splits<'r>(recording: &'r Recording, modules: &Modules) -> Vec<(Vec<&'r str>,
         .iter()
         .take(RANKED_MAX)
         .map(|((text, _), _)| *text)
+        .filter(|text| !modules.is_whole_service(text))
         .collect();
     let mut candidates = Vec::from_iter(modules.with_parents(&names).into_iter().map(|name| {
         let selected = Vec::from_iter(calls.iter().filter(|((text, _), _)| modules.selects(name, text)));

@@ -228,6 +228,22 @@ fn ranking_names_the_best_boundaries_and_what_ties_them() {
 }
 
 #[test]
+fn only_namespace_of_a_service_is_no_module_to_split_off() {
+    let lines = [
+        "1 0 server shop 1 5001",
+        "2 1 internal shop 101 101 code.namespace=prices",
+        "3 1 internal shop 301 2001 code.namespace=orders",
+        "4 3 client shop 401 1001",
+        "5 4 server bank 1 501",
+        "6 5 internal bank 101 101 code.namespace=payment",
+    ];
+    let splits = predict(&traces(0..30, &lines), "{}").unwrap().splits;
+    let mut names = Vec::from_iter(splits.into_iter().flat_map(|split| split.names));
+    names.sort();
+    assert_eq!(names, ["orders", "prices"]);
+}
+
+#[test]
 fn medians_are_exact_and_a_p99_needs_enough_requests() {
     let slower = ["1 0 client a 1 2405", "2 1 server b 1 101"];
     let spans = |half| {
