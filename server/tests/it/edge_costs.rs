@@ -40,6 +40,16 @@ fn reports_edge_costs_before_and_after_a_split() {
         draws_edge(&home.api.get("/api/v1/map?width=1280")),
         "imports are on the map before the first call"
     );
+    // The span of a request can end after its client has the response, so one more follows.
+    let mut visitor = home.visitor();
+    for _ in 0..2 {
+        visitor.get("/");
+    }
+    let first: EdgeCosts = home.api.get("/api/v1/edges/bill");
+    assert!(
+        edge(&first, "frontend", "currency").is_some_and(|edge| edge.sample.is_some()),
+        "the first report has the requests that were just answered: {first:?}"
+    );
     let before = wait_for_edge_cost(&home, Transport::Direct);
     let sample = before.sample.clone().expect("calls are stored");
     assert!(sample.share > 0.0 && sample.share <= 1.0, "{sample:?}");

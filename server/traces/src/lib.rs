@@ -46,7 +46,7 @@ use ingest::exemplars::Exemplars;
 pub use ingest::export_stream::ExportSubscription;
 use ingest::tail_sampling::TailSampler;
 pub use ingest::tail_sampling::policy::{SlowThreshold, TailSamplingPolicy};
-use ingest::writer::{Inputs, TraceStats, TraceWriter};
+use ingest::writer::{Flush, Inputs, TraceStats, TraceWriter};
 pub use query::{Column, Condition, Field, KINDS, Literal, Op, Query};
 use store::column_cache::ColumnCache;
 use store::confirmed_time::ConfirmedTime;
@@ -134,7 +134,7 @@ struct Inner {
     retention: Retention,
     recorder: Arc<Recorder>,
     batches: mpsc::Sender<Vec<Span>>,
-    flushes: mpsc::Sender<oneshot::Sender<()>>,
+    flushes: mpsc::Sender<Flush>,
     stats: Arc<TraceStats>,
     /// Span counts that other nodes reported.
     nodes: Mutex<HashMap<NodeName, NodeSpans>>,
@@ -302,8 +302,17 @@ impl Traces {
 
     /// Waits until all accepted spans are stored.
     pub async fn flush(&self) -> Result<(), Error> {
-        let (done, flushed) = oneshot::channel();
-        let sent = self.0.flushes.send(done).await;
+        self.request_flush(true).await
+    }
+
+    /// Waits until the accepted spans are stored, except those that tail sampling still holds.
+    pub async fn wait_for_writer(&self) -> Result<(), Error> {
+        self.request_flush(false).await
+    }
+
+    async fn request_flush(&self, decides_early: bool) -> Result<(), Error> {
+        let (reply, flushed) = oneshot::channel();
+        let sent = self.0.flushes.send(Flush { decides_early, reply }).await;
         sent.map_err(|_| db::Error::Closed)?;
         Ok(flushed.await.map_err(|_| db::Error::Closed)?)
     }

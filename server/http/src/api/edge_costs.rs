@@ -23,6 +23,8 @@ use crate::error::Failure;
 
 /// Time for which a report is reused. Computing it reads some thousand spans.
 const CACHE_TTL: Duration = Duration::from_secs(2);
+/// Maximum time to wait for the newest spans. If the store is slower, the report goes without them.
+const WRITER_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) async fn show(
     State(shared): State<AppState>,
@@ -63,6 +65,8 @@ async fn compute(context: &Context) -> Result<EdgeCosts, Failure> {
     let now_unix_ms = context.recorder.clock().now_ms();
     let since_unix_ns = context.edges.placed_since_unix_ns();
     let listed = edge_list(context).await;
+    // Spans are stored in batches. Without this, an edge that was just called would have calls, but no sample.
+    let _ = tokio::time::timeout(WRITER_TIMEOUT, context.traces.wait_for_writer()).await;
     let requests = context.traces.request_samples(search_keys(&listed)).await?;
     let costs = run_blocking(move || costs::cost_report(listed, &stored(requests), since_unix_ns)).await?;
     Ok(EdgeCosts { now_unix_ms, ..costs })

@@ -68,8 +68,15 @@ pub(crate) struct TraceStats {
 pub(crate) struct Inputs {
     pub(crate) spans: mpsc::Receiver<Span>,
     pub(crate) batches: mpsc::Receiver<Vec<Span>>,
-    /// Requests for a reply after all accepted spans are stored.
-    pub(crate) flushes: mpsc::Receiver<oneshot::Sender<()>>,
+    pub(crate) flushes: mpsc::Receiver<Flush>,
+}
+
+/// A request for a reply after the accepted spans are stored.
+#[derive(Debug)]
+pub(crate) struct Flush {
+    /// True if tail sampling must decide about ended traces now, although spans of other nodes may still arrive.
+    pub(crate) decides_early: bool,
+    pub(crate) reply: oneshot::Sender<()>,
 }
 
 #[derive(Debug)]
@@ -92,7 +99,7 @@ pub(crate) struct TraceWriter {
 /// Event that woke the writer.
 enum Wake {
     Ended,
-    Flush(oneshot::Sender<()>),
+    Flush(Flush),
     Span(Box<Span>),
     Batch(Vec<Span>),
     /// There is more to delete, a trace may have expired, or a tail-sampling decision is due.
@@ -119,11 +126,13 @@ impl TraceWriter {
             };
             match self.inputs.wake(&cancelled, pause).await {
                 Wake::Ended => break,
-                Wake::Flush(reply) => {
+                Wake::Flush(Flush { decides_early, reply }) => {
                     self.write_waiting().await;
-                    let ended = self.tail_sampler.flush_ended();
-                    self.store(ended).await;
-                    self.batches_since_measure = MEASURE_EVERY;
+                    if decides_early {
+                        let ended = self.tail_sampler.flush_ended();
+                        self.store(ended).await;
+                        self.batches_since_measure = MEASURE_EVERY;
+                    }
                     flushed = Some(reply);
                 }
                 Wake::Span(span) => self.collect_and_write(vec![*span], &cancelled).await,
@@ -323,7 +332,7 @@ impl Inputs {
         tokio::select! {
             biased;
             () = cancelled.cancelled() => Wake::Ended,
-            Some(reply) = self.flushes.recv() => Wake::Flush(reply),
+            Some(flush) = self.flushes.recv() => Wake::Flush(flush),
             Some(span) = self.spans.recv() => Wake::Span(Box::new(span)),
             Some(batch) = self.batches.recv() => Wake::Batch(batch),
             () = tokio::time::sleep(pause) => Wake::Timer,
