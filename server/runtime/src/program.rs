@@ -18,7 +18,7 @@ use wasmtime_wasi::{I32Exit, WasiCtxBuilder};
 use super::Runtime;
 use super::deployed::{Deployed, FunctionIndex};
 use super::instance_stats::TerminationReason;
-use super::serve::{Completed, add_logs, admit, begin_call, handler_unloaded};
+use super::serve::{Completed, add_logs, admit, begin_call, handler_unloaded, wait_for_cpu};
 use super::store_state::CallContext;
 
 /// The function of a program, and the input for one run.
@@ -76,15 +76,10 @@ impl Runtime {
             ..CallContext::from_call(&call)
         };
         let cold = begin_call(&mut checkout, context).await?;
+        wait_for_cpu(&mut checkout, turn, &call).await?;
         let (_, Some(instance)) = checkout.parts() else {
             return Err(handler_unloaded());
         };
-        if (turn.is_some() || deployed.load_score.is_long())
-            && !instance.acquire_cpu_permit(&self.executor, turn).await
-        {
-            checkout.end(TerminationReason::Deadline);
-            return Err(call.deadline_error());
-        }
         let since = arrived.map(|_| Instant::now());
         let run = instance.call(&self.executor, deployed, function, Bytes::new(), since);
         let outcome = Box::pin(run).await;

@@ -298,15 +298,10 @@ impl Runtime {
         let context = CallContext::from_call(&call);
         let (mut checkout, turn) = admit(deployed, &call, span.as_deref_mut()).await?;
         let cold = begin_call(&mut checkout, context).await?;
+        wait_for_cpu(&mut checkout, turn, &call).await?;
         let (_, Some(instance)) = checkout.parts() else {
             return Err(handler_unloaded());
         };
-        if (turn.is_some() || deployed.load_score.is_long())
-            && !Box::pin(instance.acquire_cpu_permit(&self.executor, turn)).await
-        {
-            checkout.end(TerminationReason::Deadline);
-            return Err(call.deadline_error());
-        }
         let since = arrived.map(|_| Instant::now());
         let index = invocation.function_index().ok_or_else(handler_unloaded)?;
         let function = deployed.function(index).ok_or_else(handler_unloaded)?;
@@ -402,6 +397,23 @@ pub(super) async fn begin_call(checkout: &mut Checkout, context: CallContext) ->
             Err(failed.error)
         }
     }
+}
+
+/// Waits for a CPU permit if a started call is likely to be long. Ends its instance if the deadline passes first.
+pub(super) async fn wait_for_cpu(
+    checkout: &mut Checkout,
+    turn: Option<Place>,
+    call: &Call,
+) -> Result<(), CallError> {
+    let (deployed, Some(instance)) = checkout.parts() else {
+        return Err(handler_unloaded());
+    };
+    let is_long = turn.is_some() || deployed.load_score.is_long();
+    if is_long && !Box::pin(instance.acquire_cpu_permit(&deployed.executor, turn)).await {
+        checkout.end(TerminationReason::Deadline);
+        return Err(call.deadline_error());
+    }
+    Ok(())
 }
 
 /// A successful call.

@@ -18,7 +18,7 @@ use protocol::http_call::Request;
 use protocol::{CallError, SpanStatus};
 use tokio::sync::{mpsc, oneshot};
 
-use super::{Completed, Runtime, add_logs, admit, begin_call, handler_unloaded};
+use super::{Completed, Runtime, add_logs, admit, begin_call, handler_unloaded, wait_for_cpu};
 use crate::deployed::Deployed;
 use crate::incoming_http::IncomingRequest;
 use crate::instance::FinishedCall;
@@ -167,15 +167,10 @@ impl HttpExchange {
         early: &mut Option<EarlyResponse>,
     ) -> Result<AttemptResult, CallError> {
         let cold = begin_call(checkout, self.call_context(&request, progress)).await?;
+        wait_for_cpu(checkout, turn, &self.call).await?;
         let (deployed, Some(instance)) = checkout.parts() else {
             return Err(handler_unloaded());
         };
-        if (turn.is_some() || deployed.load_score.is_long())
-            && !Box::pin(instance.acquire_cpu_permit(&deployed.executor, turn)).await
-        {
-            checkout.end(TerminationReason::Deadline);
-            return Err(self.call.deadline_error());
-        }
         let since = self.arrived.map(|_| Instant::now());
         let completed = |finished| self.complete(finished, parsed, since, cold);
         let answer = |outcome: Result<FinishedCall, CallError>| {
