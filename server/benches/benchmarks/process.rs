@@ -70,6 +70,17 @@ impl Process {
         );
     }
 
+    /// Starts a server that prints its address, and ends when its standard input closes.
+    pub fn native(command: &mut Command, name: &str) -> Self {
+        let piped = command.stdin(Stdio::piped()).stdout(Stdio::piped());
+        let mut child = piped.spawn().expect("the native server starts");
+        let mut address = String::new();
+        BufReader::new(child.stdout.take().expect("its output is piped"))
+            .read_line(&mut address)
+            .expect("it says where it is");
+        Self::from_child(child, name, format!("http://{}", address.trim()))
+    }
+
     /// Wraps another running server and its URL.
     pub fn from_child(child: Child, name: &str, url: String) -> Self {
         Self {

@@ -6,9 +6,8 @@
 
 pub mod native;
 
-use std::io::{BufRead as _, BufReader};
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -183,15 +182,6 @@ fn cleave(directory: &Path) -> Process {
 
 /// Starts this program as a native server.
 fn baseline(name: &str) -> Process {
-    let mut child = Command::new(std::env::current_exe().expect("the path of this program"))
-        .arg(name)
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .spawn()
-        .expect("the native server starts");
-    let mut address = String::new();
-    BufReader::new(child.stdout.take().expect("its output is piped"))
-        .read_line(&mut address)
-        .expect("it says where it is");
-    Process::from_child(child, LISTENER, format!("http://{}", address.trim()))
+    let program = std::env::current_exe().expect("the path of this program");
+    Process::native(Command::new(program).arg(name), LISTENER)
 }

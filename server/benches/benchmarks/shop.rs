@@ -5,7 +5,6 @@
 //! native shop stores carts in a map, writes no traces and sends its confirmation immediately. The ratio therefore
 //! includes all of Cleave: instances, copies, routing, durable state and queue, and traces at their usual rate.
 
-use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
@@ -87,16 +86,7 @@ fn apart(together: &Process, reports: &Path) -> Row {
 const LISTENER: &str = "ingress";
 
 fn native() -> Process {
-    let mut child = Command::new(program("shop-native"))
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .spawn()
-        .expect("the native shop starts");
-    let mut address = String::new();
-    BufReader::new(child.stdout.take().expect("its output is piped"))
-        .read_line(&mut address)
-        .expect("it says where it is");
-    Process::from_child(child, LISTENER, format!("http://{}", address.trim()))
+    Process::native(&mut Command::new(program("shop-native")), LISTENER)
 }
 
 /// Returns the CPU time per request under load, in µs.
