@@ -150,7 +150,11 @@ fn open_span(
     }
     let (method, path) = (request.method().as_str(), request.uri().path());
     let start = |bytes_max| context.recorder.secrets().redact_and_cut(path, bytes_max);
-    let name = Arc::from(format!("{method} {}", start(SPAN_NAME_BYTES_MAX)));
+    // An encoded letter is three times as long.
+    let encoded = start(3 * SPAN_NAME_BYTES_MAX);
+    let route = protocol::readable::decode_letters(&encoded);
+    let route = &route[..route.floor_char_boundary(SPAN_NAME_BYTES_MAX)];
+    let name = Arc::from(format!("{method} {route}"));
     let ingress = HandlerName::ingress();
     let recorder = &context.recorder;
     let mut span = if is_inbound {

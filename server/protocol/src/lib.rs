@@ -23,6 +23,7 @@ pub mod log_record;
 pub mod machine;
 pub mod name;
 pub mod policy;
+pub mod readable;
 pub mod span;
 pub mod suggest;
 pub mod trace;

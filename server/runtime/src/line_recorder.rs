@@ -1,7 +1,7 @@
 //! `LineRecorder`: records the log lines of one instance, those that it logs and those that it prints.
 //!
 //! Each line goes to the log store at once, whether its call is sampled or not. The span of a sampled call has the first
-//! lines too. Secrets are removed before that.
+//! lines too. Colour codes and secrets are removed before that.
 
 use std::sync::Arc;
 
@@ -38,7 +38,8 @@ impl LineRecorder {
         name: &CallName,
         trace: &TraceContext,
     ) -> Option<Log> {
-        let message = &*self.settings.secrets().redact_and_cut(message, LOG_BYTES_MAX);
+        let message = protocol::readable::without_colours(message);
+        let message = &*self.settings.secrets().redact_and_cut(&message, LOG_BYTES_MAX);
         tracing::debug!(target: "guest", handler = %self.handler, level, "{message}");
         let unix_ns = self.recorder.clock().unix_ns();
         let level: Arc<str> = Arc::from(level);

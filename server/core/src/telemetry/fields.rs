@@ -95,6 +95,10 @@ pub const TRACE_STATE: &str = "cleave.trace_state";
 pub const LINK: &str = "cleave.link.";
 /// The prefix for resource attributes that are stored with a span.
 pub const RESOURCE: &str = "resource.";
+/// The prefix for attributes of an external span whose own names begin with [`RESOURCE`].
+pub const SPAN_ATTRIBUTE: &str = "cleave.span.";
+/// The name of an external span as it was sent, if it has percent-encoded letters.
+pub const ENCODED_NAME: &str = "cleave.encoded_name";
 /// The time in ns by which an external span ends before its start. Such a span is stored with a duration of 0.
 pub const ENDED_EARLY_NS: &str = "cleave.ended_early_ns";
 /// The name of an external span's event. The event's attributes follow it.

@@ -164,6 +164,7 @@ impl OutputState {
     /// Records a line, unless it is blank.
     fn record(&mut self, kind: StreamKind, line: &[u8]) {
         let text = String::from_utf8_lossy(line);
+        let text = protocol::readable::without_colours(&text);
         let text = self.recorder.settings.redact(&text);
         let text = text.trim_end();
         if text.is_empty() {
@@ -297,5 +298,9 @@ mod tests {
             assert!(!logged.contains('Q'), "{logged}");
             assert_eq!(logged.matches("[secret]").count(), 600);
         }
+        stdio
+            .stdout()
+            .print("\x1b[32mkey\x1b[0m QQQ/\x1b[1mQÜQ QQQ .\n".as_bytes());
+        assert_eq!(lines.try_recv().unwrap().message, "key [secret].");
     }
 }

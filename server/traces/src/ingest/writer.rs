@@ -8,6 +8,7 @@
 //! - Between batches, the oldest traces are deleted in small slices if the store exceeds a limit. An idle writer wakes
 //!   when the next trace expires.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -198,7 +199,13 @@ impl TraceWriter {
         }
     }
 
-    async fn write(&mut self, batch: Vec<Span>) {
+    async fn write(&mut self, mut batch: Vec<Span>) {
+        // Not earlier, so that secrets are removed from the name as it was sent.
+        for span in &mut batch {
+            if let Cow::Owned(name) = protocol::readable::decode_letters(&span.name) {
+                span.name = name.into();
+            }
+        }
         let kept = self.tail_sampler.filter_batch(batch, Instant::now().into_std());
         self.store(kept).await;
     }

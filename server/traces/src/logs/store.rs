@@ -3,9 +3,12 @@
 //! A search reads lines by number, or by handler or trace and number. In the worst case it reads all lines once, which
 //! the maximum size of the store limits.
 
+use std::collections::BTreeSet;
+
 use cleave_db::{BlockingConnection, Migration, Value};
 use protocol::api::logs::{LogLine, LogQuery, Severity};
 use protocol::log_record::LogRecord;
+use protocol::readable::decode_letters;
 use protocol::{HandlerName, NodeName, SpanId, TraceId};
 use sqlx::sqlite::{SqlitePool, SqliteRow};
 use sqlx::{QueryBuilder, Row, Sqlite};
@@ -107,9 +110,13 @@ pub(super) async fn search(pool: &SqlitePool, query: &LogQuery, limit: u32) -> R
         sql.push(" AND severity >= ").push_bind(level as i64);
     }
     if let Some(text) = &query.q {
-        sql.push(" AND message LIKE ")
-            .push_bind(format!("%{}%", escape_pattern(text)))
-            .push(" ESCAPE '\\'");
+        let mut any = sql.push(" AND (").separated(" OR ");
+        for form in forms(text) {
+            any.push("message LIKE ")
+                .push_bind_unseparated(format!("%{}%", escape_pattern(&form)))
+                .push_unseparated(" ESCAPE '\\'");
+        }
+        sql.push(")");
     }
     if let Some(from) = query.from {
         sql.push(" AND logged_at >= ").push_bind(ms_to_ns(from));
@@ -131,6 +138,16 @@ pub(super) async fn search(pool: &SqlitePool, query: &LogQuery, limit: u32) -> R
     sql.push(" LIMIT ").push_bind(i64::from(limit));
     let rows = sql.build().persistent(false).fetch_all(pool).await?;
     rows.iter().map(read_line).collect()
+}
+
+/// Returns a text with its letters decoded and percent-encoded, because lines are shown decoded.
+fn forms(text: &str) -> BTreeSet<String> {
+    let decoded = decode_letters(text).into_owned();
+    let encode = |letter: char| match letter.to_string() {
+        text if text.is_ascii() => text,
+        text => protocol::url::encode(&text),
+    };
+    [text.to_owned(), decoded.chars().map(encode).collect(), decoded].into()
 }
 
 /// Escapes the wildcards of `LIKE`.

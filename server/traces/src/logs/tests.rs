@@ -85,6 +85,24 @@ async fn a_stored_line_is_returned_unchanged() {
 }
 
 #[tokio::test]
+async fn letters_are_found_in_both_forms() {
+    let mut harness = Harness::new(BYTES_DEFAULT).await;
+    let lines = ["GET /a/%e8%8c%b6", "GET /a/茶", "GET /a/壶"].map(|text| line("cart", "info", text));
+    harness.write(lines, BYTES_DEFAULT).await;
+    for text in ["/a/茶", "/a/%E8%8C%B6"] {
+        let query = LogQuery {
+            q: Some(text.to_owned()),
+            ..LogQuery::default()
+        };
+        assert_eq!(
+            harness.logs.search(&query).await.unwrap().items.len(),
+            2,
+            "{text}"
+        );
+    }
+}
+
+#[tokio::test]
 async fn filters_are_combined() {
     let mut harness = Harness::new(BYTES_DEFAULT).await;
     let sampled = LogRecord {

@@ -4,6 +4,7 @@
 //! Promises: an invalid span is rejected alone, with a reason. All fields are limited in number and length. The store
 //! keeps names forever, so their number is limited too, and no sender can fill it with them.
 
+use std::borrow::Cow;
 use std::collections::HashSet;
 
 use cleave_core::clock::Clock;
@@ -11,6 +12,7 @@ use cleave_core::telemetry::fields;
 use common::characters::is_unsafe;
 use parking_lot::Mutex;
 use protocol::name::traced::TRACED_NAME_BYTES_MAX;
+use protocol::readable::decode_letters;
 use protocol::span::{Attribute, CallerStages, Link, Stages, Value};
 use protocol::{
     CalleeStages, EdgeName, ErrorCode, HandlerName, NodeName, Span, SpanId, SpanKind, SpanStatus, TraceId,
@@ -269,6 +271,10 @@ impl SpanConverter {
         if service != out.handler.as_str() {
             preserved.push(own_attribute(fields::SERVICE_NAME, text_value(service)));
         }
+        if let Cow::Owned(name) = decode_letters(&span.name) {
+            out.name = truncate(&name, NAME_BYTES_MAX).into();
+            preserved.push(own_attribute(fields::ENCODED_NAME, text_value(&span.name)));
+        }
         out.status = match status(span) {
             (2, message) => failed(ErrorCode::Internal, message),
             (1, _) => {
@@ -304,7 +310,7 @@ impl SpanConverter {
         // One attribute is reserved for the number of dropped ones.
         let mut attributes = BoundedAttributes::new(ATTRIBUTES_MAX.saturating_sub(preserved.len() + 1));
         let span_attributes = span.attributes.iter().filter(|pair| !is_reserved_key(&pair.key));
-        span_attributes.for_each(|pair| attributes.add("", pair));
+        span_attributes.for_each(|pair| attributes.add(span_prefix(&pair.key), pair));
         let is_field = |pair: &&KeyValue| [fields::SERVICE_NAME, fields::NODE].contains(&pair.key.as_str());
         let resource_attributes = resource.attributes.iter().filter(|pair| !is_field(pair));
         resource_attributes.for_each(|pair| attributes.add(fields::RESOURCE, pair));
@@ -378,6 +384,11 @@ pub fn printable_name(text: &str) -> String {
     name
 }
 
+/// Returns the prefix that keeps an attribute of a span apart from those of its resource.
+fn span_prefix(key: &str) -> &'static str {
+    if key.starts_with(fields::RESOURCE) { fields::SPAN_ATTRIBUTE } else { "" }
+}
+
 /// Returns true for names with a special meaning in Cleave. Attributes of foreign spans with these names are dropped.
 fn is_reserved_key(key: &str) -> bool {
     let exact = [
@@ -396,8 +407,9 @@ fn is_reserved_key(key: &str) -> bool {
         fields::EVENT,
         fields::EVENT_LINES,
         fields::VALUE_KINDS,
+        fields::ENCODED_NAME,
     ];
-    let within = [fields::LINK, fields::RESOURCE, fields::EVENT_ATTRIBUTE];
+    let within = [fields::LINK, fields::SPAN_ATTRIBUTE, fields::EVENT_ATTRIBUTE];
     exact.contains(&key) || within.iter().any(|prefix| key.starts_with(prefix))
 }
 

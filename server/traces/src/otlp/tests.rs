@@ -324,6 +324,21 @@ fn foreign_span_keeps_its_data() {
 }
 
 #[test]
+fn encoded_name_and_resource_id_are_exported_as_sent() {
+    let mut data = foreign();
+    let sent = only_span(&mut data);
+    sent.name = "GET /%E8%8C%B6".to_owned();
+    sent.attributes = vec![model::text_attribute("resource.id", "7")];
+    let sent = sent.clone();
+    let converted = converter().convert(&data).spans;
+    assert_eq!(converted[0].name.as_ref(), "GET /茶");
+    let out = traces_data(&converted);
+    let (resource, _, span) = model::spans(&out).next().unwrap();
+    assert_eq!((&span.name, &span.attributes), (&sent.name, &sent.attributes));
+    assert!(resource.attributes.iter().all(|pair| pair.key != "id"));
+}
+
+#[test]
 fn foreign_spans_round_trip() {
     let converted = converter().convert(&foreign()).spans;
     for encoding in [Encoding::Protobuf, Encoding::Json] {

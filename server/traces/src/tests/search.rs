@@ -16,6 +16,33 @@ fn text_query(text: &str) -> TraceQuery {
 }
 
 #[tokio::test]
+async fn encoded_path_is_shown_decoded_and_found_in_both_forms() {
+    let harness = Harness::new().await;
+    let path = "/%E8%8C%B6%E5%A3%B6/%E2%80%AE";
+    let request = Span {
+        name: format!("GET {path}").into(),
+        attributes: vec![
+            ("url.path".into(), Value::Text(path.into())),
+            ("cleave.span.resource.id".into(), Value::Int(7)),
+        ],
+        ..span(1, 1, None)
+    };
+    harness.store(vec![request, span(2, 1, None)]).await;
+    for query in [
+        "name =~ 茶壶",
+        "name =~ \"%e8%8c%b6\"",
+        &format!("name = \"GET {path}\""),
+        ".url.path =~ \"/茶?/*\"",
+        &format!(".url.path = \"{path}\""),
+        "span.resource.id = 7",
+    ] {
+        let found = harness.traces.list(&text_query(query)).await.unwrap().items;
+        let names: Vec<&str> = found.iter().map(|trace| trace.name.as_str()).collect();
+        assert_eq!(names, ["GET /茶壶/%E2%80%AE"], "{query}");
+    }
+}
+
+#[tokio::test]
 async fn query_matches_any_span_of_trace() {
     let harness = Harness::new().await;
     let edge = "checkout -> shop:email/email";

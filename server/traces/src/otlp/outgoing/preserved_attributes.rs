@@ -50,6 +50,7 @@ impl<'a> PreservedAttributes<'a> {
                 (fields::DROPPED_ATTRIBUTES, value) => out.dropped_attributes_count = count(value),
                 (fields::DROPPED_LINKS, value) => out.dropped_links_count = count(value),
                 (fields::LOGS_DROPPED, value) => out.dropped_events_count = count(value),
+                (fields::ENCODED_NAME, Value::Text(text)) => out.name = text.as_ref().to_owned(),
                 (fields::TRACE_STATE, Value::Text(text)) => out.trace_state = text.as_ref().to_owned(),
                 (fields::ENDED_EARLY_NS, Value::Int(early_ns)) => {
                     let early_ns = early_ns.unsigned_abs();
@@ -81,9 +82,10 @@ impl<'a> PreservedAttributes<'a> {
             }
             return;
         }
+        let key = name.strip_prefix(fields::SPAN_ATTRIBUTE).unwrap_or(name);
         match value {
             Value::Text(ids) if name.starts_with(fields::LINK) => out.links.extend(link(ids)),
-            value => out.attributes.push(self.pair(name, name, value)),
+            value => out.attributes.push(self.pair(name, key, value)),
         }
     }
 

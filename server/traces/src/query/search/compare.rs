@@ -2,7 +2,8 @@
 
 use std::cmp::Ordering;
 
-use cleave_core::telemetry::fields::RESOURCE;
+use cleave_core::telemetry::fields::{RESOURCE, SPAN_ATTRIBUTE};
+use protocol::readable::decode_letters;
 use protocol::{ErrorCode, SpanKind, Transport};
 
 use super::TraceFacts;
@@ -20,7 +21,7 @@ const KINDS: [(&str, SpanKind); 5] = [
 ];
 const STATUSES: [&str; 3] = ["ok", "err", "error"];
 
-/// A prepared text comparison.
+/// A prepared text comparison. A letter matches its percent-encoded form.
 #[derive(Debug, Clone)]
 enum TextMatcher {
     Equals(String),
@@ -33,17 +34,21 @@ impl TextMatcher {
     /// Builds the matcher without the negation of the operator.
     fn new(op: Op, value: &Literal) -> Self {
         match (op, value) {
-            (Op::Like | Op::Unlike, Literal::Text(text)) => Self::Matches(Pattern::new(text)),
-            (_, Literal::Text(text)) => Self::Equals(text.clone()),
+            (Op::Like | Op::Unlike, Literal::Text(text)) => {
+                Self::Matches(Pattern::new(&decode_letters(text)))
+            }
+            (_, Literal::Text(text)) => Self::Equals(decode_letters(text).into_owned()),
             (_, Literal::Keyword(word)) => Self::Equals((*word).to_owned()),
             _ => Self::Any,
         }
     }
 
     fn matches(&self, text: &str) -> bool {
+        let decoded = decode_letters(text);
         match self {
-            Self::Equals(expected) => expected == text,
-            Self::Matches(pattern) => pattern.matches(text),
+            Self::Equals(expected) => *expected == decoded,
+            // A pattern can end within an encoded letter.
+            Self::Matches(pattern) => pattern.matches(&decoded) || (decoded != text && pattern.matches(text)),
             Self::Any => true,
         }
     }
@@ -240,8 +245,8 @@ impl DetailTest {
 /// A details comparison, prepared for one block.
 #[derive(Debug)]
 pub(super) struct BlockTest {
-    /// Dictionary indices of the attribute key: of the span and of its resource.
-    keys: [Option<u32>; 2],
+    /// Dictionary indices of the attribute key: of the span, in both of its stored forms, and of its resource.
+    keys: [Option<u32>; 3],
     /// Result for each text in the dictionary.
     matching_texts: Vec<bool>,
     never_holds: bool,
@@ -255,12 +260,13 @@ impl BlockTest {
         };
         let keys = match &test.field {
             DetailField::Attribute(key) => [
+                text_index(&|text| text.strip_prefix(SPAN_ATTRIBUTE) == Some(key)),
                 text_index(&|text| text == key),
                 text_index(&|text| text.strip_prefix(RESOURCE) == Some(key)),
             ],
-            DetailField::Message | DetailField::Code | DetailField::Log => [None; 2],
+            DetailField::Message | DetailField::Code | DetailField::Log => [None; 3],
         };
-        let lacks_key = matches!(test.field, DetailField::Attribute(_)) && keys == [None; 2];
+        let lacks_key = matches!(test.field, DetailField::Attribute(_)) && keys == [None; 3];
         if lacks_key {
             return Self {
                 keys,
