@@ -4,19 +4,21 @@
 //! values.
 
 use std::io::Write;
-use std::time::{Duration, UNIX_EPOCH};
 
 use cleave_core::text::{escape, escape_json, escape_lines};
+use jiff::Timestamp;
+use jiff::tz::{Offset, TimeZone};
+use protocol::readable::readable;
 use serde::Serialize;
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
-use unicode_width::UnicodeWidthStr as _;
+use unicode_width::{UnicodeWidthChar as _, UnicodeWidthStr as _};
 
 pub(super) use protocol::format::{duration, size};
 
 use super::error::Error;
 
-/// Maximum cell width in characters that affects the column width. Longer cells overflow their column.
+/// Maximum cell width in columns that affects the column width. Longer cells overflow their column.
 const CELL_CHARS_MAX: usize = 100;
 
 /// Writes text to standard output.
@@ -128,12 +130,35 @@ impl Table {
     }
 }
 
-/// Formats a time in ms since the Unix epoch in UTC: `2026-11-22T09:30:00.000Z`.
+/// Formats a time in ms since the Unix epoch in the local time zone: `2026-11-22T17:30:00.000+08:00`, or with `Z` in
+/// UTC.
 pub(super) fn time(unix_ms: i64) -> String {
-    /// End of the year 9999, the last time that can be formatted.
-    const UNIX_MS_MAX: u64 = 253_402_300_799_999;
-    let ms = u64::try_from(unix_ms).unwrap_or_default().min(UNIX_MS_MAX);
-    humantime::format_rfc3339_millis(UNIX_EPOCH + Duration::from_millis(ms)).to_string()
+    // Unit tests must not depend on the machine.
+    let zone = if cfg!(test) { TimeZone::UTC } else { TimeZone::system() };
+    time_in(&zone, unix_ms)
+}
+
+fn time_in(zone: &TimeZone, unix_ms: i64) -> String {
+    let time = Timestamp::from_millisecond(unix_ms.max(0)).unwrap_or(Timestamp::MAX);
+    match zone.to_offset(time) {
+        offset if offset == Offset::UTC => format!("{time:.3}"),
+        offset => format!("{:.3}", time.display_with_offset(offset)),
+    }
+}
+
+/// Returns a log line or an error of a handler for display in one line.
+pub(super) fn log_text(text: &str) -> String {
+    escape(&readable(text)).into_owned()
+}
+
+/// Shortens a text to a number of terminal columns, and marks the cut with `…`.
+pub(super) fn shortened(text: &str, columns_max: usize) -> String {
+    let mut columns = 0;
+    let cut = text.char_indices().find(|(_, character)| {
+        columns += character.width().unwrap_or(1);
+        columns > columns_max
+    });
+    cut.map_or_else(|| text.to_owned(), |(at, _)| format!("{}…", &text[..at]))
 }
 
 /// Joins names with commas. Returns `-` if there are none.
@@ -179,10 +204,28 @@ mod tests {
     }
 
     #[test]
+    fn times_name_their_offset() {
+        let zone = TimeZone::get("Asia/Shanghai").unwrap();
+        assert_eq!(time_in(&zone, 1_795_339_800_000), "2026-11-22T17:30:00.000+08:00");
+    }
+
+    #[test]
+    fn wide_characters_count_twice_when_text_is_shortened() {
+        assert_eq!(shortened("a茶壶", 5), "a茶壶");
+        assert_eq!(shortened("a茶壶", 4), "a茶…");
+    }
+
+    #[test]
+    fn log_text_is_readable_and_safe() {
+        let line = "\x1b[32mINFO\x1b[0m /%E8%8C%B6%C2%9B\x1b[2J";
+        assert_eq!(log_text(line), "INFO /茶%C2%9B\\u{1b}[2J");
+    }
+
+    #[test]
     fn every_time_can_be_formatted() {
         assert_eq!(time(1_795_339_800_000), "2026-11-22T09:30:00.000Z");
         assert_eq!(time(i64::MIN), "1970-01-01T00:00:00.000Z");
-        assert_eq!(time(i64::MAX), "9999-12-31T23:59:59.999Z");
+        assert_eq!(time(i64::MAX), "9999-12-30T22:00:00.999Z");
     }
 
     #[test]

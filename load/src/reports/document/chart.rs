@@ -3,6 +3,7 @@
 use std::fmt::Write;
 
 use html_escape::encode_quoted_attribute as escape;
+use unicode_width::UnicodeWidthStr as _;
 
 const COLOURS: [&str; 4] = ["var(--ink)", "var(--seam)", "var(--st-codec)", "var(--st-run)"];
 /// Distance between the baselines of two names.
@@ -204,7 +205,7 @@ impl Plot<'_> {
         let mut free_from = 0.0;
         for (value, label) in &self.chart.x.marks {
             let x = self.x(*value);
-            let half = label.chars().count() as f64 * 3.6 + 3.0;
+            let half = label.width() as f64 * 3.6 + 3.0;
             if x - half >= free_from {
                 free_from = x + half;
                 let anchor = if x + half > self.width { "end" } else { "middle" };
@@ -285,7 +286,7 @@ impl Plot<'_> {
         for ((x, y), series) in names {
             let y = y.min(above - NAME_HEIGHT);
             above = y;
-            let half = series.name.chars().count() as f64 * 3.6;
+            let half = series.name.width() as f64 * 3.6;
             let (x, anchor) = if x + half > self.right {
                 (self.right, "end")
             } else {

@@ -1,6 +1,6 @@
 //! A document for a terminal with 100 columns.
 
-use unicode_width::UnicodeWidthStr;
+use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 
 use super::{Column, Document, Section, Table};
 
@@ -129,19 +129,34 @@ fn row(cells: &[&str], columns: &[Column], widths: &[usize], out: &mut String) {
     }
 }
 
-/// Divides a text into lines between words. A word that is longer than a line keeps its length.
+/// Divides a text into lines between words. A word that is longer than a line keeps its length, but scripts with wide
+/// characters have no blanks and break anywhere.
 fn wrap(text: &str, width: usize) -> Vec<String> {
     let mut lines = vec![String::new()];
     for word in text.split(' ') {
-        let current = lines.last_mut().expect("there is always a line");
-        if !current.is_empty() && current.width() + 1 + word.width() > width {
-            lines.push(word.to_owned());
-            continue;
+        let mut parts = word.split_inclusive(|char: char| char.width() == Some(2));
+        let first = (" ", parts.next().unwrap_or_default());
+        for (gap, part) in [first].into_iter().chain(parts.map(|part| ("", part))) {
+            let current = lines.last_mut().expect("there is always a line");
+            if current.is_empty() {
+                current.push_str(part);
+            } else if current.width() + gap.len() + part.width() > width {
+                lines.push(part.to_owned());
+            } else {
+                current.extend([gap, part]);
+            }
         }
-        if !current.is_empty() {
-            current.push(' ');
-        }
-        current.push_str(word);
     }
     lines
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn wide_characters_wrap_without_blanks() {
+        assert_eq!(
+            super::wrap("a 扣减库存 b longer", 5),
+            ["a 扣", "减库", "存 b", "longer"]
+        );
+    }
 }

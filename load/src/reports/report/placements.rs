@@ -142,8 +142,14 @@ pub(super) fn cpu_text(seconds: f64) -> String {
 
 /// Shortens a name for the head of a column.
 pub(super) fn truncated(name: &str) -> String {
-    if name.chars().count() <= NAME_CHARS_MAX {
+    use unicode_width::{UnicodeWidthChar as _, UnicodeWidthStr as _};
+    if name.width() <= NAME_CHARS_MAX {
         return name.to_owned();
     }
-    name.chars().take(NAME_CHARS_MAX - 1).chain(['…']).collect()
+    let mut columns = 0;
+    let fits = |char: &char| {
+        columns += char.width().unwrap_or(1);
+        columns < NAME_CHARS_MAX
+    };
+    name.chars().take_while(fits).chain(['…']).collect()
 }

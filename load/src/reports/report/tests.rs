@@ -315,7 +315,7 @@ fn html_is_self_contained_and_escaped() {
     }
     // Two histograms, two curves and four lines over time are drawn for a wide and for a narrow page.
     assert_eq!(html.matches("<polyline").count(), 16);
-    assert!(html.contains("prefers-color-scheme:dark") && html.contains("&lt;script&gt;"));
+    assert!(html.contains("light-dark(") && html.contains("&lt;script&gt;"));
 }
 
 /// Returns a report at two loads. The load generator was the bottleneck at the higher one.

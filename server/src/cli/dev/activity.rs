@@ -8,7 +8,7 @@ use protocol::api::traces::TraceSummary;
 use crate::cli::client::Client;
 use crate::cli::error::Error;
 use crate::cli::logs;
-use crate::cli::output::{duration, print};
+use crate::cli::output::{duration, log_text, print};
 
 /// Maximum number of traces that are printed at once. Under load, the newest ones are sufficient.
 const TRACES_MAX: usize = 3;
@@ -49,8 +49,8 @@ impl<'s> Activity<'s> {
             let text: String = records
                 .filter(|record| self.handlers.contains(&record.handler))
                 .map(|record| match self.handlers {
-                    [_] => format!("  | {}\n", escape(&record.message)),
-                    _ => format!("  {} | {}\n", record.handler, escape(&record.message)),
+                    [_] => format!("  | {}\n", log_text(&record.message)),
+                    _ => format!("  {} | {}\n", record.handler, log_text(&record.message)),
                 })
                 .collect();
             print(&text)
@@ -82,7 +82,7 @@ impl<'s> Activity<'s> {
             .http_status
             .map_or_else(String::new, |status| format!(" {status}"));
         let failure = trace.error.as_ref();
-        let failure = failure.map_or_else(String::new, |error| format!("    {}\n", escape(error)));
+        let failure = failure.map_or_else(String::new, |error| format!("    {}\n", log_text(error)));
         format!(
             "  {}{status} in {}: {}/traces/{}\n{failure}",
             escape(&trace.name),

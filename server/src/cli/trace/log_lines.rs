@@ -3,7 +3,7 @@
 use protocol::api::logs::LogPage;
 use protocol::api::traces::TraceSummary;
 
-use crate::cli::output::{Table, duration};
+use crate::cli::output::{Table, duration, log_text};
 
 /// Renders a page of lines below the trace. Returns nothing if there are none.
 pub(super) fn render(trace: &TraceSummary, page: LogPage) -> String {
@@ -24,7 +24,7 @@ pub(super) fn render(trace: &TraceSummary, page: LogPage) -> String {
             record.level.to_string(),
             record.handler.to_string(),
             record.node.to_string(),
-            record.message,
+            log_text(&record.message),
         ]);
     }
     let mut text = format!("\n{}", table.render());
@@ -81,12 +81,12 @@ mod tests {
             newest: 9,
         };
         assert_eq!(render(&trace, page.clone()), "");
-        page.items = vec![line(8, 6_000, "second"), line(9, 3_000, "first\x1b[31m")];
+        page.items = vec![line(8, 6_000, "second"), line(9, 3_000, "\x1b[31mfirst\x1b[2J")];
         page.next = Some("9".to_owned());
         let text = render(&trace, page);
         let lines: Vec<&str> = text.lines().collect();
         assert!(lines[2].starts_with("+2.00 µs  stderr  cart"), "{text}");
-        assert!(lines[2].ends_with("first\\u{1b}[31m"), "{text}");
+        assert!(lines[2].ends_with(" first\\u{1b}[2J"), "{text}");
         assert!(lines[3].ends_with("second"), "{text}");
         assert!(lines[4].contains("cleave logs --trace 0000"), "{text}");
     }

@@ -36,11 +36,17 @@ pub(in crate::cli) fn parse_time(text: &str) -> Result<u64, String> {
     let ms = |time: Duration| u64::try_from(time.as_millis()).ok();
     let moment = match humantime::parse_duration(text) {
         Ok(past) => ms(past).and_then(|past| Clock::system().now_ms().checked_sub(past)),
-        Err(_) => humantime::parse_rfc3339_weak(text)
-            .ok()
-            .and_then(|moment| ms(moment.duration_since(UNIX_EPOCH).ok()?)),
+        Err(_) => match text.parse::<jiff::Timestamp>() {
+            Ok(moment) => u64::try_from(moment.as_millisecond()).ok(),
+            Err(_) => humantime::parse_rfc3339_weak(text)
+                .ok()
+                .and_then(|moment| ms(moment.duration_since(UNIX_EPOCH).ok()?)),
+        },
     };
-    moment.ok_or_else(|| "write an age, e.g. `10m`, or a time in UTC, e.g. `2026-11-22T09:30:00Z`".to_owned())
+    moment.ok_or_else(|| {
+        "write an age, e.g. `10m`, or a time, e.g. `2026-11-22T09:30:00Z` or `2026-11-22T17:30:00+08:00`"
+            .to_owned()
+    })
 }
 
 #[cfg(test)]
@@ -50,6 +56,7 @@ mod tests {
     #[test]
     fn parses_age_or_date() {
         assert_eq!(parse_time("2026-11-22T09:30:00Z"), Ok(1_795_339_800_000));
+        assert_eq!(parse_time("2026-11-22T17:30:00.000+08:00"), Ok(1_795_339_800_000));
         assert_eq!(parse_time("1970-01-01 00:00:01"), Ok(1_000));
         let now = parse_time("0s").unwrap();
         let ago = parse_time("10m").unwrap();

@@ -1,23 +1,29 @@
 //! A trace as text: a tree of its spans, and the nine steps of its slowest call. Pure.
 
+use std::collections::BTreeSet;
+
 use cleave_core::telemetry::fields;
 use cleave_core::text::escape;
 use protocol::api::traces::{SpanRow, TraceDetail};
 use protocol::external::DB_QUERY_TEXT;
 use protocol::format::plural;
-use protocol::span::{CallerStages, Span, Stages};
+use protocol::span::{CallerStages, Span, Stages, Value};
 use protocol::{SpanKind, SpanStatus};
 
-use crate::cli::output::{Table, duration};
+use crate::cli::output::{Table, duration, log_text};
 
 /// Maximum indentation in levels.
 const INDENT_MAX: u32 = 12;
+/// Maximum number of stack traces.
+const STACK_TRACES_MAX: usize = 5;
 
 /// Renders a trace.
 pub(super) fn render(detail: &TraceDetail) -> String {
     let summary = &detail.summary;
+    // Foreign traces have no placement.
+    let comma = if summary.placement.is_empty() { "" } else { ", " };
     let mut text = format!(
-        "{}  {}  {} on {}, {}\n\n",
+        "{}  {}  {} on {}{comma}{}\n\n",
         escape(&summary.name),
         duration(summary.duration_ns),
         plural(summary.spans.into(), "span", "spans"),
@@ -43,6 +49,7 @@ pub(super) fn render(detail: &TraceDetail) -> String {
             linked.trace_id
         ));
     }
+    text.push_str(&stack_traces(&detail.spans));
     if let Some((span, stages)) = slowest_call(&detail.spans) {
         text.push_str(&steps(span, stages));
     }
@@ -102,7 +109,9 @@ fn annotation(span: &Span) -> String {
     match &span.status {
         SpanStatus::Ok => {}
         SpanStatus::Err => remarks.push("err".to_owned()),
-        SpanStatus::Failed { code, message } => remarks.push(format!("failed, {code}: {message}")),
+        SpanStatus::Failed { code, message } => {
+            remarks.push(format!("failed, {code}: {}", log_text(message)))
+        }
     }
     if span.cold == Some(true) {
         remarks.push("cold".to_owned());
@@ -111,6 +120,33 @@ fn annotation(span: &Span) -> String {
         remarks.push(plural(span.logs.len() as u64, "log line", "log lines"));
     }
     remarks.join(" · ")
+}
+
+/// Renders the stack traces of exceptions. One that passed through several spans is shown once.
+fn stack_traces(rows: &[SpanRow]) -> String {
+    let mut known = BTreeSet::new();
+    let mut text = String::new();
+    for span in rows.iter().map(|row| &row.span) {
+        for (name, value) in &span.attributes {
+            if let Value::Text(stack) = value
+                && name.ends_with(".stacktrace")
+                && known.len() < STACK_TRACES_MAX
+                && known.insert(stack)
+            {
+                text.push_str(&format!(
+                    "\nStack trace of {} {}\n",
+                    span.handler,
+                    escape(&span.name)
+                ));
+                text.extend(
+                    stack
+                        .lines()
+                        .map(|line| format!("  {}\n", log_text(&line.replace('\t', "    ")))),
+                );
+            }
+        }
+    }
+    text
 }
 
 fn slowest_call(rows: &[SpanRow]) -> Option<(&Span, &CallerStages)> {
@@ -220,12 +256,26 @@ mod tests {
         let mut statement = row(1, 0, 100, None);
         statement.span.peer = "db:orders".parse().ok();
         statement.span.transport = Some(Transport::External);
-        let text = protocol::span::Value::Text("SELECT *\nFROM t".into());
+        let text = Value::Text("SELECT *\nFROM t".into());
         statement.span.attributes.push((DB_QUERY_TEXT.into(), text));
         let text = tree(&[statement]);
         assert!(
             text.contains("external  db:orders · SELECT *\\nFROM t · err"),
             "{text}"
+        );
+    }
+
+    #[test]
+    fn stack_trace_keeps_its_lines() {
+        let mut failed = row(1, 0, 100, None);
+        let stack = Value::Text("\x1b[31mKeyError\r\n\tat a.py".into());
+        failed
+            .span
+            .attributes
+            .push(("cleave.event.exception.stacktrace".into(), stack));
+        assert_eq!(
+            stack_traces(&[failed.clone(), failed]),
+            "\nStack trace of checkout shop:cart/cart.get\n  KeyError\n      at a.py\n"
         );
     }
 
@@ -293,7 +343,7 @@ mod tests {
             "{text}"
         );
         let mut first_call = detail.spans[0].span.clone();
-        let connect = (protocol::span::CONNECT_NS.into(), protocol::span::Value::Int(70));
+        let connect = (protocol::span::CONNECT_NS.into(), Value::Int(70));
         first_call.attributes.push(connect);
         let with_handshake = steps(&first_call, &stages);
         let line = with_handshake
