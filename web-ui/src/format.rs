@@ -107,6 +107,36 @@ pub fn moment(unix_ms: u64, now_ms: u64, offset_min: i64) -> String {
     format!("{day} {} {}", MONTHS[month], time.get(..8).unwrap_or(&time))
 }
 
+/// Names a time zone by its offset in minutes: `UTC`, `UTC+8`, `UTC−3:30`.
+pub fn time_zone(offset_min: i64) -> String {
+    let sign = if offset_min < 0 { '−' } else { '+' };
+    match (offset_min.abs() / 60, offset_min.abs() % 60) {
+        (0, 0) => "UTC".to_owned(),
+        (hours, 0) => format!("UTC{sign}{hours}"),
+        (hours, minutes) => format!("UTC{sign}{hours}:{minutes:02}"),
+    }
+}
+
+/// Shortens a text for a drawing to the width of so many Latin letters. From Hangul on, most characters are wide.
+pub fn shortened(text: &str, letters_max: usize) -> String {
+    let width = |character| {
+        if matches!(character, '\0'..'\u{1100}' | '\u{2000}'..'\u{2300}') {
+            1
+        } else {
+            2
+        }
+    };
+    if text.chars().map(width).sum::<usize>() <= letters_max {
+        return text.to_owned();
+    }
+    let mut used = 1;
+    let fits = |character: &char| {
+        used += width(*character);
+        used <= letters_max
+    };
+    text.chars().take_while(fits).chain(['…']).collect()
+}
+
 const MONTHS: [&str; 12] = [
     "Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec",
 ];
@@ -252,6 +282,19 @@ mod tests {
         assert_eq!(moment(1_709_164_800_000, now, 0), "29 Feb 00:00:00");
         assert_eq!(moment(1_709_251_200_000, now, 0), "1 Mar 00:00:00");
         assert_eq!(moment(0, now, 0), "1 Jan 00:00:00");
+    }
+
+    #[test]
+    fn time_zones_are_named_by_offset() {
+        assert_eq!([0, 480, -210].map(time_zone), ["UTC", "UTC+8", "UTC−3:30"]);
+    }
+
+    #[test]
+    fn wide_characters_take_the_room_of_two() {
+        assert_eq!(
+            [5, 4, 3].map(|room| shortened("a茶壶", room)),
+            ["a茶壶", "a茶…", "a…"]
+        );
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! `Palette`: assigns one of ten colours to each handler, the same on every page.
 //!
-//! Up to ten handlers have distinct colours. A handler keeps its colour when others are added or removed, unless two
-//! would share one. Built-in handlers have no colour. Text on a coloured background is always readable.
+//! Up to ten handlers have distinct colours. A handler keeps its colour when others are added or removed, and the
+//! browser stores it for the next visit. Built-in handlers have no colour. Text on a coloured background is always readable.
 //! Not here: the colours themselves, which are `.hue-0` … in `style/tokens.css`.
 
 use std::collections::BTreeMap;
@@ -47,6 +47,18 @@ impl Palette {
             hues.insert(name.clone(), hue);
         }
         Self(hues)
+    }
+
+    /// Reads the result of [`Self::to_text`]. Any other text gives an empty palette.
+    pub fn parse(text: &str) -> Self {
+        let hues: BTreeMap<HandlerName, usize> = serde_json::from_str(text).unwrap_or_default();
+        Self(hues.into_iter().filter(|(_, hue)| *hue < HUES).collect())
+    }
+
+    /// Returns the colours of these handlers as text. Others are left out, so that the text cannot grow forever.
+    pub fn to_text<'a>(&self, names: impl Iterator<Item = &'a HandlerName>) -> String {
+        let hues: BTreeMap<_, _> = names.filter_map(|name| self.0.get_key_value(name)).collect();
+        serde_json::to_string(&hues).unwrap_or_default()
     }
 
     /// Returns the CSS class that sets `--hue`.
@@ -144,7 +156,9 @@ mod tests {
             .map(|i| HandlerName::parse(&format!("h{i}")).unwrap())
             .collect();
         let before = Palette::new(&all[3..]);
-        let after = before.extended(&all).extended(&all[..5]);
+        let stored = Palette::parse(&before.to_text(all.iter()));
+        let after = stored.extended(&all).extended(&all[..5]);
+        assert_eq!(Palette::parse(r#"{"h1": 10}"#), Palette::parse("?"));
         for name in &all[3..] {
             assert_eq!(after.class(name), before.class(name));
         }

@@ -11,6 +11,7 @@ pub mod form;
 pub mod hold;
 pub mod log_lines;
 pub mod period_fields;
+pub mod prose;
 pub mod step_list;
 pub mod text_field;
 pub mod value;

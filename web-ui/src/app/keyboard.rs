@@ -117,7 +117,7 @@ pub fn help_dialog(open: RwSignal<bool>) -> impl IntoView {
                 {KEYS
                     .into_iter()
                     .map(|(keys, what)| {
-                        let caps: Vec<_> = keys.split_whitespace().map(|key| view! { <kbd>{key}</kbd> }).collect();
+                        let caps: Vec<_> = keys.split_whitespace().map(|key| view! { <kbd translate="no">{key}</kbd> }).collect();
                         view! { <div><dt>{caps}</dt><dd>{what}</dd></div> }
                     })
                     .collect_view()}

@@ -1,6 +1,6 @@
 //! `Live`: data that all pages share, updated by one event stream.
 //!
-//! There is one `EventSource` per page load. After a lost connection all lists are fetched again, because events may
+//! All tabs share the stream (`events.js`). When it opens, all lists are fetched again, because events may
 //! have been missed. Until then, pages keep the last data. Each event carries a complete snapshot, so the last one is
 //! sufficient.
 
@@ -24,32 +24,24 @@ use protocol::{HandlerName, NodeName};
 use serde::de::DeserializeOwned;
 use wasm_bindgen::JsCast;
 use wasm_bindgen::prelude::Closure;
-use web_sys::{EventSource, MessageEvent};
 
-use super::api;
 use super::navigation::is_remote;
+use super::{api, browser_storage};
 use crate::format::escape_bidi;
 use crate::palette::Palette;
 use crate::series::Series;
 
-/// Delay until the next connection attempt. The browser itself does not retry a refused stream.
-const RECONNECT_DELAY: Duration = Duration::from_millis(1_500);
+/// Key of the handlers' colours in the browser's storage.
+const COLOURS_KEY: &str = "cleave.colours";
 /// Time without a connection before the banner is shown.
 const DISCONNECT_GRACE: Duration = Duration::from_millis(1_200);
-
-type EventCallback = Closure<dyn FnMut(MessageEvent)>;
-
-/// Browser callbacks of the current stream. They are replaced on each reconnect, so that a long outage leaks no memory.
-struct EventStream {
-    _connection_callbacks: [Closure<dyn FnMut()>; 2],
-    _event_callbacks: Vec<EventCallback>,
-}
 
 /// CPU time used, by node and incarnation.
 type CpuSeconds = BTreeMap<(NodeName, u64), f64>;
 
 thread_local! {
-    static STREAM: RefCell<Option<EventStream>> = const { RefCell::new(None) };
+    /// True after the first request for the lists.
+    static HAS_FETCHED: Cell<bool> = const { Cell::new(false) };
     /// Number of received events.
     static EVENT_COUNT: Cell<u32> = const { Cell::new(0) };
     /// Time of the last node snapshot, and the CPU time that each process had used by then.
@@ -129,23 +121,29 @@ impl Live {
             disconnected_since: RwSignal::new(None),
             reconnects: RwSignal::new(0),
             palette: Memo::new(move |before: Option<&Palette>| {
-                let before = before.cloned().unwrap_or_default();
+                let stored = browser_storage::stored(COLOURS_KEY);
+                let before = before.cloned().unwrap_or_else(|| Palette::parse(&stored));
                 handlers.with(|list| match list.ready() {
-                    Some(list) => before.extended(list.iter().map(|handler| &handler.name)),
-                    None => before,
+                    Some(list) if !list.is_empty() => {
+                        let names = || list.iter().map(|handler| &handler.name);
+                        let palette = before.extended(names());
+                        browser_storage::store(COLOURS_KEY, &palette.to_text(names()));
+                        palette
+                    }
+                    _ => before,
                 })
             }),
             cpu: RwSignal::new(BTreeMap::new()),
             usage: RwSignal::new(BTreeMap::new()),
         };
-        // The stream is requested first, so that it has the traces that finish after a list was read.
-        live.connect();
+        live.subscribe();
         live.fetch_all();
         live
     }
 
     /// Fetches all lists.
     pub fn fetch_all(self) {
+        HAS_FETCHED.set(true);
         fetch_list(endpoints::HANDLERS, self.handlers);
         fetch_list(endpoints::NODES, self.nodes);
         fetch_list(endpoints::EDGES, self.edges);
@@ -185,83 +183,65 @@ impl Live {
         move || self.palette.with(|palette| palette.class(&name))
     }
 
-    fn connect(self) {
-        let Ok(source) = EventSource::new(endpoints::EVENTS.url()) else {
-            return;
-        };
-        let opened = Closure::<dyn FnMut()>::new(move || {
-            if self.disconnected_since.get_untracked().is_some() {
-                self.disconnected_since.set(None);
-                self.reconnects.update(|count| *count += 1);
-                self.fetch_all();
-            }
+    /// Receives the newest snapshots at once, and then all events for as long as the page is open.
+    fn subscribe(self) {
+        let callback = Closure::<dyn Fn(String, String, f64)>::new(move |name: String, data, unix_ms| {
+            self.receive(&name, &escape_bidi(data), unix_ms);
         });
-        source.set_onopen(Some(opened.as_ref().unchecked_ref()));
-        let failing = source.clone();
-        let failed = Closure::<dyn FnMut()>::new(move || {
-            // The browser reconnects only in some cases, so the stream is always closed and opened here.
-            failing.close();
-            if self.disconnected_since.get_untracked().is_none() {
-                self.disconnected_since.set(Some(js_sys::Date::now()));
-            }
-            // The browser does not say why the stream failed. If the session has ended, this request leads to the login.
-            if is_remote() {
-                self.fetch_status();
-            }
-            set_timeout(move || self.connect(), RECONNECT_DELAY);
-        });
-        source.set_onerror(Some(failed.as_ref().unchecked_ref()));
-        let callback = self.listen(&source);
-        STREAM.set(Some(EventStream {
-            _connection_callbacks: [opened, failed],
-            _event_callbacks: callback,
-        }));
+        // Fails only if `events.js` was not loaded. The page then reports that it has no connection.
+        let subscribed = js_sys::Reflect::get(&window(), &"subscribeToEvents".into())
+            .and_then(JsCast::dyn_into::<js_sys::Function>)
+            .and_then(|subscribe| subscribe.call1(&window(), &callback.into_js_value()));
+        if subscribed.is_err() {
+            self.receive("error", "", js_sys::Date::now());
+        }
     }
 
-    fn listen(self, source: &EventSource) -> Vec<EventCallback> {
-        vec![
-            add_listener(source, "handlers", self, |live, text| {
-                set_from_json(live.handlers, text)
-            }),
-            add_listener(source, "nodes", self, |live, text| {
-                let Ok(nodes) = serde_json::from_str::<Vec<Node>>(text) else {
-                    return;
-                };
-                live.update_usage(&nodes);
-                live.nodes.set(FetchState::Ready(nodes));
-            }),
-            add_listener(source, "edges", self, |live, text| {
-                set_from_json(live.edges, text)
-            }),
-            add_listener(source, "queues", self, |live, text| {
-                set_from_json(live.queues, text)
-            }),
-            add_listener(source, "faults", self, |live, text| {
-                set_from_json(live.faults, text)
-            }),
-            add_listener(source, "placement", self, |live, text| {
-                set_from_json(live.placement, text)
-            }),
-            add_listener(source, "traces", self, |live, text| {
+    fn receive(self, name: &str, text: &str, unix_ms: f64) {
+        match name {
+            "open" | "lagged" if HAS_FETCHED.get() => {
+                self.disconnected_since.set(None);
+                self.reconnects.update(|count| *count += 1);
+                return self.fetch_all();
+            }
+            "error" => {
+                if self.disconnected_since.get_untracked().is_none() {
+                    self.disconnected_since.set(Some(unix_ms));
+                }
+                // The browser does not say why the stream failed. If the session has ended, this request leads to the login.
+                if is_remote() {
+                    self.fetch_status();
+                }
+                return;
+            }
+            "handlers" => set_from_json(self.handlers, text),
+            "edges" => set_from_json(self.edges, text),
+            "queues" => set_from_json(self.queues, text),
+            "faults" => set_from_json(self.faults, text),
+            "placement" => set_from_json(self.placement, text),
+            "nodes" => {
+                if let Ok(nodes) = serde_json::from_str::<Vec<Node>>(text) {
+                    self.update_usage(&nodes, unix_ms);
+                    self.nodes.set(FetchState::Ready(nodes));
+                }
+            }
+            "traces" => {
                 if let Ok(traces) = serde_json::from_str(text) {
-                    live.new_traces.set(traces);
+                    self.new_traces.set(traces);
                 }
-            }),
-            add_listener(source, "status", self, |live, text| {
+            }
+            "status" => {
                 if let Ok(status) = serde_json::from_str(text) {
-                    live.status.set(Some(status));
+                    self.status.set(Some(status));
                 }
-            }),
-            add_listener(source, "lagged", self, |live, _| {
-                live.reconnects.update(|count| *count += 1);
-                live.fetch_all();
-            }),
-        ]
+            }
+            _ => return,
+        }
+        EVENT_COUNT.set(EVENT_COUNT.get().wrapping_add(1));
     }
 
     /// Updates the CPU usage from two snapshots of the same process. A new process starts at zero.
-    fn update_usage(self, nodes: &[Node]) {
-        let now = js_sys::Date::now();
+    fn update_usage(self, nodes: &[Node], now: f64) {
         let mut shares = BTreeMap::new();
         CPU_BEFORE.with_borrow_mut(|(then, before)| {
             let seconds = (now - *then) / 1e3;
@@ -294,18 +274,6 @@ impl Live {
             .get_untracked()
             .is_some_and(|since| js_sys::Date::now() - since >= DISCONNECT_GRACE.as_millis() as f64)
     }
-}
-
-fn add_listener(source: &EventSource, name: &str, live: Live, act: fn(Live, &str)) -> EventCallback {
-    let callback = EventCallback::new(move |event: MessageEvent| {
-        if let Some(text) = event.data().as_string() {
-            EVENT_COUNT.set(EVENT_COUNT.get().wrapping_add(1));
-            act(live, &escape_bidi(text));
-        }
-    });
-    // Fails only if the browser does not support events.
-    let _ = source.add_event_listener_with_callback(name, callback.as_ref().unchecked_ref());
-    callback
 }
 
 fn set_from_json<T: DeserializeOwned + Send + Sync + 'static>(signal: RwSignal<FetchState<T>>, text: &str) {

@@ -1,11 +1,28 @@
 //! `Navigation`: keeps the address bar and the current page in sync. Links are ordinary links.
 
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
 use leptos::ev;
 use leptos::prelude::*;
 use protocol::url::encode;
 use wasm_bindgen::{JsCast, JsValue};
 
 use crate::route::Route;
+
+/// Interval and number of the attempts to scroll back, while the page loads its content.
+const SCROLL_INTERVAL: Duration = Duration::from_millis(50);
+const SCROLL_ATTEMPTS: u32 = 200;
+/// Maximum number of remembered scroll positions.
+const POSITIONS_MAX: usize = 1_000;
+
+thread_local! {
+    /// Scroll position at which the user left each address. The browser would restore it before the content exists.
+    static POSITIONS: RefCell<BTreeMap<String, f64>> = const { RefCell::new(BTreeMap::new()) };
+    /// Position that the page has yet to reach.
+    static SCROLL_TARGET: Cell<Option<f64>> = const { Cell::new(None) };
+}
 
 /// Handle to the current route.
 #[derive(Clone, Copy)]
@@ -25,7 +42,24 @@ impl Navigation {
         let navigation = Self {
             route: RwSignal::new(current_route()),
         };
-        window_event_listener(ev::popstate, move |_| navigation.route.set(current_route()));
+        if let Ok(history) = window().history() {
+            // Fails only if the value is not an object.
+            let _ = js_sys::Reflect::set(&history, &"scrollRestoration".into(), &"manual".into());
+        }
+        window_event_listener(ev::popstate, move |_| {
+            let route = current_route();
+            // A link within the page, such as "Skip to content", scrolls by itself.
+            if navigation.route.with_untracked(|shown| *shown == route) {
+                return;
+            }
+            navigation.remember_position();
+            SCROLL_TARGET.set(POSITIONS.with_borrow(|positions| positions.get(&route.path()).copied()));
+            navigation.route.set(route);
+            scroll_back(SCROLL_ATTEMPTS);
+        });
+        for input in ["wheel", "pointerdown", "keydown"] {
+            window_event_listener_untyped(input, |_| SCROLL_TARGET.set(None));
+        }
         window_event_listener(ev::click, move |event| {
             let Some((link, route)) = clicked_link(&event) else {
                 return;
@@ -67,7 +101,20 @@ impl Navigation {
         self.write_address(route, true);
     }
 
+    fn remember_position(self) {
+        let y = SCROLL_TARGET.take().or_else(|| window().scroll_y().ok());
+        POSITIONS.with_borrow_mut(|positions| {
+            if positions.len() >= POSITIONS_MAX {
+                positions.clear();
+            }
+            positions.insert(self.route.with_untracked(Route::path), y.unwrap_or_default());
+        });
+    }
+
     fn write_address(self, route: &Route, replace: bool) {
+        if !replace {
+            self.remember_position();
+        }
         let path = route.path();
         if let Ok(history) = window().history() {
             // Fails only if the browser limits the number of changes. The page is updated anyway.
@@ -79,6 +126,20 @@ impl Navigation {
         }
         self.route.set(route.clone());
     }
+}
+
+/// Scrolls to the target as soon as the page is long enough, unless the user acts first.
+fn scroll_back(attempts: u32) {
+    let attempt = move || {
+        let Some(y) = SCROLL_TARGET.get() else { return };
+        // Only an earlier attempt counts, because content that arrives above can still move the page.
+        if attempts == 0 || window().scroll_y().is_ok_and(|now| (now - y).abs() < 1.0) {
+            return SCROLL_TARGET.set(None);
+        }
+        window().scroll_to_with_x_and_y(0.0, y);
+        scroll_back(attempts - 1);
+    };
+    set_timeout(attempt, SCROLL_INTERVAL);
 }
 
 /// Returns true if the page came from another machine. Only then does Cleave use HTTPS and need a login.

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use leptos::prelude::*;
 
+use super::components::prose::with_code;
 use super::live::{Live, live};
 use super::navigation::{Navigation, is_remote};
 use super::theme;
@@ -26,7 +27,7 @@ pub fn sidebar(navigation: Navigation, help: RwSignal<bool>, search: RwSignal<bo
         move |count: fn(Live) -> Option<usize>| (move || count(live).map(|n| n.to_string())).into_any();
     view! {
         <nav class="rail" aria-label="Pages">
-            <a class="brand" href="/" aria-label="Cleave">{logo()}<span>"Cleave"</span></a>
+            <a class="brand" href="/" aria-label="Cleave" translate="no">{logo()}<span>"Cleave"</span></a>
             <button class="rail-button" data-action="search-all" title="Search (Ctrl+K)" on:click=move |_| search.set(true)>
                 <svg width="14" height="14" viewBox="0 0 14 14" aria-hidden="true"><circle cx="6" cy="6" r="4.2"></circle><path d="M9.2 9.2 13 13"></path></svg>
                 <span class="rail-word">"Search"</span>
@@ -47,6 +48,7 @@ pub fn sidebar(navigation: Navigation, help: RwSignal<bool>, search: RwSignal<bo
                 <button class="rail-button" data-action="help" title="Shortcuts" on:click=move |_| help.set(true)>
                     <kbd aria-hidden="true">"?"</kbd><span class="rail-word">"Shortcuts"</span>
                 </button>
+                <p class="version faint" data-zone="">{format!("Times in {}", time_zone())}</p>
                 <p class="version faint">
                     {move || live.status.with(|status| status.as_ref().map(|status| format!("cleave {}", status.version)))}
                     {is_remote().then(|| view! { " · "<a data-action="account" href="/login" target="_self">"Account"</a> })}
@@ -107,9 +109,14 @@ pub fn banner() -> impl IntoView {
         </div>
         <div class="banner" role="status" data-banner="stores" hidden=move || shown.get() || storage().is_empty()>
             <span class="pulse" aria-hidden="true"></span>
-            <span>{storage}</span>
+            <span>{move || with_code(&storage())}</span>
         </div>
     }
+}
+
+/// Returns the name of the browser's time zone, in which all times are shown.
+pub fn time_zone() -> String {
+    format::time_zone(-(js_sys::Date::new_0().get_timezone_offset() as i64))
 }
 
 /// Formats a moment as local time of day.

@@ -18,6 +18,7 @@ const DELAY_LISTS: &str = "(() => {
         }
         return response;
     };
+    delete window.SharedWorker;
     window.EventSource = class extends EventSource {
         constructor(url) {
             super(url);

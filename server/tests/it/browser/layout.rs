@@ -74,6 +74,7 @@ const REPLAY: &str = "(() => {
         if (text === undefined) window.missing.push(path);
         return new Response(text ?? '{}', { status: text === undefined ? 404 : 200 });
     };
+    delete window.SharedWorker;
     window.EventSource = class extends EventTarget { close() {} };
     const Clock = Date;
     window.Date = class extends Clock {

@@ -6,6 +6,7 @@
 use leptos::prelude::*;
 use protocol::api::problem::Problem;
 
+use super::prose;
 use crate::app::live::FetchState;
 
 #[derive(Debug, Clone, PartialEq)]
@@ -79,7 +80,7 @@ pub fn failure(problem: &Problem, retry: impl Fn() + 'static) -> AnyView {
     view! {
         <div class="face" role="alert" data-face="error">
             <h2 class="bad">{problem.title}</h2>
-            <p class="soft">{problem.detail}</p>
+            <p class="soft">{prose::with_code(&problem.detail)}</p>
             <p><button class="btn" data-action="retry" on:click=move |_| retry()>"Try again"</button></p>
         </div>
     }

@@ -12,7 +12,7 @@ use crate::app::live::live;
 pub fn handler_label(name: &HandlerName) -> AnyView {
     let hue = live().hue_class(name.clone());
     view! {
-        <span class="handler-tag">
+        <span class="handler-tag" translate="no">
             <i class=move || format!("dot {}", hue()) aria-hidden="true"></i>
             <span>{name.to_string()}</span>
         </span>

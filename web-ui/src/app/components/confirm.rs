@@ -5,6 +5,8 @@
 use leptos::html;
 use leptos::prelude::*;
 
+use super::prose;
+
 /// Question of a button, with its error.
 #[derive(Clone, Copy)]
 pub struct Question {
@@ -66,7 +68,7 @@ pub fn button_after(
                 view! {
                     <span class="confirm" role="group" aria-label=warning.clone()
                         on:keydown=move |event| if event.key() == "Escape" { cancel() }>
-                        <span class="small soft">{warning.clone()}</span>
+                        <span class="small soft">{prose::with_code(&warning)}</span>
                         <button class="btn small danger" type="button" data-action=format!("{action}-really") on:click=move |_| { cancel(); act(question.error) }>{label}</button>
                         <button class="btn small" type="button" node_ref=harmless on:click=move |_| cancel()>"Cancel"</button>
                     </span>
@@ -75,8 +77,7 @@ pub fn button_after(
             }
         }
     };
-    view! { {shown}{move || question.error.get().map(|error| view! { <span class="small bad" role="alert">{error}</span> })} }
-        .into_any()
+    view! { {shown}{prose::alert(question.error)} }.into_any()
 }
 
 /// Returns a reference to a button that gets the focus when it is shown, because it replaces the focused one.

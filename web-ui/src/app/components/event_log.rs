@@ -4,6 +4,7 @@ use leptos::prelude::*;
 use protocol::api::event_log::{EventKind, LifecycleEvent};
 
 use super::badges;
+use super::prose;
 use crate::app::live::FetchState;
 use crate::app::shell;
 use crate::headlines;
@@ -29,7 +30,7 @@ fn entry(entry: &LifecycleEvent) -> AnyView {
         <li data-happening=label>
             <time class="num-left faint">{shell::time_of_day(entry.unix_ms)}</time>
             <span class=class>{label}</span>
-            <span class="chronicle-text">{who}" "<span class="soft">{headlines::sentence_case(&entry.text)}"."</span></span>
+            <span class="chronicle-text">{who}" "<span class="soft">{prose::with_code(&headlines::sentence_case(&entry.text))}"."</span></span>
         </li>
     }
     .into_any()

@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use wasm_bindgen::JsCast;
 use web_sys::HtmlElement;
 
+use super::prose;
 use crate::form::{self, FieldError};
 use crate::format::plural;
 use crate::wit_type::{WitMember, WitType};
@@ -129,7 +130,7 @@ fn field_errors(form: Form, at: &str) -> AnyView {
                 .join("; ")
         })
     };
-    view! { <p class="field-wrong small bad" id=id role="status">{errors_text}</p> }.into_any()
+    view! { <p class="field-wrong small bad" id=id role="status">{move || prose::with_code(&errors_text())}</p> }.into_any()
 }
 
 fn input_field(form: Form, ty: &WitType, at: &str, name: &str) -> AnyView {

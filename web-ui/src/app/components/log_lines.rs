@@ -1,18 +1,17 @@
 //! A log line of a handler, as the log page and the handler page show it.
 
-use std::cmp::Reverse;
-
 use leptos::prelude::*;
 use protocol::api::logs::LogLine;
+use protocol::readable::readable;
 
 use super::badges;
 use crate::app::shell;
+pub use crate::log_blocks::newest_first;
 use crate::route::Route;
 
-/// Sorts lines by time, the newest first. Those of different nodes arrive some tenths of a second out of order.
-pub fn newest_first(mut lines: Vec<LogLine>) -> Vec<LogLine> {
-    lines.sort_by_key(|line| Reverse(line.record.unix_ns));
-    lines
+/// Returns what identifies an entry in a list. A block can still grow.
+pub fn key(line: &LogLine) -> (u64, usize) {
+    (line.id, line.record.message.len())
 }
 
 /// Returns a line. The time links to the call, if it is traced. `with_handler` adds the handler's name.
@@ -25,19 +24,31 @@ pub fn line(line: &LogLine, with_handler: bool) -> AnyView {
     } else {
         view! { <span class="num-left faint" title="This call was not traced">{time}</span> }.into_any()
     };
-    let function = record.function.rsplit('/').next().unwrap_or_default();
-    let call = match function {
-        "" => record.node.to_string(),
-        function => format!("{function}, {}", record.node),
+    let function = readable(&record.function);
+    let call = match function.rsplit_once('/') {
+        _ if function.is_empty() => record.node.to_string(),
+        Some((_, short)) if !function.contains(' ') => format!("{short}, {}", record.node),
+        _ => format!("{function}, {}", record.node),
+    };
+    let message = readable(&record.message);
+    let (inline, block) = if message.contains('\n') {
+        let copy = badges::copy_button(message.clone(), "Copy these lines");
+        (
+            None,
+            Some(view! { " " {copy} <span class="log-block">{message}</span> }),
+        )
+    } else {
+        (Some(message), None)
     };
     view! {
         <li class=format!("log log-{}", record.level) data-line=line.id.to_string()>
             {time}
             <span class="log-level">{record.level.to_string()}</span>
-            <span class="log-text">
+            <span class="log-text" translate="no">
                 {with_handler.then(|| view! { <span class="log-handler">{badges::handler_link(&record.handler)}</span> })}
-                {record.message.clone()}
-                <span class="faint log-call" title=record.function.to_string()>{call}</span>
+                {inline}
+                <span class="faint log-call" title=function>{call}</span>
+                {block}
             </span>
         </li>
     }

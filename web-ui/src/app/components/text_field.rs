@@ -2,6 +2,8 @@
 
 use leptos::prelude::*;
 
+use super::prose;
+
 /// Invalid field with its error. An empty field name means the whole form.
 pub type FormError = RwSignal<Option<(&'static str, String)>>;
 
@@ -34,7 +36,7 @@ pub fn text_field<F: Clone + Send + Sync + 'static>(
 pub fn error_of(error: FormError, name: &'static str) -> AnyView {
     let text = move || {
         let error = error.get().filter(|(field, _)| *field == name);
-        error.map(|(_, text)| view! { <span class="small bad" role="alert">{text}</span> })
+        error.map(|(_, text)| view! { <span class="small bad" role="alert">{prose::with_code(&text)}</span> })
     };
     text.into_any()
 }

@@ -21,7 +21,7 @@ use protocol::control::InstanceEnds;
 use super::handlers::{compile_time, upload};
 use crate::activity::Subject;
 use crate::app::components::activity::activity;
-use crate::app::components::{async_state, badges, confirm, event_log};
+use crate::app::components::{async_state, badges, confirm, event_log, prose};
 use crate::app::live::{FetchState, follow, live, store_result};
 use crate::app::navigation::navigation;
 use crate::app::{api, shell};
@@ -213,10 +213,10 @@ fn warnings_card(handler: &Handler) -> AnyView {
     let warnings: Vec<_> = handler
         .warnings
         .iter()
-        .map(|warning| view! { <li>{format!("{}.", headlines::sentence_case(warning))}</li> })
+        .map(|warning| view! { <li>{prose::with_code(&format!("{}.", headlines::sentence_case(warning)))}</li> })
         .collect();
     view! {
-        {(!text.is_empty()).then(|| view! { <section class="card note bad-note"><h2>{title}</h2><p>{text}</p></section> })}
+        {(!text.is_empty()).then(|| view! { <section class="card note bad-note"><h2>{title}</h2><p>{prose::with_code(&text)}</p></section> })}
         {(!warnings.is_empty()).then(|| view! { <section class="card note"><h2>"Warnings"</h2><ul>{warnings}</ul></section> })}
     }
     .into_any()
@@ -274,7 +274,7 @@ fn limits_and_grants(handler: &Handler) -> AnyView {
     let pairs: Vec<_> = pairs
         .map(|(key, value)| view! { <div><dt>{key.replace('_', " ")}</dt><dd class="num-left">{value}</dd></div> })
         .collect();
-    view! { <dl class="facts card" aria-label="Limits and grants">{pairs}</dl> }.into_any()
+    view! { <section class="card limits"><h2>"Limits and grants"</h2><dl class="facts" aria-label="Limits and grants">{pairs}</dl></section> }.into_any()
 }
 
 /// Returns the instance model and the engine: `shared, concurrent engine`.

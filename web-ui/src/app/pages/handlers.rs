@@ -7,7 +7,7 @@ use protocol::HandlerName;
 use protocol::api::handlers::{Handler, HandlerState, Import, ImportKind};
 
 use crate::app::components::first_handler::first_handler;
-use crate::app::components::{async_state, badges};
+use crate::app::components::{async_state, badges, prose};
 use crate::app::live::{Live, live};
 use crate::app::shell;
 use crate::{format, headlines};
@@ -129,7 +129,7 @@ fn row(live: Live, name: HandlerName) -> impl IntoView {
         {move || {
             messages()
                 .into_iter()
-                .map(|text| view! { <tr class="trouble-row"><td colspan="8"><p class="small trouble">{text}</p></td></tr> })
+                .map(|text| view! { <tr class="trouble-row"><td colspan="8"><p class="small trouble">{prose::with_code(&text)}</p></td></tr> })
                 .collect_view()
         }}
     }

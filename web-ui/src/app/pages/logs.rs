@@ -13,6 +13,7 @@ use protocol::api::endpoints;
 use protocol::api::logs::{LINES_MAX, LogLine, LogPage, LogQuery, Severity};
 
 use crate::app::components::hold::Hold;
+use crate::app::components::prose::with_code;
 use crate::app::components::{async_state, badges, log_lines};
 use crate::app::live::{FetchState, live, store_result};
 use crate::app::navigation::navigation;
@@ -72,8 +73,11 @@ pub fn page() -> AnyView {
     if let Ok(poll) = set_interval_with_handle(move || state.poll(), POLL_INTERVAL) {
         on_cleanup(move || poll.clear());
     }
-    let subtitle = "Everything that handlers log or print, whether the call is traced or not. The same in a terminal: \
-                    cleave logs --follow";
+    let subtitle = with_code(&format!(
+        "Everything that handlers log or print, whether the call is traced or not. Times are in {}. The same in a \
+         terminal: `cleave logs --follow`",
+        shell::time_zone()
+    ));
     view! {
         {badges::page_header(|| "Logs", subtitle, pause_button(state))}
         {filters(state)}
@@ -313,7 +317,7 @@ fn list(state: LogState) -> AnyView {
     let has_older = Memo::new(move |_| state.older.with(Option::is_some));
     view! {
         <ol class="logs">
-            <For each=lines key=|line| line.id children=|line| log_lines::line(&line, true) />
+            <For each=lines key=log_lines::key children=|line| log_lines::line(&line, true) />
         </ol>
         <div class="more">
             <span class="faint small">{count}</span>

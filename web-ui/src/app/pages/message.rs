@@ -17,7 +17,7 @@ use super::queue::counters;
 use super::queue::row::moment;
 use super::queues::find;
 use crate::app::api::WithOriginal;
-use crate::app::components::{async_state, badges, confirm};
+use crate::app::components::{async_state, badges, confirm, prose};
 use crate::app::live::{FetchState, follow, live, store_result};
 use crate::app::navigation::navigation;
 use crate::app::{api, shell};
@@ -67,7 +67,7 @@ pub fn page(name: QueueName, id: i64) -> AnyView {
     let about = view! { "In the queue " <a href=queue>{name.to_string()}</a> {state} };
     view! {
         {badges::page_header(format!("Message {id}"), about, actions(page))}
-        <p class="small bad" role="alert">{move || page.error.get()}</p>
+        <p class="small bad" role="alert">{prose::changing(move || page.error.get())}</p>
         {async_state::single(page.detail, move || page.fetch(), move || body(page))}
     }
     .into_any()

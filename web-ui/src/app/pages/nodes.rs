@@ -10,7 +10,7 @@ use protocol::api::endpoints;
 use protocol::api::nodes::{Node, NodeState};
 use protocol::{HandlerName, NodeName};
 
-use crate::app::components::{async_state, badges, confirm};
+use crate::app::components::{async_state, badges, confirm, prose};
 use crate::app::live::{Live, live};
 use crate::app::{api, shell};
 use crate::series::Series;
@@ -266,7 +266,7 @@ fn last_error(node: &Node) -> Option<AnyView> {
         _ => "Last exit: ",
     };
     let text = format!("{when}{}.", headlines::sentence_case(error));
-    Some(view! { <p class="small trouble">{text}</p> }.into_any())
+    Some(view! { <p class="small trouble">{prose::with_code(&text)}</p> }.into_any())
 }
 
 fn uptime(node: &Node) -> String {

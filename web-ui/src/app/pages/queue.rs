@@ -17,7 +17,7 @@ use protocol::api::queues::{Engine, Queue};
 
 use self::control::Panel;
 use super::queues::{expected_wait, find, obstacle, oldest};
-use crate::app::components::{async_state, badges};
+use crate::app::components::{async_state, badges, prose};
 use crate::app::live::{Live, live};
 use crate::app::shell;
 use crate::{format, queues};
@@ -89,11 +89,13 @@ fn about(live: Live, queue: Memo<Option<Queue>>) -> impl Fn() -> AnyView + Send 
             names => format!("Delivered to {}, with {tries} per message.", format::list(names)),
         })
     });
-    move || match obstacle.get() {
+    move || {
+        match obstacle.get() {
         Some(obstacle) => {
-            view! { <span class="warn" data-obstacle=obstacle.label>{obstacle.text}</span> }.into_any()
+            view! { <span class="warn" data-obstacle=obstacle.label>{prose::with_code(&obstacle.text)}</span> }.into_any()
         }
         None => receivers.get().into_any(),
+    }
     }
 }
 
@@ -101,7 +103,7 @@ fn missing() -> AnyView {
     async_state::empty(
         "There is no such queue",
         "A queue exists from its first message on. This page shows it then.",
-        "cleave ls queues",
+        "cleave queue ls",
     )
 }
 
@@ -166,7 +168,7 @@ fn engine_facts(engine: &Engine) -> AnyView {
         <div><dt>"engine"</dt><dd class="num-left">{engine.name.clone()}</dd></div>
         <div><dt>"stored in"</dt><dd class="num-left queue-address">{engine.address.clone()}</dd></div>
         <div class:warn=risk.is_some()><dt>"durability"</dt><dd class="num-left">{guarantee}</dd></div>
-        {risk.map(|risk| view! { <div class="queue-risk warn" data-note="durability"><dt>"warning"</dt><dd>{risk}</dd></div> })}
+        {risk.map(|risk| view! { <div class="queue-risk warn" data-note="durability"><dt>"warning"</dt><dd>{prose::with_code(&risk)}</dd></div> })}
     }
     .into_any()
 }

@@ -16,7 +16,7 @@ use protocol::api::wit::{Interface, Side};
 use serde_json::Value;
 
 use crate::app::components::form::{self, Form};
-use crate::app::components::{badges, value};
+use crate::app::components::{badges, prose, value};
 use crate::app::live::live;
 use crate::app::{api, shell};
 use crate::form as model;
@@ -148,12 +148,13 @@ impl CallForm {
                             <button class="btn go" type="submit" data-action="call" disabled=move || blocked() || waiting()>"Call"</button>
                             <button class="btn" type="button" on:click=move |_| self.reset()>"Clear"</button>
                         </p>
+                        <p class="small soft">"Traces and edges name the caller "<code>"cli"</code>", as for every call by hand: from this page, a terminal or the API."</p>
                     </form>
                     <div class="caller-json">
                         <label class="small soft" for="call-json">"Arguments as JSON"</label>
                         <textarea id="call-json" class="code" rows="9" spellcheck="false" prop:value=move || self.json.get()
                             on:input=move |event| self.set_json(event_target_value(&event))></textarea>
-                        <p class="small bad" role="status">{move || self.json_error.get()}</p>
+                        <p class="small bad" role="status">{prose::changing(move || self.json_error.get())}</p>
                         {move || self.recorded_list()}
                     </div>
                 </div>
@@ -240,7 +241,7 @@ impl CallForm {
                 });
                 view! {
                     <div class="answer-head"><b class="bad">{problem.title}</b>{trace}</div>
-                    <p class="soft">{problem.detail}</p>
+                    <p class="soft">{prose::with_code(&problem.detail)}</p>
                 }
                 .into_any()
             }

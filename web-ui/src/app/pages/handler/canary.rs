@@ -10,7 +10,7 @@ use protocol::api::endpoint::Endpoint;
 use protocol::api::endpoints;
 use protocol::api::problem::Problem;
 
-use crate::app::components::confirm;
+use crate::app::components::{confirm, prose};
 use crate::app::live::fetch_repeatedly;
 use crate::app::{api, shell};
 use crate::{format, headlines};
@@ -83,7 +83,7 @@ fn comparison(shown: &Canary) -> AnyView {
         .iter()
         .map(|note| format!("{}.", headlines::sentence_case(note)));
     let notes: Vec<_> = notes
-        .map(|note| view! { <p class="small warn">{note}</p> })
+        .map(|note| view! { <p class="small warn">{prose::with_code(&note)}</p> })
         .collect();
     view! {
         <p class="small soft">{format!("Started at {}. {about}", shell::time_of_day(shown.started_unix_ms))}</p>
@@ -169,7 +169,7 @@ fn share_choice(shown: Shown, name: &HandlerName) -> AnyView {
         <select aria-label="Share of the canary" data-canary-share
             on:change=move |event| chosen.set(event_target_value(&event).parse().ok())>{options}</select>
         <button class="btn small" type="button" data-action="share" on:click=apply>"Set share"</button>
-        {move || error.get().map(|error| view! { <span class="small bad" role="alert">{error}</span> })}
+        {prose::alert(error)}
     }
     .into_any()
 }

@@ -7,7 +7,7 @@ use protocol::api::endpoints;
 use protocol::api::handlers::HandlerAction;
 
 use crate::app::api;
-use crate::app::components::confirm;
+use crate::app::components::{confirm, prose};
 use crate::app::live::live;
 use crate::headlines;
 
@@ -39,7 +39,7 @@ fn start(name: &HandlerName) -> AnyView {
     let name = name.clone();
     view! {
         <button class="btn small" data-action="start" on:click=move |_| send(&name, HandlerAction::Start, error)>"Start"</button>
-        {move || error.get().map(|error| view! { <span class="small bad" role="alert">{error}</span> })}
+        {prose::alert(error)}
     }
     .into_any()
 }

@@ -12,6 +12,7 @@ use protocol::api::handlers::Handler;
 use web_sys::{DragEvent, File};
 
 use crate::app::api;
+use crate::app::components::prose;
 use crate::app::live::live;
 use crate::{format, headlines};
 
@@ -132,7 +133,9 @@ impl DropZone {
                 );
                 view! { <p class="ok">{text}{link}</p> }.into_any()
             }
-            UploadState::Failed(text) => view! { <p class="bad" role="alert">{text}</p> }.into_any(),
+            UploadState::Failed(text) => {
+                view! { <p class="bad" role="alert">{prose::with_code(&text)}</p> }.into_any()
+            }
         }
     }
 

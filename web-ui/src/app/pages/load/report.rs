@@ -1,4 +1,4 @@
-//! Report of a stored run, in a frame, because it is a complete page with its own styles.
+//! Report of a stored run or of the last test, in a frame, because it is a complete page with its own styles.
 
 use leptos::html;
 use leptos::prelude::*;
@@ -6,10 +6,12 @@ use leptos::task::spawn_local;
 use protocol::api::endpoints;
 use protocol::api::load_tests::LoadSummary;
 
+use super::progress::CurrentTest;
 use crate::app::components::{async_state, badges, confirm};
 use crate::app::live::{FetchState, live, store_result};
 use crate::app::navigation::navigation;
 use crate::app::{api, shell};
+use crate::first_steps::is_measurement;
 use crate::route::Route;
 
 pub fn page(run: u32) -> AnyView {
@@ -46,20 +48,52 @@ pub fn page(run: u32) -> AnyView {
         <div class="buttons">
             <a class="btn small" href="/load">"All runs"</a>
             <a class="btn small" href=source.clone() download=format!("load-test-{run}.html")>"Download"</a>
+            <a class="btn small" href=endpoints::LOAD_RUN.at(run).url().to_owned() download=format!("load-test-{run}.json")>"JSON"</a>
             {remove}
         </div>
     };
     view! {
         {badges::page_header(format!("Load test {run}"), view! { "Repeat it with " <code>{repeat}</code> }, actions)}
-        {async_state::single(summary, read, move || report_frame(run, source.clone()))}
+        {async_state::single(summary, read, move || report_frame(format!("Report of load test {run}"), source.clone()))}
     }
     .into_any()
 }
 
+/// Returns the report of the last test, if that is no stored run.
+pub fn of_last_test(test: CurrentTest) -> AnyView {
+    let reported = Memo::new(move |_| {
+        test.with(|test| {
+            test.as_ref()
+                .filter(|test| test.has_report && is_measurement(test))
+                .map(|test| test.started_unix_ms)
+        })
+    });
+    let frame = |_| {
+        let source = endpoints::LOAD_TEST_REPORT.url().to_owned();
+        report_frame("Report of the last load test".to_owned(), source)
+    };
+    (move || reported.get().map(frame)).into_any()
+}
+
 /// Returns the frame. It gets the height of its content, so that only the page scrolls.
-fn report_frame(run: u32, source: String) -> AnyView {
+fn report_frame(title: String, source: String) -> AnyView {
     let frame = NodeRef::<html::Iframe>::new();
+    let follow_theme = move || {
+        let root = frame
+            .get_untracked()
+            .and_then(|frame| frame.content_document()?.document_element());
+        let theme = document()
+            .document_element()
+            .and_then(|root| root.get_attribute("data-theme"));
+        if let Some((root, theme)) = root.zip(theme) {
+            // The name is constant and valid, so this cannot fail.
+            let _ = root.set_attribute("data-theme", &theme);
+        }
+    };
+    let changed = window_event_listener_untyped("themechange", move |_| follow_theme());
+    on_cleanup(move || changed.remove());
     let fit = move |_| {
+        follow_theme();
         let height = frame.get_untracked().and_then(|frame| {
             let content = frame.content_document()?.document_element()?;
             Some((frame, content.scroll_height()))
@@ -69,7 +103,7 @@ fn report_frame(run: u32, source: String) -> AnyView {
         }
     };
     view! {
-        <iframe class="card load-report" node_ref=frame title=format!("Report of load test {run}") src=source sandbox="allow-same-origin" on:load=fit></iframe>
+        <iframe class="card load-report" node_ref=frame title=title src=source sandbox="allow-same-origin" on:load=fit></iframe>
     }
     .into_any()
 }

@@ -11,6 +11,7 @@ use protocol::{HandlerName, NodeName};
 use super::{MapState, side_panel};
 use crate::activity::Subject;
 use crate::app::api;
+use crate::app::components::prose;
 use crate::app::components::text_field::{FormError, error_of, text_field};
 use crate::app::live::Live;
 use crate::fault_form::{self, FaultEffect, FaultForm, Unit};
@@ -78,7 +79,7 @@ fn error_text(error: RwSignal<Option<String>>) -> AnyView {
     let text = move || {
         error
             .get()
-            .map(|text| view! { <span class="bad" role="alert">{text}</span> })
+            .map(|text| view! { <span class="bad" role="alert">{prose::with_code(&text)}</span> })
     };
     text.into_any()
 }

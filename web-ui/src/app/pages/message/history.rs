@@ -5,7 +5,7 @@ use leptos::prelude::*;
 use protocol::api::queues::{Attempt, LastError, MessageDetail, MessageState};
 
 use super::MessagePage;
-use crate::app::components::badges;
+use crate::app::components::{badges, prose};
 use crate::app::pages::queue::row::{moment, trace_link};
 
 pub fn card(page: MessagePage) -> AnyView {
@@ -95,7 +95,7 @@ fn failed_attempt(number: usize, attempt: &Attempt) -> AnyView {
 }
 
 fn error_text(error: &LastError) -> AnyView {
-    view! { <span class="message-error"><b>{error.code.clone()}</b>": "{error.message.clone()}</span> }
+    view! { <span class="message-error"><b>{error.code.clone()}</b>": "{prose::with_code(&error.message)}</span> }
         .into_any()
 }
 

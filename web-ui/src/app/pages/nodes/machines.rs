@@ -11,7 +11,7 @@ use protocol::api::endpoints;
 use protocol::api::machines::{Machine, MachineState};
 
 use crate::app::api;
-use crate::app::components::async_state;
+use crate::app::components::{async_state, prose};
 use crate::app::live::{FetchState, fetch_repeatedly, live, store_result};
 use crate::format;
 
@@ -117,7 +117,7 @@ fn row(machines: Machines, name: MachineName) -> AnyView {
     let trouble = move || {
         machine.with(|machine| {
             let text = problem(machine.as_ref()?)?;
-            Some(view! { <p class="small trouble">{text}</p> })
+            Some(view! { <p class="small trouble">{prose::with_code(&text)}</p> })
         })
     };
     view! {
@@ -180,7 +180,7 @@ fn test_result(test: &ConnectionTest) -> AnyView {
             return view! { <p>"Every machine connects to all others …"</p> }.into_any();
         }
         ConnectionTest::Failed(reason) => {
-            return view! { <p class="trouble">{reason.clone()}</p> }.into_any();
+            return view! { <p class="trouble">{prose::with_code(reason)}</p> }.into_any();
         }
         ConnectionTest::Done(tested) => tested,
     };
@@ -192,7 +192,9 @@ fn test_result(test: &ConnectionTest) -> AnyView {
         })
         .collect();
     if !failed.is_empty() {
-        let lines = failed.into_iter().map(|line| view! { <li>{line}</li> });
+        let lines = failed
+            .into_iter()
+            .map(|line| view! { <li>{prose::with_code(&line)}</li> });
         return view! { <ul class="trouble">{lines.collect_view()}</ul> }.into_any();
     }
     if tested.is_empty() {

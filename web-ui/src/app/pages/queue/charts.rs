@@ -10,6 +10,7 @@ use protocol::api::queues::{QueueDetail, QueueMinute};
 
 use crate::app::api;
 use crate::app::components::activity::chart;
+use crate::app::components::prose;
 use crate::app::live::{FetchState, fetch_repeatedly, store_result};
 use crate::format;
 use crate::queues::last_hour;
@@ -62,7 +63,7 @@ pub fn card(name: &QueueName) -> AnyView {
     };
     view! {
         <section class="card" aria-label="Last hour">
-            <div class="card-head"><h2>"Last hour"</h2><span class="small bad" role="status">{error}</span></div>
+            <div class="card-head"><h2>"Last hour"</h2><span class="small bad" role="status">{prose::changing(error)}</span></div>
             <div class="activity-charts queue-charts">{charts}</div>
         </section>
     }

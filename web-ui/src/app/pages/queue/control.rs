@@ -10,7 +10,7 @@ use protocol::api::queues::{MessageCount, MessageSelection, Paused, Queue};
 
 use super::replay;
 use super::send::{self, Target};
-use crate::app::components::confirm;
+use crate::app::components::{confirm, prose};
 use crate::app::live::live;
 use crate::app::{api, focus};
 use crate::format;
@@ -113,7 +113,7 @@ fn pause(name: &QueueName, is_paused: Memo<bool>) -> AnyView {
     );
     view! {
         <button class="btn small" data-action=action on:click=press>{label}</button>
-        {move || error.get().map(|error| view! { <span class="small bad" role="alert">{error}</span> })}
+        {prose::alert(error)}
     }
     .into_any()
 }

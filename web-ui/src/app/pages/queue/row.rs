@@ -6,6 +6,7 @@ use protocol::span::Link;
 use serde_json::Value;
 
 use super::messages::MessagesState;
+use crate::app::components::prose;
 use crate::app::shell;
 use crate::format;
 use crate::message_search::MessageSearch;
@@ -39,7 +40,7 @@ pub fn view(messages: MessagesState, message: &Message) -> AnyView {
     };
     let href = Route::Message(message.queue.clone(), id).path();
     let error = message.last_error.as_ref().map(|error| {
-        view! { <p class="small trouble"><b>{error.code.clone()}</b>{format!(": {}", error.message)}</p> }
+        view! { <p class="small trouble"><b>{error.code.clone()}</b>{prose::with_code(&format!(": {}", error.message))}</p> }
     });
     let retry = move |_| {
         messages.retry(MessageSelection {

@@ -11,6 +11,7 @@ use protocol::api::queues::{MessageCount, MessageSelection, MessageState};
 use super::messages::MessagesState;
 use crate::app::api;
 use crate::app::components::confirm::{self, Question};
+use crate::app::components::prose;
 use crate::format;
 use crate::message_search::MessageSearch;
 
@@ -51,7 +52,7 @@ pub fn bar(messages: MessagesState) -> AnyView {
         <div class="list-head">
             {live_button(messages)}
             <span class="small soft">{count}</span>
-            <span class="small soft list-reach" role="status" data-notice="">{move || messages.notice.get()}</span>
+            <span class="small soft list-reach" role="status" data-notice="">{prose::changing(move || messages.notice.get())}</span>
             <div class="chosen-tray">{actions}</div>
         </div>
     }

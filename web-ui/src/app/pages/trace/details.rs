@@ -8,6 +8,7 @@ use protocol::api::endpoints;
 use protocol::api::rows::CallDetail;
 use protocol::api::traces::{SpanRow, StepsQuery};
 use protocol::external::DB_QUERY_TEXT;
+use protocol::readable::readable;
 use protocol::span::{Stages, Value};
 use protocol::{CalleeStages, CallerStages, HandlerName, Span, SpanStatus, Transport};
 
@@ -15,7 +16,7 @@ use super::nine_steps::{self, TypicalTimes};
 use super::state::TraceState;
 use super::typical::TypicalByTransport;
 use super::{is_caller, replay};
-use crate::app::components::badges;
+use crate::app::components::{badges, prose};
 use crate::app::live::{FetchState, live};
 use crate::app::{api, shell};
 use crate::steps::{CallStep, sentence, steps, total};
@@ -24,6 +25,8 @@ use crate::{format, headlines};
 
 /// Maximum number of linked traces.
 const LINKS_MAX: usize = 12;
+/// End of the names of attributes with a stack trace, such as `exception.stacktrace`.
+const STACK_TRACE: &str = ".stacktrace";
 
 /// Returns the details. The previous ones stay visible until the next are loaded, so that the layout does not jump.
 pub fn view(state: TraceState) -> AnyView {
@@ -56,7 +59,7 @@ pub fn view(state: TraceState) -> AnyView {
         current.with(|shown| match shown {
             FetchState::Loading => view! { <div class="columns details details-wait"></div> }.into_any(),
             FetchState::Failed(problem) => {
-                view! { <p class="soft small hint">{problem.detail.clone()}</p> }.into_any()
+                view! { <p class="soft small hint">{prose::with_code(&problem.detail)}</p> }.into_any()
             }
             FetchState::Ready(detail) => details(state, detail, typical),
         })
@@ -86,8 +89,9 @@ fn details(state: TraceState, detail: &CallDetail, typical: TypicalByTransport) 
     view! {
         <div class="columns details" data-details=detail.key.span.to_string()>
             {ancestors(state, detail)}
-            <div class="stack">{fault} {policy} {explanation} {replay::card(detail)} {facts(own, server)}</div>
-            <div class="stack">{table} {links(detail)} {logs(own, server)}</div>
+            {stack_traces(own, server)}
+            <div class="stack">{fault} {policy} {explanation} {table} {replay::card(detail)} {facts(own, server)}</div>
+            <div class="stack">{links(detail)} {logs(own, server)}</div>
         </div>
     }
     .into_any()
@@ -270,7 +274,11 @@ fn table_card(steps: &[CallStep], other: Option<&TypicalTimes>) -> AnyView {
 
 fn facts(own: &SpanRow, server: Option<&SpanRow>) -> AnyView {
     let span = &own.span;
-    let fact = |name: String, value: String| view! { <tr><th scope="row">{name}</th><td class="num-left">{value}</td></tr> };
+    let fact = |name: String, value: String| {
+        let shown = readable(&value);
+        let exact = (shown != value).then_some(value);
+        view! { <tr><th scope="row">{name}</th><td class="num-left" title=exact>{shown}</td></tr> }
+    };
     let mut rows = vec![
         fact("span".to_owned(), span.span_id.to_string()),
         fact("name".to_owned(), span.name.to_string()),
@@ -300,18 +308,40 @@ fn facts(own: &SpanRow, server: Option<&SpanRow>) -> AnyView {
         .iter()
         .chain(server.iter().flat_map(|server| &server.span.attributes));
     for (name, value) in both {
-        // The arguments have a card of their own.
-        if name.as_ref() != "cleave.args" && known.insert(name.clone()) {
-            rows.push(fact(name.to_string(), value_text(value)));
+        // The arguments and stack traces have cards of their own.
+        if name.as_ref() != "cleave.args" && !name.ends_with(STACK_TRACE) && known.insert(name.clone()) {
+            let name = name.strip_prefix("cleave.span.").unwrap_or(name);
+            rows.push(fact(name.to_owned(), value_text(value)));
         }
     }
     view! {
         <section class="card">
             <h2>"Attributes"</h2>
-            <table class="attributes"><tbody>{rows}</tbody></table>
+            <table class="attributes" translate="no"><tbody>{rows}</tbody></table>
         </section>
     }
     .into_any()
+}
+
+/// Returns a card for each stack trace of the call's exceptions.
+fn stack_traces(own: &SpanRow, server: Option<&SpanRow>) -> AnyView {
+    let attributes = [own]
+        .into_iter()
+        .chain(server)
+        .flat_map(|row| &row.span.attributes);
+    let card = |text: String| {
+        view! {
+            <section class="card stack-trace">
+                <div class="card-head"><h2>"Stack trace"</h2>{badges::copy_button(text.clone(), "Copy the stack trace")}</div>
+                <pre class="code" tabindex="0" translate="no">{text}</pre>
+            </section>
+        }
+    };
+    let stacks = attributes.filter(|(name, _)| name.ends_with(STACK_TRACE));
+    stacks
+        .map(|(_, value)| card(readable(&value_text(value))))
+        .collect_view()
+        .into_any()
 }
 
 fn logs(own: &SpanRow, server: Option<&SpanRow>) -> AnyView {
@@ -332,7 +362,7 @@ fn logs(own: &SpanRow, server: Option<&SpanRow>) -> AnyView {
                 <li class=format!("log log-{}", line.level)>
                     <span class="num faint">{shell::time_of_day(line.unix_ns / 1_000_000)}</span>
                     <span class="log-level">{line.level.to_string()}</span>
-                    <span class="log-text">{line.message.clone()}</span>
+                    <span class="log-text" translate="no">{readable(&line.message)}</span>
                 </li>
             }
         })

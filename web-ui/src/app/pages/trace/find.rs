@@ -12,6 +12,7 @@ use protocol::api::traces::FoundSpans;
 
 use super::state::TraceState;
 use crate::app::api;
+use crate::app::components::prose;
 use crate::app::live::FetchState;
 use crate::format;
 use crate::headlines::find_query;
@@ -156,7 +157,7 @@ pub fn view(search: SpanSearch) -> AnyView {
                 }
                 on:keydown=keys
             />
-            <span class="small soft" role="status">{move || search.status_text()}</span>
+            <span class="small soft" role="status">{move || prose::with_code(&search.status_text())}</span>
         </span>
     }
     .into_any()

@@ -282,7 +282,7 @@ fn bar(
     let room = ((right - left - 10.0) / CHAR_WIDTH).max(0.0) as usize;
     if room >= 4 {
         let text = format!("{} {}", word(run.handler), run.label.map_or("", word));
-        let text: String = text.chars().take(room).collect();
+        let text = format::shortened(&text, room);
         pen.fill(text_colour_on(fill, opacity, &colours.surface));
         pen.text(&text, left + 5.0, y + LEVEL_HEIGHT / 2.0 - 1.0, TextStyle::Bold);
     }

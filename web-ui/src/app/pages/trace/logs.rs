@@ -44,7 +44,7 @@ pub fn view(state: TraceState) -> AnyView {
                 <section class="card" aria-label="Logs of the trace" data-logs="trace">
                     <div class="card-head"><h2>"Logs of this trace"</h2><a class="btn tiny" href=all.path()>"Search"</a></div>
                     <ol class="logs">
-                        <For each=move || lines.get() key=|line| line.id children=|line| log_lines::line(&line, true) />
+                        <For each=move || lines.get() key=log_lines::key children=|line| log_lines::line(&line, true) />
                     </ol>
                 </section>
             }

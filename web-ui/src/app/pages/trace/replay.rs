@@ -6,7 +6,7 @@ use protocol::api::calls::CallRequest;
 use protocol::api::rows::CallDetail;
 
 use crate::app::api;
-use crate::app::components::badges;
+use crate::app::components::{badges, prose};
 use crate::app::navigation::navigation;
 use crate::route::Route;
 
@@ -54,7 +54,7 @@ pub fn card(detail: &CallDetail) -> AnyView {
                     title="Runs the function again with the same arguments">"Call again"</button>
                 <a class="btn" href=form>"Edit arguments first"</a>
             </p>
-            <p class="small bad" role="status">{move || error.get()}</p>
+            <p class="small bad" role="status">{prose::changing(move || error.get())}</p>
         </section>
     }
     .into_any()

@@ -86,6 +86,7 @@ fn diagram(state: TraceState, drawn: &Sequence, spans: &[protocol::SpanId], more
         (WIDTH / drawn.lifelines.len().max(1) as f64).clamp(LIFELINE_SPACING_MIN, LIFELINE_SPACING);
     let width = drawn.lifelines.len() as f64 * distance + 20.0;
     let height = HEADER_HEIGHT + drawn.messages.len() as f64 * MESSAGE_HEIGHT + 26.0;
+    let letters = ((distance - 12.0) / super::CHAR_WIDTH) as usize;
     let x = |line: usize| 10.0 + (line as f64 + 0.5) * distance;
     let lines: Vec<_> = drawn
         .lifelines
@@ -97,7 +98,7 @@ fn diagram(state: TraceState, drawn: &Sequence, spans: &[protocol::SpanId], more
                 <g class=hue>
                     <line class="seq-line" x1=x(at) x2=x(at) y1="52" y2=height - 12.0></line>
                     <rect class="seq-head" x=x(at) - distance / 2.0 + 6.0 y="20" width=distance - 12.0 height="30" rx="7"></rect>
-                    <text class="seq-name" x=x(at) y="40" text-anchor="middle">{line.handler.clone()}</text>
+                    <text class="seq-name" x=x(at) y="40" text-anchor="middle">{format::shortened(&line.handler, letters)}<title>{line.handler.clone()}</title></text>
                     <text class="seq-node" x=x(at) y="13" text-anchor="middle">{line.nodes.join(", ")}</text>
                 </g>
             }
@@ -170,7 +171,7 @@ fn arrow(
         tip_x + back,
         tip_y + 4.0
     );
-    let label: String = message.label.chars().take(30).collect();
+    let label = format::shortened(&message.label, 30);
     let text = if message.reply { label } else { format!("{}  {label}", message.number) };
     let middle = if own { from + 32.0 } else { (from + to) / 2.0 };
     let anchor = if own { "start" } else { "middle" };

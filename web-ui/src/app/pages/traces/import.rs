@@ -7,6 +7,7 @@ use protocol::api::endpoints;
 use protocol::api::traces::Imported;
 
 use crate::app::api;
+use crate::app::components::prose;
 use crate::app::navigation::navigation;
 use crate::format;
 use crate::route::Route;
@@ -46,7 +47,7 @@ pub fn button() -> AnyView {
         result.get().map(|result| {
             let is_error = result.is_err();
             let text = result.unwrap_or_else(|error| error);
-            view! { <span class="small import-result" class:bad=is_error role="status" data-imported="">{text}</span> }
+            view! { <span class="small import-result" class:bad=is_error role="status" data-imported="">{prose::with_code(&text)}</span> }
         })
     };
     view! {

@@ -9,6 +9,7 @@ use leptos::prelude::*;
 use web_sys::{HtmlInputElement, KeyboardEvent};
 
 use super::TracesState;
+use crate::app::components::prose;
 use crate::app::live::{FetchState, Live, live};
 use crate::app::navigation::navigation;
 use crate::completion::{self, Completion, Names, accept, byte_offset, complete, utf16_offset};
@@ -108,7 +109,7 @@ pub fn view(traces: TracesState) -> (AnyView, AnyView) {
         <button class="btn" data-action="search" on:click=move |_| typing.apply()>"Search"</button>
     }
     .into_any();
-    let message = view! { <p class="query-words small" class:wrong=is_wrong id="query-words" role="status">{status}</p> };
+    let message = view! { <p class="query-words small" class:wrong=is_wrong id="query-words" role="status">{prose::changing(status)}</p> };
     (field, message.into_any())
 }
 

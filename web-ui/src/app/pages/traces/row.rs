@@ -48,7 +48,7 @@ pub fn cells(trace: &TraceSummary, longest: Memo<u64>) -> AnyView {
         <td class="what">
             <span class="row-line">
                 <a class="row-link" data-row="" href=Route::Trace(trace.trace_id, None).path()>
-                    <span>{trace.name.clone()}</span>
+                    <span translate="no" title=trace.name.clone()>{trace.name.clone()}</span>
                 </a>
                 {missing}
                 {error_note}
@@ -68,7 +68,7 @@ pub fn cells(trace: &TraceSummary, longest: Memo<u64>) -> AnyView {
 /// Returns the error of a trace, or the number of its failed spans.
 fn error_text(trace: &TraceSummary) -> Option<String> {
     match (&trace.error, trace.errors) {
-        (Some(error), _) => Some(error.clone()),
+        (Some(error), _) => Some(protocol::readable::readable(error)),
         (None, 0) => None,
         (None, errors) => Some(format!(
             "{} failed",

@@ -9,6 +9,7 @@ use protocol::api::endpoints;
 use web_sys::{DragEvent, File, FileList};
 
 use crate::app::api;
+use crate::app::components::prose;
 use crate::app::navigation::Navigation;
 use crate::foreign::import_report::ImportReport;
 use crate::format;
@@ -113,7 +114,10 @@ impl Import {
         let report = move || {
             let report = self.report.get()?;
             let summary = report.summary();
-            let problems = report.problems.into_iter().map(|text| view! { <li>{text}</li> });
+            let problems = report
+                .problems
+                .into_iter()
+                .map(|text| view! { <li>{prose::with_code(&text)}</li> });
             Some(view! {
                 <p data-imported="">{summary}</p>
                 <ul class="bad small">{problems.collect_view()}</ul>

@@ -78,6 +78,7 @@ impl RowElement {
         let figure = TextNode::append_to(&append_element(&lane, "span", "by-ear")?)?;
         row.set_id(&element_id(number));
         set_attribute(&row, "role", "row");
+        set_attribute(&row, "translate", "no");
         set_attribute(&name, "role", "rowheader");
         set_attribute(&node, "role", "gridcell");
         set_attribute(&lane, "role", "gridcell");
