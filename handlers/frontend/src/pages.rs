@@ -17,6 +17,7 @@ pub(crate) use home::home;
 pub(crate) use order::last_order;
 pub(crate) use product::product;
 
+use crate::markup::escape;
 use crate::session::{Session, cookie, is_currency};
 
 pub(crate) fn switch_currency(form: &Form) -> Response {
@@ -28,6 +29,17 @@ pub(crate) fn switch_currency(form: &Form) -> Response {
     } else {
         response
     }
+}
+
+/// Links to the trace of an order or a request. The ingress redirects the link to the web UI.
+fn trace_link(trace_id: Option<&str>, subject: &str) -> String {
+    let link = trace_id.map(|id| {
+        let id = escape(id);
+        format!(
+            "<p><a id=\"trace\" href=\"/~ingress/traces/{id}\">See how Cleave handled this {subject}</a></p>"
+        )
+    });
+    link.unwrap_or_default()
 }
 
 /// Returns the items in the cart, for pages that work without them.

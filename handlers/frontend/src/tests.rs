@@ -411,6 +411,21 @@ fn quantities_are_changed_and_items_removed_in_the_cart() {
 }
 
 #[test]
+fn error_page_links_to_its_trace() {
+    let frontend = FrontendHandler(Fake {
+        refusal: Some(CheckoutFault::ShippingFailed("no carrier".to_owned())),
+        ..Fake::default()
+    });
+    let mut order = request("POST", "/cart/checkout", BUY);
+    let trace = "4bf92f3577b34da6a3ce929d0e0e4736";
+    let parent = format!("00-{trace}-00f067aa0ba902b7-01");
+    order.headers.push(("traceparent".to_owned(), parent));
+    let response = frontend.handle(order);
+    assert_eq!(response.status, 502);
+    assert!(String::from_utf8_lossy(&response.body).contains(&format!("/~ingress/traces/{trace}")));
+}
+
+#[test]
 fn reloading_the_confirmation_shows_the_order_again() {
     let frontend = frontend_with_cart(Fake::default(), &["mug"]);
     let mut order = request("POST", "/cart/checkout", BUY);

@@ -3,6 +3,7 @@
 use sdk::CallError;
 use sdk::http::Response;
 
+use super::trace_link;
 use crate::Backends;
 use crate::markup::{escape, layout};
 use crate::session::Session;
@@ -37,12 +38,14 @@ pub(crate) fn failure(world: &impl Backends, session: &Session, failure: &Failur
         ),
         Failure::HandlerUnavailable(handler, error) => {
             let again = if error.retryable { " Please try again in a moment." } else { "" };
+            // The checkout passes on the errors of the handlers that it calls.
+            let others = if *handler == "checkout" { ", or one that it calls," } else { "" };
             // Proxies and load tests recognize a shed request by its status.
             let status = if error.code == OVERLOADED { 503 } else { 502 };
             (
                 status,
                 "Service unavailable",
-                format!("The {handler} handler does not respond.{again}"),
+                format!("The {handler} handler{others} does not respond.{again}"),
                 Some(*handler),
             )
         }
@@ -66,10 +69,12 @@ pub(crate) fn failure(world: &impl Backends, session: &Session, failure: &Failur
         _ => String::new(),
     };
     let (text, here) = (escape(&text), escape(&session.return_path));
+    // A visitor's own mistake needs no trace.
+    let trace = trace_link(handler.and(session.trace_id.as_deref()), "request");
     let main = format!(
         "<section class=\"failure\"><img src=\"/pictures/tern.svg\" alt=\"\" width=\"96\" height=\"96\">\
          <h1>{title}</h1><p id=\"failure\" data-status=\"{status}\"{hook}>{text}</p>{detail}\
-         <p><a class=\"button\" href=\"{here}\">Try again</a> <a href=\"/\">Back to the shop</a></p></section>"
+         <p><a class=\"button\" href=\"{here}\">Try again</a> <a href=\"/\">Back to the shop</a></p>{trace}</section>"
     );
     let page = layout(title, "", "Cart", &main);
     let response = Response::html(status, page);

@@ -4,7 +4,7 @@ use shop::{Order, OrderItem};
 
 use sdk::http::Response;
 
-use super::{Failure, recommended_products};
+use super::{Failure, recommended_products, trace_link};
 use crate::Backends;
 use crate::markup::{escape, page, product_list};
 use crate::prices::{Prices, format_money};
@@ -41,7 +41,7 @@ pub(crate) fn confirmation<W: Backends>(world: &W, session: &Session, order: &Or
         escape(&address.country),
         escape(&format_money(&order.shipping)),
         escape(&format_money(&order.total)),
-        trace_link(session.trace_id.as_deref()),
+        trace_link(session.trace_id.as_deref(), "order"),
     );
     page(world, session, "Thank you", Some(0), &main)
 }
@@ -58,21 +58,12 @@ pub(crate) fn last_order(world: &impl Backends, session: &Session) -> Result<Res
          <p>The confirmation in your inbox has the details. <a href=\"/\">Continue shopping</a></p>{}</section>",
         escape(&order.order_id),
         escape(&order.tracking_id),
-        trace_link(order.trace_id.as_deref()),
+        trace_link(order.trace_id.as_deref(), "order"),
     );
     Ok(Response::html(
         200,
         page(world, session, "Your last order", None, &main),
     ))
-}
-
-/// Links to the trace of the order. The ingress redirects the link to the web UI.
-fn trace_link(trace_id: Option<&str>) -> String {
-    let link = trace_id.map(|id| {
-        let id = escape(id);
-        format!("<p><a id=\"trace\" href=\"/~ingress/traces/{id}\">See how Cleave handled this order</a></p>")
-    });
-    link.unwrap_or_default()
 }
 
 fn row(item: &OrderItem) -> String {
