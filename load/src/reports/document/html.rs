@@ -18,32 +18,51 @@ pub(super) fn render(document: &Document) -> String {
         "<!doctype html>\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\">\n\
          <meta name=\"viewport\" content=\"width=device-width, initial-scale=1\">\n\
          <meta name=\"color-scheme\" content=\"light dark\">\n<title>{0}</title>\n<style>\n{STYLE}</style>\n</head>\n\
-         <body>\n<main>\n<header>{LOGO}<div>\n<h1>{0}</h1>\n",
-        escape(&document.title),
+         <body>\n<main>\n<header>{LOGO}<div>\n<h1>{1}</h1>\n",
+        escape(&document.title.replace('`', "")),
+        with_code(&document.title),
     );
     for text in &document.warnings {
-        let _ = writeln!(out, "<p class=\"warning\"><b>Warning:</b> {}</p>", escape(text));
+        let _ = writeln!(
+            out,
+            "<p class=\"warning\"><b>Warning:</b> {}</p>",
+            with_code(text)
+        );
     }
     if !document.answers.is_empty() {
         out.push_str("<ul class=\"summary\">\n");
         for text in &document.answers {
-            let _ = writeln!(out, "<li>{}</li>", escape(text));
+            let _ = writeln!(out, "<li>{}</li>", with_code(text));
         }
         out.push_str("</ul>\n");
     }
     for text in &document.summary {
-        let _ = writeln!(out, "<p class=\"summary\">{}</p>", escape(text));
+        let _ = writeln!(out, "<p class=\"summary\">{}</p>", with_code(text));
     }
     let _ = writeln!(
         out,
         "<p class=\"soft\">{}</p>\n</div></header>",
-        escape(&document.details)
+        with_code(&document.details)
     );
     figures(&document.figures, &mut out);
     for section in &document.sections {
         section_html(section, &mut out);
     }
     out.push_str("</main>\n</body>\n</html>\n");
+    out
+}
+
+/// Escapes a text, and marks what is between two backticks as code.
+fn with_code(text: &str) -> String {
+    let mut out = String::new();
+    let mut rest = text;
+    while let Some((before, after)) = rest.split_once('`')
+        && let Some((code, after)) = after.split_once('`')
+    {
+        let _ = write!(out, "{}<code>{}</code>", escape(before), escape(code));
+        rest = after;
+    }
+    out.push_str(&escape(rest));
     out
 }
 
@@ -58,7 +77,7 @@ fn figures(figures: &[Figure], out: &mut String) {
             "<div class=\"card\"><p class=\"soft\">{}</p><p class=\"big\">{}</p><p class=\"faint\">{}</p></div>",
             escape(&figure.label),
             escape(&figure.value),
-            escape(&figure.note)
+            with_code(&figure.note)
         );
     }
     out.push_str("</div>\n");
@@ -68,10 +87,10 @@ fn section_html(section: &Section, out: &mut String) {
     let _ = writeln!(
         out,
         "<section class=\"card\">\n<h2>{}</h2>",
-        escape(&section.heading)
+        with_code(&section.heading)
     );
     for text in &section.paragraphs {
-        let _ = writeln!(out, "<p>{}</p>", escape(text));
+        let _ = writeln!(out, "<p>{}</p>", with_code(text));
     }
     if let Some(chart) = &section.chart {
         chart.render(out);
@@ -117,7 +136,7 @@ fn cell_html(cell: &Cell, is_number: bool, out: &mut String) {
     if cell.bar_percent > 0 {
         let _ = write!(out, " style=\"--length:{}%\"", cell.bar_percent);
     }
-    let _ = write!(out, ">{}</td>", escape(&cell.text));
+    let _ = write!(out, ">{}</td>", with_code(&cell.text));
 }
 
 fn class(tone: Tone) -> &'static str {

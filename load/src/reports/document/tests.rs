@@ -116,3 +116,13 @@ fn no_format_keeps_control_characters() {
         assert!(!text.contains(['\x1b', '\x07', '\u{9b}', '\u{202e}']), "{text:?}");
     }
 }
+
+#[test]
+fn html_shows_backticks_as_code() {
+    let document = Document {
+        title: "Split `<a>` or `b`, not `c".to_owned(),
+        ..Document::default()
+    };
+    let heading = "<h1>Split <code>&lt;a&gt;</code> or <code>b</code>, not `c</h1>";
+    assert!(document.to_html().contains(heading));
+}
