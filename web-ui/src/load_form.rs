@@ -1,63 +1,23 @@
 //! `LoadForm`: the fields of the load-test page, and the request that they describe.
 
-use protocol::HandlerName;
+pub mod subjects;
+
+use std::collections::BTreeMap;
+
 use protocol::api::load_tests::{ComparedPlacement, DURATION_MAX_S, LoadTestRequest, RATE_MAX};
 use protocol::api::placement::{Mode, Placement};
+use protocol::{HandlerName, TransportOptions};
 
+use self::subjects::{Field, FieldKind, Subject};
 use crate::headlines::sentence_case;
-
-/// What a load test measures.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum Subject {
-    /// The cost of a split.
-    #[default]
-    TogetherAndApart,
-    /// The cost of a process of their own for some handlers.
-    Split,
-    /// The current placement only.
-    Current,
-    /// The current placement against all handlers in one process.
-    CurrentAndTogether,
-}
-
-impl Subject {
-    /// All subjects with their values in the form and their labels.
-    pub const ALL: [(Self, &'static str, &'static str); 4] = [
-        (
-            Self::TogetherAndApart,
-            "together-apart",
-            "Together and apart: what does a split cost?",
-        ),
-        (
-            Self::Split,
-            "split",
-            "The split of some handlers: which operations take longer?",
-        ),
-        (Self::Current, "current", "The current placement"),
-        (
-            Self::CurrentAndTogether,
-            "current-together",
-            "Together and the current placement",
-        ),
-    ];
-
-    pub fn parse(value: &str) -> Self {
-        let found = Self::ALL.iter().find(|(_, known, _)| *known == value);
-        found.map_or_else(Self::default, |(subject, ..)| *subject)
-    }
-}
 
 /// Texts of the fields. Empty ones mean the default.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct LoadForm {
-    pub subject: Subject,
-    /// Handlers to split off, separated by commas.
-    pub handlers: String,
-    pub rate: String,
-    pub seconds: String,
-    /// Conditions, separated by commas.
-    pub thresholds: String,
-    pub name: String,
+    /// Value of the subject.
+    pub subject: String,
+    /// Texts by the names of their fields. Those of other subjects are kept, but have no effect.
+    pub texts: BTreeMap<&'static str, String>,
     /// Scenario in TOML.
     pub scenario: String,
 }
@@ -65,37 +25,93 @@ pub struct LoadForm {
 impl LoadForm {
     /// Returns the request, or the first invalid field with its error. `current` is the current placement.
     pub fn request(&self, current: &Placement) -> Result<LoadTestRequest, (&'static str, String)> {
-        let rate_per_s = number(&self.rate, RATE_MAX).map_err(|error| ("rate", error))?;
-        let seconds = number(&self.seconds, f64::from(DURATION_MAX_S)).map_err(|error| ("seconds", error))?;
-        let text = |text: &str| Some(text.trim().to_owned()).filter(|text| !text.is_empty());
-        let split = match self.subject {
-            Subject::Split => handlers(&self.handlers).map_err(|error| ("handlers", error))?,
-            _ => Vec::new(),
-        };
-        Ok(LoadTestRequest {
-            name: text(&self.name),
-            scenario: text(&self.scenario),
-            compare: compared(self.subject, current),
-            split,
-            rate_per_s,
-            duration_s: seconds.map(|seconds| seconds.ceil() as u32),
-            thresholds: self.thresholds.split(',').filter_map(text).collect(),
+        let subject = Subject::find(&self.subject);
+        let scenario = self.scenario.trim();
+        let mut request = LoadTestRequest {
+            scenario: (subject.has_scenario() && !scenario.is_empty()).then(|| scenario.to_owned()),
+            verify: subject.value == "verify",
+            predict: subject.value == "predict",
             ..LoadTestRequest::default()
-        })
+        };
+        let together = plain(Mode::Together);
+        match subject.value {
+            "together-apart" => {
+                request.compare = ComparedPlacement::pair(&together, &plain(Mode::Apart)).into()
+            }
+            "current-together" => request.compare = ComparedPlacement::pair(&together, current).into(),
+            "knee" => request.more_options = [("find-knee".to_owned(), String::new())].into(),
+            _ => {}
+        }
+        for field in subject.fields.iter().chain(subject.more) {
+            let typed = self.texts.get(field.name).map_or("", |text| text.trim());
+            let text = match (field.kind, typed) {
+                (FieldKind::Optional(_) | FieldKind::Flag(_), "") => continue,
+                (FieldKind::Required(_), "") => return Err((field.name, "Fill in this field.".to_owned())),
+                (FieldKind::Preset(text), "") | (FieldKind::Flag(text), _) | (_, text) => text,
+            };
+            set(&mut request, field, text, current).map_err(|error| (field.name, error))?;
+        }
+        Ok(request)
     }
 }
 
-fn compared(subject: Subject, current: &Placement) -> Vec<ComparedPlacement> {
-    let plain = |mode| Placement {
+/// Adds the text of a field to the request. The command checks the options that this function only passes on.
+fn set(request: &mut LoadTestRequest, field: &Field, text: &str, current: &Placement) -> Result<(), String> {
+    let parts = text.split([',', '，']).map(str::trim);
+    let parts: Vec<&str> = parts.filter(|part| !part.is_empty()).collect();
+    let mut pass_on = |value: String| request.more_options.insert(field.name.to_owned(), value);
+    match field.name {
+        "rate" if parts.len() > 1 => {
+            parts
+                .iter()
+                .try_for_each(|rate| number(rate, RATE_MAX).map(drop))?;
+            pass_on(parts.join(","));
+        }
+        "rate" => request.rate_per_s = Some(number(text, RATE_MAX)?),
+        "seconds" => request.duration_s = Some(number(text, DURATION_MAX_S.into())?.ceil() as u32),
+        "warmup" => {
+            let seconds = if text == "0" { 0.0 } else { number(text, DURATION_MAX_S.into())? };
+            pass_on(format!("{:.0}ms", seconds * 1_000.0));
+        }
+        "thresholds" => request.thresholds = parts.into_iter().map(str::to_owned).collect(),
+        "name" => request.name = Some(text.to_owned()),
+        "handlers" => request.split = handlers(&parts.join(","))?,
+        "focus" => request.focus = true,
+        "run" => request.repeat = Some(text.parse().map_err(|_| "Enter the number of a stored run.")?),
+        "placements" => {
+            let sides = parts.into_iter().map(|text| placement(text, current));
+            request.compare = sides.collect::<Result<_, _>>()?;
+            if request.compare.len() < 2 {
+                return Err("Enter at least two placements.".to_owned());
+            }
+        }
+        _ => {
+            pass_on(parts.join(","));
+        }
+    }
+    Ok(())
+}
+
+fn plain(mode: Mode) -> Placement {
+    Placement {
         mode,
         ..Placement::default()
-    };
-    let together = plain(Mode::Together);
-    match subject {
-        Subject::Current | Subject::Split => Vec::new(),
-        Subject::TogetherAndApart => ComparedPlacement::pair(&together, &plain(Mode::Apart)).into(),
-        Subject::CurrentAndTogether => ComparedPlacement::pair(&together, current).into(),
     }
+}
+
+/// Parses a placement with transport options, such as `apart+2ms`.
+fn placement(text: &str, current: &Placement) -> Result<ComparedPlacement, String> {
+    let mut parts = text.split('+').map(str::trim);
+    let base = match parts.next() {
+        Some("together") => plain(Mode::Together),
+        Some("apart") => plain(Mode::Apart),
+        Some("current") => current.clone(),
+        _ => return Err(format!("“{text}” must begin with together, apart or current.")),
+    };
+    let options = parts.try_fold(TransportOptions::default(), TransportOptions::with_suffix_part);
+    let options = options.map_err(|error| format!("{}.", sentence_case(&error)))?;
+    let options = options.or(base.transport_options());
+    Ok(ComparedPlacement::new(&base.with_transport_options(options)))
 }
 
 /// Parses one or more names of handlers.
@@ -109,73 +125,95 @@ fn handlers(text: &str) -> Result<Vec<HandlerName>, String> {
     names.into_iter().map(parse).collect()
 }
 
-/// Parses an optional number above 0.
-fn number(text: &str, max: f64) -> Result<Option<f64>, String> {
-    let text = text.trim();
-    if text.is_empty() {
-        return Ok(None);
-    }
+/// Parses a number above 0.
+fn number(text: &str, max: f64) -> Result<f64, String> {
     match text.parse::<f64>() {
-        Ok(number) if number > 0.0 && number <= max => Ok(Some(number)),
+        Ok(number) if number > 0.0 && number <= max => Ok(number),
         _ => Err(format!("Enter a number above 0 and at most {max}.")),
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use protocol::api::load_tests::MORE_OPTIONS;
+
     use super::*;
 
-    #[test]
-    fn empty_fields_mean_defaults() {
-        let current = Placement::default();
-        let request = LoadForm::default().request(&current).unwrap();
-        let names: Vec<&str> = request.compare.iter().map(|side| side.name.as_str()).collect();
-        assert_eq!(names, ["together", "apart"]);
-        assert_eq!(
-            (request.rate_per_s, request.duration_s, request.name),
-            (None, None, None)
-        );
+    /// Returns the command of a form, or the name of its invalid field.
+    fn command(subject: &str, texts: &[(&'static str, &str)]) -> Result<String, &'static str> {
         let form = LoadForm {
-            subject: Subject::parse("current"),
-            rate: " 200 ".to_owned(),
-            seconds: "30".to_owned(),
-            thresholds: "p99<50ms, errors<1%,".to_owned(),
-            ..LoadForm::default()
+            subject: subject.to_owned(),
+            texts: texts
+                .iter()
+                .map(|(name, text)| (*name, (*text).to_owned()))
+                .collect(),
+            scenario: String::new(),
         };
-        let request = form.request(&current).unwrap();
-        assert!(request.compare.is_empty());
-        assert_eq!((request.rate_per_s, request.duration_s), (Some(200.0), Some(30)));
-        assert_eq!(request.thresholds, ["p99<50ms", "errors<1%"]);
+        let request = form.request(&Placement::default()).map_err(|(field, _)| field)?;
+        let mut names = request.more_options.keys();
+        assert!(names.all(|name| MORE_OPTIONS.contains(&name.as_str())));
+        Ok([request.subcommand(), request.options("")].concat().join(" "))
     }
 
     #[test]
-    fn invalid_numbers_name_their_field() {
-        for text in ["many", "0", "-5", "NaN", "1e9"] {
-            let form = LoadForm {
-                rate: text.to_owned(),
-                ..LoadForm::default()
-            };
-            let (field, _) = form.request(&Placement::default()).unwrap_err();
-            assert_eq!(field, "rate", "{text}");
-        }
-    }
-
-    #[test]
-    fn split_needs_handlers_and_replaces_the_comparison() {
-        let request = |handlers: &str| {
-            let form = LoadForm {
-                subject: Subject::parse("split"),
-                handlers: handlers.to_owned(),
-                ..LoadForm::default()
-            };
-            form.request(&Placement::default())
-        };
-        assert_eq!(
-            request(" cart, ad").unwrap().options(""),
-            ["--split=cart", "--split=ad"]
+    fn each_subject_is_a_mode_of_the_command() {
+        let check = |subject, texts: &[_], expected| assert_eq!(command(subject, texts).unwrap(), expected);
+        check("", &[], "load --compare=together,apart");
+        check(
+            "current",
+            &[
+                ("rate", " 200 "),
+                ("thresholds", "p99<50ms, errors<1%,"),
+                ("warmup", "0.5"),
+            ],
+            "load --rate=200 --warmup=500ms --threshold=p99<50ms --threshold=errors<1%",
         );
-        for invalid in [" , ", "cart/ad"] {
-            assert_eq!(request(invalid).unwrap_err().0, "handlers");
+        check(
+            "split",
+            &[("handlers", " cart, ad")],
+            "load --split=cart --split=ad",
+        );
+        check(
+            "placements",
+            &[
+                ("placements", "together, apart+uds+2ms"),
+                ("rate", "5, 10"),
+                ("focus", "on"),
+            ],
+            "load --compare=together,apart-uds-2ms.toml --focus --rate=5,10",
+        );
+        check(
+            "faults",
+            &[("compare-policies", "on")],
+            "load --compare-policies --faults=killed,slow,overloaded",
+        );
+        check("scale", &[("scale", "cart=2")], "load --scale=cart=2");
+        check(
+            "knee",
+            &[],
+            "load --compare=together,apart --find-knee --slo=p99<50ms",
+        );
+        // The rate was entered for another subject.
+        check("verify", &[("rate", "5")], "load --verify=together,apart");
+        check("peak", &[("arrivals", "on")], "load --arrivals=constant --peak=3");
+        check("predict", &[("processes", "3")], "predict --processes=3");
+        check(
+            "repeat",
+            &[("run", "7"), ("baseline", "7")],
+            "load repeat 7 --baseline=7",
+        );
+    }
+
+    #[test]
+    fn invalid_texts_name_their_field() {
+        for text in ["many", "0", "-5", "NaN", "1e9", "5, x"] {
+            assert_eq!(command("", &[("rate", text)]), Err("rate"), "{text}");
+        }
+        for text in ["", " , ", "cart/ad"] {
+            assert_eq!(command("split", &[("handlers", text)]), Err("handlers"));
+        }
+        for text in ["apart", "apart, x.toml", "together, apart+far"] {
+            assert_eq!(command("verify", &[("placements", text)]), Err("placements"));
         }
     }
 }

@@ -17,6 +17,7 @@ mod faults;
 mod handlers;
 mod heatmap;
 mod import_export;
+mod labs;
 mod load_tests;
 mod logs;
 mod machines;
@@ -100,6 +101,9 @@ fn node_routes() -> Router<AppState> {
         .serve(endpoints::RESTART_HANDLER, control(HandlerAction::Restart))
         .serve(endpoints::STOP_HANDLER, control(HandlerAction::Stop))
         .serve(endpoints::START_HANDLER, control(HandlerAction::Start))
+        .serve(endpoints::LABS, labs::list)
+        .serve(endpoints::DEPLOY_LAB, labs::put)
+        .serve(endpoints::DELETE_LAB, labs::delete)
         .serve(endpoints::CALL, calls::call)
         .serve(endpoints::CALL_IN_PACKAGE, calls::call)
         .serve(endpoints::RECORDED_CALLS, recorded_calls::list)
@@ -199,6 +203,7 @@ fn measurement_routes() -> Router<AppState> {
         .serve(endpoints::LOAD_TEST, load_tests::current)
         .serve(endpoints::START_LOAD_TEST, load_tests::start)
         .serve(endpoints::STOP_LOAD_TEST, load_tests::stop)
+        .serve(endpoints::LOAD_TEST_REPORT, load_tests::last_report)
         .serve(endpoints::LOAD_RUNS, load_tests::runs)
         .serve(endpoints::LOAD_RUN, load_tests::run)
         .serve(endpoints::DELETE_LOAD_RUN, load_tests::remove)

@@ -26,6 +26,8 @@ use tokio_util::sync::CancellationToken;
 const RUNS_FOLDER: &str = "load-runs";
 /// Folder below the data directory for the files of a test.
 const INPUT_FOLDER: &str = "load-test";
+/// File in that folder with the report of a test that is no stored run.
+const REPORT_FILE: &str = "report.html";
 
 /// Reason for a failed operation.
 #[derive(Debug, thiserror::Error)]
@@ -101,7 +103,8 @@ impl LoadTests {
         let mut stored = request.clone();
         let piped = stored.scenario.take();
         input::prepare(&stored, &self.input)?;
-        let scenario = (request.scenario.is_none() && self.scenario.is_file())
+        let needs_scenario = request.scenario.is_none() && !request.predict && request.repeat.is_none();
+        let scenario = (needs_scenario && self.has_scenario())
             .then(|| format!("--scenario={}", self.scenario.display()));
         let mut command = request.command(&self.target.to_string(), &self.api.to_string());
         command.extend(scenario.iter().map(|option| format!(" {}", shell_word(option))));
@@ -117,10 +120,10 @@ impl LoadTests {
         };
         *current = Some(started);
         drop(current);
-        let mut arguments = vec!["load".to_owned()];
+        let mut arguments = request.subcommand();
         arguments.extend(stored.options(&format!("{}/", self.input.display())));
         arguments.extend(piped.is_some().then(|| "--untrusted-scenario".to_owned()));
-        let remedy = request.scenario.is_none().then(|| {
+        let remedy = needs_scenario.then(|| {
             let file = std::path::absolute(&self.scenario).unwrap_or_else(|_| self.scenario.clone());
             format!(
                 "\nTests that the web UI starts without a scenario use the file `{}`.",
@@ -128,12 +131,8 @@ impl LoadTests {
             )
         });
         arguments.extend(scenario);
-        arguments.extend([
-            format!("--target=http://{}", self.target),
-            format!("--server=http://{}", self.api),
-            format!("--runs-dir={}", self.directory.display()),
-            "--progress=json".to_owned(),
-        ]);
+        arguments.extend(self.own_options(request));
+        let report = self.input.join(REPORT_FILE);
         let shown = Arc::clone(&self.current);
         let update = move |change: &dyn Fn(&mut LoadTest)| {
             if let Some(current) = shown.lock().as_mut() {
@@ -141,9 +140,38 @@ impl LoadTests {
             }
         };
         self.tasks.spawn("load-test", async move {
-            process::run(&arguments, piped, remedy.as_deref(), stop, update).await
+            process::run(&arguments, piped, remedy.as_deref(), &report, stop, update).await
         });
         Ok(test)
+    }
+
+    /// Returns the options that no request can choose: the addresses, and the place of the result.
+    fn own_options(&self, request: &LoadTestRequest) -> Vec<String> {
+        let mut options = vec![format!("--server=http://{}", self.api)];
+        if !request.predict {
+            options.push(format!("--target=http://{}", self.target));
+            options.push("--progress=json".to_owned());
+        }
+        if request.is_stored() || request.more_options.contains_key("baseline") {
+            options.push(format!("--runs-dir={}", self.directory.display()));
+        }
+        if !request.is_stored() {
+            options.push(format!("--html={}", self.input.join(REPORT_FILE).display()));
+        }
+        options
+    }
+
+    /// Returns true if the project has a scenario for requests without one.
+    pub fn has_scenario(&self) -> bool {
+        self.scenario.is_file()
+    }
+
+    /// Returns the report of the last test, if it has ended and is no stored run. Blocks on files.
+    pub fn last_page(&self) -> Result<Option<String>, Error> {
+        let file = self.input.join(REPORT_FILE);
+        let has_report = self.current().is_some_and(|test| test.has_report);
+        let page = has_report.then(|| std::fs::read_to_string(&file)).transpose();
+        page.map_err(|error| Error::Io(format!("cannot read `{}`: {error}", file.display())))
     }
 
     /// Returns the running or last test.

@@ -225,8 +225,13 @@ fn responses_fit_their_schemas() {
     let graph = json!({"width": 1_000, "box_width": 200, "boxes": boxes, "lines": lines});
     checker.send(&endpoints::LAY_OUT_GRAPH, &graph);
     checker.send(&endpoints::PREDICTIONS, &json!({}));
-    // All other paths without parameters. There is no audit log without users on other machines.
-    let skipped = [endpoints::EVENTS.route, endpoints::AUDIT.route];
+    // All other paths without parameters. There is no audit log without users on other machines, and no report
+    // without a load test.
+    let skipped = [
+        endpoints::EVENTS.route,
+        endpoints::AUDIT.route,
+        endpoints::LOAD_TEST_REPORT.route,
+    ];
     for route in endpoints::ROUTES.iter().filter(|route| !skipped.contains(route)) {
         if route.method == "GET" && !route.path.contains('{') && !checker.read.contains(route.path) {
             for path in route.old_path.into_iter().chain([route.path]) {

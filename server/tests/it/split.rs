@@ -83,3 +83,18 @@ fn load_tests_of_the_api_use_the_scenario_beside_the_configuration() {
     );
     assert!(error.contains("scenario.toml"), "{error}");
 }
+
+/// A new option of the command must be added to the API and the Load page, or be listed here.
+#[test]
+fn the_api_has_every_option_of_load_that_names_no_file_or_host() {
+    let own_fields = "compare duration focus name scenario split threshold verify";
+    let terminal_only = "demo html json junit markdown progress runs-dir server target";
+    let help = crate::support::cleave(&["load", "--help"]).ok().stdout;
+    let options = help.lines().filter_map(|line| line.strip_prefix("      --"));
+    let names: Vec<&str> = options.filter_map(|line| line.split([' ', '[']).next()).collect();
+    assert!(names.contains(&"peak"), "{help}");
+    let known = own_fields.split(' ').chain(terminal_only.split(' '));
+    let known: Vec<&str> = known.chain(protocol::api::load_tests::MORE_OPTIONS).collect();
+    let missing: Vec<_> = names.iter().filter(|name| !known.contains(name)).collect();
+    assert!(missing.is_empty(), "{missing:?}");
+}

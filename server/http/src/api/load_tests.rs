@@ -23,8 +23,11 @@ const REPORT_CONTENT_SECURITY: &str =
     "default-src 'none'; style-src 'unsafe-inline'; img-src data:; frame-ancestors 'self'";
 
 pub(super) async fn current(State(shared): State<AppState>) -> Json<LoadTestStatus> {
-    let test = shared.context.load_tests.current();
-    Json(LoadTestStatus { test })
+    let tests = &shared.context.load_tests;
+    Json(LoadTestStatus {
+        test: tests.current(),
+        has_scenario: tests.has_scenario(),
+    })
 }
 
 pub(super) async fn start(
@@ -90,9 +93,21 @@ pub(super) async fn report(
     State(shared): State<AppState>,
     PathParam(id): PathParam<u32>,
 ) -> Result<Response, Failure> {
-    let page = read(&shared.context, move |tests| tests.page(id)).await?;
+    read(&shared.context, move |tests| tests.page(id))
+        .await
+        .map(report_page)
+}
+
+pub(super) async fn last_report(State(shared): State<AppState>) -> Result<Response, Failure> {
+    let page = read(&shared.context, LoadTests::last_page).await?;
+    page.map(report_page).ok_or_else(|| {
+        Failure::not_found("the last load test has no report of its own; `cleave load ls` lists stored runs")
+    })
+}
+
+fn report_page(page: String) -> Response {
     let policy = HeaderValue::from_static(REPORT_CONTENT_SECURITY);
-    Ok(([(CONTENT_SECURITY_POLICY, policy)], Html(page)).into_response())
+    ([(CONTENT_SECURITY_POLICY, policy)], Html(page)).into_response()
 }
 
 /// Reads stored runs outside the async threads.

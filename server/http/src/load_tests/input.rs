@@ -5,21 +5,70 @@ use std::path::Path;
 
 use cleave_core::atomic_file;
 use protocol::api::load_tests::{
-    DURATION_MAX_S, LoadTestRequest, NAME_BYTES_MAX, PLACEMENTS_MAX, RATE_MAX, SCENARIO_FILE,
+    DURATION_MAX_S, LoadTestRequest, MORE_OPTIONS, NAME_BYTES_MAX, PLACEMENTS_MAX, RATE_MAX, SCENARIO_FILE,
 };
 
-use super::Error;
+use super::{Error, REPORT_FILE};
+
+/// Requests per second of `cleave load` without `--rate`.
+const RATE_DEFAULT: f64 = 100.0;
 
 /// Checks a request, and writes its placements into `folder`.
 pub(super) fn prepare(request: &LoadTestRequest, folder: &Path) -> Result<(), Error> {
     check(request)?;
+    check_more_options(request).map_err(Error::Invalid)?;
+    fs::create_dir_all(folder)
+        .map_err(|error| Error::Io(format!("cannot create `{}`: {error}", folder.display())))?;
+    // The report of an earlier test must not be taken for the next one. Usually there is none.
+    let _ = fs::remove_file(folder.join(REPORT_FILE));
     // Data directories of earlier versions can have a scenario with passwords. Usually there is none.
     let _ = fs::remove_file(folder.join(SCENARIO_FILE));
     for (name, text) in request.files() {
         let file = folder.join(name);
-        fs::create_dir_all(folder)
-            .and_then(|()| atomic_file::write_private(&file, text.as_bytes()))
+        atomic_file::write_private(&file, text.as_bytes())
             .map_err(|error| Error::Io(format!("cannot write `{}`: {error}", file.display())))?;
+    }
+    Ok(())
+}
+
+/// Checks what the command would allow, but the API does not: files, and more load than the limits. The command checks the
+/// rest.
+fn check_more_options(request: &LoadTestRequest) -> Result<(), String> {
+    let options = &request.more_options;
+    if let Some(name) = options.keys().find(|name| !MORE_OPTIONS.contains(&name.as_str())) {
+        return Err(format!(
+            "`more_options` cannot have `{name}`; it takes {}",
+            MORE_OPTIONS.join(", ")
+        ));
+    }
+    let is_file =
+        |run: &String| run.contains('/') || Path::new(run).extension().is_some_and(|end| end == "json");
+    if options.get("baseline").is_some_and(is_file) {
+        return Err("`baseline` must be the number or the name of a stored run, not a file".to_owned());
+    }
+    // Anything but a number is beyond every limit.
+    let number = |text: &str| {
+        text.parse()
+            .ok()
+            .filter(|number| *number >= 0.0)
+            .unwrap_or(f64::INFINITY)
+    };
+    let rates = options.get("rate").into_iter().flat_map(|rates| rates.split(','));
+    let rate = rates.map(number).chain(request.rate_per_s).reduce(f64::max);
+    let factor = options.get("peak").map_or(1.0, |factor| number(factor).max(1.0));
+    if rate.unwrap_or(RATE_DEFAULT) * factor > RATE_MAX {
+        return Err(format!(
+            "`rate` and `peak` must be numbers that ask for at most {RATE_MAX} requests per second"
+        ));
+    }
+    let seconds = |time: &String| match time.strip_suffix("ms") {
+        Some(ms) => number(ms) / 1_000.0,
+        None => time.strip_suffix('s').map_or(f64::INFINITY, number),
+    };
+    if options.get("warmup").map_or(0.0, seconds) > f64::from(DURATION_MAX_S) {
+        return Err(format!(
+            "`warmup` must be a time in `ms` or `s`, at most {DURATION_MAX_S}s"
+        ));
     }
     Ok(())
 }
@@ -46,6 +95,12 @@ fn check(request: &LoadTestRequest) -> Result<(), Error> {
     }
     if request.focus && request.compare.is_empty() {
         return invalid("`focus` needs placements in `compare`".to_owned());
+    }
+    if request.verify && request.compare.is_empty() {
+        return invalid("`verify` needs placements in `compare`".to_owned());
+    }
+    if request.predict && request.repeat.is_some() {
+        return invalid("`predict` and `repeat` exclude each other".to_owned());
     }
     // The name becomes part of a file name and of a list separated by commas.
     let is_plain = |name: &str| {

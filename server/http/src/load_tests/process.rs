@@ -1,5 +1,6 @@
 //! The process of a load test: reads its progress and stops it.
 
+use std::path::Path;
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
@@ -13,13 +14,18 @@ use tokio_util::sync::CancellationToken;
 const STOP_MAX: Duration = Duration::from_secs(30);
 /// Longest message of a failed test, in bytes.
 const ERROR_BYTES_MAX: usize = 4_000;
+/// Beginnings of error messages that a page does not need.
+const PREFIXES: [&str; 3] = ["cleave load: ", "cleave predict: ", "error: "];
+/// Beginnings of lines with advice for people in a terminal.
+const ADVICE: [&str; 3] = ["stopping; ", "Usage: ", "For more information"];
 
 /// Runs `cleave` with these arguments and this standard input, and passes each change of its state to `update`.
-/// `scenario_remedy` is added to an error that asks for a scenario.
+/// `scenario_remedy` is added to an error that asks for a scenario. A test that stores no run writes the file `report`.
 pub(super) async fn run(
     arguments: &[String],
     input: Option<String>,
     scenario_remedy: Option<&str>,
+    report: &Path,
     stop: CancellationToken,
     update: impl Fn(&dyn Fn(&mut LoadTest)),
 ) {
@@ -36,8 +42,10 @@ pub(super) async fn run(
         }
         Err(error) => Err(format!("cannot start `cleave load`: {error}")),
     };
+    let has_report = report.is_file();
     update(&|test| match &outcome {
-        Ok((status, _)) if test.run.is_some() => {
+        Ok((status, _)) if test.run.is_some() || has_report => {
+            test.has_report = has_report;
             test.state = LoadTestState::Finished;
             test.exit_code = status.code();
         }
@@ -102,13 +110,13 @@ async fn read_to_end(
     while let Some(line) = lines.next_line().await.map_err(|error| error.to_string())? {
         match serde_json::from_str::<LoadProgress>(&line) {
             Ok(progress) => update(&|test| apply(test, &progress)),
-            // Advice for people in a terminal.
-            Err(_) if line.starts_with("stopping; ") => {}
+            Err(_) if ADVICE.iter().any(|start| line.starts_with(start)) => {}
             Err(_) if message.len() + line.len() < ERROR_BYTES_MAX => {
                 if !message.is_empty() {
                     message.push('\n');
                 }
-                message.push_str(line.strip_prefix("cleave load: ").unwrap_or(&line));
+                let mut bare = PREFIXES.iter().filter_map(|prefix| line.strip_prefix(prefix));
+                message.push_str(bare.next().unwrap_or(&line));
             }
             Err(_) => {}
         }

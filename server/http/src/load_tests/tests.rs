@@ -78,6 +78,36 @@ fn refuses_values_outside_the_limits() {
 }
 
 #[test]
+fn more_options_name_no_file_and_stay_within_the_limits() {
+    let with = |name: &str, value: &str| LoadTestRequest {
+        more_options: [(name.to_owned(), value.to_owned())].into(),
+        ..LoadTestRequest::default()
+    };
+    let refused = [
+        ("html", "report.html"),
+        ("baseline", "main.json"),
+        ("baseline", "runs/main"),
+        ("rate", "10,20001"),
+        ("rate", "many"),
+        ("peak", "201"),
+        ("warmup", "3601s"),
+        ("warmup", "2days"),
+    ];
+    for (name, value) in refused {
+        assert!(error(&with(name, value)).contains(name), "{name}={value}");
+    }
+    let folder = tempfile::tempdir().unwrap();
+    for (name, value) in [
+        ("baseline", "main"),
+        ("rate", "10,20"),
+        ("peak", "200"),
+        ("warmup", "500ms"),
+    ] {
+        prepare(&with(name, value), folder.path()).unwrap();
+    }
+}
+
+#[test]
 fn progress_is_bounded() {
     let mut test = LoadTest::default();
     for requests in 0..=SECONDS_MAX as u64 {

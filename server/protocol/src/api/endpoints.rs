@@ -86,6 +86,12 @@ endpoints! {
     STOP_HANDLER: POST "/handlers/{name}/stop", Operate => ();
     /// Returns a stopped handler to service.
     START_HANDLER: POST "/handlers/{name}/start", Operate => ();
+    /// Lists the labs that this node can run. Only `cleave demo` has some.
+    LABS: GET "/labs", View => Page<handlers::Lab>;
+    /// Deploys the participants of a lab. Responds before they serve.
+    DEPLOY_LAB: PUT "/labs/{name}", Admin => ();
+    /// Removes the participants of a lab.
+    DELETE_LAB: DELETE "/labs/{name}", Admin => ();
 
     ["Canaries"]
     /// Lists the running or the last canary of each handler.
@@ -260,6 +266,8 @@ endpoints! {
         => load_tests::LoadTest as 202;
     /// Stops the running load test.
     STOP_LOAD_TEST: DELETE "/load-tests", Operate => () as 202;
+    /// Returns the report of the last load test as a page, if that test is no stored run.
+    LOAD_TEST_REPORT: GET "/load-tests/report", View => Html;
     /// Lists the stored runs.
     LOAD_RUNS: GET "/load-runs", View => Page<load_runs::LoadRun>;
     /// Returns the complete report of a run as JSON.

@@ -1,5 +1,7 @@
 //! `load-tests`: starts `cleave load` against this node's own ingress, and reports its progress.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use super::placement::{Mode, Placement};
@@ -16,6 +18,27 @@ pub const PLACEMENTS_MAX: usize = 4;
 pub const NAME_BYTES_MAX: usize = 40;
 /// Number of seconds for which a running test keeps its progress.
 pub const SECONDS_MAX: usize = 600;
+/// Names in [`LoadTestRequest::more_options`]. None of these options can name a file or a host.
+pub const MORE_OPTIONS: [&str; 18] = [
+    "arrivals",
+    "baseline",
+    "compare-policies",
+    "fault-handlers",
+    "faults",
+    "find-knee",
+    "merge",
+    "no-save",
+    "operations",
+    "peak",
+    "processes",
+    "rate",
+    "scale",
+    "seed",
+    "slo",
+    "users",
+    "visits",
+    "warmup",
+];
 
 /// `POST load-tests`: options of `cleave load`. Missing ones have its defaults.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -45,6 +68,19 @@ pub struct LoadTestRequest {
     /// Conditions such as `p99<50ms`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub thresholds: Vec<String>,
+    /// With `compare`: report differences in behaviour, as `--verify` does, instead of times.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub verify: bool,
+    /// Run `cleave predict`, which sends nothing. It takes `split`, and the options `merge`, `processes` and `seed`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub predict: bool,
+    /// Number of a stored run to repeat. It can be combined with `name`, `thresholds` and the option `baseline`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub repeat: Option<u32>,
+    /// Further options of the command without their dashes, such as `{"peak": "3"}`. The value of a flag is empty. Options
+    /// that name a file or a host are refused.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub more_options: BTreeMap<String, String>,
 }
 
 /// A placement with the name that the report uses.
@@ -62,7 +98,7 @@ pub struct ComparedPlacement {
 pub enum LoadTestState {
     #[default]
     Running,
-    /// The report is stored, also of a test that was stopped early.
+    /// There is a report, also of a test that was stopped early.
     Finished,
     /// There is no report. [`LoadTest::error`] has the reason.
     Failed,
@@ -74,6 +110,9 @@ pub struct LoadTestStatus {
     /// Absent if none was started since the node started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub test: Option<LoadTest>,
+    /// True if there is a `scenario.toml` beside the node's `cleave.toml`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_scenario: bool,
 }
 
 /// A load test that this node started.
@@ -91,6 +130,9 @@ pub struct LoadTest {
     /// Number of the stored run.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub run: Option<u32>,
+    /// True if the test is no stored run, and `load-tests/report` has its report until the next test starts.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_report: bool,
     /// Exit code of `cleave load`, once it has ended.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub exit_code: Option<i32>,
@@ -225,12 +267,17 @@ const SERVER: &str = "127.0.0.1:7070";
 const SHORT_S: u32 = 60;
 
 impl ComparedPlacement {
-    /// Names two placements by what they are, such as `together` and `checkout-apart`. The names differ.
-    pub fn pair(base: &Placement, other: &Placement) -> [Self; 2] {
-        let mut pair = [base, other].map(|placement| Self {
+    /// Names a placement by what it is.
+    pub fn new(placement: &Placement) -> Self {
+        Self {
             name: descriptive_name(placement),
             placement: placement.clone(),
-        });
+        }
+    }
+
+    /// Names two placements by what they are, such as `together` and `checkout-apart`. The names differ.
+    pub fn pair(base: &Placement, other: &Placement) -> [Self; 2] {
+        let mut pair = [base, other].map(Self::new);
         if pair[0].name == pair[1].name {
             pair[1].name.push_str(VARIANT);
         }
@@ -290,6 +337,21 @@ impl LoadTestRequest {
         }
     }
 
+    /// Returns true if the command stores the result as a run. Other results are only a page.
+    pub fn is_stored(&self) -> bool {
+        let has = |name: &&str| self.more_options.contains_key(*name);
+        !(self.verify || self.predict || ["faults", "scale", "no-save"].iter().any(has))
+    }
+
+    /// Returns the words between `cleave` and the options.
+    pub fn subcommand(&self) -> Vec<String> {
+        match self.repeat {
+            _ if self.predict => vec!["predict".to_owned()],
+            Some(run) => vec!["load".to_owned(), "repeat".to_owned(), run.to_string()],
+            None => vec!["load".to_owned()],
+        }
+    }
+
     /// Returns the files that the command reads, each with its name and its text.
     pub fn files(&self) -> Vec<(String, String)> {
         let scenario = self.scenario.iter();
@@ -312,16 +374,26 @@ impl LoadTestRequest {
                 None => side.name.clone(),
             };
             let sides: Vec<String> = self.compare.iter().map(side).collect();
-            options.push(format!("--compare={}", sides.join(",")));
+            let option = if self.verify { "verify" } else { "compare" };
+            options.push(format!("--{option}={}", sides.join(",")));
         }
         options.extend(self.focus.then(|| "--focus".to_owned()));
         options.extend(self.split.iter().map(|handler| format!("--split={handler}")));
         options.extend(self.rate_per_s.map(|rate| format!("--rate={rate}")));
         options.extend(self.duration_s.map(|seconds| format!("--duration={seconds}s")));
         let is_comparison = !self.compare.is_empty() || !self.split.is_empty();
-        if is_comparison && self.duration_s.is_some_and(|seconds| seconds < SHORT_S) {
+        let is_short = self.duration_s.is_some_and(|seconds| seconds < SHORT_S);
+        if is_comparison && is_short && !self.more_options.contains_key("warmup") {
             options.push("--warmup=500ms".to_owned());
         }
+        options.extend(
+            self.more_options
+                .iter()
+                .map(|(name, value)| match value.as_str() {
+                    "" => format!("--{name}"),
+                    value => format!("--{name}={value}"),
+                }),
+        );
         let thresholds = self.thresholds.iter();
         options.extend(thresholds.map(|threshold| format!("--threshold={threshold}")));
         options.extend(self.name.iter().map(|name| format!("--name={name}")));
@@ -349,9 +421,10 @@ impl LoadTestRequest {
     }
 
     fn command_in(&self, folder: &str, target: &str, server: &str) -> String {
-        let mut words = vec!["cleave load".to_owned()];
+        let mut words = vec!["cleave".to_owned()];
+        words.extend(self.subcommand());
         words.extend(self.options(folder).iter().map(|option| shell_word(option)));
-        if target != TARGET {
+        if target != TARGET && !self.predict {
             words.push(format!("--target=http://{target}"));
         }
         if server != SERVER {

@@ -9,6 +9,7 @@ use load::reports::threshold::Threshold;
 use super::arg_values::url;
 use super::checks::CheckArgs;
 use super::demo_shop::ShopArgs;
+use super::progress::ProgressArgs;
 use super::saving::SavingArgs;
 use super::{LoadArgs, read_scenario};
 use crate::cli::client;
@@ -28,11 +29,11 @@ pub(super) struct RepeatArgs {
     /// Number or name of the run, `last`, or a report that `--json` wrote
     run: String,
 
-    /// URL that receives the requests [default: that of the earlier run]
+    /// URL that receives the requests [default: that of the earlier run, or the ingress of another --server]
     #[arg(long, value_name = "URL", value_parser = url)]
     target: Option<String>,
 
-    /// URL of Cleave's API [default: that of the earlier run]
+    /// The node's address [default: that of the earlier run, even with CLEAVE_SERVER]
     #[arg(long, value_name = "URL", value_parser = client::server)]
     server: Option<String>,
 
@@ -47,13 +48,16 @@ pub(super) struct RepeatArgs {
     #[arg(long, value_name = "EXPR")]
     threshold: Vec<Threshold>,
 
-    /// Write the report as JSON; `-` is standard output
-    #[arg(long, value_name = "FILE")]
+    /// Print the report as JSON, or write it to a file
+    #[arg(long, value_name = "FILE", num_args = 0..=1, default_missing_value = "-")]
     json: Option<PathBuf>,
 
     /// Write the report as one HTML file
     #[arg(long, value_name = "FILE")]
     html: Option<PathBuf>,
+
+    #[command(flatten)]
+    progress: ProgressArgs,
 
     #[command(flatten)]
     checks: CheckArgs,
@@ -80,12 +84,12 @@ impl RepeatArgs {
         args.shop.demo = self.shop.demo || (plan.demo && self.target.is_none() && self.server.is_none());
         // The addresses of a demo shop are gone, so the usual defaults remain.
         if !plan.demo {
-            args.target.clone_from(&plan.target);
+            // Another node has another ingress.
+            let is_same_node = self.server.as_ref().is_none_or(|server| *server == plan.server);
+            args.target = is_same_node.then(|| plan.target.clone());
             args.server.clone_from(&plan.server);
         }
-        if let Some(target) = self.target {
-            args.target = target;
-        }
+        args.target = self.target.or(args.target.take());
         if let Some(server) = self.server {
             args.server = server;
         }
@@ -93,6 +97,7 @@ impl RepeatArgs {
         args.threshold = self.threshold;
         args.json = self.json;
         args.html = self.html;
+        args.progress = self.progress;
         args.checks = self.checks;
         args.saving = self.saving;
         Ok(scenario)

@@ -29,6 +29,7 @@ pub fn page(run: Option<u32>) -> AnyView {
             {form::card(test)}
             {progress::card(test)}
         </div>
+        {report::of_last_test(test)}
         {runs::card(test)}
     }
     .into_any()

@@ -2,14 +2,14 @@
 
 use leptos::prelude::*;
 use leptos::task::spawn_local;
-use protocol::api::load_tests::LoadTestState;
 use protocol::api::placement::Placement;
 
-use super::progress::{CurrentTest, start};
+use super::progress::{CurrentTest, is_running, start};
 use crate::app::components::badges;
-use crate::app::components::text_field::{FormError, error_of, text_field};
+use crate::app::components::text_field::{FormError, error_of};
 use crate::app::live::live;
-use crate::load_form::{LoadForm, Subject};
+use crate::load_form::LoadForm;
+use crate::load_form::subjects::{Field, FieldKind, GROUPS, Subject};
 
 /// State of the form.
 #[derive(Clone, Copy)]
@@ -40,53 +40,94 @@ pub fn card(test: CurrentTest) -> AnyView {
             Err(error) => state.error.set(Some(error)),
         }
     };
-    let is_running = move || {
-        test.with(|test| {
-            test.as_ref()
-                .is_some_and(|test| test.state == LoadTestState::Running)
-        })
+    let subject = Memo::new(move |_| state.form.with(|form| Subject::find(&form.subject)));
+    let option = |subject: &Subject| view! { <option value=subject.value>{subject.label}</option> };
+    let subjects = GROUPS.map(|(heading, subjects)| {
+        view! { <optgroup label=heading>{subjects.iter().map(option).collect_view()}</optgroup> }
+    });
+    let choose = move |event| {
+        state.error.set(None);
+        state
+            .form
+            .update(|form| form.subject = event_target_value(&event));
     };
-    let is_split = Memo::new(move |_| state.form.with(|form| form.subject == Subject::Split));
-    let subjects = Subject::ALL
-        .into_iter()
-        .map(|(_, value, label)| view! { <option value=value>{label}</option> })
-        .collect_view();
+    let fields = move |fields: &'static [Field]| fields.iter().map(|one| field(state, one)).collect_view();
+    // An error must not be folded away.
+    let more = NodeRef::<leptos::html::Details>::new();
+    Effect::new(move |_| {
+        let invalid = state.error.with(|error| error.as_ref().map(|(name, _)| *name));
+        let mut folded = subject.get_untracked().more.iter();
+        if let Some(more) = more
+            .get()
+            .filter(|_| folded.any(|field| Some(field.name) == invalid))
+        {
+            more.set_open(true);
+        }
+    });
     view! {
         <section class="card" aria-label="New load test">
             <h2>"New load test"</h2>
             <form class="load-form" on:submit=submit>
                 <label class="load-wide">
                     <span>"Measure"</span>
-                    <select name="subject" on:change=move |event| state.form.update(|form| form.subject = Subject::parse(&event_target_value(&event)))>
-                        {subjects}
-                    </select>
+                    <select name="subject" on:change=choose>{subjects}</select>
                 </label>
-                {move || is_split.get().then(|| view! {
-                    <div class="load-wide">{text_field(state.form, state.error, "handlers", "Handlers to split off", "names, separated by commas", |form| &mut form.handlers)}</div>
-                })}
-                {text_field(state.form, state.error, "rate", "Requests per second", "automatic", |form| &mut form.rate)}
-                {text_field(state.form, state.error, "seconds", "Duration in seconds", "automatic", |form| &mut form.seconds)}
-                {text_field(state.form, state.error, "thresholds", "Thresholds", "p99<50ms, errors<1%", |form| &mut form.thresholds)}
-                {text_field(state.form, state.error, "name", "Name of the run", "optional", |form| &mut form.name)}
-                <details class="load-wide">
-                    <summary>"Scenario"</summary>
-                    <p class="small soft">"Requests in TOML. The default is "<code>"scenario.toml"</code>" beside "<code>"cleave.toml"</code>", or else the mix of the demo shop."</p>
-                    <textarea
-                        name="scenario"
-                        rows="8"
-                        spellcheck="false"
-                        aria-label="Scenario in TOML"
-                        placeholder="[[operations]]\nname = \"home page\"\nsteps = [{ method = \"GET\", path = \"/\", status = 200 }]"
-                        on:input=move |event| state.form.update(|form| form.scenario = event_target_value(&event))
-                    ></textarea>
+                {move || fields(subject.get().fields)}
+                <details class="load-wide" node_ref=more hidden=move || subject.get().more.is_empty()>
+                    <summary>"More options"</summary>
+                    <div class="load-form">{move || fields(subject.get().more)}</div>
                 </details>
+                {scenario(state.form, subject)}
                 <p class="buttons load-wide">
-                    <button class="btn go" type="submit" data-action="start-load" disabled=is_running>"Start"</button>
+                    <button class="btn go" type="submit" data-action="start-load" disabled=move || test.with(is_running)>"Start"</button>
                     {error_of(state.error, "")}
                 </p>
             </form>
             {command(state)}
         </section>
+    }
+    .into_any()
+}
+
+fn field(FormState { form, error }: FormState, field: &'static Field) -> AnyView {
+    let Field { name, label, kind } = *field;
+    let text = form.with_untracked(|form| form.texts.get(name).cloned().unwrap_or_default());
+    let set = move |text: String| form.update(|form| drop(form.texts.insert(name, text)));
+    match kind {
+        FieldKind::Flag(_) => {
+            let toggle = move |event| set(if event_target_checked(&event) { "on" } else { "" }.to_owned());
+            let is_set = !text.is_empty();
+            view! { <label class="load-flag"><input type="checkbox" name=name prop:checked=is_set on:change=toggle />{label}</label> }
+                .into_any()
+        }
+        FieldKind::Optional(hint) | FieldKind::Required(hint) | FieldKind::Preset(hint) => view! {
+            <label>
+                <span>{label}</span>
+                <input name=name placeholder=hint autocomplete="off" prop:value=text on:input=move |event| set(event_target_value(&event)) />
+                {error_of(error, name)}
+            </label>
+        }
+        .into_any(),
+    }
+}
+
+fn scenario(form: RwSignal<LoadForm>, subject: Memo<&'static Subject>) -> AnyView {
+    view! {
+        <details class="load-wide" hidden=move || !subject.get().has_scenario()>
+            <summary>"Scenario"</summary>
+            <p class="small soft">
+                "Requests in TOML. The default is "<code>"scenario.toml"</code>" beside "<code>"cleave.toml"</code>
+                ", or else the mix of the demo shop. "<code>"cleave load scenario"</code>" writes one from a recording of a browser."
+            </p>
+            <textarea
+                name="scenario"
+                rows="8"
+                spellcheck="false"
+                aria-label="Scenario in TOML"
+                placeholder="[[operations]]\nname = \"home page\"\nsteps = [{ method = \"GET\", path = \"/\", status = 200 }]"
+                on:input=move |event| form.update(|form| form.scenario = event_target_value(&event))
+            ></textarea>
+        </details>
     }
     .into_any()
 }

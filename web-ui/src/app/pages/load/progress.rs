@@ -10,6 +10,7 @@ use protocol::api::load_tests::{LoadTest, LoadTestRequest, LoadTestSecond, LoadT
 use super::summary;
 use crate::app::api;
 use crate::app::live::live;
+use crate::first_steps::is_measurement;
 use crate::format;
 use crate::map::history::curve;
 use crate::route::Route;
@@ -68,22 +69,33 @@ pub async fn start(test: CurrentTest, request: &LoadTestRequest) -> Result<u64, 
     }
 }
 
+/// Ends the running test.
+pub fn stop() {
+    spawn_local(async move {
+        // Fails only if the test has just ended.
+        let _ = api::fetch(&endpoints::STOP_LOAD_TEST).await;
+    });
+}
+
 /// Returns the button that ends the running test.
 pub fn stop_button() -> AnyView {
-    let stop = move |_| {
-        spawn_local(async move {
-            // Fails only if the test has just ended.
-            let _ = api::fetch(&endpoints::STOP_LOAD_TEST).await;
-        });
-    };
-    view! { <button class="btn small" data-action="stop-load" on:click=stop>"Stop"</button> }.into_any()
+    view! { <button class="btn small" data-action="stop-load" on:click=|_| stop()>"Stop"</button> }.into_any()
 }
 
 /// Returns the card with the progress or the result, or nothing if no test was started.
 pub fn card(test: CurrentTest) -> AnyView {
     let shown = Memo::new(move |_| test.with(|test| test.as_ref().map(|test| test.state)));
-    let ending =
-        Memo::new(move |_| test.with(|test| test.as_ref().map(|test| (test.run, test.error.clone()))));
+    let ending = Memo::new(move |_| {
+        test.with(|test| {
+            test.as_ref().map(|test| {
+                (
+                    test.run,
+                    test.has_report && is_measurement(test),
+                    test.error.clone(),
+                )
+            })
+        })
+    });
     (move || {
         let state = shown.get()?;
         let stop_button = (state == LoadTestState::Running).then(stop_button);
@@ -114,6 +126,7 @@ pub fn phase(test: &LoadTest) -> String {
         format!("{}{warmup}", second.label)
     });
     match (test.state, label) {
+        _ if !is_measurement(test) => "Traffic from the map, without a report.".to_owned(),
         (LoadTestState::Running, Some(label)) if !label.is_empty() => label,
         (LoadTestState::Running, _) if test.phase.is_empty() => "Starting …".to_owned(),
         (LoadTestState::Running, _) => test.phase.clone(),
@@ -125,6 +138,9 @@ pub fn phase(test: &LoadTest) -> String {
 }
 
 fn charts(seconds: &[LoadTestSecond]) -> AnyView {
+    if seconds.is_empty() {
+        return ().into_any();
+    }
     let chart = |name: &'static str, value: fn(&LoadTestSecond) -> f64, text: fn(f64) -> String| {
         let values: Vec<f64> = seconds.iter().map(value).collect();
         let highest = values.iter().copied().fold(0.0, f64::max);
@@ -151,13 +167,22 @@ fn charts(seconds: &[LoadTestSecond]) -> AnyView {
 }
 
 /// Returns the error, or the result with the link to the report.
-fn outcome((run, error): (Option<u32>, Option<String>)) -> AnyView {
+fn outcome((run, has_report, error): (Option<u32>, bool, Option<String>)) -> AnyView {
     let result = run.map(|run| {
         view! {
             {summary::of_run(run)}
             <p class="buttons"><a class="btn" data-action="open-report" href=Route::Load(Some(run)).path()>"Open the report"</a></p>
         }
     });
-    let error = error.map(|error| view! { <pre class="bad small load-error" role="alert">{error}</pre> });
-    view! { {error} {result} }.into_any()
+    let error = error.map(
+        |error| view! { <pre class="bad small load-error" role="alert">{summary::with_code(&error)}</pre> },
+    );
+    let download = has_report.then(|| {
+        let source = endpoints::LOAD_TEST_REPORT.url().to_owned();
+        view! {
+            <p class="load-summary">"The report is below. It is no stored run, so the next test replaces it."</p>
+            <p class="buttons"><a class="btn" data-action="download-report" href=source download="load-test.html">"Download the report"</a></p>
+        }
+    });
+    view! { {error} {result} {download} }.into_any()
 }
