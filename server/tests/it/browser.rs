@@ -14,6 +14,7 @@ mod canary;
 mod chat;
 mod cleave;
 mod edges;
+mod first_steps;
 mod foreign;
 mod gallery;
 mod handlers;
@@ -30,6 +31,7 @@ mod policies;
 mod queues;
 mod resilience;
 mod shop;
+mod text;
 mod trace;
 mod traces;
 
@@ -170,6 +172,9 @@ fn everyday_jobs_need_no_detour() {
         let mut chromium = Chromium::start(screenshots_dir()).await;
         let mut page = chromium.open().await;
         page.goto(&home.url()).await;
+        // The shop needs no path for its traffic.
+        page.wait_for("[data-action='start-traffic']:enabled").await;
+        assert!(page.texts("[name='path']").await.is_empty());
         jobs::find_slowest_checkout(&mut page).await;
         jobs::explain_failure(&mut page).await;
         jobs::search_everything(&mut page).await;

@@ -1,6 +1,7 @@
 //! Comparison of two traces or two sets of traces: the faster side, the difference and its main cause.
 
 mod before_after;
+mod placements;
 
 use std::sync::Arc;
 
@@ -31,6 +32,7 @@ pub fn page(a: String, b: String) -> AnyView {
                 "Tick two traces in the trace list, choose two saved searches, or pick a deployment change below.",
                 "",
             )}</section>
+            {placements::card()}
             {before_after::card()}
         }
         .into_any();

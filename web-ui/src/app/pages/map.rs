@@ -9,6 +9,7 @@
 mod drawing;
 mod faults;
 mod find_bar;
+mod first_steps;
 mod footer;
 mod foreign;
 mod history_slider;
@@ -32,8 +33,11 @@ use protocol::api::history::History;
 use protocol::api::map::{MapLayout, MapQuery};
 use protocol::api::placement::PlacementStatus;
 
+use self::first_steps::FirstSteps;
 use self::foreign::ForeignState;
+use self::placement_toggle::PlacementToggle;
 pub use self::traffic::LastChange;
+use self::traffic::Traffic;
 use super::handlers::upload::drop_zone;
 use crate::app::components::first_handler::first_handler;
 use crate::app::components::{async_state, badges};
@@ -96,6 +100,8 @@ pub fn page() -> AnyView {
 fn handlers_page(services: ForeignState) -> AnyView {
     let view = MapState::start();
     let live = view.live;
+    let (traffic, toggle) = (Traffic::start(live), PlacementToggle::new(live));
+    let steps = FirstSteps::start(live, traffic, toggle);
     let is_loading = services.loading();
     let empty = move || {
         if is_loading.get() {
@@ -113,7 +119,8 @@ fn handlers_page(services: ForeignState) -> AnyView {
     };
     view! {
         {badges::page_header(move || title(view), move || subtitle(view), stats(view))}
-        <div class="map-controls">{placement_toggle::bar(live)} {services.import.button()} {app_link(live)}</div>
+        {steps.card()}
+        <div class="map-controls">{placement_toggle::bar(toggle)} {steps.switch()} {services.import.button()} {app_link(live)}</div>
         {services.import.status()}
         <div class="map-area">
             <div class="map-main">
@@ -125,12 +132,12 @@ fn handlers_page(services: ForeignState) -> AnyView {
             </div>
             {side_panel::panel(view)}
         </div>
-        <div class="map-dock">{placement_change::panel(view)} {traffic::card(live)}</div>
+        <div class="map-dock">{placement_change::panel(view)} {traffic::card(live, traffic)}</div>
         {faults::card(view)}
         {history_slider::card(view)}
         {foreign::section(services)}
         <div class="columns map-foot">
-            {footer::recent_traces(live)}
+            {footer::recent_traces(live, steps)}
             <div class="stack">{footer::health_card(live, view.health_issues)} {footer::events(view)}</div>
         </div>
     }

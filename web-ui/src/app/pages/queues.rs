@@ -32,8 +32,8 @@ pub fn page() -> AnyView {
     let empty = || {
         async_state::empty(
             "No queues yet",
-            "Add this to cleave.toml and restart. Then calls of this edge wait in a queue, and each order in the shop sends a message:",
-            "[edge.\"checkout -> shop:email/email\"]\nvia = \"queue\"",
+            "Calls of a function without a result can wait in a queue. Name their caller and their interface in cleave.toml, and restart:",
+            "[edge.\"CALLER -> PACKAGE/INTERFACE\"]\nvia = \"queue\"",
         )
     };
     view! {

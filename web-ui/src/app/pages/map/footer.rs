@@ -6,9 +6,10 @@ use protocol::api::endpoints;
 use protocol::api::traces::{TracePage, TraceQuery, TraceSummary};
 
 use super::MapState;
+use super::first_steps::FirstSteps;
 use crate::activity::Subject;
-use crate::app::components::async_state;
 use crate::app::components::hold::Hold;
+use crate::app::components::{async_state, prose};
 use crate::app::live::{FetchState, Live, store_result};
 use crate::app::pages::traces::summary_row;
 use crate::app::{api, shell};
@@ -53,7 +54,7 @@ pub fn events(view: MapState) -> AnyView {
         list()
             .into_iter()
             .map(|(at, text, bad)| {
-                view! { <li class:bad=bad><span class="num faint">{shell::time_of_day(at)}</span><span>{text}</span></li> }
+                view! { <li class:bad=bad><span class="num faint">{shell::time_of_day(at)}</span><span>{prose::with_code(&text)}</span></li> }
             })
             .collect_view()
     };
@@ -103,7 +104,7 @@ fn health_issue(issues: Memo<Vec<HealthIssue>>, handler: HandlerName, is_failing
     view! {
         <div class="ailment" data-ailment=name>
             <h2 class=if is_failing { "bad" } else { "warn" }>{title}</h2>
-            <p class="small soft">{sentence}</p>
+            <p class="small soft">{prose::changing(sentence)}</p>
             <p class="buttons">{traces}{page}</p>
         </div>
     }
@@ -130,7 +131,7 @@ fn is_shown(trace: &TraceSummary) -> bool {
 }
 
 /// Returns the latest traces. They stay in place while the user works with them.
-pub fn recent_traces(live: Live) -> AnyView {
+pub fn recent_traces(live: Live, steps: FirstSteps) -> AnyView {
     let list: RwSignal<FetchState<Vec<TraceSummary>>> = RwSignal::new(FetchState::Loading);
     let hold = Hold::new();
     let backlog = StoredValue::new(Backlog::default());
@@ -142,6 +143,7 @@ pub fn recent_traces(live: Live) -> AnyView {
             let Some(fresh) = backlog.try_update_value(|backlog| backlog.end(request)).flatten() else {
                 return;
             };
+            steps.note(page.iter().flat_map(|page| page.items.iter().rev()));
             let has_rows = list.with_untracked(|list| list.ready().is_some());
             if has_rows && hold.is_held.get_untracked() {
                 return;
@@ -170,7 +172,7 @@ pub fn recent_traces(live: Live) -> AnyView {
     let empty = || {
         async_state::empty(
             "No traces yet",
-            "Open the app: every request becomes a trace.",
+            "Send traffic, or open the app: requests become traces.",
             "",
         )
     };

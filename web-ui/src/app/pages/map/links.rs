@@ -45,11 +45,11 @@ pub struct MapLink {
 }
 
 impl MapLink {
-    fn unused(from: &HandlerName, to: &HandlerName) -> Self {
+    fn unused(from: &HandlerName, to: &HandlerName, is_queued: bool) -> Self {
         Self {
             from: from.clone(),
             to: to.clone(),
-            transport: Transport::Direct,
+            transport: if is_queued { Transport::Queue } else { Transport::Direct },
             rate: 0.0,
             p50: 0,
             p99: 0,
@@ -73,7 +73,8 @@ impl MapLink {
             ..
         } = self;
         if self.is_unused {
-            return format!("{from} → {to}: no calls yet");
+            let by = if *transport == Transport::Queue { " by queue" } else { "" };
+            return format!("{from} → {to}{by}: no calls yet");
         }
         let failing = if self.failing { ", some fail" } else { "" };
         let waiting = self
@@ -104,6 +105,7 @@ impl MapLink {
 
     pub fn label(&self) -> String {
         match self.depth.filter(|_| self.transport == Transport::Queue) {
+            _ if self.is_unused && self.transport == Transport::Queue => "queue".to_owned(),
             _ if self.is_unused => "–".to_owned(),
             Some(0) => "queue · empty".to_owned(),
             Some(depth) => format!("queue · {} waiting", format::count(depth)),
@@ -199,10 +201,22 @@ pub fn links(live: Live, edges: &[Edge], imports: &BTreeSet<(HandlerName, Handle
                 is_unused: false,
             });
     }
+    let is_queued = |from: &HandlerName, to: &HandlerName| {
+        live.handlers.with(|list| {
+            let callee = list
+                .ready()
+                .into_iter()
+                .flatten()
+                .filter(|handler| handler.name == *to);
+            let callers = callee.flat_map(|callee| &callee.callers);
+            let mut uses = callers.filter(|caller| caller.handler == *from).peekable();
+            uses.peek().is_some() && uses.all(|caller| caller.queued)
+        })
+    };
     for (from, to) in imports {
         links
             .entry((from, to))
-            .or_insert_with(|| MapLink::unused(from, to));
+            .or_insert_with(|| MapLink::unused(from, to, is_queued(from, to)));
     }
     links.into_values().collect()
 }

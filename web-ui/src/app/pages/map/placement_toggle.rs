@@ -6,12 +6,13 @@ use protocol::api::endpoints;
 use protocol::api::placement::{Mode, Placement, PlacementStatus};
 
 use crate::app::api;
+use crate::app::components::prose;
 use crate::app::live::Live;
 use crate::headlines;
 
 /// Mode that was requested, and the error if it failed.
 #[derive(Clone, Copy)]
-struct PlacementToggle {
+pub struct PlacementToggle {
     live: Live,
     /// Requested mode, until the server reports it.
     requested: RwSignal<Option<Mode>>,
@@ -19,13 +20,12 @@ struct PlacementToggle {
 }
 
 /// Returns the switch with its progress.
-pub fn bar(live: Live) -> AnyView {
-    let switch = PlacementToggle {
+pub fn bar(switch: PlacementToggle) -> AnyView {
+    let PlacementToggle {
         live,
-        requested: RwSignal::new(None),
-        error: RwSignal::new(None),
-    };
-    let PlacementToggle { requested, error, .. } = switch;
+        requested,
+        error,
+    } = switch;
     Effect::new(move |_| {
         let desired = live
             .placement
@@ -48,7 +48,7 @@ pub fn bar(live: Live) -> AnyView {
             </div>
             <div class="placement-words" role="status">{move || progress(live, settled(), requested.get())}</div>
             {move || error.get().or_else(|| failure(live)).map(|text| view! {
-                <p class="trouble small" role="alert" data-placement-error="">{headlines::sentence_case(&text)} "."</p>
+                <p class="trouble small" role="alert" data-placement-error="">{prose::with_code(&headlines::sentence_case(&text))} "."</p>
             })}
         </div>
     }
@@ -56,7 +56,15 @@ pub fn bar(live: Live) -> AnyView {
 }
 
 impl PlacementToggle {
-    fn placement_matches(self, read: &dyn Fn(&PlacementStatus) -> bool) -> bool {
+    pub fn new(live: Live) -> Self {
+        Self {
+            live,
+            requested: RwSignal::new(None),
+            error: RwSignal::new(None),
+        }
+    }
+
+    pub fn placement_matches(self, read: &dyn Fn(&PlacementStatus) -> bool) -> bool {
         self.live
             .placement
             .with(|placement| placement.ready().is_some_and(read))
@@ -87,7 +95,7 @@ impl PlacementToggle {
         .into_any()
     }
 
-    fn set_mode(self, mode: Mode) {
+    pub fn set_mode(self, mode: Mode) {
         self.error.set(None);
         self.requested.set(Some(mode));
         spawn_local(async move {

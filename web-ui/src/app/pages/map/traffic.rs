@@ -14,12 +14,15 @@ use crate::app::api;
 use crate::app::live::Live;
 use crate::app::pages::load::progress::{self, CurrentTest, is_running};
 use crate::app::pages::load::summary;
+use crate::first_steps::{is_shop, is_traffic, scenario_for};
 use crate::route::Route;
 
 /// Measurement of a placement change.
 #[derive(Debug, Clone, PartialEq)]
 enum Measurement {
     Offered,
+    /// The traffic of the first steps has to end first.
+    Waiting,
     /// The server has not accepted the request yet.
     Requested,
     /// Start of the load test, in ms since the Unix epoch. It identifies the test.
@@ -37,13 +40,19 @@ pub struct LastChange {
     /// Placements before and after the change. `None` if there was none, or if the user closed the offer.
     placements: RwSignal<Option<(Placement, Placement)>>,
     measurement: RwSignal<Measurement>,
+    /// Path that the user wants to request.
+    typed_path: RwSignal<String>,
 }
 
 /// The offer on the open page.
 #[derive(Clone, Copy)]
-struct Traffic {
+pub struct Traffic {
     change: LastChange,
-    test: CurrentTest,
+    pub test: CurrentTest,
+    /// True if the application has no scenario, so that tests request one path. `None` until that is known.
+    pub needs_path: Memo<Option<bool>>,
+    /// Path to request unless the user types one: the last one that was served.
+    pub served_path: RwSignal<String>,
 }
 
 impl LastChange {
@@ -52,6 +61,7 @@ impl LastChange {
             shown: StoredValue::new(None),
             placements: RwSignal::new(None),
             measurement: RwSignal::new(Measurement::Offered),
+            typed_path: RwSignal::new(String::new()),
         }
     }
 
@@ -66,21 +76,31 @@ impl LastChange {
         }
         spawn_local(async move {
             let status = api::fetch(&endpoints::LOAD_TEST).await;
-            if status.is_ok_and(|status| is_running(&status.test)) {
+            if status
+                .is_ok_and(|status| is_running(&status.test) && !status.test.as_ref().is_some_and(is_traffic))
+            {
                 return;
             }
             self.shown.set_value(Some(now.clone()));
+            // The user has asked for the cost of this change before it was complete.
+            let is_asked = matches!(
+                self.measurement.get_untracked(),
+                Measurement::Waiting | Measurement::Requested
+            );
+            if is_asked
+                && self
+                    .placements
+                    .with_untracked(|known| known.as_ref().is_some_and(|(_, after)| *after == now))
+            {
+                return;
+            }
             self.placements.set(Some((before, now)));
             self.measurement.set(Measurement::Offered);
         });
     }
 }
 
-pub fn card(live: Live) -> AnyView {
-    let traffic = Traffic {
-        change: expect_context(),
-        test: progress::poll(),
-    };
+pub fn card(live: Live, traffic: Traffic) -> AnyView {
     let settled = Memo::new(move |_| {
         live.placement.with(|placement| {
             let status = placement.ready().filter(|status| status.settled)?;
@@ -96,7 +116,7 @@ pub fn card(live: Live) -> AnyView {
     let is_offered = Memo::new(move |_| traffic.change.placements.with(Option::is_some));
     let state = move || match traffic.change.measurement.get() {
         Measurement::Offered | Measurement::Failed(_) => "offered",
-        Measurement::Requested | Measurement::Running(_) => "running",
+        Measurement::Waiting | Measurement::Requested | Measurement::Running(_) => "running",
         Measurement::Finished(_) => "finished",
     };
     (move || {
@@ -110,8 +130,80 @@ pub fn card(live: Live) -> AnyView {
 }
 
 impl Traffic {
-    /// Notices the end of the measurement.
+    pub fn start(live: Live) -> Self {
+        let has_scenario = RwSignal::new(None);
+        Effect::new(move |_| {
+            live.reconnects.track();
+            spawn_local(async move {
+                if let Ok(status) = api::fetch(&endpoints::LOAD_TEST).await {
+                    let _ = has_scenario.try_set(Some(status.has_scenario));
+                }
+            });
+        });
+        Self {
+            change: expect_context(),
+            test: progress::poll(),
+            needs_path: Memo::new(move |_| {
+                let is_shop = live
+                    .handlers
+                    .with(|list| list.ready().map(|list| is_shop(list)))?;
+                Some(!is_shop && !has_scenario.get()?)
+            }),
+            served_path: RwSignal::new("/".to_owned()),
+        }
+    }
+
+    pub fn typed_path(self) -> RwSignal<String> {
+        self.change.typed_path
+    }
+
+    /// Returns the scenario of the map's tests, or `None` for that of the node.
+    pub fn scenario(self) -> Option<String> {
+        let typed = Some(self.typed_path().get_untracked()).filter(|path| !path.trim().is_empty());
+        let path = typed.unwrap_or_else(|| self.served_path.get_untracked());
+        self.needs_path.get_untracked()?.then(|| scenario_for(&path))
+    }
+
+    /// Measures the difference between two placements, in place of the last change.
+    pub fn measure_change(self, placements: (Placement, Placement)) {
+        self.change.placements.set(Some(placements));
+        self.measure();
+    }
+
+    fn measure(self) {
+        let Some((before, after)) = self.change.placements.get_untracked() else {
+            return;
+        };
+        let measurement = self.change.measurement;
+        if self
+            .test
+            .with_untracked(|test| test.as_ref().is_some_and(is_traffic))
+        {
+            measurement.set(Measurement::Waiting);
+            return progress::stop();
+        }
+        measurement.set(Measurement::Requested);
+        let request = LoadTestRequest {
+            scenario: self.scenario(),
+            ..LoadTestRequest::for_change(&before, &after)
+        };
+        spawn_local(async move {
+            let started = progress::start(self.test, &request).await;
+            // Another change may have replaced this one.
+            if measurement.get_untracked() == Measurement::Requested {
+                measurement.set(started.map_or_else(Measurement::Failed, Measurement::Running));
+            }
+        });
+    }
+
+    /// Notices the end of the traffic and of the measurement.
     fn follow_test(self) {
+        Effect::new(move |_| {
+            let has_ended = self.test.with(|test| test.is_some() && !is_running(test));
+            if has_ended && self.change.measurement.get() == Measurement::Waiting {
+                self.measure();
+            }
+        });
         Effect::new(move |_| {
             let Measurement::Running(started_unix_ms) = self.change.measurement.get() else {
                 return;
@@ -149,8 +241,11 @@ impl Traffic {
                 let text = view! { <p class="small"><b>"What does this change cost? "</b><span class="soft">{how}</span></p> };
                 (text.into_any(), self.start_button("Measure it"))
             }
-            Measurement::Requested | Measurement::Running(_) => {
+            Measurement::Waiting | Measurement::Requested | Measurement::Running(_) => {
                 let phase = move || {
+                    if self.change.measurement.get() == Measurement::Waiting {
+                        return Some("The traffic ends first …".to_owned());
+                    }
                     self.test
                         .with(|test| test.as_ref().filter(|_| is_running(test)).map(progress::phase))
                 };
@@ -177,21 +272,7 @@ impl Traffic {
     }
 
     fn start_button(self, label: &'static str) -> AnyView {
-        let start = move |_| {
-            let Some((before, after)) = self.change.placements.get_untracked() else {
-                return;
-            };
-            let measurement = self.change.measurement;
-            measurement.set(Measurement::Requested);
-            spawn_local(async move {
-                let started = progress::start(self.test, &LoadTestRequest::for_change(&before, &after)).await;
-                // Another change may have replaced this one.
-                if measurement.get_untracked() == Measurement::Requested {
-                    measurement.set(started.map_or_else(Measurement::Failed, Measurement::Running));
-                }
-            });
-        };
-        view! { <button class="btn small go" data-action="send-traffic" on:click=start>{label}</button> }
+        view! { <button class="btn small go" data-action="send-traffic" on:click=move |_| self.measure()>{label}</button> }
             .into_any()
     }
 

@@ -1,0 +1,134 @@
+//! The first five minutes with an application that has no scenario: from the first page to a trace across processes and
+//! to the cost of a split, each in at most three clicks and without scrolling. Then the other tests of the Load page.
+
+use chromium::{Chromium, Page};
+use protocol::api::load_runs::LoadRun;
+use serde_json::json;
+
+use super::gallery::Gallery;
+use super::own_application::SHORTEN_LOAD_TEST;
+use super::resilience::run_off_thread;
+use super::{cleave, run_scenario, screenshots_dir};
+use crate::support::{Home, Req};
+
+const PATH: &str = "/~api/call.users()";
+const COUNT_CLICKS: &str = "window.clicks = 0; addEventListener('click', () => window.clicks++, true)";
+const DESKTOP: (u32, u32) = (1440, 900);
+const PHONE: (u32, u32) = (390, 800);
+
+/// Scenario: a new user has opened one page of the application, and follows the steps of the first page.
+#[test]
+#[ignore = "needs browser"]
+fn three_clicks_lead_to_a_trace_across_processes_and_to_the_cost() {
+    let home = Home::with(&[])
+        .copies("guests/call-graph", &["api", "users"])
+        .rules("[traces]\nsampling = \"all\"\n")
+        .start();
+    assert_eq!(home.ingress.send(Req::get(PATH)).text(), "ok");
+    run_scenario(async {
+        let mut chromium = Chromium::start(screenshots_dir()).await;
+        let (mut page, gallery) = (chromium.open().await, Gallery::new());
+        page.add_init_script(COUNT_CLICKS).await;
+        page.goto(&home.url()).await;
+        follow_a_request(&mut page).await;
+        gallery.take(&mut page, "first-trace").await;
+        page.goto(&home.url()).await;
+        see_the_cost(&mut page).await;
+        gallery.take(&mut page, "first-cost").await;
+        // The traffic is no stored run.
+        let runs = run_off_thread(|| home.api.list::<LoadRun>("/api/v1/load-runs"));
+        assert_eq!(runs.len(), 1);
+        compare_placements(&mut page).await;
+        read_other_reports(&mut page, &home).await;
+        let complaints = page.take_console_errors().await;
+        assert!(complaints.is_empty(), "{}", complaints.join("\n"));
+    });
+}
+
+/// Waits until there are `count` such elements, and all of them can be seen without scrolling.
+async fn wait_in_window(page: &mut Page, selector: &str, count: usize) {
+    let is_seen = format!(
+        "(scrollTo(0, 0), Array.from(document.querySelectorAll({selector:?})).filter(element => {{
+            const box = element.getBoundingClientRect();
+            return element.contains(document.elementFromPoint(box.right - 4, box.bottom - 6));
+        }}).length >= {count})"
+    );
+    page.wait_until(&format!("{count} of `{selector}` in the window"), &is_seen)
+        .await;
+}
+
+async fn follow_a_request(page: &mut Page) {
+    for (width, height) in [PHONE, DESKTOP] {
+        page.set_viewport(width, height, 1.0).await;
+        wait_in_window(page, "[data-about], .first-steps li > .btn", 4).await;
+    }
+    page.wait_for(&format!("[name='path'][placeholder='{PATH}']"))
+        .await;
+    page.click("[data-action='start-traffic']").await;
+    page.click("[data-action='split']").await;
+    let has_sent =
+        "/^[1-9]\\d* requests sent, 0 failed/.test(document.querySelector('[data-sent]').innerText)";
+    page.wait_until("answered requests", has_sent).await;
+    page.click("[data-action='crossing-trace']").await;
+    page.wait_for("[data-stages='nine']").await;
+    assert_eq!(page.evaluate("window.clicks").await, 3);
+    let nodes =
+        "Array.from(document.querySelectorAll('.lane-name'), lane => lane.textContent.split(' on node ')[1])";
+    let differ = format!("(([caller, callee]) => callee && caller !== callee)({nodes})");
+    page.wait_until("a call between two nodes", &differ).await;
+    let numbered = "tr[data-step]:not(.stage-connect, .stage-outgoing)";
+    wait_in_window(page, numbered, 9).await;
+    page.set_viewport(PHONE.0, PHONE.1, 1.0).await;
+    page.click("[data-action='details']").await;
+    wait_in_window(page, numbered, 9).await;
+    page.set_viewport(DESKTOP.0, DESKTOP.1, 1.0).await;
+}
+
+/// The traffic still runs, and gives way to the measurement.
+async fn see_the_cost(page: &mut Page) {
+    page.evaluate(SHORTEN_LOAD_TEST).await;
+    page.wait_for(".first-steps [data-action='stop-load']").await;
+    page.wait_for(&format!("[name='path'][placeholder='{PATH}']"))
+        .await;
+    page.click("[data-action='see-cost']").await;
+    page.wait_for("[data-traffic='finished'] [data-answer]").await;
+    wait_in_window(page, "[data-result]", 1).await;
+    assert_eq!(page.evaluate("window.clicks").await, 1);
+    let sides = page.evaluate("window.asked.compare.map(side => side.name)").await;
+    assert_eq!(sides, json!(["together", "apart"]));
+    let operations = page.attributes("[data-answer]", "data-answer").await;
+    assert_eq!(operations, [format!("GET {PATH}")]);
+}
+
+async fn compare_placements(page: &mut Page) {
+    cleave::visit(page, "compare").await;
+    page.click("[data-action='compare-placements']").await;
+    page.wait_for("tr[data-path]").await;
+    let sides = page.texts(".side-words").await;
+    assert!(
+        sides[0].contains("together") && sides[1].contains("apart"),
+        "{sides:?}"
+    );
+}
+
+/// Results that are no stored runs appear below the form.
+async fn read_other_reports(page: &mut Page, home: &Home) {
+    let scenario = format!("[[operations]]\nname = \"users\"\nsteps = [{{ path = \"{PATH}\" }}]\n");
+    std::fs::write(home.rules_file().with_file_name("scenario.toml"), scenario).unwrap();
+    // Loads the page again, so that its requests are not shortened.
+    page.goto(&format!("{}/load", home.url())).await;
+    page.select_option("[name='subject']", "verify").await;
+    page.type_into("[name='visits']", "1").await;
+    page.click("[data-action='start-load']").await;
+    let names_apart =
+        "document.querySelector('iframe').contentDocument.querySelector('h1').innerText.includes('apart')";
+    page.wait_until("the report of the verification", names_apart)
+        .await;
+
+    page.select_option("[name='subject']", "scale").await;
+    page.type_into("[name='scale']", "users").await;
+    page.click("[data-action='start-load']").await;
+    let error = page.text("[data-load='failed'] .load-error").await;
+    assert!(error.contains("--scale"), "{error}");
+    assert!(page.texts("iframe").await.is_empty());
+}
