@@ -85,7 +85,7 @@ use protocol::api::doctor::TestedConnection;
 use protocol::api::edges::{Delivery, Edge};
 use protocol::api::event_log::{EventLogQuery, LifecycleEvent};
 use protocol::api::faults::HandlerFault;
-use protocol::api::handlers::{Handler, HandlerAction, HandlerDetail};
+use protocol::api::handlers::{Handler, HandlerAction, HandlerDetail, Lab};
 use protocol::api::machines::{CreatedMachineToken, Machine, MachineToken, NewMachineToken};
 use protocol::api::nodes::{Node, UsageHistory};
 use protocol::api::policies::{EdgePolicyChange, PolicyChange, PolicySettings, RouteLimit};
@@ -230,6 +230,12 @@ pub trait HomeApi: Send + Sync + 'static {
 
     /// Deletes a handler's file and waits until the handler is removed. Returns false if there is none.
     fn delete_handler(&self, name: HandlerName) -> BoxFuture<'_, bool>;
+
+    /// Returns the labs whose participants have a configuration here.
+    fn labs(&self) -> Vec<Lab>;
+
+    /// Writes or deletes the files of the participants of one of these labs.
+    fn set_lab(&self, name: String, is_deployed: bool) -> BoxFuture<'_, Result<(), Rejection>>;
 
     /// Restarts, stops or starts a handler. Returns false if no version of it could serve.
     fn control_handler(&self, name: &HandlerName, action: HandlerAction) -> Result<bool, Rejection>;

@@ -303,6 +303,14 @@ impl HomeApi for FakeHome {
         Box::pin(async move { outcome })
     }
 
+    fn labs(&self) -> Vec<Lab> {
+        Vec::new()
+    }
+
+    fn set_lab(&self, _: String, _: bool) -> BoxFuture<'_, Result<(), Rejection>> {
+        Box::pin(async { Ok(()) })
+    }
+
     fn control_handler(&self, wanted: &HandlerName, _: HandlerAction) -> Result<bool, Rejection> {
         Ok(*wanted == name("till"))
     }

@@ -23,7 +23,7 @@ use protocol::api::canaries::Canary;
 use protocol::api::edges::Delivery;
 use protocol::api::event_log::{EventKind, EventLogQuery, LifecycleEvent};
 use protocol::api::faults::HandlerFault;
-use protocol::api::handlers::{Handler, HandlerAction, HandlerDetail, HandlerState};
+use protocol::api::handlers::{Handler, HandlerAction, HandlerDetail, HandlerState, Lab};
 use protocol::api::nodes::{Node, NodeState, UsageHistory};
 use protocol::api::{Page, Status};
 use protocol::control::RejectionCounters;
@@ -35,6 +35,7 @@ use super::local_node::LocalNode;
 use super::nodes::NodeRegistry;
 use super::otlp::OtlpEndpoints;
 use crate::cluster::home::ClusterHome;
+use crate::demo::labs;
 
 /// Timeout for loading, compiling and placing an uploaded handler.
 const DEPLOY_TIMEOUT: Duration = Duration::from_secs(60);
@@ -59,6 +60,8 @@ pub(super) struct ApiBackend {
     pub(super) otlp: Arc<OtlpEndpoints>,
     /// Set if another node can replace this one.
     pub(super) cluster: Option<Arc<ClusterHome>>,
+    /// True if the configuration has the participants of the labs.
+    pub(super) has_labs: bool,
     /// True once every handler that existed at startup has been served.
     pub(super) is_ready: AtomicBool,
 }
@@ -195,7 +198,7 @@ impl ApiBackend {
         outcome.await.unwrap_or_else(|_| {
             Err(Rejection::new(
                 format!("the handler was not ready within {DEPLOY_TIMEOUT:?}"),
-                "check its state with `cleave ls`",
+                "check its state with `cleave handler ls`",
             ))
         })
     }
@@ -330,6 +333,20 @@ impl HomeApi for ApiBackend {
             let deployed = self.deploy(name, bytes).await?;
             store_handlers(self.cluster.as_deref()).await?;
             Ok(deployed)
+        }
+        .boxed()
+    }
+
+    fn labs(&self) -> Vec<Lab> {
+        if self.has_labs { labs::list() } else { Vec::new() }
+    }
+
+    fn set_lab(&self, name: String, is_deployed: bool) -> BoxFuture<'_, Result<(), Rejection>> {
+        let data = self.data.clone();
+        async move {
+            let written = tokio::task::spawn_blocking(move || labs::set(&data, &name, is_deployed)).await;
+            let written = written.unwrap_or_else(|error| Err(error.into()));
+            written.map_err(|error| Rejection::new(format!("{error:#}"), "then try again"))
         }
         .boxed()
     }

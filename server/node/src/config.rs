@@ -110,6 +110,8 @@ pub struct Config {
     pub tls: Tls,
     /// `[dev]` and `[dev.NAME]`: the builds of a project, for `cleave dev`.
     pub dev: Vec<Dev>,
+    /// Handlers that have settings, but are deployed only on request: the participants of the labs in a demo.
+    pub(crate) lab_handlers: BTreeSet<HandlerName>,
     /// Path of the file and its text encoding, for error messages.
     file: Option<(PathBuf, &'static str)>,
     handler_refs: Vec<HandlerRef>,

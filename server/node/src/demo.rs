@@ -9,7 +9,7 @@ mod args;
 mod content;
 mod directory;
 mod files;
-mod labs;
+pub(crate) mod labs;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -56,8 +56,16 @@ pub async fn run(
 ) -> anyhow::Result<()> {
     // Listen for signals before anything exists that must be cleaned up.
     let mut interrupts = ShutdownSignals::listen()?.with_hangup()?;
-    let content = Content::new(args.labs);
-    let config = Config::parse(&content.config).expect("each demo is tested with its configuration");
+    let mut content = Content::new(args.labs);
+    if !args.labs {
+        // The page Labs can deploy their participants beside the shop.
+        content.config.to_mut().push_str(&labs::config());
+    }
+    let mut config = Config::parse(&content.config).expect("each demo is tested with its configuration");
+    for handler in labs::list().into_iter().flat_map(|lab| lab.handlers) {
+        config.expect_handler(&handler);
+        config.lab_handlers.insert(handler);
+    }
     let requested = initial_placement(&config, args.node.placement.as_deref())?;
     let placement = if args.labs { labs::placement(requested) } else { requested };
     let directory = data.insert(DataDirectory::open(args.data.as_deref())?);
@@ -69,7 +77,10 @@ pub async fn run(
     let (ui, ui_replaced) = listen_near(args.node.ui, config.ui.listen, "--ui").await?;
     let (ingress, ingress_replaced) =
         listen_near(args.node.ingress, config.ingress.listen, "--ingress").await?;
-    let modified = install(&path, &content)?;
+    if !args.labs {
+        content.handlers.extend(labs::deployed(&path));
+    }
+    let modified = install(&path, &content.handlers)?;
     let subject = if args.labs { "labs" } else { "shop" };
     print_line(&format!(
         "starting the {subject}; the first start takes some seconds"

@@ -56,7 +56,7 @@ pub async fn run<F: Future>(
     let (ui, _) = listen_near(node.ui, node.config.ui.listen, "--ui").await?;
     let (ingress, _) = listen_near(node.ingress, node.config.ingress.listen, "--ingress").await?;
     if node.with_shop {
-        demo::install(&node.data, &demo::Content::new(false))?;
+        demo::install(&node.data, &demo::Content::new(false).handlers)?;
     }
     let start = HomeConfig {
         data: node.data,

@@ -3,33 +3,37 @@
 use std::collections::BTreeMap;
 
 use cleave_runtime::message_consumer::{consumer_interface, consumer_problem};
-use cleave_storage::queue::{QueueSettings, Receiver};
+use cleave_storage::queue::{HandlerProblem, Receiver};
 use protocol::{HandlerName, QueueName};
 
+use super::config::Config;
 use super::handlers::{Handlers, Version};
 
 /// Returns the queues whose handler does not exist or cannot receive messages, with the reason. While files are loaded,
 /// this includes handlers that call a missing one: it may be among them, and the attempts would fail until then.
-pub(super) fn handler_problems(settings: &QueueSettings, handlers: &Handlers) -> BTreeMap<QueueName, String> {
+pub(super) fn handler_problems(config: &Config, handlers: &Handlers) -> BTreeMap<QueueName, HandlerProblem> {
     let loading = handlers.loading();
     let missing = if loading.is_empty() {
         BTreeMap::default()
     } else {
         handlers.resolution().missing
     };
-    let problems = settings.consumers.iter().filter_map(|(queue, consumer)| {
+    let problems = config.queue.consumers.iter().filter_map(|(queue, consumer)| {
         let handler = consumer.handler.as_ref()?;
         let version = handlers.version(handler);
         let missing = missing.get(handler).and_then(|missing| missing.first());
         let problem = match (&version, missing) {
-            (None, _) if loading.contains(handler) => format!("`{handler}` is still being compiled"),
-            (Some(_), Some(missing)) => format!(
+            (None, _) if loading.contains(handler) => {
+                HandlerProblem::Loading(format!("`{handler}` is still being compiled"))
+            }
+            (None, _) if config.lab_handlers.contains(handler) => HandlerProblem::NotRequested,
+            (Some(_), Some(missing)) => HandlerProblem::Loading(format!(
                 "`{handler}` calls `{}`, whose handler may still be being compiled",
                 missing.interface
-            ),
+            )),
             _ => {
                 let artifact = version.as_ref().map(Version::artifact);
-                consumer_problem(handler, artifact.map(AsRef::as_ref))?
+                HandlerProblem::Fault(consumer_problem(handler, artifact.map(AsRef::as_ref))?)
             }
         };
         Some((queue.clone(), problem))

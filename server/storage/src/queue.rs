@@ -61,7 +61,7 @@ pub use edge::{EdgeSettings, ImmediateReply, QueueEdge};
 pub use engine_address::EngineAddress;
 pub use engines::OpenError;
 pub use import::{has_data, import_state};
-pub use listing::QueueListing;
+pub use listing::{HandlerProblem, QueueListing};
 pub use messaging::Error;
 pub use moves::{MoveError, servers_of_moves};
 pub use receiver::Receiver;
@@ -96,7 +96,7 @@ struct Shared {
     started_ms: i64,
     stats: Mutex<HashMap<QueueName, QueueStats>>,
     /// Queues whose handler cannot process messages, with the reason.
-    handler_problems: watch::Sender<Arc<BTreeMap<QueueName, String>>>,
+    handler_problems: watch::Sender<Arc<BTreeMap<QueueName, HandlerProblem>>>,
     /// Functions with which handlers receive messages. It does not contain [`Receiver::Consumer`].
     receivers: ArcSwap<BTreeMap<HandlerName, Receiver>>,
     /// Queues of the queued edges, with the tries of their messages.
@@ -334,7 +334,7 @@ impl Queues {
     }
 
     /// Sets the queues whose handler cannot process messages, with the reason.
-    pub fn set_handler_problems(&self, problems: BTreeMap<QueueName, String>) {
+    pub fn set_handler_problems(&self, problems: BTreeMap<QueueName, HandlerProblem>) {
         self.shared.handler_problems.send_if_modified(|known| {
             let has_changed = **known != problems;
             if has_changed {

@@ -6,11 +6,14 @@ use cleave_embedded as embedded;
 
 use super::labs;
 
+/// The file name and the bytes of a handler.
+pub(crate) type Component = (String, Cow<'static, [u8]>);
+
 /// The files of a demo.
 #[derive(Debug, Clone)]
 pub struct Content {
     /// File names and components of the handlers.
-    pub handlers: Vec<(String, Cow<'static, [u8]>)>,
+    pub handlers: Vec<Component>,
     /// The configuration, in the format of `cleave.toml`.
     pub config: Cow<'static, str>,
 }
@@ -34,7 +37,7 @@ impl Content {
     /// Returns the labs: each component once for each participant.
     fn labs() -> Self {
         Self {
-            handlers: labs::handlers(),
+            handlers: labs::components(|_, _| true),
             config: labs::config().into(),
         }
     }

@@ -11,7 +11,7 @@ use anyhow::{anyhow, bail};
 use cleave_core::atomic_file;
 use protocol::format::noun;
 
-use super::Content;
+use super::content::{Component, Content};
 
 /// Checksums of the installed files, in the format of `b3sum`. A file with another checksum was changed by the user.
 const CHECKSUM_FILE: &str = "demo.b3sums";
@@ -29,14 +29,15 @@ pub struct Exported {
 
 /// Installs the handlers of a demo into a data directory. Returns the names of those that were skipped, because the user
 /// changed them.
-pub(crate) fn install(data: &Path, content: &Content) -> anyhow::Result<Vec<String>> {
+pub(crate) fn install(data: &Path, handlers: &[Component]) -> anyhow::Result<Vec<String>> {
     let folder = data.join("handlers");
     let record = data.join(CHECKSUM_FILE);
     let before = fs::read_to_string(&record).unwrap_or_default();
     let before = read_checksums(&before);
-    let mut after = String::new();
+    // Other handlers keep their checksums, because labs are installed one by one.
+    let mut after = before.clone();
     let mut modified = Vec::new();
-    for (name, bytes) in &content.handlers {
+    for (name, bytes) in handlers {
         let path = folder.join(name);
         let current = read(&path)?;
         let hash = |bytes: &[u8]| blake3::hash(bytes).to_hex().to_string();
@@ -50,9 +51,13 @@ pub(crate) fn install(data: &Path, content: &Content) -> anyhow::Result<Vec<Stri
         if current.as_deref() != Some(bytes.as_ref()) {
             write(&path, bytes)?;
         }
-        after.push_str(&format!("{}  {name}\n", hash(bytes)));
+        after.insert(name, hash(bytes));
     }
-    write(&record, after.as_bytes())?;
+    let lines: Vec<_> = after
+        .iter()
+        .map(|(name, hash)| format!("{hash}  {name}\n"))
+        .collect();
+    write(&record, lines.concat().as_bytes())?;
     Ok(modified)
 }
 
@@ -133,7 +138,7 @@ mod tests {
         fs::create_dir_all(directory.path().join("handlers")).unwrap();
         std::os::unix::fs::symlink("not-built-yet.wasm", &link).unwrap();
         assert_eq!(
-            install(directory.path(), &Content::shop()).unwrap(),
+            install(directory.path(), &Content::shop().handlers).unwrap(),
             [name.trim_end_matches(".wasm")]
         );
         assert!(link.is_symlink());
@@ -142,7 +147,7 @@ mod tests {
     #[test]
     fn updates_only_unmodified_files() {
         let directory = tempfile::tempdir().unwrap();
-        let (data, shop) = (directory.path(), Content::shop());
+        let (data, shop) = (directory.path(), Content::shop().handlers);
         assert!(install(data, &shop).unwrap().is_empty());
         let [first, second, third] = [0, 1, 2].map(|at| embedded::components()[at].path);
         let path = |name: &str| data.join("handlers").join(name);

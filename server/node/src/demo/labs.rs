@@ -1,17 +1,25 @@
 //! The labs: which component is deployed under which names, and the configuration of the participants.
 
-use std::borrow::Cow;
 use std::fmt::Write as _;
+use std::io::ErrorKind;
+use std::path::Path;
 
+use anyhow::bail;
 use cleave_embedded as embedded;
 use protocol::HandlerName;
+use protocol::api::handlers::Lab;
 use protocol::api::placement::{Mode, Placement};
+
+use super::content::Component;
+use super::install;
 
 /// Maximum number of processes for the participants of a role. If there are more participants, several share one.
 const PROCESSES_MAX: usize = 10;
 
 /// A role of a protocol.
 struct Role {
+    /// Name of its lab. The roles of a lab follow each other.
+    lab: &'static str,
     /// Name of the component.
     component: &'static str,
     /// Names of the participants without their numbers, and how many there are.
@@ -24,36 +32,42 @@ struct Role {
 
 static ROLES: [Role; 6] = [
     Role {
+        lab: "two-phase-commit",
         component: "lab-coordinator",
         participants: &[("checkout", 2)],
         callees: &["cleave:labs/resource-manager"],
         has_inbox: true,
     },
     Role {
+        lab: "two-phase-commit",
         component: "lab-manager",
         participants: &[("payment", 1), ("shipping", 1)],
         callees: &["cleave:labs/coordinator"],
         has_inbox: true,
     },
     Role {
+        lab: "paxos",
         component: "lab-proposer",
         participants: &[("proposer", 2)],
         callees: &["cleave:labs/acceptor"],
         has_inbox: false,
     },
     Role {
+        lab: "paxos",
         component: "lab-acceptor",
         participants: &[("acceptor", 5)],
         callees: &[],
         has_inbox: false,
     },
     Role {
+        lab: "raft",
         component: "lab-raft",
         participants: &[("raft", 5)],
         callees: &["cleave:labs/raft"],
         has_inbox: false,
     },
     Role {
+        lab: "gossip",
         component: "lab-gossip",
         participants: &[("gossip", 50)],
         callees: &["cleave:labs/gossip"],
@@ -71,6 +85,47 @@ impl Role {
         }
         handlers
     }
+
+    fn names(&self) -> Vec<HandlerName> {
+        let names = self.handlers().into_iter().map(|name| HandlerName::parse(&name));
+        names
+            .map(|name| name.expect("the table has valid names"))
+            .collect()
+    }
+}
+
+/// Returns all labs with their participants.
+pub(crate) fn list() -> Vec<Lab> {
+    let labs = ROLES.chunk_by(|one, next| one.lab == next.lab).map(|roles| Lab {
+        name: roles[0].lab.to_owned(),
+        handlers: roles.iter().flat_map(Role::names).collect(),
+    });
+    labs.collect()
+}
+
+/// Installs the participants of a lab into a data directory, or deletes them there.
+pub(crate) fn set(data: &Path, name: &str, is_deployed: bool) -> anyhow::Result<()> {
+    let components = components(|lab, _| lab == name);
+    if is_deployed {
+        return install(data, &components).map(drop);
+    }
+    for (file, _) in components {
+        let path = data.join("handlers").join(file);
+        if let Err(error) = std::fs::remove_file(&path)
+            && error.kind() != ErrorKind::NotFound
+        {
+            bail!(
+                "cannot delete `{}`: {error}; check its permissions",
+                path.display()
+            );
+        }
+    }
+    Ok(())
+}
+
+/// Returns the current components of the participants that an earlier demo left in a data directory.
+pub(super) fn deployed(data: &Path) -> Vec<Component> {
+    components(|_, file| data.join("handlers").join(file).exists())
 }
 
 /// Returns the requested placement. In the mode `apart`, a role has at most [`PROCESSES_MAX`] processes.
@@ -79,12 +134,8 @@ pub(super) fn placement(requested: Placement) -> Placement {
         return requested;
     }
     let groups = ROLES.iter().flat_map(|role| {
-        let handlers = role.handlers();
-        let size = handlers.len().div_ceil(PROCESSES_MAX);
-        let names = handlers.iter().map(|name| HandlerName::parse(name));
-        let names: Vec<_> = names
-            .map(|name| name.expect("the table has valid names"))
-            .collect();
+        let names = role.names();
+        let size = names.len().div_ceil(PROCESSES_MAX);
         names.chunks(size).map(<[_]>::to_vec).collect::<Vec<_>>()
     });
     Placement {
@@ -94,19 +145,19 @@ pub(super) fn placement(requested: Placement) -> Placement {
     }
 }
 
-/// Returns the file name and the component of each participant. Components that are not embedded are left out.
-pub(super) fn handlers() -> Vec<(String, Cow<'static, [u8]>)> {
-    let mut handlers = Vec::new();
+/// Returns the participants that are wanted, by their lab and file name. Components that are not embedded are left out.
+pub(super) fn components(is_wanted: impl Fn(&str, &str) -> bool) -> Vec<Component> {
+    let mut components = Vec::new();
     for role in &ROLES {
-        let file_name = format!("{}.wasm", role.component);
-        let Some(file) = embedded::labs().iter().find(|file| file.path == file_name) else {
-            continue;
-        };
-        let bytes = file.bytes();
-        let names = role.handlers().into_iter();
-        handlers.extend(names.map(|name| (format!("{name}.wasm"), bytes.clone())));
+        let files = role.handlers().into_iter().map(|name| format!("{name}.wasm"));
+        let files: Vec<_> = files.filter(|file| is_wanted(role.lab, file)).collect();
+        let path = format!("{}.wasm", role.component);
+        let embedded = embedded::labs().iter().find(|file| file.path == path);
+        if let Some(bytes) = embedded.filter(|_| !files.is_empty()).map(embedded::File::bytes) {
+            components.extend(files.into_iter().map(|file| (file, bytes.clone())));
+        }
     }
-    handlers
+    components
 }
 
 /// Returns the configuration of the participants.
@@ -170,7 +221,7 @@ mod tests {
 
     #[test]
     fn every_participant_has_a_component_and_a_timer() {
-        let handlers = handlers();
+        let handlers = components(|_, _| true);
         let config = Config::parse(&config()).unwrap();
         let names: Vec<_> = ROLES.iter().flat_map(Role::handlers).collect();
         assert_eq!(names.len(), handlers.len(), "run `cargo xtask build --guests`");

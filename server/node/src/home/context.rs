@@ -66,6 +66,7 @@ impl Home {
             start_id: format!("{:032x}", rand::random::<u128>()),
             otlp: Arc::clone(&self.otlp),
             cluster: self.cluster.clone(),
+            has_labs: !self.config.lab_handlers.is_empty(),
             is_ready: Default::default(),
         }
     }

@@ -72,7 +72,7 @@ impl Home {
             machines.set_components(components.chain(canaries.map(|canary| canary.artifact.clone())));
         }
         self.placement.set_inventory(inventory);
-        let problems = handler_problems(&self.config.queue, &self.handlers);
+        let problems = handler_problems(&self.config, &self.handlers);
         self.stores.queues.set_handler_problems(problems);
         self.stores.queues.set_receivers(receivers(&self.handlers));
         self.consumers.routes_changed();

@@ -350,3 +350,12 @@ pub struct HandlerDetail {
     #[serde(default)]
     pub interfaces: Vec<Interface>,
 }
+
+/// A protocol whose participants `cleave demo` can deploy as handlers.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Lab {
+    /// Name, such as `raft`.
+    pub name: String,
+    /// Its participants, whether they are deployed or not.
+    pub handlers: Vec<HandlerName>,
+}

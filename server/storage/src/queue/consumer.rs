@@ -30,7 +30,7 @@ use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-use super::{LeasedMessage, Queues};
+use super::{HandlerProblem, LeasedMessage, Queues};
 
 pub(super) use attempt::{Attempt, HandlerAvailability};
 pub(super) use attempt_context::{AttemptContext, Overrides};
@@ -122,7 +122,9 @@ impl Consumers {
         loop {
             let problems = Arc::clone(&handler_problems.borrow_and_update());
             for (queue, problem) in problems.iter() {
-                report_problem(queue, problem, &mut reported);
+                if let HandlerProblem::Fault(reason) = problem {
+                    report_problem(queue, reason, &mut reported);
+                }
             }
             // A queue can have moved to a new engine.
             let current = Arc::clone(&routes.borrow_and_update());
@@ -165,6 +167,10 @@ impl Consumers {
     ) {
         let is_consumed = |queue: &QueueName| is_own(queue) && self.queues.settings().is_consumed(queue);
         for (queue, settings) in watched.iter().filter(|(queue, _)| is_consumed(queue)) {
+            let problem = self.queues.handler_problem(queue);
+            if problem.is_some_and(|problem| !matches!(problem, HandlerProblem::Fault(_))) {
+                continue;
+            }
             match self.queues.consumer_problem(queue, settings) {
                 Some(problem) => report_problem(queue, &problem, reported),
                 None => _ = reported.remove(queue),

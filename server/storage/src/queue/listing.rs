@@ -35,6 +35,17 @@ pub struct QueueListing {
     failure: Option<Error>,
 }
 
+/// Why the handler of a queue does not process its messages.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum HandlerProblem {
+    /// Somebody must act, for this reason.
+    Fault(String),
+    /// The handler is being loaded, which is a part of every start. The text says what the messages wait for.
+    Loading(String),
+    /// The handler is deployed only on request. Its queues are not listed until then.
+    NotRequested,
+}
+
 /// State of one engine with all its queues.
 struct EngineSnapshot {
     engine: queues::Engine,
@@ -134,6 +145,7 @@ impl Queues {
             let is_own = |name: &&QueueName| Arc::ptr_eq(routes.of_queue(name), connected);
             let declared = self.declared_names();
             let known = snapshot.watched.keys().chain(&declared).chain(routes.moving());
+            let known = known.filter(|name| self.handler_problem(name) != Some(HandlerProblem::NotRequested));
             let names: BTreeSet<&QueueName> = known.filter(is_own).collect();
             let own = names.into_iter().map(|name| self.describe(name, snapshot));
             queues.extend(own.filter(|queue| snapshot.failure.is_some() || !self.is_leftover(queue)));
@@ -332,7 +344,7 @@ impl Queues {
         let settings = self.settings();
         if !settings.is_consumed(queue) {
             return Some(format!(
-                "`consume = false` leaves its messages to `cleave work --queue {queue}`, which is not running"
+                "`consume = false` leaves its messages to `cleave queue work {queue}`, which is not running"
             ));
         }
         if watched.calls {
@@ -344,6 +356,13 @@ impl Queues {
                 section("queue", queue.as_str())
             ));
         }
+        match self.handler_problem(queue)? {
+            HandlerProblem::Fault(reason) | HandlerProblem::Loading(reason) => Some(reason),
+            HandlerProblem::NotRequested => Some("its handler is not deployed".to_owned()),
+        }
+    }
+
+    pub(super) fn handler_problem(&self, queue: &QueueName) -> Option<HandlerProblem> {
         self.shared.handler_problems.borrow().get(queue).cloned()
     }
 }

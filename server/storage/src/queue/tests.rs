@@ -62,7 +62,7 @@ async fn problems_of_handlers_are_listed() {
     let reason = "there is no handler `postman`".to_owned();
     harness
         .queues
-        .set_handler_problems([(name("mail"), reason.clone())].into());
+        .set_handler_problems([(name("mail"), HandlerProblem::Fault(reason.clone()))].into());
     assert_eq!(problem().await, Some(reason));
     assert_eq!(harness.ids(&name("mail"), MessageState::Ready).await.len(), 1);
 }

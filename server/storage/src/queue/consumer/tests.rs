@@ -199,7 +199,7 @@ async fn first_message_waits_for_usable_handler() {
     let problem = "`reader` cannot receive messages".to_owned();
     harness
         .queues()
-        .set_handler_problems([(name("news"), problem)].into());
+        .set_handler_problems([(name("news"), HandlerProblem::Fault(problem))].into());
     harness.consumers.routes_changed();
     // As soon as another queue has processed a message, the consumer of `news` knows the problem.
     harness.queues().enqueue(call_message()).await.unwrap();
@@ -434,8 +434,5 @@ async fn message_that_is_not_consumed_waits() {
     assert_eq!(harness.ids(&queue(), MessageState::Ready).await.len(), 1);
     let listed = harness.queues().list().await.unwrap();
     let problem = listed[1].consumer_problem.as_ref().unwrap();
-    assert!(
-        problem.contains("cleave work --queue checkout.email"),
-        "{problem}"
-    );
+    assert!(problem.contains("cleave queue work checkout.email"), "{problem}");
 }
