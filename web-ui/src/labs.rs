@@ -1,13 +1,16 @@
 //! Labs: protocols that run as handlers, and the steps that guide through them.
 //!
-//! The steps are data, one file per lab. A goal is checked on the states that the participants report, so it does not
-//! matter how the user reaches it. The page is `app/pages/labs`.
+//! The steps are data, one file per lab. Each step checks its claim on the states that the participants report before
+//! and after its actions, and states the lesson with these values. The page is `app/pages/labs`.
 
 pub mod commit;
 pub mod curve;
+pub mod film;
 pub mod gossip;
+pub mod outages;
 pub mod paxos;
 pub mod raft;
+pub mod scene;
 
 use serde::Deserialize;
 use serde_json::Value;
@@ -16,6 +19,9 @@ use curve::Curve;
 
 /// All labs in their order.
 pub static LABS: [&Lab; 4] = [&commit::LAB, &paxos::LAB, &raft::LAB, &gossip::LAB];
+
+/// Duration of a fault that a later step ends, in seconds. It leaves time to read.
+const LASTING: u32 = 300;
 
 /// A protocol with its steps.
 #[derive(Debug)]
@@ -28,7 +34,7 @@ pub struct Lab {
     /// Interfaces of the participants, without versions. Every handler that exports one of them takes part. The first
     /// one has the function `violate`.
     pub interfaces: &'static [&'static str],
-    /// Display of a lab with many participants. Without it, each one has a card with its facts.
+    /// Display of a lab with many participants. Without it, the picture shows their names and links.
     pub crowd: Option<Crowd>,
     pub steps: &'static [LabStep],
     /// Common simplifications, each with its correction. The last step shows them.
@@ -37,11 +43,10 @@ pub struct Lab {
     pub systems: &'static [(&'static str, &'static str)],
 }
 
-/// Display of many participants: a small cell for each one, and a chart.
+/// Display of many participants: small shapes without links, and a chart.
 #[derive(Debug)]
 pub struct Crowd {
-    /// Participants whose cells are highlighted, and what that means.
-    pub marked: Selection,
+    /// Explanation of the shapes in the picture.
     pub legend: &'static str,
     /// Curves of the chart. Their horizontal axis has this unit, and the vertical one is the share of all participants.
     pub curves: fn(&[Participant]) -> Vec<Curve>,
@@ -59,18 +64,48 @@ pub struct LabStep {
     pub actions: &'static [Action],
     /// What the user waits for after the last action.
     pub goal: &'static str,
-    pub reached: Goal,
-    /// Explanation that appears with the goal.
+    /// Checks the claim of the step after its last action.
+    pub check: fn(&Run<'_>) -> Verdict,
+    /// Explanation that appears with the lesson.
     pub explanation: &'static str,
 }
 
-/// Condition that completes a step.
-#[derive(Debug)]
-pub enum Goal {
-    /// Compares the states before the last action with the current ones.
-    State(fn(&[Participant], &[Participant]) -> bool),
-    /// The last action has a result.
-    Result,
+/// What the actions of a step have brought about.
+#[derive(Debug, Default)]
+pub struct Run<'a> {
+    /// States before the first action, before the last one, and now.
+    pub before: &'a [Participant],
+    pub before_last: &'a [Participant],
+    pub now: &'a [Participant],
+    /// Time until the last call had its answer.
+    pub answer_ns: u64,
+    /// Lines of the last answer, if it is a list.
+    pub lines: &'a [String],
+    /// Costs of the orders that the last action has compared.
+    pub costs: &'a [commit::OrderCost],
+}
+
+/// Result of the check of a step.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Verdict {
+    /// The effect can still occur.
+    Waiting,
+    /// The effect has occurred. The text is the lesson, with the values of this run.
+    Shown(String),
+    /// The effect has not occurred. The user must repeat this step, or begin some steps earlier.
+    Missed { reason: String, steps_back: u8 },
+}
+
+impl Verdict {
+    /// Returns the lesson if the effect has occurred, and waits otherwise.
+    fn when(has_occurred: bool, lesson: String) -> Self {
+        if has_occurred { Self::Shown(lesson) } else { Self::Waiting }
+    }
+
+    pub fn missed(reason: impl Into<String>, steps_back: u8) -> Self {
+        let reason = reason.into();
+        Self::Missed { reason, steps_back }
+    }
 }
 
 /// A button of a step.
@@ -111,8 +146,9 @@ pub enum LabEffect {
     },
     /// Kills the selected participants, and keeps them down for some seconds.
     Stop { selected: Selection, seconds: u32 },
-    /// Lets the selected participants stand still for some seconds.
-    Freeze { selected: Selection, seconds: u32 },
+    /// Lets all participants stand still for some seconds. Their first calls afterwards are slow, so that all of them act
+    /// before they hear from each other.
+    Freeze { seconds: u32 },
     /// Loses all calls between the selected participants and the others for some seconds. The page still reaches them.
     Isolate { selected: Selection, seconds: u32 },
     /// Loses, repeats and delays calls of the selected participants to all others for some seconds.
@@ -228,6 +264,23 @@ pub fn everybody(participants: &[Participant]) -> Vec<&Participant> {
     participants.iter().collect()
 }
 
+/// Returns the number of participants that are a quorum of `size`: more than half.
+fn quorum(size: usize) -> usize {
+    size / 2 + 1
+}
+
+/// Checks a simulation without a rule. Its last line names the promise that it has broken.
+fn broken_promise(run: &Run<'_>) -> Verdict {
+    let last = run.lines.last().and_then(|line| line.strip_prefix("Broken: "));
+    match last {
+        Some(promise) => Verdict::Shown(format!(
+            "Without the rule, {} steps break this promise: {promise}",
+            run.lines.len() - 1
+        )),
+        None => Verdict::missed("The simulations have broken no promise.", 0),
+    }
+}
+
 /// Returns the result of a call as text: the value, or the reason of an error.
 pub fn answer_text(result: &Value) -> String {
     let (answer, is_error) = match (result.get("ok"), result.get("err")) {
@@ -291,6 +344,45 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    /// Creates a participant that answers.
+    pub(super) fn participant(name: &str, state: &str, facts: &[(&str, &str)]) -> Participant {
+        let facts = facts.iter().map(|(name, value)| Fact {
+            name: (*name).to_owned(),
+            value: (*value).to_owned(),
+        });
+        let mut participant = Participant {
+            name: name.to_owned(),
+            was_asked: true,
+            is_answering: true,
+            ..Participant::default()
+        };
+        (participant.status.state, participant.status.facts) = (state.to_owned(), facts.collect());
+        participant
+    }
+
+    /// Returns the verdict of a step as text: its lesson, `waiting`, or `repeat` with a number of steps to go back.
+    pub(super) fn verdict(step: &LabStep, before: &[Participant], now: &[Participant]) -> String {
+        let run = Run {
+            before,
+            before_last: before,
+            now,
+            ..Run::default()
+        };
+        match (step.check)(&run) {
+            Verdict::Waiting => "waiting".to_owned(),
+            Verdict::Shown(lesson) => lesson,
+            Verdict::Missed { steps_back, .. } => format!("repeat {steps_back}"),
+        }
+    }
+
+    #[test]
+    fn no_step_is_completed_without_data() {
+        for step in LABS.iter().flat_map(|lab| lab.steps) {
+            let verdict = (step.check)(&Run::default());
+            assert!(!matches!(verdict, Verdict::Shown(_)), "{}", step.title);
+        }
+    }
 
     #[test]
     fn steps_are_short_and_end_with_an_explanation() {

@@ -46,7 +46,7 @@ pub const STEPS: [TutorialStep; STEPS_MAX as usize] = [
             "The button puts all handlers together, calls, then gives each its own process, and calls again.",
         ],
         action: "Call together, then apart",
-        hint: "Apart, steps 3 and 8 appear: the network. The function itself takes about as long as before.",
+        hint: "Both calls have the same nine steps. Together, steps 3 and 8 stay in the process; apart, they cross the network.",
         changes_placement: true,
         required_handlers: RECOMMENDATION_HANDLERS,
     },
@@ -68,14 +68,14 @@ pub const STEPS: [TutorialStep; STEPS_MAX as usize] = [
         paragraphs: &[
             "A call within a process cannot lose its callee. A call between processes can, at any moment, and the caller \
              must know what to do then.",
-            "The button splits the catalog off and kills its process, as a crash would. Calls fail until it is back; \
-             nothing else goes down with it, and it restarts automatically.",
+            "The button splits the catalog off and kills its process, as a crash would. Calls fail until it restarts \
+             automatically. Other handlers, such as currency, still answer.",
         ],
         action: "Kill the catalog",
         hint: "The price of the crash is the time during which calls failed. In one process, the whole shop would \
          have gone down.",
         changes_placement: true,
-        required_handlers: RECOMMENDATION_HANDLERS,
+        required_handlers: &["catalog", "currency"],
     },
     TutorialStep {
         title: "A queue absorbs a spike",
@@ -109,7 +109,7 @@ pub const STEPS: [TutorialStep; STEPS_MAX as usize] = [
         paragraphs: &[
             "A trace follows one request through everything it triggers. With a queue, the request ends before the \
              work does, so there are two traces, joined by a link.",
-            "The button places an order and waits for the email to be sent.",
+            "The button pauses the queue for a second, as a busy worker would, and places an order meanwhile.",
         ],
         action: "Place and follow an order",
         hint: "No handler's code accounts for the wait in between. Without the link you would not see it.",
@@ -124,7 +124,7 @@ pub const STEPS: [TutorialStep; STEPS_MAX as usize] = [
             "The button gives the edge from the recommendation to the catalog 20 ms each way, and calls again.",
         ],
         action: "Add 20 ms",
-        hint: "Only transit time grew, by twice the delay. In a chain of calls the delays add up.",
+        hint: "Steps 3 and 8 have the delay, once in each direction. In a chain of calls the delays add up.",
         changes_placement: true,
         required_handlers: RECOMMENDATION_HANDLERS,
     },

@@ -126,7 +126,15 @@ const STORMS: SoakTest = SoakTest {
     count: 1,
 };
 
-const TESTS: [&SoakTest; 11] = [
+const LABS: SoakTest = SoakTest {
+    name: "labs",
+    binary: INTEGRATION,
+    test: "browser::labs::from_demo::",
+    variable: "CLEAVE_LAB_ROUNDS",
+    count: 1,
+};
+
+const TESTS: [&SoakTest; 12] = [
     &POWER_CUTS,
     &KILLS,
     &SERVERS,
@@ -138,6 +146,7 @@ const TESTS: [&SoakTest; 11] = [
     &QUERIES,
     &WEBSOCKETS,
     &STORMS,
+    &LABS,
 ];
 
 /// Options of `cargo xtask soak`.
@@ -166,6 +175,7 @@ Names (default: all):
   websockets  4,000 idle WebSocket connections in 20 placement changes, 5 restarts and 5 new
               versions, beside busy ones. Prints their memory
   storms      1 round of examples/retry-storm, without and with policies (about a minute)
+  labs        1 round of all labs in a browser, started from their page, with 50 gossip participants
 
 Examples:
   cargo xtask soak

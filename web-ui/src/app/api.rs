@@ -30,8 +30,8 @@ pub fn call(handler: &HandlerName, interface: &str, function: &str) -> Endpoint<
 
 /// Sends a request that has no body.
 pub async fn fetch<Q, R: DeserializeOwned>(endpoint: &Endpoint<Q, (), R>) -> Result<R, Problem> {
-    // The server needs the media type for every `POST`.
-    let body = (endpoint.route.method == "POST").then(|| "{}".to_owned());
+    // The server needs the media type for every `POST` and `PUT`.
+    let body = matches!(endpoint.route.method, "POST" | "PUT").then(|| "{}".to_owned());
     parse(&request(endpoint.route.method, endpoint.url(), body).await?)
 }
 

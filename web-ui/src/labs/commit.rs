@@ -3,7 +3,9 @@
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::{Action, Goal, Lab, LabEffect, LabStep, Participant, everybody};
+use super::{Action, LASTING, Lab, LabEffect, LabStep, Participant, Run, Verdict};
+use super::{broken_promise, everybody};
+use crate::format;
 
 const COORDINATOR: &str = "cleave:labs/coordinator";
 const MANAGER: &str = "cleave:labs/resource-manager";
@@ -32,13 +34,13 @@ pub static LAB: Lab = Lab {
     steps: STEPS,
     corrections: &[
         (
-            "A blocked service can cancel after a while.",
-            "Not after it has accepted the order: another one could have been told to commit.",
+            "A blocked service can abort after a while.",
+            "Not after it has voted yes: another one could have been told to commit.",
         ),
         (
             "Two-phase commit blocks whenever a participant fails.",
-            "Before the decision, a silent service only cancels the order. Only a failed coordinator blocks the \
-             others.",
+            "Before the decision, a silent service only aborts the order. A service blocks if it has voted yes and cannot \
+             learn the decision, because the coordinator has failed or a partition separates them.",
         ),
         (
             "A saga is a transaction without locks.",
@@ -66,8 +68,8 @@ const STEPS: &[LabStep] = &[
         paragraphs: &[
             "An order must be paid and shipped, or neither. Payment and shipping are separate services, and each of them \
              can refuse.",
-            "The coordinator first asks both to prepare the order: to lock what they need, and to promise that they can do it. \
-             If both accept, it decides to commit, and tells them.",
+            "The coordinator first sends prepare to both: each locks what it needs, and votes yes or no. If both vote yes, it \
+             decides to commit, and tells them. Otherwise it aborts.",
         ],
         actions: &[
             Action::call("Start all participants", "start", start, everybody),
@@ -78,18 +80,16 @@ const STEPS: &[LabStep] = &[
                 |now| coordinators(now).take(1).collect(),
             ),
         ],
-        goal: "Wait until both services have done the order.",
-        reached: Goal::State(|_, now| {
-            managers(now).count() > 0 && managers(now).all(|manager| manager.number("done orders") > 0)
-        }),
+        goal: "Wait until both services have committed the order.",
+        check: commitment,
         explanation: "Two rounds of calls to each service, with a write to its disk in each of them: that is the price. The \
                       trace shows them. In between, the services keep their items locked, because the order could still be \
-                      cancelled.",
+                      aborted.",
     },
     LabStep {
         title: "The coordinator fails in between",
         paragraphs: &[
-            "Both services have accepted, and wait for the decision. Now the coordinator crashes.",
+            "Both services have voted yes, and wait for the decision. Now the coordinator crashes.",
             "This order has a pause of ten seconds between the phases. Place it, and stop the coordinator in this time.",
         ],
         actions: &[
@@ -103,19 +103,14 @@ const STEPS: &[LabStep] = &[
                 label: "Stop the coordinator",
                 effect: LabEffect::Stop {
                     selected: |now| coordinators(now).take(1).collect(),
-                    seconds: 180,
+                    seconds: LASTING,
                 },
             },
         ],
-        goal: "Wait until the coordinator is silent and both services are still locked. If they are ready, you were too slow: \
-               end all faults in step 4, and try again.",
-        reached: Goal::State(|_, now| {
-            coordinators(now).any(|coordinator| !coordinator.is_answering)
-                && managers(now).count() > 0
-                && managers(now).all(|manager| manager.is("prepared"))
-        }),
-        explanation: "The services ask for the decision, and nobody answers. A service that cancels now is wrong if the other \
-                      one was told to commit. A service that commits is wrong if the other one has refused. It can do neither, \
+        goal: "Wait until the coordinator is silent and both services are still locked.",
+        check: blocking,
+        explanation: "The services ask for the decision, and nobody answers. A service that aborts now is wrong if the other \
+                      one was told to commit. A service that commits is wrong if the other one has voted no. It can do neither, \
                       so it keeps its item locked until the coordinator returns. That is why two-phase commit blocks.",
     },
     LabStep {
@@ -133,10 +128,9 @@ const STEPS: &[LabStep] = &[
                 working.take(1).collect()
             },
         )],
-        goal: "Wait until the order is cancelled. If it is done, the services are no longer locked, because the first \
-               coordinator returns after three minutes: repeat step 2, and try again.",
-        reached: Goal::State(|before, now| cancelled(now) > cancelled(before)),
-        explanation: "The order was cancelled, because the services are locked. One crash has stopped everybody who needs \
+        goal: "Wait until the order is aborted.",
+        check: lock_conflict,
+        explanation: "A locked service votes no. One crash has stopped everybody who needs \
                       the same data. So databases that use two-phase commit replicate their coordinators, for example with \
                       Raft.",
     },
@@ -144,7 +138,7 @@ const STEPS: &[LabStep] = &[
         title: "The coordinator returns",
         paragraphs: &[
             "The coordinator had written its decision to disk before the crash. This is the moment at which an order counts \
-             as done.",
+             as committed.",
             "Let it start again.",
         ],
         actions: &[Action {
@@ -152,13 +146,9 @@ const STEPS: &[LabStep] = &[
             effect: LabEffect::Resume,
         }],
         goal: "Wait until the services are no longer locked.",
-        reached: Goal::State(|_, now| {
-            now.iter().all(|participant| participant.is_answering)
-                && managers(now).count() > 0
-                && managers(now).all(|manager| manager.is("ready"))
-        }),
-        explanation: "The services learned the decision and did the order. Without a stored decision, the coordinator would \
-                      have cancelled it: an order without a decision was certainly not done anywhere.",
+        check: recovery,
+        explanation: "The services learned the decision and committed. Without a stored decision, the coordinator would \
+                      have aborted: an order without a decision was certainly not committed anywhere.",
     },
     LabStep {
         title: "A saga undoes instead of locking",
@@ -181,7 +171,7 @@ const STEPS: &[LabStep] = &[
             ),
         ],
         goal: "Wait until the order is cancelled, and look at the latest changes.",
-        reached: Goal::State(|before, now| cancelled(now) > cancelled(before)),
+        check: compensation,
         explanation: "Nothing was locked, and an order that succeeds needs one call to each service instead of two. But for a \
                       moment the customer had paid for something that does not exist, and everybody could see it. The \
                       payment was not prevented, but given back.",
@@ -191,7 +181,7 @@ const STEPS: &[LabStep] = &[
         paragraphs: &[
             "With an outbox, the customer gets an answer as soon as the order is accepted. Then the coordinator stores the \
              order and its messages to the services together, in one transaction. Queues deliver the messages.",
-            "Fill the warehouse again, stop payment, and order. Two-phase commit would cancel this order.",
+            "Fill the warehouse again, stop payment, and order. Two-phase commit would abort this order.",
         ],
         actions: &[
             Action::call(
@@ -215,7 +205,7 @@ const STEPS: &[LabStep] = &[
             ),
         ],
         goal: "Wait until payment is back and the order is done: about 20 seconds.",
-        reached: Goal::State(|before, now| done(now) > done(before)),
+        check: early_answer,
         explanation: "The customer waited for no service at all. The message waited in the queue of payment. A queue can \
                       deliver a message twice, so each order has a number that the services remember. The customer learned \
                       only later whether the order was possible.",
@@ -241,15 +231,15 @@ const STEPS: &[LabStep] = &[
             },
         ],
         goal: "Compare the results.",
-        reached: Goal::Result,
-        explanation: "Two-phase commit needs the most calls and writes, and the customer waits for all of them. A saga needs \
-                      about half. With an outbox, the customer waits for a single write, and everything else happens later. \
+        check: comparison,
+        explanation: "With two-phase commit, the customer waits for two rounds of calls and all their writes. A saga needs \
+                      one round. With an outbox, the customer waits for a single write, and everything else happens later. \
                       That is why its answer cannot say whether the order is possible.",
     },
     LabStep {
         title: "May a service give up waiting?",
         paragraphs: &[
-            "A locked service could simply cancel the order after a while. That would end the blocking. Allow it, and run \
+            "A locked service could simply abort the order after a while. That would end the blocking. Allow it, and run \
              random simulations until something breaks.",
         ],
         actions: &[Action {
@@ -257,9 +247,9 @@ const STEPS: &[LabStep] = &[
             effect: LabEffect::Violate { rule: "waiting" },
         }],
         goal: "Read how it goes wrong.",
-        reached: Goal::Result,
+        check: broken_promise,
         explanation: "One service was told to commit, and the other one had given up. The order is half done. A service that \
-                      has accepted an order has given away its right to decide.",
+                      has voted yes has given away its right to decide.",
     },
     LabStep {
         title: "Can the decision stay in memory?",
@@ -274,9 +264,9 @@ const STEPS: &[LabStep] = &[
             },
         }],
         goal: "Read how it goes wrong.",
-        reached: Goal::Result,
-        explanation: "After the crash, the coordinator knew of no decision and cancelled the order, but one service had done \
-                      it already. A promise to others must be on disk before it is given.",
+        check: broken_promise,
+        explanation: "After the crash, the coordinator knew of no decision and aborted the order, but a service had been told \
+                      to commit. A promise to others must be on disk before it is given.",
     },
 ];
 
@@ -302,7 +292,7 @@ fn start(participants: &[Participant]) -> Value {
 /// Returns the number of orders that all coordinators have cancelled.
 fn cancelled(participants: &[Participant]) -> u32 {
     coordinators(participants)
-        .map(|coordinator| coordinator.number("cancelled"))
+        .map(|one| one.number("cancelled"))
         .sum()
 }
 
@@ -312,53 +302,165 @@ fn done(participants: &[Participant]) -> u32 {
     orders.min().unwrap_or_default()
 }
 
+fn are_locked(participants: &[Participant]) -> bool {
+    managers(participants).count() > 0 && managers(participants).all(|one| one.is("prepared"))
+}
+
+/// Returns the names of the services for a sentence.
+fn services(run: &Run<'_>) -> String {
+    format::list(&managers(run.now).map(|one| &one.name).collect::<Vec<_>>())
+}
+
+fn commitment(run: &Run<'_>) -> Verdict {
+    if cancelled(run.now) > 0 {
+        return Verdict::missed(
+            "The order was aborted, because a service did not vote in time.",
+            0,
+        );
+    }
+    let lesson = format!("{} voted yes, and both have committed the order.", services(run));
+    Verdict::when(done(run.now) > 0, lesson)
+}
+
+fn blocking(run: &Run<'_>) -> Verdict {
+    let Some(silent) = coordinators(run.now).find(|one| !one.is_answering) else {
+        return Verdict::Waiting;
+    };
+    if !are_locked(run.now) {
+        return Verdict::missed(
+            "The services are not locked. Stop the coordinator within the ten seconds.",
+            0,
+        );
+    }
+    Verdict::Shown(format!(
+        "{} is down, and {} stay locked.",
+        silent.name,
+        services(run)
+    ))
+}
+
+fn lock_conflict(run: &Run<'_>) -> Verdict {
+    if !are_locked(run.before) || !are_locked(run.now) {
+        return Verdict::missed(
+            "The services were not locked: a coordinator returns after five minutes.",
+            1,
+        );
+    }
+    let working = coordinators(run.now).find(|one| one.is_answering);
+    let name = working.map_or("", |one| &one.name);
+    let lesson = format!(
+        "{name} had to abort its order, because {} are still locked.",
+        services(run)
+    );
+    Verdict::when(cancelled(run.now) > cancelled(run.before), lesson)
+}
+
+fn recovery(run: &Run<'_>) -> Verdict {
+    if !are_locked(run.before) {
+        return Verdict::missed("No service was waiting for a decision.", 2);
+    }
+    let lesson = format!(
+        "{} have committed the waiting order, and are free again.",
+        services(run)
+    );
+    let are_free = managers(run.now).all(|one| one.is("ready"));
+    Verdict::when(are_free && done(run.now) > done(run.before), lesson)
+}
+
+fn compensation(run: &Run<'_>) -> Verdict {
+    let mut services = managers(run.now);
+    let (Some(payment), Some(shipping)) = (services.next(), services.next()) else {
+        return Verdict::Waiting;
+    };
+    let earlier = managers(run.before).take(1).flat_map(|one| &one.status.events);
+    let since_ms = earlier.map(|event| event.at_ms).max().unwrap_or_default();
+    let mut new = payment
+        .status
+        .events
+        .iter()
+        .filter(|event| event.at_ms > since_ms);
+    // The texts are those of `examples/labs/two-phase-commit/protocol/src/manager.rs`.
+    if new.clone().any(|event| event.text.starts_with("refuses")) {
+        return Verdict::missed(
+            format!(
+                "{} refused the order, so there was nothing to undo.",
+                payment.name
+            ),
+            4,
+        );
+    }
+    let is_undone = new.any(|event| event.text.starts_with("gives back"));
+    let lesson = format!(
+        "{} did its step, and had to undo it when {} refused.",
+        payment.name, shipping.name
+    );
+    Verdict::when(is_undone && cancelled(run.now) > cancelled(run.before), lesson)
+}
+
+fn early_answer(run: &Run<'_>) -> Verdict {
+    let Some(silent) = managers(run.before_last).find(|one| !one.is_answering) else {
+        return Verdict::missed(
+            "Payment was running again. Order within 15 seconds after you stop it.",
+            0,
+        );
+    };
+    let lesson = format!(
+        "The customer had an answer after {}, although {} was down. Both services did the order later.",
+        format::duration(run.answer_ns),
+        silent.name
+    );
+    Verdict::when(done(run.now) > done(run.before), lesson)
+}
+
+fn comparison(run: &Run<'_>) -> Verdict {
+    match run.costs {
+        [commit, saga, outbox] if commit.writes > saga.writes && commit.calls > saga.calls => {
+            Verdict::Shown(format!(
+                "Two-phase commit needed {} writes to disk, the saga {}, and the outbox {}.",
+                commit.writes, saga.writes, outbox.writes
+            ))
+        }
+        _ => Verdict::missed(
+            "An order was aborted or disturbed, so the costs cannot be compared.",
+            0,
+        ),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::labs::{Fact, ParticipantStatus};
+    use crate::labs::tests::{participant, verdict};
 
-    fn participant(interface: &str, state: &str, facts: &[(&str, u32)]) -> Participant {
-        let facts = facts.iter().map(|(name, value)| Fact {
-            name: (*name).to_owned(),
-            value: value.to_string(),
-        });
-        Participant {
-            name: state.to_owned(),
-            interface: interface.to_owned(),
-            is_answering: true,
-            status: ParticipantStatus {
-                state: state.to_owned(),
-                facts: facts.collect(),
-                events: Vec::new(),
-            },
-            ..Participant::default()
-        }
-    }
-
-    fn is_reached(step: usize, before: &[Participant], now: &[Participant]) -> bool {
-        match &STEPS[step - 1].reached {
-            Goal::State(reached) => reached(before, now),
-            Goal::Result => panic!("step {step} has no state"),
-        }
+    fn system(cancelled: &str, state: &str, done: &str) -> [Participant; 2] {
+        let mut system = [
+            participant("c", "ready", &[("cancelled", cancelled)]),
+            participant("m", state, &[("done orders", done)]),
+        ];
+        (system[0].interface, system[1].interface) = (COORDINATOR.to_owned(), MANAGER.to_owned());
+        system
     }
 
     #[test]
-    fn goals_are_reached_only_after_the_change() {
-        let ready = [
-            participant(COORDINATOR, "ready", &[("cancelled", 0)]),
-            participant(MANAGER, "ready", &[("done orders", 1)]),
-        ];
-        let mut blocked = [
-            participant(COORDINATOR, "busy", &[("cancelled", 1)]),
-            participant(MANAGER, "prepared", &[("done orders", 2)]),
-        ];
-        assert!(is_reached(1, &[], &ready) && !is_reached(1, &[], &ready[..1]));
-        assert!(!is_reached(2, &ready, &blocked), "the coordinator still answers");
-        assert!(is_reached(3, &ready, &blocked) && !is_reached(3, &ready, &ready));
-        assert!(is_reached(4, &blocked, &ready) && !is_reached(4, &ready, &blocked));
-        assert!(is_reached(5, &ready, &blocked) && is_reached(6, &ready, &blocked));
-        blocked[0].is_answering = false;
-        assert!(is_reached(2, &ready, &blocked) && !is_reached(2, &blocked, &ready));
-        assert_eq!(start(&ready), json!([["ready"], ["ready"]]));
+    fn steps_name_an_effect_that_did_not_occur() {
+        let (mut ready, locked) = (system("0", "ready", "1"), system("1", "prepared", "1"));
+        assert_eq!(verdict(&STEPS[0], &[], &locked), "repeat 0");
+        assert_eq!(
+            verdict(&STEPS[1], &ready, &locked),
+            "waiting",
+            "the coordinator answers"
+        );
+        assert_eq!(verdict(&STEPS[2], &ready, &locked), "repeat 1");
+        assert_eq!(verdict(&STEPS[2], &locked, &locked), "waiting");
+        assert_eq!(verdict(&STEPS[3], &ready, &ready), "repeat 2");
+        assert_eq!(
+            verdict(&STEPS[3], &locked, &ready),
+            "waiting",
+            "nothing was committed"
+        );
+        assert_eq!(verdict(&STEPS[5], &ready, &system("0", "ready", "2")), "repeat 0");
+        assert_eq!(start(&ready), json!([["c"], ["m"]]));
+        ready[0].is_answering = false;
+        assert_eq!(verdict(&STEPS[1], &ready, &ready), "repeat 0");
     }
 }

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use serde_json::json;
 
 use super::curve::Curve;
-use super::{Action, Crowd, Goal, Lab, LabEffect, LabStep, Participant, Selection, all_names, everybody};
+use super::{Action, Crowd, LASTING, Lab, LabEffect, LabStep, Participant, Run, Selection, Verdict};
+use super::{all_names, broken_promise, everybody};
 
 /// Number of curves in the chart.
 const CURVES_MAX: usize = 4;
@@ -16,8 +17,8 @@ pub static LAB: Lab = Lab {
     question: "How does news reach fifty machines without a leader, and how does a group notice that some have failed?",
     interfaces: &["cleave:labs/gossip"],
     crowd: Some(Crowd {
-        marked: knows_newest,
-        legend: "knows the newest rumour",
+        legend: "A circle has not heard the newest rumour, a diamond tells it, and a square knows it and is quiet. The \
+                 small dots are heartbeats.",
         curves,
         unit: "rounds",
     }),
@@ -71,7 +72,7 @@ const STEPS: &[LabStep] = &[
             ),
         ],
         goal: "Wait until everybody knows it: about 20 seconds.",
-        reached: Goal::State(|_, now| now.iter().all(|participant| numbers(participant) == [1])),
+        check: first_rumour,
         explanation: "First it grows faster and faster: whoever hears the rumour also tells it. In the end it becomes slow, \
                       because most of those who are told know it already. The dashed line is the theory, from the fifth \
                       participant on. Before that, chance decides.",
@@ -87,8 +88,8 @@ const STEPS: &[LabStep] = &[
             Action::call("Tell four in each round", "spread", |_| json!([4, 0]), ONE),
         ],
         goal: "Wait until everybody knows both.",
-        reached: Goal::State(has_spread),
-        explanation: "Twice as many messages in each round need about half of the rounds. So the rumour is faster, but not \
+        check: more_peers,
+        explanation: "On average, twice as many messages in each round need half of the rounds. So the rumour is faster, but not \
                       cheaper: until everybody knows it, each participant has sent about as many messages as before.",
     },
     LabStep {
@@ -104,8 +105,8 @@ const STEPS: &[LabStep] = &[
             ONE,
         )],
         goal: "Wait until everybody knows it.",
-        reached: Goal::State(has_spread),
-        explanation: "The rumour is as fast as one that is told to a single other without losses. No message is important: \
+        check: lossy_rumour,
+        explanation: "On average, the rumour is as fast as one that is told to a single other without losses. No message is important: \
                       if one gets lost, somebody else will tell the same. That is why gossip needs no timeouts and no \
                       retries.",
     },
@@ -125,8 +126,8 @@ const STEPS: &[LabStep] = &[
             },
         )],
         goal: "Compare the numbers of rounds.",
-        reached: Goal::Result,
-        explanation: "Each time, only about five rounds are added. In every round, the number of those who know the rumour is \
+        check: larger_groups,
+        explanation: "Ten times the size adds only a few rounds. In every round, the number of those who know the rumour is \
                       multiplied, so the time grows with the logarithm of the size. This is what makes gossip attractive for \
                       large systems.",
     },
@@ -146,16 +147,12 @@ const STEPS: &[LabStep] = &[
                 label: "Stop the first one",
                 effect: LabEffect::Stop {
                     selected: |now| now.iter().take(now.len().div_ceil(10)).collect(),
-                    seconds: 120,
+                    seconds: LASTING,
                 },
             },
         ],
-        goal: "Wait until all others regard them as failed: about 30 seconds.",
-        reached: Goal::State(|_, now| {
-            let silent = now.iter().filter(|participant| !participant.is_answering).count();
-            silent > 0
-                && answering(now).all(|participant| participant.number("failed others") as usize >= silent)
-        }),
+        goal: "Wait until all others regard them as failed: about 40 seconds.",
+        check: detection,
         explanation: "Nobody has asked them. Their heartbeats have not grown for ten rounds, and everybody has noticed that \
                       alone. They could also be slow, or cut off: from outside, that looks the same. So no failure detector \
                       is always right.",
@@ -172,14 +169,7 @@ const STEPS: &[LabStep] = &[
             effect: LabEffect::Resume,
         }],
         goal: "Wait until nobody is regarded as failed.",
-        reached: Goal::State(|_, now| {
-            let is_trusting = |participant: &Participant| {
-                participant.is_answering
-                    && !participant.status.state.is_empty()
-                    && participant.number("failed others") == 0
-            };
-            !now.is_empty() && now.iter().all(is_trusting)
-        }),
+        check: recovery,
         explanation: "Their heartbeats continue where they had stopped, because they are on disk. If they began at zero, the \
                       others would take them for old messages, and ignore them for a long time.",
     },
@@ -194,7 +184,7 @@ const STEPS: &[LabStep] = &[
             effect: LabEffect::Violate { rule: "keep-telling" },
         }],
         goal: "Read how it goes wrong.",
-        reached: Goal::Result,
+        check: broken_promise,
         explanation: "Those who knew the rumour met each other, and stopped. The others will never hear it. So participants \
                       must continue for some rounds. Real systems also compare everything they know from time to time.",
     },
@@ -209,7 +199,7 @@ const STEPS: &[LabStep] = &[
             effect: LabEffect::Violate { rule: "remembering" },
         }],
         goal: "Read how it goes wrong.",
-        reached: Goal::Result,
+        check: broken_promise,
         explanation: "An old message arrived late. Without the memory it looked new, and the failed participant seemed to be \
                       alive. Deleted data returns in the same way. So real systems remember what they have deleted, and call \
                       these notes tombstones.",
@@ -261,11 +251,87 @@ fn knows_newest(participants: &[Participant]) -> Vec<&Participant> {
         .collect()
 }
 
-/// Returns true if there is a new rumour, and everybody who answers knows the same rumours.
-fn has_spread(before: &[Participant], now: &[Participant]) -> bool {
-    let mut known = answering(now).map(numbers);
-    let first = known.next();
-    newest(now) > newest(before) && known.all(|other| Some(&other) == first.as_ref())
+/// Returns the rounds that a rumour of the step has needed to reach everybody who answers.
+fn rounds(run: &Run<'_>, peers: u32, loss: u32) -> Option<f64> {
+    let is_own = |rumour: &Rumour| {
+        (rumour.peers, rumour.loss) == (peers, loss) && Some(rumour.number) > newest(run.before)
+    };
+    let arrivals = answering(run.now).map(|one| Some(rumours(one).find(is_own)?.after));
+    arrivals.collect::<Option<Vec<_>>>()?.into_iter().reduce(f64::max)
+}
+
+fn first_rumour(run: &Run<'_>) -> Verdict {
+    // The first action deletes the earlier rumours.
+    let run = Run {
+        before: run.before_last,
+        ..*run
+    };
+    rounds(&run, 1, 0).map_or(Verdict::Waiting, |rounds| {
+        let size = answering(run.now).count();
+        Verdict::Shown(format!(
+            "The rumour reached all {size} participants in {rounds:.1} rounds."
+        ))
+    })
+}
+
+fn more_peers(run: &Run<'_>) -> Verdict {
+    let (Some(two), Some(four)) = (rounds(run, 2, 0), rounds(run, 4, 0)) else {
+        return Verdict::Waiting;
+    };
+    let found = format!("Telling two others took {two:.1} rounds, and telling four took {four:.1}.");
+    if four < two {
+        Verdict::Shown(found)
+    } else {
+        Verdict::missed(format!("{found} By chance, the second rumour was not faster."), 0)
+    }
+}
+
+fn lossy_rumour(run: &Run<'_>) -> Verdict {
+    rounds(run, 2, 50).map_or(Verdict::Waiting, |rounds| {
+        let size = answering(run.now).count();
+        Verdict::Shown(format!(
+            "Although half of the messages got lost, all {size} participants knew the rumour after {rounds:.1} rounds."
+        ))
+    })
+}
+
+/// Reads lines such as `50 participants: everybody knows it after 10.2 rounds`.
+fn larger_groups(run: &Run<'_>) -> Verdict {
+    let read = |line: &String| {
+        let mut numbers = line.split(' ').filter_map(|word| word.parse::<f64>().ok());
+        Some((numbers.next()?, numbers.next()?))
+    };
+    match (run.lines.first().and_then(read), run.lines.last().and_then(read)) {
+        (Some((small, few)), Some((large, many))) if many / few < large / small => Verdict::Shown(format!(
+            "{:.0} times as many participants need only {:.1} times as many rounds: {many:.1} instead of {few:.1}.",
+            large / small,
+            many / few
+        )),
+        _ => Verdict::missed("In a simulation, somebody never heard the rumour.", 0),
+    }
+}
+
+fn suspected(participant: &Participant) -> usize {
+    participant.number("failed others") as usize
+}
+
+fn detection(run: &Run<'_>) -> Verdict {
+    let running = answering(run.now).count();
+    let silent = run.now.len() - running;
+    let lesson =
+        format!("Each of the {running} running participants regards at least {silent} others as failed.");
+    let have_noticed = answering(run.now).all(|one| suspected(one) >= silent);
+    Verdict::when(silent > 0 && running > 0 && have_noticed, lesson)
+}
+
+fn recovery(run: &Run<'_>) -> Verdict {
+    if run.before.iter().all(|one| suspected(one) == 0) {
+        return Verdict::missed("Nobody was regarded as failed.", 1);
+    }
+    let trusting = answering(run.now).filter(|one| !one.status.state.is_empty() && suspected(one) == 0);
+    let size = run.now.len();
+    let lesson = format!("All {size} participants regard each other as alive again.");
+    Verdict::when(trusting.count() == size, lesson)
 }
 
 /// Returns the curves of the latest rumours.
@@ -298,6 +364,7 @@ fn curves(participants: &[Participant]) -> Vec<Curve> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::labs::tests::verdict;
     use crate::labs::{Fact, ParticipantStatus};
 
     /// Creates a participant that knows these rumours, and regards some others as failed.
@@ -319,30 +386,21 @@ mod tests {
         }
     }
 
-    fn is_reached(step: usize, before: &[Participant], now: &[Participant]) -> bool {
-        match &STEPS[step - 1].reached {
-            Goal::State(reached) => reached(before, now),
-            Goal::Result => panic!("step {step} has no state"),
-        }
-    }
-
     #[test]
-    fn goals_are_reached_only_after_the_change() {
-        let first = (1, "after 4.2 rounds, 1 peer, 0 % lost");
-        let second = (2, "after 0.9 rounds, 2 peers, 50 % lost");
-        let old = [participant(&[first], 0), participant(&[first], 0)];
-        let half = [participant(&[first, second], 0), participant(&[first], 0)];
-        let new = [participant(&[first, second], 0), participant(&[first, second], 0)];
-        assert!(is_reached(1, &[], &old) && !is_reached(1, &[], &half));
-        assert!(is_reached(2, &old, &new) && !is_reached(2, &old, &half) && !is_reached(2, &new, &new));
-        assert!(is_reached(3, &old, &new) && !is_reached(3, &old, &old));
-
-        let mut failed = [participant(&[first], 0), participant(&[first], 0)];
-        failed[0].is_answering = false;
-        assert!(!is_reached(5, &old, &failed) && !is_reached(5, &old, &old));
-        failed[1] = participant(&[first], 1);
-        assert!(is_reached(5, &old, &failed) && !is_reached(6, &failed, &failed));
-        assert!(is_reached(6, &failed, &old));
+    fn steps_count_only_their_own_rumours() {
+        let two = (1, "after 2.2 rounds, 2 peers, 0 % lost");
+        let fast = (2, "after 0.9 rounds, 4 peers, 0 % lost");
+        let slow = (2, "after 2.5 rounds, 4 peers, 0 % lost");
+        let both = [participant(&[two, fast], 0), participant(&[two, fast], 0)];
+        let check = |before: &[Participant], other| verdict(&STEPS[1], before, &[both[0].clone(), other]);
+        assert_eq!(
+            check(&[], both[1].clone()),
+            "Telling two others took 2.2 rounds, and telling four took 0.9."
+        );
+        assert_eq!(check(&both, both[1].clone()), "waiting");
+        assert_eq!(check(&[], participant(&[two], 0)), "waiting");
+        assert_eq!(check(&[], participant(&[two, slow], 0)), "repeat 0");
+        assert_eq!(verdict(&STEPS[5], &both, &both), "repeat 1");
     }
 
     #[test]

@@ -2,7 +2,8 @@
 
 use serde_json::{Value, json};
 
-use super::{Action, Goal, Lab, LabEffect, LabStep, Participant, everybody};
+use super::{Action, LASTING, Lab, LabEffect, LabStep, Participant, Run, Verdict};
+use super::{broken_promise, everybody, quorum};
 
 const PROPOSER: &str = "cleave:labs/proposer";
 const ACCEPTOR: &str = "cleave:labs/acceptor";
@@ -17,12 +18,12 @@ pub static LAB: Lab = Lab {
     corrections: &[
         (
             "The most popular value wins.",
-            "Acceptors do not compare values. Once a majority has accepted a proposal, all later ones have the \
+            "Acceptors do not compare values. Once a quorum has accepted a proposal, all later ones have the \
              same value.",
         ),
         (
             "Half of the acceptors is enough.",
-            "It must be more than half, so that two majorities always have an acceptor in common.",
+            "A quorum is more than half, so that two quorums always have an acceptor in common.",
         ),
         (
             "An acceptor accepts only once.",
@@ -49,10 +50,10 @@ const START_AGAIN: Action = Action::call("Start again", "start", start, everybod
 
 const STEPS: &[LabStep] = &[
     LabStep {
-        title: "A majority chooses a value",
+        title: "A quorum chooses a value",
         paragraphs: &[
             "Two proposers suggest values, and five acceptors decide. Each proposal has a number of its own. A value is chosen \
-             when a majority, three of the five, has accepted the same proposal.",
+             when a quorum, three of the five, has accepted the same proposal.",
             "Start the participants, and let the first proposer suggest “tea”. The trace shows its calls.",
         ],
         actions: &[
@@ -65,15 +66,16 @@ const STEPS: &[LabStep] = &[
             ),
         ],
         goal: "Wait until the proposer knows that “tea” is chosen.",
-        reached: Goal::State(|_, now| proposers(now).take(1).any(|proposer| has_chosen(proposer, "tea"))),
-        explanation: "There were two phases. First the acceptors promised to ignore all proposals with a lower number than \
-                      this one. Then they accepted the value. The next steps show why one phase is not enough.",
+        check: first_choice,
+        explanation: "There were two phases. The proposer sent prepare with its number, and each acceptor answered with a \
+                      promise to ignore lower numbers. With the promises of a quorum, it sent accept with the value. The next \
+                      steps show why one phase is not enough.",
     },
     LabStep {
         title: "A chosen value stays",
         paragraphs: &[
             "The second proposer knows nothing about “tea”, and wants “milk”.",
-            "It begins with a higher number, so the acceptors must listen to it.",
+            "Its prepare has a higher number, so the acceptors must give it their promise.",
         ],
         actions: &[Action::call(
             "Propose “milk”",
@@ -82,15 +84,15 @@ const STEPS: &[LabStep] = &[
             second_proposer,
         )],
         goal: "Wait until the second proposer knows the chosen value.",
-        reached: Goal::State(|_, now| have_chosen(now, "tea")),
-        explanation: "In the first phase, the acceptors also reported what they had accepted. The proposer took over “tea” \
-                      and proposed that. It needs the answers of a majority, and any two majorities have an acceptor in \
-                      common. So it cannot miss a chosen value. That is why Paxos needs a majority.",
+        check: adoption,
+        explanation: "A promise also reports what the acceptor has accepted, and the proposer must adopt the value with the \
+                      highest number. It needs the promises of a quorum, and any two quorums have an acceptor in common. So it \
+                      cannot miss a chosen value.",
     },
     LabStep {
         title: "Two proposers compete",
         paragraphs: &[
-            "Now both propose at the same time. The first one makes a pause of ten seconds between its two phases.",
+            "Now both propose at the same time. The first one makes a pause of ten seconds between prepare and accept.",
             "Start again, and let the second proposer overtake it in this time.",
         ],
         actions: &[
@@ -108,10 +110,10 @@ const STEPS: &[LabStep] = &[
                 second_proposer,
             ),
         ],
-        goal: "Wait until both know that “milk” is chosen: about 15 seconds. If they choose “tea”, you were too slow.",
-        reached: Goal::State(|_, now| have_chosen(now, "milk")),
-        explanation: "The acceptors had promised the higher number of the second proposer, so they refused the lower one. The \
-                      first proposer tried again with a new number, and learned about “milk”. Without the promises, both \
+        goal: "Wait until both know that “milk” is chosen: about 15 seconds.",
+        check: competition,
+        explanation: "The acceptors had promised the higher number of the second proposer, so they refused the accept with \
+                      the lower one. The first proposer prepared a new number, and learned about “milk”. Without the promises, both \
                       values could have been chosen.",
     },
     LabStep {
@@ -126,7 +128,7 @@ const STEPS: &[LabStep] = &[
                 label: "Stop three acceptors",
                 effect: LabEffect::Stop {
                     selected: |now| acceptors(now).take(3).collect(),
-                    seconds: 120,
+                    seconds: LASTING,
                 },
             },
             Action::call(
@@ -137,18 +139,14 @@ const STEPS: &[LabStep] = &[
             ),
         ],
         goal: "Wait until the proposer tries a second time.",
-        reached: Goal::State(|_, now| {
-            let mut first = proposers(now).take(1);
-            acceptors(now).filter(|acceptor| !acceptor.is_answering).count() >= 3
-                && first.any(|proposer| proposer.is("preparing") && proposer.number("number") > 1)
-        }),
+        check: minority,
         explanation: "The three others may be running behind a broken cable, and choose “milk” with the second proposer. The \
                       two cannot know that, so they must wait. If two were enough, there could be two different decisions.",
     },
     LabStep {
-        title: "The majority returns",
+        title: "The quorum returns",
         paragraphs: &[
-            "The proposer has tried again and again. That is not dangerous: an attempt can fail at any point, and the next \
+            "The proposer has sent prepare again and again, each time with a higher number. That is not dangerous: an attempt can fail at any point, and the next \
              one finds what is left of it.",
             "Let the acceptors run again.",
         ],
@@ -157,7 +155,7 @@ const STEPS: &[LabStep] = &[
             effect: LabEffect::Resume,
         }],
         goal: "Wait until “tea” is chosen.",
-        reached: Goal::State(|_, now| proposers(now).take(1).any(|proposer| has_chosen(proposer, "tea"))),
+        check: recovery,
         explanation: "Paxos never gives a wrong answer, however long messages take. But it does not promise when there is an \
                       answer. Two proposers can even overtake each other for ever. So real systems let one machine propose \
                       as long as it works: a leader.",
@@ -165,7 +163,7 @@ const STEPS: &[LabStep] = &[
     LabStep {
         title: "Messages are lost, late and repeated",
         paragraphs: &[
-            "A third of the calls gets lost now. Others arrive late or twice, or lose their answers.",
+            "Three of ten calls get lost now. Others arrive late or twice, or lose their answers.",
             "Start again, disturb the calls, and let both proposers suggest a value.",
         ],
         actions: &[
@@ -174,7 +172,7 @@ const STEPS: &[LabStep] = &[
                 label: "Disturb all calls",
                 effect: LabEffect::Disturb {
                     callers: |now| proposers(now).collect(),
-                    seconds: 120,
+                    seconds: LASTING,
                 },
             },
             Action::call(
@@ -191,10 +189,10 @@ const STEPS: &[LabStep] = &[
             ),
         ],
         goal: "Wait until both proposers know the same value. They may need several attempts.",
-        reached: Goal::State(|_, now| have_chosen(now, "tea") || have_chosen(now, "milk")),
-        explanation: "Chance decided which value was chosen, but it is only one. Look at the numbers: they show how many \
-                      attempts were necessary. Some acceptors may have missed the decision. They do not need it, because \
-                      every majority knows it.",
+        check: agreement,
+        explanation: "Chance decided which value was chosen, but it is only one. Each new attempt has a higher number. \
+                      Some acceptors may have missed the decision. They do not need it, because every quorum has one that \
+                      knows it.",
     },
     LabStep {
         title: "Is half of the acceptors enough?",
@@ -203,18 +201,18 @@ const STEPS: &[LabStep] = &[
              until something breaks.",
         ],
         actions: &[Action {
-            label: "Accept half as a majority",
+            label: "Accept half as a quorum",
             effect: LabEffect::Violate { rule: "majority" },
         }],
         goal: "Read how it goes wrong.",
-        reached: Goal::Result,
+        check: broken_promise,
         explanation: "The second proposer asked the two others, and they knew nothing about “tea”. Two halves have nobody in \
-                      common, but two majorities always have.",
+                      common, but two quorums always have.",
     },
     LabStep {
         title: "May a proposer keep its own value?",
         paragraphs: &[
-            "Two of three acceptors have chosen “tea”. The second proposer hears about it, but proposes its own value \
+            "Two of three acceptors have chosen “tea”. The second proposer reads that in a promise, but proposes its own value \
              nevertheless. Run random simulations until something breaks.",
         ],
         actions: &[Action {
@@ -224,7 +222,7 @@ const STEPS: &[LabStep] = &[
             },
         }],
         goal: "Read how it goes wrong.",
-        reached: Goal::Result,
+        check: broken_promise,
         explanation: "An acceptor can change its mind if the number is higher. So a decision is only safe because every later \
                       proposal has the same value. Paxos is not a vote about values, in which the most popular one wins.",
     },
@@ -241,9 +239,9 @@ const STEPS: &[LabStep] = &[
             },
         }],
         goal: "Read how it goes wrong.",
-        reached: Goal::Result,
+        check: broken_promise,
         explanation: "After its crash, the acceptor was like a new one, and only one other still knew “tea”. That is no \
-                      majority. So each acceptor writes to disk in both phases, before it answers.",
+                      quorum. So an acceptor writes to disk before it answers prepare or accept.",
     },
 ];
 
@@ -274,75 +272,132 @@ fn start(participants: &[Participant]) -> Value {
     json!([proposers.collect::<Vec<_>>(), acceptors.collect::<Vec<_>>()])
 }
 
-fn has_chosen(proposer: &Participant, value: &str) -> bool {
-    proposer.is_answering && proposer.fact("chosen") == value
+/// Returns the value that a proposer knows as chosen.
+fn chosen(proposer: &Participant) -> Option<&str> {
+    proposer.is("done").then(|| proposer.fact("chosen"))
 }
 
-/// Returns true if all proposers know that this value is chosen.
-fn have_chosen(participants: &[Participant], value: &str) -> bool {
-    proposers(participants).count() > 0 && proposers(participants).all(|proposer| has_chosen(proposer, value))
+/// Returns both proposers and the chosen value, if both know the same one.
+fn decision(participants: &[Participant]) -> Option<(&Participant, &Participant, &str)> {
+    let mut proposers = proposers(participants);
+    let (first, second) = (proposers.next()?, proposers.next()?);
+    let value = chosen(first).filter(|value| chosen(second) == Some(value))?;
+    Some((first, second, value))
+}
+
+fn first_choice(run: &Run<'_>) -> Verdict {
+    let Some(proposer) = proposers(run.now).next().filter(|one| chosen(one) == Some("tea")) else {
+        return Verdict::Waiting;
+    };
+    let number = proposer.number("number");
+    let proposal = format!("tea ({number})");
+    let accepting = acceptors(run.now).filter(|one| one.fact("accepted") == proposal);
+    let (accepting, size) = (accepting.count(), acceptors(run.now).count());
+    let lesson = format!("“tea” is chosen: {accepting} of {size} acceptors have accepted proposal {number}.");
+    Verdict::when(accepting >= quorum(size), lesson)
+}
+
+fn adoption(run: &Run<'_>) -> Verdict {
+    let Some((second, value)) = proposers(run.now)
+        .nth(1)
+        .and_then(|one| Some((one, chosen(one)?)))
+    else {
+        return Verdict::Waiting;
+    };
+    if value != "tea" {
+        return Verdict::missed("“tea” had not been chosen before.", 1);
+    }
+    let (name, number) = (&second.name, second.number("number"));
+    Verdict::Shown(format!(
+        "{name} wanted “milk”, but its proposal {number} had to be “tea”."
+    ))
+}
+
+fn competition(run: &Run<'_>) -> Verdict {
+    match decision(run.now) {
+        None => Verdict::Waiting,
+        Some((first, second, "milk")) => Verdict::Shown(format!(
+            "{} overtook with number {}, and “milk” is chosen. {} learned that with number {}.",
+            second.name,
+            second.number("number"),
+            first.name,
+            first.number("number")
+        )),
+        Some(_) => Verdict::missed(
+            "“tea” was chosen first. Propose “milk” within the ten seconds.",
+            0,
+        ),
+    }
+}
+
+fn minority(run: &Run<'_>) -> Verdict {
+    let Some(proposer) = proposers(run.now).next() else {
+        return Verdict::Waiting;
+    };
+    if chosen(proposer).is_some() {
+        return Verdict::missed(
+            "A quorum of the acceptors was running, and has chosen a value.",
+            0,
+        );
+    }
+    let (number, size) = (proposer.number("number"), acceptors(run.now).count());
+    let promising = acceptors(run.now).filter(|one| one.is_answering && one.number("promised") == number);
+    let (promises, running) = (
+        promising.count(),
+        acceptors(run.now).filter(|one| one.is_answering).count(),
+    );
+    let lesson = format!(
+        "Prepare {number} got {promises} of {size} promises. That is no quorum, so nothing is chosen."
+    );
+    Verdict::when(
+        number > 1 && promises == running && promises < quorum(size),
+        lesson,
+    )
+}
+
+fn recovery(run: &Run<'_>) -> Verdict {
+    if !proposers(run.before).take(1).any(|one| one.is("preparing")) {
+        return Verdict::missed("The proposer was not waiting for a quorum.", 1);
+    }
+    first_choice(run)
+}
+
+fn agreement(run: &Run<'_>) -> Verdict {
+    decision(run.now).map_or(Verdict::Waiting, |(first, second, value)| {
+        let (first, second) = (first.number("number"), second.number("number"));
+        Verdict::Shown(format!(
+            "Both proposers know that “{value}” is chosen, by proposals {first} and {second}."
+        ))
+    })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::labs::{Fact, ParticipantStatus};
+    use crate::labs::tests::{participant, verdict};
 
-    fn participant(interface: &str, state: &str, facts: &[(&str, &str)]) -> Participant {
-        let facts = facts.iter().map(|(name, value)| Fact {
-            name: (*name).to_owned(),
-            value: (*value).to_owned(),
-        });
+    fn proposer(state: &str, number: &str, chosen: &str) -> Participant {
         Participant {
-            name: interface.to_owned(),
-            interface: interface.to_owned(),
-            is_answering: true,
-            status: ParticipantStatus {
-                state: state.to_owned(),
-                facts: facts.collect(),
-                events: Vec::new(),
-            },
-            ..Participant::default()
-        }
-    }
-
-    fn is_reached(step: usize, now: &[Participant]) -> bool {
-        match &STEPS[step - 1].reached {
-            Goal::State(reached) => reached(&[], now),
-            Goal::Result => panic!("step {step} has no state"),
+            interface: PROPOSER.to_owned(),
+            ..participant("p", state, &[("number", number), ("chosen", chosen)])
         }
     }
 
     #[test]
-    fn goals_are_reached_only_after_the_change() {
-        let proposer = |state, number, chosen| {
-            let facts = [("number", number), ("chosen", chosen)];
-            participant(PROPOSER, state, &facts)
-        };
-        let tea = proposer("done", "3", "tea");
-        let milk = proposer("done", "2", "milk");
+    fn steps_name_an_effect_that_did_not_occur() {
+        let (tea, milk) = (proposer("done", "3", "tea"), proposer("done", "2", "milk"));
         let trying = proposer("preparing", "3", "–");
-        let mut acceptor = participant(ACCEPTOR, "ready", &[]);
-
-        let first = [tea.clone(), trying.clone()];
-        assert!(is_reached(1, &first) && !is_reached(2, &first) && !is_reached(6, &first));
-        let both = [tea.clone(), tea.clone()];
-        assert!(is_reached(2, &both) && !is_reached(3, &both) && is_reached(6, &both));
-        assert!(is_reached(3, &[milk.clone(), milk.clone()]) && !is_reached(6, &[tea.clone(), milk]));
-
-        let running = [
-            trying.clone(),
-            acceptor.clone(),
-            acceptor.clone(),
-            acceptor.clone(),
-        ];
-        assert!(!is_reached(4, &running) && !is_reached(5, &running));
-        acceptor.is_answering = false;
-        assert!(is_reached(
-            4,
-            &[trying, acceptor.clone(), acceptor.clone(), acceptor]
-        ));
-        assert!(is_reached(5, &first));
-        assert_eq!(start(&first), json!([[PROPOSER, PROPOSER], []]));
+        let check = |step: usize, now: [&Participant; 2]| {
+            let now = now.map(Clone::clone);
+            verdict(&STEPS[step - 1], &now, &now)
+        };
+        assert_eq!(check(1, [&tea, &trying]), "waiting", "no acceptor confirms it");
+        assert_eq!(check(2, [&tea, &trying]), "waiting");
+        assert_eq!(check(2, [&trying, &milk]), "repeat 1");
+        assert_eq!(check(3, [&tea, &tea]), "repeat 0");
+        assert_eq!(check(4, [&tea, &trying]), "repeat 0");
+        assert_eq!(check(5, [&tea, &trying]), "repeat 1");
+        assert_eq!(check(6, [&tea, &milk]), "waiting");
+        assert_eq!(start(&[tea, milk]), json!([["p", "p"], []]));
     }
 }

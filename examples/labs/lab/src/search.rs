@@ -17,6 +17,9 @@ const COMMANDS: u64 = 8;
 const RESTARTS: u64 = 4;
 /// Number of the newest messages that usually arrive next.
 const RECENT: u64 = 8;
+/// Limits of the search for a shorter violation after the first one: all runs, and those that break a promise.
+const FURTHER_RUNS: u64 = 1_000;
+const COMPARED_RUNS: usize = 40;
 
 /// A search for broken promises.
 #[derive(Clone, Debug)]
@@ -32,10 +35,13 @@ pub struct Search<M: Checked> {
 }
 
 impl<M: Checked> Search<M> {
-    /// Returns the necessary actions of the first run that breaks a promise.
+    /// Returns the necessary actions of a run that breaks a promise: the shortest of the first few.
     pub fn find_violation(&self) -> Option<Vec<Action<M>>> {
-        let run = (0..self.runs).find_map(|seed| self.run(seed))?;
-        Some(self.shorten(run))
+        let first = (0..self.runs).find(|seed| self.run(*seed).is_some())?;
+        let runs = (first..first + FURTHER_RUNS).filter_map(|seed| self.run(seed));
+        runs.take(COMPARED_RUNS)
+            .map(|run| self.shorten(run))
+            .min_by_key(Vec::len)
     }
 
     /// Returns the steps of [`Self::find_violation`] as texts, with the broken promise at the end. Empty if no run

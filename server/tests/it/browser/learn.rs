@@ -17,6 +17,7 @@ pub(super) async fn complete_tutorial(page: &mut Page) {
         page.wait_for(&format!("[data-step='{step}']")).await;
         page.press_by_keyboard("[data-action='do']").await;
         wait_step_result(page, step).await;
+        check_claim(page, step).await;
         if [1, 5, 10].contains(&step) {
             gallery.take(page, &format!("learn-{step}")).await;
         }
@@ -33,6 +34,68 @@ pub(super) async fn complete_tutorial(page: &mut Page) {
         "!document.querySelector('[data-action=undo]')",
     )
     .await;
+}
+
+/// Returns the value that the result shows with this label.
+async fn shown(page: &mut Page, label: &str) -> String {
+    let (labels, values) = (page.texts(".proof dt").await, page.texts(".proof dd").await);
+    let found = labels.iter().zip(values).find(|(own, _)| *own == label);
+    found.unwrap_or_else(|| panic!("no `{label}` in {labels:?}")).1
+}
+
+/// Parses a duration such as `1.5 ms`, into ms.
+fn to_ms(text: &str) -> f64 {
+    let mut words = text.split_whitespace();
+    let number: f64 = words.next().and_then(|word| word.parse().ok()).expect("a number");
+    match words.next() {
+        Some("s") => number * 1e3,
+        Some("ms") => number,
+        Some("µs") => number / 1e3,
+        _ => number / 1e6,
+    }
+}
+
+/// Checks that the values of a result show what its text claims. Times are only compared with delays that the step has
+/// caused, or as the page has compared them.
+async fn check_claim(page: &mut Page, step: u8) {
+    let headline = page.text(".proof-finding").await;
+    let first_number = headline
+        .split([' ', '\u{a0}', '\u{202f}', '×', '%'])
+        .find_map(|word| word.parse::<f64>().ok());
+    let is_shown = match step {
+        1 => {
+            let took = headline
+                .split(" took ")
+                .nth(1)
+                .and_then(|rest| rest.split(',').next());
+            let ratio = to_ms(took.expect("a duration")) / to_ms(&shown(page, "sum of the steps").await);
+            (0.97..1.03).contains(&ratio) && page.texts(".proof .steps tbody tr").await.len() >= 9
+        }
+        2 => {
+            let transit = shown(page, "steps 3 and 8").await;
+            let (together, apart) = transit.split_once(" → ").expect("two values");
+            first_number >= Some(1.0) && to_ms(together) <= to_ms(apart)
+        }
+        3 => {
+            headline.ends_with("over quic.")
+                && shown(page, "failed during the switch").await.starts_with("0 of")
+        }
+        4 => {
+            !shown(page, "failed calls of catalog").await.starts_with("0 of")
+                && shown(page, "failed calls of currency").await.starts_with("0 of")
+        }
+        5 => first_number.is_some_and(|emails| (2.0..=20.0).contains(&emails)),
+        6 => first_number >= Some(2.0) && shown(page, "last error").await.contains("invalid-recipient"),
+        7 => to_ms(&shown(page, "wait in the queue").await) >= 1_000.0,
+        8 => {
+            let far = shown(page, "far, median").await;
+            to_ms(&far) >= 40.0 && headline.starts_with(&format!("The call takes {far},"))
+        }
+        9 => first_number.is_some_and(|percent| percent > 0.0 && percent < 100.0),
+        // `shown_sizes` reads the last one.
+        _ => true,
+    };
+    assert!(is_shown, "step {step}: {}", page.text(".proof").await);
 }
 
 /// Returns the product of the last step, and the sizes of its request and response for each protocol.
@@ -101,10 +164,12 @@ async fn wait_step_result(page: &mut Page, step: u8) {
             "done" => break,
             "failed" => panic!("step {step}: {}", page.text(".proof").await),
             _ if attempt > TURNS_MAX => panic!("step {step} does not end: {}", page.text(".proof").await),
+            // Other work on the machine can spoil a comparison.
+            "missed" => page.press_by_keyboard("[data-action='repeat']").await,
             _ => {}
         }
         let ended = "(async () => { for (let at = 0; at < 250; at++) {
-            if (['done', 'failed'].includes(document.querySelector('[data-proof]')?.dataset.proof)) break;
+            if (['done', 'failed', 'missed'].includes(document.querySelector('[data-proof]')?.dataset.proof)) break;
             await new Promise(go => setTimeout(go, 100)); } return true })()";
         page.evaluate(ended).await;
     }

@@ -4,21 +4,27 @@
 
 mod actions;
 mod crowd;
+mod deployment;
 mod participants;
+mod picture;
 mod placement;
 
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 
 use self::actions::ActionResult;
+use self::deployment::Deployment;
 use crate::app::browser_storage::{store, stored};
 use crate::app::components::{async_state, badges, step_list};
-use crate::app::live::{FetchState, live};
+use crate::app::live::{FetchState, Live, live};
 use crate::app::shell;
-use crate::labs::{self, Action, Goal, LABS, Lab, LabStep, Participant};
+use crate::app::waiting::{TIMEOUT_MS, sleep};
+use crate::labs::{self, Action, LABS, Lab, LabEffect, LabStep, Participant, Run, Verdict};
 use crate::route::Route;
 
 const DONE_KEY: &str = "cleave.labs.done";
+/// Pause between two checks of the claim of a step, in ms.
+const CHECK_INTERVAL_MS: u64 = 300;
 
 /// Progress of the last action.
 #[derive(Clone, PartialEq)]
@@ -36,12 +42,15 @@ struct StepPage {
     number: u8,
     step: &'static LabStep,
     participants: RwSignal<Vec<Participant>>,
-    /// States before the last action.
+    /// States before the first action.
     before: RwSignal<Vec<Participant>>,
     /// Number of actions that have succeeded one after the other.
     performed: RwSignal<usize>,
     state: RwSignal<ActionState>,
-    is_reached: RwSignal<bool>,
+    /// Number of times that a button was pressed. A check ends with the next time.
+    presses: RwSignal<u32>,
+    verdict: RwSignal<Verdict>,
+    live: Live,
     done: RwSignal<Vec<(String, u8)>>,
 }
 
@@ -89,21 +98,23 @@ pub fn page(id: &str, number: Option<u8>) -> AnyView {
         before: RwSignal::new(Vec::new()),
         performed: RwSignal::new(0),
         state: RwSignal::new(ActionState::Idle),
-        is_reached: RwSignal::new(false),
+        presses: RwSignal::new(0),
+        verdict: RwSignal::new(Verdict::Waiting),
+        live: live(),
         done: RwSignal::new(done),
     };
     participants::poll(lab, page.participants);
-    Effect::new(move |_| page.check_goal());
+    let deployment = Deployment::new(lab);
     let handlers = live().handlers;
     // The states change all the time, and the buttons must stay.
     let is_empty = Memo::new(move |_| page.participants.with(Vec::is_empty));
     let buttons = move || {
-        if !is_empty.get() {
+        if !is_empty.get() && !deployment.is_starting() {
             page.buttons()
         } else if handlers.with(FetchState::is_loading) {
             async_state::skeleton()
         } else {
-            missing_participants()
+            deployment.offer()
         }
     };
     let paragraphs = step.paragraphs.iter();
@@ -115,14 +126,14 @@ pub fn page(id: &str, number: Option<u8>) -> AnyView {
             .with(|done| done.iter().any(|(id, step)| id == lab.id && *step == number))
     };
     view! {
-        {badges::page_header(format!("{}: {}", lab.title, step.title), lab.question, ())}
+        {badges::page_header(format!("{}: {}", lab.title, step.title), lab.question, deployment.controls())}
         <div class="lesson">
             {step_list::list(titles, number, route, is_done)}
             <div class="stack">
                 <section class="card" data-step=number.to_string() aria-label=step.title>
                     {paragraphs.collect_view()}
                     {buttons}
-                    <div class="proof" aria-live="polite">{move || page.result()}{move || page.conclusion()}</div>
+                    <div class="proof" aria-live="polite">{move || page.conclusion()}{move || page.result()}</div>
                     {step_list::links(number, |number| lab.step(number).map(|step| step.title), route)}
                 </section>
                 {participants::view(lab, page.participants)}
@@ -153,58 +164,93 @@ fn summary(lab: &'static Lab) -> AnyView {
     .into_any()
 }
 
-fn missing_participants() -> AnyView {
-    view! {
-        <div class="face" data-face="empty">
-            <h2>"This lab is not running"</h2>
-            <p class="soft">"Its participants are handlers that ship with Cleave:"</p>
-            <pre class="command"><code>"cleave demo --labs"</code></pre>
-        </div>
-    }
-    .into_any()
-}
-
 impl StepPage {
-    /// Completes the step if all actions were performed and the goal is reached.
-    fn check_goal(self) {
-        let is_performed = self.performed.get() == self.step.actions.len();
-        let has_result = self.state.with(|state| matches!(state, ActionState::Done(_)));
-        let is_reached = match self.step.reached {
-            Goal::Result => has_result,
-            Goal::State(reached) => self
-                .participants
-                .with(|now| self.before.with(|before| reached(before, now))),
-        };
-        if !is_performed || !is_reached || self.is_reached.get_untracked() {
-            return;
-        }
-        self.is_reached.set(true);
-        self.done.update(|done| {
-            let entry = (self.lab.id.to_owned(), self.number);
-            if !done.contains(&entry) {
-                done.push(entry);
-                store(DONE_KEY, &labs::write_done(done));
+    /// Performs an action, and checks the claim of the step after the last one. The page may be closed meanwhile.
+    fn perform(self, index: usize, action: &'static Action) {
+        let (known, earlier) = (self.participants.get_untracked(), self.before.get_untracked());
+        // A repeated action makes the later ones necessary again.
+        self.reset(index, ActionState::Running);
+        let press = self.presses.get_untracked();
+        spawn_local(async move {
+            let states = actions::read_states(known).await;
+            let before = if index == 0 { states.clone() } else { earlier };
+            let _ = self.before.try_set(before.clone());
+            let outcome = actions::perform(self.lab, &action.effect, &states).await;
+            self.live.fetch_faults();
+            let result = match outcome {
+                Ok(result) => result,
+                Err(text) => return drop(self.state.try_set(ActionState::Failed(text))),
+            };
+            let _ = self.performed.try_set(index + 1);
+            let _ = self.state.try_set(ActionState::Done(result.clone()));
+            if index + 1 == self.step.actions.len() {
+                let run = Run {
+                    before: &before,
+                    before_last: &states,
+                    now: &[],
+                    answer_ns: result.answer_ns,
+                    lines: &result.lines,
+                    costs: &result.costs(),
+                };
+                self.check(&run, press).await;
             }
         });
     }
 
-    fn perform(self, index: usize, action: &'static Action) {
-        let states = self.participants.get_untracked();
-        self.before.set(states.clone());
-        // A repeated action makes the later ones necessary again.
-        self.performed.set(index);
-        self.is_reached.set(false);
-        self.state.set(ActionState::Running);
-        spawn_local(async move {
-            let outcome = actions::perform(self.lab, &action.effect, &states).await;
-            // The page may be closed while the action runs.
-            let _ = self.state.try_set(match outcome {
-                Ok(result) => {
-                    let _ = self.performed.try_set(index + 1);
-                    ActionState::Done(result)
+    fn reset(self, performed: usize, state: ActionState) {
+        self.presses.update(|presses| *presses += 1);
+        self.performed.set(performed);
+        self.verdict.set(Verdict::Waiting);
+        self.state.set(state);
+    }
+
+    /// Checks the claim until there is a verdict. After a long time, it offers to repeat the step, but still watches.
+    async fn check(self, run: &Run<'_>, press: u32) {
+        let began = js_sys::Date::now();
+        let is_current = || self.presses.try_get_untracked() == Some(press);
+        let judge = |now: &[Participant]| (self.step.check)(&Run { now, ..*run });
+        let mut is_late = false;
+        while is_current() {
+            // The live states cost nothing, but only new ones are certain to show this run.
+            let live = self.participants.get_untracked();
+            if judge(&live) != Verdict::Waiting {
+                let verdict = judge(&actions::read_states(live).await);
+                if !is_current() {
+                    return;
                 }
-                Err(text) => ActionState::Failed(text),
+                if verdict != Verdict::Waiting {
+                    return self.conclude(verdict);
+                }
+            }
+            if !is_late && js_sys::Date::now() - began > TIMEOUT_MS as f64 {
+                is_late = true;
+                let reason = format!("Nothing showed it within {} seconds.", TIMEOUT_MS / 1_000);
+                self.conclude(Verdict::missed(reason, 0));
+            }
+            sleep(CHECK_INTERVAL_MS).await;
+        }
+    }
+
+    fn conclude(self, verdict: Verdict) {
+        let entry = (self.lab.id.to_owned(), self.number);
+        if matches!(verdict, Verdict::Shown(_)) && !self.done.with_untracked(|done| done.contains(&entry)) {
+            self.done.update(|done| {
+                done.push(entry);
+                store(DONE_KEY, &labs::write_done(done));
             });
+        }
+        self.verdict.set(verdict);
+    }
+
+    /// Ends the faults of the attempt that missed the effect, so that the next one begins like the first.
+    fn prepare_repeat(self) {
+        self.reset(0, ActionState::Running);
+        spawn_local(async move {
+            let ended = actions::perform(self.lab, &LabEffect::Resume, &[]).await;
+            self.live.fetch_faults();
+            let _ = self
+                .state
+                .try_set(ended.map_or_else(ActionState::Failed, ActionState::Done));
         });
     }
 
@@ -241,15 +287,34 @@ impl StepPage {
         }
     }
 
-    /// Returns what the user waits for, and then the explanation.
+    /// Returns what the user waits for, and then the lesson or the offer to repeat.
     fn conclusion(self) -> AnyView {
-        if self.is_reached.get() {
-            return view! { <p class="lesson-look" data-proof="done"><b>"Reached. "</b>{self.step.explanation}</p> }
-                .into_any();
+        match self.verdict.get() {
+            Verdict::Waiting => (self.performed.get() == self.step.actions.len())
+                .then(|| view! { <p class="lesson-look"><span class="pulse" aria-hidden="true"></span>" "{self.step.goal}</p> })
+                .into_any(),
+            Verdict::Shown(lesson) => view! {
+                <div data-proof="done"><p class="proof-finding">{lesson}</p><p class="lesson-words">{self.step.explanation}</p></div>
+            }
+            .into_any(),
+            Verdict::Missed { reason, steps_back } => {
+                let first = self.number.saturating_sub(steps_back);
+                let press = move |_| self.prepare_repeat();
+                let repeat = if steps_back == 0 {
+                    view! { <button class="btn" data-action="repeat" on:click=press>"Repeat this step"</button> }.into_any()
+                } else {
+                    let href = Route::Lab(self.lab.id.to_owned(), Some(first)).path();
+                    view! { <a class="btn" data-action="repeat" href=href on:click=press>{format!("Repeat from step {first}")}</a> }.into_any()
+                };
+                view! {
+                    <div data-proof="missed">
+                        <p class="proof-finding">"The effect did not occur."</p>
+                        <p class="lesson-words">{reason}</p>
+                        <p class="buttons">{repeat}</p>
+                    </div>
+                }
+                .into_any()
+            }
         }
-        let is_performed = self.performed.get() == self.step.actions.len();
-        is_performed
-            .then(|| view! { <p class="lesson-look"><span class="pulse" aria-hidden="true"></span>" "{self.step.goal}</p> })
-            .into_any()
     }
 }

@@ -131,6 +131,7 @@ fn start(tutorial: Tutorial) {
             let _ = tutorial.state.try_set(StepState::Running(text));
         };
         let outcome = match actions::run_step(tutorial.number, &report).await {
+            Ok(result) if result.missed.is_some() => StepState::Done(Box::new(result)),
             Ok(result) => {
                 let _ = tutorial.done.try_update(|done| {
                     done.push(tutorial.number);
@@ -156,6 +157,13 @@ fn state_view(tutorial: Tutorial, step: &'static TutorialStep) -> AnyView {
         StepState::Failed(text) => {
             view! { <p class="bad" role="alert" data-proof="failed">{text}</p> }.into_any()
         }
+        StepState::Done(result) if result.missed.is_some() => view! {
+            <div data-proof="missed">
+                {result.view()}
+                <p class="buttons"><button class="btn" data-action="repeat" on:click=move |_| start(tutorial)>"Repeat this step"</button></p>
+            </div>
+        }
+        .into_any(),
         StepState::Done(result) => {
             view! { <div data-proof="done">{result.view()}<p class="lesson-look"><b>"Look: "</b>{step.hint}</p></div> }
                 .into_any()

@@ -14,18 +14,26 @@ use self::measured_order::MeasuredOrder;
 use super::placement;
 use crate::app::api::{self, problem_text};
 use crate::format;
+use crate::labs::commit::OrderCost;
 use crate::labs::{Lab, LabEffect, Participant, answer_lines, answer_text};
 use crate::route::Route;
 
 /// Timeout of a call in ms. It is shorter than that of a request, so that its error arrives.
 const CALL_TIMEOUT_MS: u64 = 14_000;
+/// Timeout of `status` in ms.
+const STATUS_TIMEOUT_MS: u64 = 2_000;
+/// Delay of the calls after a freeze, and how long it lasts, in ms. A call of a participant has a timeout of 1 s.
+const THAW_DELAY_MS: u64 = 700;
+const THAW_MS: u64 = 3_000;
 
 /// Result of an action.
 #[derive(Clone, Default, PartialEq)]
 pub struct ActionResult {
     text: String,
     /// Steps of an exercise.
-    lines: Vec<String>,
+    pub lines: Vec<String>,
+    /// Time until the last call had its answer.
+    pub answer_ns: u64,
     /// Trace of the last call.
     trace: Option<TraceId>,
     /// Orders to compare.
@@ -54,13 +62,7 @@ pub async fn perform(
             };
             inject_each(&require(selected(participants))?, down, *seconds, "Down").await
         }
-        LabEffect::Freeze { selected, seconds } => {
-            let frozen = Fault {
-                freeze: true,
-                ..Fault::default()
-            };
-            inject_each(&require(selected(participants))?, frozen, *seconds, "Frozen").await
-        }
+        LabEffect::Freeze { seconds } => freeze(participants, *seconds).await,
         LabEffect::Isolate { selected, seconds } => {
             isolate(&require(selected(participants))?, participants, *seconds).await
         }
@@ -88,6 +90,22 @@ pub async fn perform(
     }
 }
 
+/// Reads the states of all participants. The live ones can be older than the last action.
+pub async fn read_states(mut participants: Vec<Participant>) -> Vec<Participant> {
+    let request = CallRequest {
+        timeout_ms: Some(STATUS_TIMEOUT_MS),
+        sampled: Some(false),
+        ..CallRequest::default()
+    };
+    for participant in &mut participants {
+        if let Ok(name) = HandlerName::parse(&participant.name) {
+            let reply = api::send(&api::call(&name, &participant.interface, "status"), &request).await;
+            participant.update(reply.ok().as_ref().map(|reply| &reply.result));
+        }
+    }
+    participants
+}
+
 /// Calls the same function of several participants, one after the other. Ends with the first error.
 async fn call_each(
     callees: &[&Participant],
@@ -101,11 +119,11 @@ async fn call_each(
         result.lines = answer_lines(&reply.result);
         result.text = if result.lines.is_empty() {
             let answer = answer_text(&reply.result);
-            format!("{}: {answer}, after {duration}", callee.name)
+            format!("{} answered “{function}” after {duration}: {answer}", callee.name)
         } else {
-            format!("{} answers after {duration}:", callee.name)
+            format!("{} answered after {duration}:", callee.name)
         };
-        result.trace = Some(reply.trace_id);
+        (result.trace, result.answer_ns) = (Some(reply.trace_id), reply.duration_ns);
         // The answer of the next participant would hide the error.
         if reply.result.get("err").is_some() {
             break;
@@ -168,6 +186,32 @@ async fn inject_each(
     let faults = names.iter().map(|name| fault(name, None, effect));
     inject(faults.collect()).await?;
     Ok(text(format!("{label} for {seconds} s: {}", list(&names))))
+}
+
+async fn freeze(participants: &[Participant], seconds: u32) -> Result<ActionResult, String> {
+    let all = require(participants.iter().collect())?;
+    let names = names(&all)?;
+    let slow = Fault {
+        delay_ms: THAW_DELAY_MS,
+        expires_in_ms: u64::from(seconds) * 1_000 + THAW_MS,
+        ..Fault::default()
+    };
+    let frozen = Fault {
+        freeze: true,
+        ..Fault::default()
+    };
+    let result = inject_each(&all, frozen, seconds, "Frozen").await?;
+    let pairs = names
+        .iter()
+        .flat_map(|callee| names.iter().map(move |caller| (callee, caller)));
+    let pairs = pairs.filter(|(callee, caller)| callee != caller);
+    inject(
+        pairs
+            .map(|(callee, caller)| fault(callee, Some(caller), slow))
+            .collect(),
+    )
+    .await?;
+    Ok(result)
 }
 
 async fn isolate(
@@ -234,9 +278,6 @@ async fn violate(lab: &Lab, rule: &str, participants: &[Participant]) -> Result<
     let callee = require(callees.take(1).collect())?[0];
     let reply = call(callee, "violate", &json!([rule])).await?;
     let lines = answer_lines(&reply.result);
-    if lines.is_empty() {
-        return Err("The simulations found no problem. Try again.".to_owned());
-    }
     Ok(ActionResult {
         text: "A simulation without the rule:".to_owned(),
         lines,
@@ -268,6 +309,10 @@ fn to_text(problem: Problem) -> String {
 }
 
 impl ActionResult {
+    pub fn costs(&self) -> Vec<OrderCost> {
+        self.orders.iter().map(|order| order.cost.clone()).collect()
+    }
+
     pub fn view(self) -> AnyView {
         let lines: Vec<_> = self
             .lines
@@ -279,6 +324,6 @@ impl ActionResult {
             view! { <p class="buttons"><a class="btn small" data-link="" href=Route::Trace(id, None).path()>"Trace of the call"</a></p> }
         });
         let orders = (!self.orders.is_empty()).then(|| measured_order::table(self.orders));
-        view! { <p class="proof-finding">{self.text}</p>{lines}{orders}{trace} }.into_any()
+        view! { <p class="soft small lab-answer">{self.text}</p>{lines}{orders}{trace} }.into_any()
     }
 }

@@ -1,12 +1,17 @@
-//! Actions of the tour's steps. They change the placement, call the shop or kill a process, and measure the effect.
+//! Actions of the tour's steps. They change the placement, call the shop or kill a process, and measure the effect. Each
+//! one checks the claims of its text on its own calls.
 //!
 //! All actions use the public API. `settings` changes the placement and restores it.
 
+use std::cell::RefCell;
+use std::rc::Rc;
+
+use leptos::task::spawn_local;
 use protocol::api::endpoint::Endpoint;
 use protocol::api::endpoints;
 use protocol::api::nodes::{Node, NodeState};
-use protocol::api::queues::Message;
-use protocol::{CallerStages, NodeName, TraceId, Transport};
+use protocol::api::queues::{Message, Paused};
+use protocol::{CallerStages, TraceId, Transport};
 use serde_json::json;
 
 use super::result::StepResult;
@@ -19,10 +24,16 @@ use crate::steps;
 
 /// Number of calls per measurement.
 const SAMPLE_CALLS: usize = 12;
+/// Time for which an email is held in its queue, in ms.
+const PAUSE_MS: u64 = 1_000;
+/// One-way delay to the distant catalog, in ms.
+const DISTANCE_MS: u64 = 20;
 /// Edges that the tour uses.
 const CATALOG_EDGE: &str = "recommendation -> shop:catalog/catalog";
 pub(super) const EMAIL_EDGE: &str = "checkout -> shop:email/email";
 pub(super) const EMAIL_QUEUE: &str = "checkout.email";
+
+const MOVED_MEANWHILE: &str = "The calls took another way, because the placement was changed meanwhile.";
 
 pub(super) type OnProgress<'a> = &'a dyn Fn(String);
 
@@ -71,9 +82,16 @@ async fn nine_steps(report: OnProgress<'_>) -> Result<StepResult, String> {
         span.name,
         format::duration(span.duration_ns)
     );
-    let mut result = StepResult::new(finding).trace(reply.trace_id, "The trace");
-    result.steps = steps::steps(&stages, span.connect_ns(), "catalog");
-    Ok(result)
+    let steps = steps::steps(&stages, span.connect_ns(), "catalog");
+    let sum = steps::total(&steps);
+    let result = StepResult::new(finding)
+        .claim(
+            sum.abs_diff(span.duration_ns) <= span.duration_ns / 100,
+            "The steps do not add up to the call.",
+        )
+        .number("sum of the steps", format::duration(sum))
+        .trace(reply.trace_id, "The trace");
+    Ok(StepResult { steps, ..result })
 }
 
 /// A call of the catalog.
@@ -82,6 +100,12 @@ struct MeasuredCall {
     duration_ns: u64,
     connect_ns: u64,
     stages: CallerStages,
+}
+
+impl MeasuredCall {
+    fn has_left_process(&self) -> bool {
+        matches!(self.transport, Transport::Quic | Transport::Tcp | Transport::Uds)
+    }
 }
 
 /// Makes several calls, and returns the one with the median duration and its trace. Stored calls of earlier steps had
@@ -118,11 +142,23 @@ async fn compare_placements(report: OnProgress<'_>) -> Result<StepResult, String
     let times = apart.duration_ns as f64 / together.duration_ns.max(1) as f64;
     let finding = format!("Apart, the same call takes {}× as long.", format::ratio(times));
     let run = |call: &MeasuredCall| format::duration(call.stages.callee.run);
+    let transit = |call: &MeasuredCall| format::duration(call.stages.travel);
     Ok(StepResult::new(finding)
+        .claim(
+            apart.has_left_process() && !together.has_left_process(),
+            MOVED_MEANWHILE,
+        )
+        .claim(
+            times > 1.0 && apart.stages.travel > together.stages.travel,
+            "The call apart was not slower. Other work on this machine has delayed the calls together.",
+        )
         .number("together, median", format::duration(together.duration_ns))
         .number("apart, median", format::duration(apart.duration_ns))
-        .number("in transit", format::duration(apart.stages.travel))
-        .number("function", format!("{} and {}", run(&together), run(&apart)))
+        .number(
+            "steps 3 and 8",
+            format!("{} → {}", transit(&together), transit(&apart)),
+        )
+        .number("function", format!("{} → {}", run(&together), run(&apart)))
         .trace(first, "A call together")
         .trace(second, "A call apart")
         .link("/", "The map"))
@@ -133,16 +169,43 @@ pub(super) async fn split_catalog(report: OnProgress<'_>) -> Result<(), String> 
     change_placement("groups", json!([["catalog"]]), json!({})).await
 }
 
+/// Splits the catalog off while it is called. Returns the number of these calls, and of those that failed.
+async fn split_under_calls(report: OnProgress<'_>) -> Result<(u64, u64), String> {
+    report("Moving all handlers into one process …".to_owned());
+    change_placement("together", json!([]), json!({})).await?;
+    report("Moving the catalog into its own process, while it is called …".to_owned());
+    let outcome = Rc::new(RefCell::new(None));
+    let slot = Rc::clone(&outcome);
+    spawn_local(async move {
+        slot.replace(Some(split_catalog(&|_| ()).await));
+    });
+    let (mut calls, mut failed) = (0, 0);
+    loop {
+        calls += 1;
+        failed += u64::from(shop::first_product().await.is_err());
+        if let Some(switched) = outcome.take() {
+            return switched.map(|()| (calls, failed));
+        }
+        sleep(10).await;
+    }
+}
+
 async fn split(report: OnProgress<'_>) -> Result<StepResult, String> {
-    split_catalog(report).await?;
+    let (calls, failed) = split_under_calls(report).await?;
     let (trace, typical) = measure_calls(report, "Split").await?;
     let nodes = get(&endpoints::NODES).await?;
-    let child = nodes.items.iter().find(|node| node.name != NodeName::home());
+    let child = nodes.items.iter().find(|node| has_catalog(node));
     let finding = format!(
         "The catalog now has its own process; calls reach it over {}.",
         typical.transport.as_str()
     );
     Ok(StepResult::new(finding)
+        .claim(typical.has_left_process(), MOVED_MEANWHILE)
+        .claim(failed == 0, "Calls failed during the switch. Is a fault active?")
+        .number(
+            "failed during the switch",
+            format!("{failed} of {}", format::plural(calls, "call", "calls")),
+        )
         .number(
             "process ID",
             child.map_or_else(String::new, |node| node.pid.to_string()),
@@ -154,27 +217,30 @@ async fn split(report: OnProgress<'_>) -> Result<StepResult, String> {
         .link("/nodes", "The nodes"))
 }
 
+fn has_catalog(node: &Node) -> bool {
+    node.handlers.iter().any(|name| name.as_str() == "catalog")
+}
+
 async fn kill_node(report: OnProgress<'_>) -> Result<StepResult, String> {
     split_catalog(report).await?;
     let catalog = async || {
         let nodes = get(&endpoints::NODES).await?;
-        Ok(nodes
-            .items
-            .into_iter()
-            .find(|node| node.handlers.iter().any(|name| name.as_str() == "catalog")))
+        Ok(nodes.items.into_iter().find(has_catalog))
     };
     let before = poll_until("the catalog's node", catalog).await?;
     report(format!("Killing process {} …", before.pid));
     let killed = api::fetch(&endpoints::KILL_NODE.at(&before.name)).await;
     killed.map_err(|problem| problem_text(&problem))?;
     let began = js_sys::Date::now();
-    let (mut failed, mut attempts) = (0_u64, 0_u64);
+    let (mut failed, mut others_failed, mut attempts) = (0_u64, 0_u64, 0_u64);
     let after = loop {
         attempts += 1;
         // Only success or failure matters here.
         if shop::first_product().await.is_err() {
             failed += 1;
         }
+        let other = shop::call("shop:currency/currency", "supported-currencies", json!({}));
+        others_failed += u64::from(other.await.is_err());
         let now = catalog().await?;
         let is_back = |node: &Node| node.state == NodeState::Ready && node.incarnation > before.incarnation;
         if let Some(node) = now.filter(is_back)
@@ -194,11 +260,22 @@ async fn kill_node(report: OnProgress<'_>) -> Result<StepResult, String> {
     let away = (js_sys::Date::now() - began) as u64;
     let finding = format!("The catalog restarted on its own after {}.", format::age(away));
     Ok(StepResult::new(finding)
-        .number("calls during the outage", format::count(attempts))
-        .number("failed calls", format::count(failed))
+        .claim(
+            failed > 0,
+            "No call failed: the catalog was back before one arrived.",
+        )
+        .claim(
+            others_failed == 0,
+            "Calls of currency failed too. Is a fault active?",
+        )
+        .number("failed calls of catalog", format!("{failed} of {attempts}"))
+        .number(
+            "failed calls of currency",
+            format!("{others_failed} of {attempts}"),
+        )
         .number(
             "process ID before → now",
-            format!("{}, {}", before.pid, after.pid),
+            format!("{} → {}", before.pid, after.pid),
         )
         .number("starts", format::count(after.incarnation))
         .link("/nodes", "Events")
@@ -237,6 +314,10 @@ async fn retry_dead_message(report: OnProgress<'_>) -> Result<StepResult, String
         format::plural(message.attempt.into(), "attempt", "attempts")
     );
     let result = StepResult::new(finding)
+        .claim(
+            message.attempt > 1,
+            "The message was not tried again. Its edge needs two or more tries.",
+        )
         .number("order", format::duration(reply.duration_ns))
         .number("last error", error)
         .link("/queues/checkout.email", "Open the dead message")
@@ -250,19 +331,36 @@ async fn retry_dead_message(report: OnProgress<'_>) -> Result<StepResult, String
 async fn follow_queued_message(report: OnProgress<'_>) -> Result<StepResult, String> {
     report("Placing an order …".to_owned());
     let product = shop::first_product().await?;
-    let reply = shop::buy(&product, &shop::new_customer_id(0), "wren@harbour.example").await?;
+    let pause = async |paused| {
+        let sent = api::send(&endpoints::PAUSE_QUEUE.at(EMAIL_QUEUE), &Paused { paused }).await;
+        sent.map_err(|problem| problem_text(&problem))
+    };
+    pause(true).await?;
+    let reply = shop::buy(&product, &shop::new_customer_id(0), "wren@harbour.example").await;
+    sleep(PAUSE_MS).await;
+    // Also after an order that failed.
+    pause(false).await?;
+    let reply = reply?;
     report("Sending the email …".to_owned());
     let (detail, linked) = shop::wait_for_trace(reply.trace_id, |detail| {
         let mut linked = detail.linked.iter();
-        linked.find(|linked| linked.follows).cloned()
+        // The wait is known only when the span that sent the message has arrived.
+        linked
+            .find(|linked| linked.follows && detail.summary.missing == 0)
+            .cloned()
     })
     .await?;
     let finding = format!(
-        "The email waited {} in the queue.",
+        "The order took {}. Its email waited {} in the queue, and has a trace of its own.",
+        format::duration(detail.summary.duration_ns),
         format::duration(linked.wait_ns)
     );
     Ok(StepResult::new(finding)
-        .number("order", format::duration(detail.summary.duration_ns))
+        .claim(
+            linked.wait_ns >= PAUSE_MS * 1_000_000,
+            "The email did not wait: the queue was resumed meanwhile.",
+        )
+        .number("wait in the queue", format::duration(linked.wait_ns))
         .number("spans", format::count(detail.summary.spans.into()))
         .number("email", format::duration(linked.duration_ns))
         .trace(reply.trace_id, "Trace of the order")
@@ -272,8 +370,8 @@ async fn follow_queued_message(report: OnProgress<'_>) -> Result<StepResult, Str
 async fn add_network_delay(report: OnProgress<'_>) -> Result<StepResult, String> {
     split_catalog(report).await?;
     let (near_trace, near) = measure_calls(report, "Near").await?;
-    report("Moving the catalog 20 ms away …".to_owned());
-    let delay = json!({ CATALOG_EDGE: { "delay": "20ms" } });
+    report(format!("Moving the catalog {DISTANCE_MS} ms away …"));
+    let delay = json!({ CATALOG_EDGE: { "delay": format!("{DISTANCE_MS}ms") } });
     change_placement("groups", json!([["catalog"]]), delay).await?;
     let (far_trace, far) = measure_calls(report, "Far").await?;
     let finding = format!(
@@ -282,6 +380,11 @@ async fn add_network_delay(report: OnProgress<'_>) -> Result<StepResult, String>
         format::duration(far.stages.travel)
     );
     let mut result = StepResult::new(finding)
+        .claim(far.stages.travel >= 2 * DISTANCE_MS * 1_000_000, MOVED_MEANWHILE)
+        .claim(
+            far.duration_ns > near.duration_ns,
+            "The near calls were as slow. This machine is busy with other work.",
+        )
         .number("near, median", format::duration(near.duration_ns))
         .number("far, median", format::duration(far.duration_ns))
         .number("function", format::duration(far.stages.callee.run))

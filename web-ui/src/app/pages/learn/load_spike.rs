@@ -80,6 +80,10 @@ pub async fn absorb_spike(report: OnProgress<'_>) -> Result<StepResult, String> 
     let since = |from: f64, to: f64| format::age((to - from).max(0.0) as u64);
     let finding = format!("{} piled up, and no customer waited for them.", emails(highest));
     let mut result = StepResult::new(finding)
+        .claim(
+            highest > 1,
+            "No emails piled up: the orders came too slowly on this busy machine.",
+        )
         .number(
             "time per order",
             format::duration(orders.total_ns.get() / ALL as u64),

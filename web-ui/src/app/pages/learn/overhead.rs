@@ -50,7 +50,9 @@ pub async fn show_overhead(report: OnProgress<'_>) -> Result<StepResult, String>
     sleep(SPANS_DELAY_MS).await;
     let mut overhead = Overhead::default();
     for trace in &traces {
-        let charged = |detail: &TraceDetail| shop::find_client_span(detail, "checkout");
+        let charged = |detail: &TraceDetail| {
+            shop::find_client_span(detail, "checkout").filter(|_| detail.summary.missing == 0)
+        };
         let (detail, _) = shop::wait_for_trace(*trace, charged).await?;
         overhead.add(&detail);
     }
@@ -80,6 +82,10 @@ impl Overhead {
         let all: u64 = self.by_edge.values().map(|(overhead, _)| overhead).sum();
         let share = format::percent(all as f64, self.orders_ns as f64);
         let mut result = StepResult::new(format!("{share} of an order was overhead, not work."))
+            .claim(
+                all > 0 && all < self.orders_ns,
+                "The traces of the orders are incomplete.",
+            )
             .number("order, mean", format::duration(self.orders_ns / orders))
             .link("/edges", "Cost of every edge");
         let mut edges: Vec<_> = self.by_edge.into_iter().collect();

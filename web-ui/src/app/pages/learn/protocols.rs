@@ -42,7 +42,12 @@ pub async fn compare(report: OnProgress<'_>) -> Result<StepResult, String> {
         all.map(|one| format::count(one.request.framed_bytes + one.response.framed_bytes));
     let finding =
         format!("Request and response take {rpc} bytes as binary RPC, {grpc} as gRPC and {json} as JSON.");
+    let payloads = all.map(|one| one.request.payload_bytes + one.response.payload_bytes);
     let mut result = StepResult::new(finding)
+        .claim(
+            payloads[0].max(payloads[1]) < payloads[2],
+            "JSON was not the largest payload for this product.",
+        )
         .number("call", format!("get-product(\"{product}\")"))
         .link("/handlers/catalog", "The interface");
     result.protocols = Some(Comparison(all));

@@ -12,6 +12,8 @@ use crate::steps::CallStep;
 #[derive(Clone, Default)]
 pub struct StepResult {
     pub headline: String,
+    /// Why the values do not show what the step claims.
+    pub missed: Option<&'static str>,
     /// Labels and values.
     pub numbers: Vec<(String, String)>,
     /// The nine steps of a call.
@@ -28,6 +30,14 @@ impl StepResult {
             headline: finding,
             ..Self::default()
         }
+    }
+
+    /// Checks a claim of the step on its own values. `otherwise` says what happened instead.
+    pub fn claim(mut self, is_true: bool, otherwise: &'static str) -> Self {
+        if !is_true {
+            self.missed.get_or_insert(otherwise);
+        }
+        self
     }
 
     pub fn number(mut self, name: impl Into<String>, value: String) -> Self {
@@ -68,7 +78,8 @@ impl StepResult {
             .map(|(href, label)| view! { <a class="btn small" data-link="" href=href on:click=|event| bar::follow_result(&event)>{label}</a> })
             .collect();
         view! {
-            <p class="proof-finding">{self.headline}</p>
+            <p class="proof-finding">{if self.missed.is_some() { "The effect did not occur.".to_owned() } else { self.headline }}</p>
+            {self.missed.map(|reason| view! { <p class="lesson-words">{reason}</p> })}
             {line}
             <dl class="facts">{numbers}</dl>
             {steps}

@@ -20,7 +20,7 @@ pub struct MeasuredOrder {
     /// Trace of the customer's call.
     trace: TraceId,
     answer_ns: u64,
-    cost: OrderCost,
+    pub cost: OrderCost,
 }
 
 /// Places an order in each way, one after the other, and waits until it has ended.

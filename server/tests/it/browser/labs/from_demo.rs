@@ -1,0 +1,72 @@
+//! Labs that a user starts from their page, beside the shop of `cleave demo`.
+
+use std::process::Command;
+
+use chromium::{Chromium, Page};
+use protocol::api::endpoints;
+use serde_json::json;
+
+use super::super::{run_scenario, screenshots_dir};
+use super::{complete_all, complete_step, deploy};
+use crate::demo::DemoProcess;
+use crate::support::{Client, Req, Slot, wait_for};
+
+/// Runs a scenario on the first page of a new demo. Returns the output of the demo.
+fn with_demo(scenario: impl AsyncFnOnce(&mut Page, &str), then: impl FnOnce(&Client)) -> String {
+    let (_slot, directory) = (Slot::take(), tempfile::tempdir().expect("a directory"));
+    let mut command = Command::new(env!("CARGO_BIN_EXE_cleave"));
+    command.args([
+        "demo",
+        "--no-open",
+        "--ui",
+        "127.0.0.1:0",
+        "--ingress",
+        "127.0.0.1:0",
+    ]);
+    command.env("TMPDIR", directory.path());
+    let mut demo = DemoProcess::start(command);
+    let address = demo.wait_for_output("Cleave     http://");
+    run_scenario(async {
+        let mut chromium = Chromium::start(screenshots_dir()).await;
+        let (mut page, url) = (chromium.open().await, format!("http://{address}"));
+        page.goto(&url).await;
+        scenario(&mut page, &url).await;
+    });
+    then(&Client::new(&address));
+    demo.output()
+}
+
+#[test]
+#[ignore = "needs browser"]
+fn lab_is_started_and_removed_without_warnings() {
+    let scenario = async |page: &mut Page, url: &str| {
+        page.goto(&format!("{url}/labs/paxos/1")).await;
+        deploy(page).await;
+        complete_step(page, "paxos", 1).await;
+        page.click("[data-action='delete-lab']").await;
+        page.wait_for("[data-action='deploy-lab']").await;
+    };
+    let output = with_demo(scenario, |api| {
+        wait_for("only the queue of the shop to be listed", || {
+            let queues = api.fetch(&endpoints::QUEUES).items;
+            let are_of_shop = queues.iter().all(|queue| queue.name.as_str() == "checkout.email");
+            are_of_shop.then_some(()).ok_or_else(|| format!("{queues:?}"))
+        });
+        let refused = api
+            .send(Req::to(&endpoints::DEPLOY_LAB.at("zab")).json(&json!({})))
+            .problem(404);
+        assert!(
+            refused.detail.contains("two-phase-commit, paxos, raft, gossip"),
+            "{refused:?}"
+        );
+    });
+    assert!(!output.contains("WARN"), "{output}");
+}
+
+#[test]
+#[ignore = "soak: fifty participants need most of a core for minutes"]
+fn every_lab_is_completed_in_full_size() {
+    for _ in 0..std::env::var("CLEAVE_LAB_ROUNDS").map_or(1, |count| count.parse().expect("a number")) {
+        with_demo(async |page: &mut Page, _: &str| complete_all(page).await, |_| ());
+    }
+}

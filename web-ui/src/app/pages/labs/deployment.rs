@@ -1,0 +1,125 @@
+//! `Deployment`: adds the participants of a lab to a demo, and removes them again.
+
+use leptos::prelude::*;
+use leptos::task::spawn_local;
+use protocol::HandlerName;
+use protocol::api::endpoints;
+use protocol::api::handlers::HandlerState;
+
+use crate::app::api::{self, problem_text};
+use crate::app::components::async_state;
+use crate::app::live::live;
+use crate::labs::Lab;
+
+#[derive(Clone, Copy)]
+pub struct Deployment {
+    lab: &'static Lab,
+    /// Participants that the node can deploy. Empty unless it is a demo, and `None` until that is known.
+    handlers: RwSignal<Option<Vec<HandlerName>>>,
+    /// Number of them that serve.
+    serving: Memo<usize>,
+    /// True from the request to deploy them until all of them serve.
+    is_requested: RwSignal<bool>,
+    error: RwSignal<Option<String>>,
+}
+
+impl Deployment {
+    pub fn new(lab: &'static Lab) -> Self {
+        let handlers = RwSignal::new(None::<Vec<HandlerName>>);
+        spawn_local(async move {
+            let labs = api::fetch(&endpoints::LABS).await.map(|page| page.items);
+            let own = labs.into_iter().flatten().find(|known| known.name == lab.id);
+            let _ = handlers.try_set(Some(own.map(|lab| lab.handlers).unwrap_or_default()));
+        });
+        let deployed = live().handlers;
+        let serving = Memo::new(move |_| {
+            let names = handlers.get().unwrap_or_default();
+            deployed.with(|list| {
+                let own = list
+                    .ready()
+                    .into_iter()
+                    .flatten()
+                    .filter(|one| names.contains(&one.name));
+                own.filter(|one| one.state == HandlerState::Serving && !one.nodes.is_empty())
+                    .count()
+            })
+        });
+        let is_requested = RwSignal::new(false);
+        let deployment = Self {
+            lab,
+            handlers,
+            serving,
+            is_requested,
+            error: RwSignal::new(None),
+        };
+        Effect::new(move |_| {
+            if serving.get() == deployment.size() {
+                is_requested.set(false);
+            }
+        });
+        deployment
+    }
+
+    fn size(self) -> usize {
+        self.handlers.with(|names| names.as_ref().map_or(0, Vec::len))
+    }
+
+    /// Returns true until all requested participants serve. A lab must not begin with some of them.
+    pub fn is_starting(self) -> bool {
+        self.is_requested.get()
+    }
+
+    fn request(self, is_deployed: bool) {
+        self.is_requested.set(is_deployed);
+        self.error.set(None);
+        spawn_local(async move {
+            let outcome = if is_deployed {
+                api::fetch(&endpoints::DEPLOY_LAB.at(self.lab.id)).await
+            } else {
+                api::fetch(&endpoints::DELETE_LAB.at(self.lab.id)).await
+            };
+            if let Err(problem) = outcome {
+                let _ = self.is_requested.try_set(false);
+                let _ = self.error.try_set(Some(problem_text(&problem)));
+            }
+        });
+    }
+
+    /// Returns what replaces the buttons of a step while the lab does not run.
+    pub fn offer(self) -> AnyView {
+        if self.handlers.with(Option::is_none) {
+            return async_state::skeleton();
+        }
+        let size = self.size();
+        let remedy = if self.is_starting() {
+            let progress = move || format!(" {} of {size} participants run …", self.serving.get());
+            view! { <p class="soft" role="status"><span class="pulse" aria-hidden="true"></span>{progress}</p> }.into_any()
+        } else if size > 0 {
+            view! {
+                <p class="soft">{format!("It adds {size} handlers to this demo. You can remove them again.")}</p>
+                <p><button class="btn go" data-action="deploy-lab" on:click=move |_| self.request(true)>"Start this lab"</button></p>
+            }
+            .into_any()
+        } else {
+            view! {
+                <p class="soft">"Its participants are handlers that ship with Cleave:"</p>
+                <pre class="command"><code>"cleave demo --labs"</code></pre>
+            }
+            .into_any()
+        };
+        view! { <div class="face" data-face="empty"><h2>"This lab is not running"</h2>{remedy}</div> }
+            .into_any()
+    }
+
+    /// Returns the button that removes the participants, and the error of the last request.
+    pub fn controls(self) -> AnyView {
+        let is_hidden = move || self.serving.get() == 0 || self.is_starting();
+        view! {
+            {move || self.error.get().map(|text| view! { <span class="bad" role="alert">{text}</span> })}
+            <Show when=move || !is_hidden()>
+                <button class="btn" data-action="delete-lab" on:click=move |_| self.request(false)>"Remove its handlers"</button>
+            </Show>
+        }
+        .into_any()
+    }
+}
