@@ -117,8 +117,8 @@ fn participants_agree_apart() {
     });
     let stored = call(&home, leader, "propose", &json!(["tea"]));
     assert_eq!(stored, json!({ "ok": 1 }), "{leader}");
-    wait_for("the entry to be final for everybody", || {
-        let logs = RAFT.map(|name| (fact(&home, name, "final entries"), fact(&home, name, "log")));
+    wait_for("the entry to be committed for everybody", || {
+        let logs = RAFT.map(|name| (fact(&home, name, "committed entries"), fact(&home, name, "log")));
         let is_equal = logs.iter().all(|log| log.0 == "1" && log.1 == logs[0].1);
         is_equal.then_some(()).ok_or_else(|| format!("{logs:?}"))
     });

@@ -1,6 +1,6 @@
 //! Texts about a participant for people.
 
-use lab::{Describe, Fact, Id, fact};
+use lab::{Describe, Fact, Id, Pictured, fact};
 
 use crate::heartbeats::Heartbeats;
 use crate::machine::{GossipMachine, Heard, Message, ROUND_MS, Rumour};
@@ -51,6 +51,26 @@ impl Describe for GossipMachine {
             }
             Message::Known(rumour) => format!("already knew rumour {}", rumour.number),
         }
+    }
+}
+
+impl Pictured for GossipMachine {
+    const LAB: &str = "gossip";
+
+    fn label(message: &Message) -> String {
+        match message {
+            Message::Tell { rumour, .. } => format!("rumour({})", rumour.number),
+            Message::Heartbeats(_) => "heartbeats".to_owned(),
+            Message::Known(rumour) => format!("known({})", rumour.number),
+        }
+    }
+
+    fn sketch(&self, _names: &[String]) -> Vec<Fact> {
+        let newest = self.rumours.keys().next_back();
+        let newest = newest.map(|rumour| fact("newest rumour", rumour.number));
+        let failed = self.heartbeats.as_ref().map(Heartbeats::failed_count);
+        let failed = failed.map(|count| fact("failed others", count));
+        newest.into_iter().chain(failed).collect()
     }
 }
 

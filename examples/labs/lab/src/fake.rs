@@ -2,10 +2,10 @@
 
 use std::cell::Cell;
 
-use sdk::fake::{Counting, Memory, Messages, Named};
+use sdk::fake::{Counting, Lines, Memory, Messages, Named};
 use sdk::{
-    Clock, KeyPage, KeyValue, Message, MessageOptions, Names, Queue, QueueError, Random, StoreError,
-    SwapError,
+    Clock, KeyPage, KeyValue, Level, Log, Message, MessageOptions, Names, Queue, QueueError, Random,
+    StoreError, SwapError,
 };
 
 /// State, timer and name of one participant.
@@ -15,6 +15,8 @@ pub struct FakeHost {
     random: Counting,
     now_ms: Cell<u64>,
     names: Named,
+    /// Lines of the journal.
+    pub journal: Lines,
     /// Number of sent messages that [`Self::take_mail`] has considered.
     taken: Cell<usize>,
 }
@@ -28,6 +30,7 @@ impl FakeHost {
             random: Counting::default(),
             now_ms: Cell::default(),
             names: Named::new(name),
+            journal: Lines::default(),
             taken: Cell::default(),
         }
     }
@@ -111,6 +114,12 @@ impl Queue for FakeHost {
 
     fn publish(&self, topic: &str, body: &[u8], options: &MessageOptions) -> Result<String, QueueError> {
         self.messages.publish(topic, body, options)
+    }
+}
+
+impl Log for FakeHost {
+    fn log(&self, level: Level, message: &str) {
+        self.journal.log(level, message);
     }
 }
 

@@ -43,7 +43,7 @@ pub trait Describe: Machine {
     /// Returns what has changed since `before`. Each text continues the participant's name: `votes for raft-2`.
     fn changes(&self, before: &Self, names: &[String]) -> Vec<String>;
 
-    /// Describes a message. The text continues the sender's name: `asks for a vote in term 2`.
+    /// Describes a message. The text continues the sender's name: `sends RequestVote for term 2`.
     fn describe(message: &Self::Message) -> String;
 
     /// Remembers what a step has cost. `sent` has the messages that follow from it, and `now_ms` is the time since the

@@ -7,6 +7,7 @@
 //! - **Messages** to peers are calls, made after the state is written. The answer is the result of the call. A failed
 //!   call is a lost message. With transactions, the state would be written too late, so the queue of the timer needs
 //!   `transaction = false`. `inbox` has messages that travel through queues.
+//! - **The journal** gets a line after each step, and for each call that fails.
 
 mod inbox;
 
@@ -14,13 +15,14 @@ use std::collections::VecDeque;
 use std::marker::PhantomData;
 
 use sdk::{
-    CallError, Clock, KeyValue, Message, MessageOptions, Names, Outcome, Queue, Random, StoreError,
-    UpdateError,
+    CallError, Clock, KeyValue, Level, Log, Message, MessageOptions, Names, Outcome, Queue, Random,
+    StoreError, UpdateError,
 };
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::machine::{Delay, Describe, Id, Outbox};
+use crate::journal::{Line, Pictured};
+use crate::machine::{Delay, Id, Outbox};
 use crate::{Event, Fault, ParticipantStatus};
 
 pub use inbox::Mail;
@@ -37,9 +39,9 @@ const DOWN_MS: u64 = 10_000;
 const EARLY_ATTEMPTS_MAX: u32 = 10;
 
 /// The capabilities that a participant needs.
-pub trait Host: KeyValue + Queue + Random + Clock + Names {}
+pub trait Host: KeyValue + Queue + Random + Clock + Names + Log {}
 
-impl<W: KeyValue + Queue + Random + Clock + Names> Host for W {}
+impl<W: KeyValue + Queue + Random + Clock + Names + Log> Host for W {}
 
 /// Sends messages to other participants.
 pub trait Peers<T> {
@@ -87,7 +89,7 @@ impl<M> Stored<M> {
 /// The state after a step, and the messages to send.
 type StepResult<M, T> = (Stored<M>, Vec<(Id, T)>);
 
-impl<'w, W: Host, M: Describe + Serialize + DeserializeOwned> Participant<'w, W, M> {
+impl<'w, W: Host, M: Pictured + Serialize + DeserializeOwned> Participant<'w, W, M> {
     /// Connects a machine to the capabilities of its handler.
     pub fn new(host: &'w W) -> Self {
         Self {
@@ -119,12 +121,18 @@ impl<'w, W: Host, M: Describe + Serialize + DeserializeOwned> Participant<'w, W,
         };
         self.set_timer(&mut stored.timer, delay)?;
         let bytes = encode(&stored)?;
-        self.host.set(BUCKET, KEY, &bytes).map_err(storage_fault)
+        self.host.set(BUCKET, KEY, &bytes).map_err(storage_fault)?;
+        let line = Line::new::<M>().with_state(&stored.machine, &stored.names);
+        let timer_ms = stored.timer.ends_ms.saturating_sub(started_ms);
+        self.record(&line.with("timer", timer_ms).with("change", "starts"));
+        Ok(())
     }
 
     /// Deletes the state.
     pub fn stop(&self) -> Result<(), Fault> {
-        self.host.delete(BUCKET, KEY).map_err(storage_fault)
+        self.host.delete(BUCKET, KEY).map_err(storage_fault)?;
+        self.record(&Line::new::<M>().with("state", "not started"));
+        Ok(())
     }
 
     /// Returns the state.
@@ -146,7 +154,7 @@ impl<'w, W: Host, M: Describe + Serialize + DeserializeOwned> Participant<'w, W,
 
     /// Handles a message from a peer. Returns the state after it, and the answer if there is one.
     pub fn serve(&self, from: &str, message: &M::Message) -> Result<(Stored<M>, Option<M::Message>), Fault> {
-        let (stored, messages) = self.step(|stored, outbox| {
+        let (stored, messages) = self.step(Some((from, message)), |stored, outbox| {
             let from = stored.id(from)?;
             stored.machine.receive(from, message, outbox);
             Ok(())
@@ -163,7 +171,7 @@ impl<'w, W: Host, M: Describe + Serialize + DeserializeOwned> Participant<'w, W,
         command: &M::Command,
         peers: &impl Peers<M::Message>,
     ) -> Result<(M, Stored<M>), Fault> {
-        let step = self.step(|stored, outbox| {
+        let step = self.step(None, |stored, outbox| {
             stored.machine.command(command, outbox);
             Ok(())
         })?;
@@ -184,7 +192,7 @@ impl<'w, W: Host, M: Describe + Serialize + DeserializeOwned> Participant<'w, W,
             .parse()
             .map_err(|_| "the message is not the number of a timer".to_owned())?;
         let mut is_early = false;
-        let step = self.step(|stored, outbox| {
+        let step = self.step(None, |stored, outbox| {
             let timer = &mut stored.timer;
             is_early = number > timer.number;
             // A message counts only once, also if it arrives twice.
@@ -224,11 +232,23 @@ impl<'w, W: Host, M: Describe + Serialize + DeserializeOwned> Participant<'w, W,
             let Some((to, message)) = pending.pop_front() else {
                 break;
             };
-            // A message that is lost is repeated by the protocol, or it is not needed.
-            let Ok(Some(answer)) = peers.send(&stored.names[to], &message) else {
-                continue;
+            let peer = &stored.names[to];
+            let answer = match peers.send(peer, &message) {
+                Ok(Some(answer)) => answer,
+                Ok(None) => {
+                    if let Some(refusal) = M::refusal(&message) {
+                        self.record(&Line::new::<M>().with_message(peer, &refusal));
+                    }
+                    continue;
+                }
+                // A message that is lost is repeated by the protocol, or it is not needed.
+                Err(_) => {
+                    let line = Line::new::<M>().with("no answer from", peer);
+                    self.record(&line.with("message", M::label(&message)));
+                    continue;
+                }
             };
-            let (next, messages) = self.step(|stored, outbox| {
+            let (next, messages) = self.step(Some((peer, &answer)), |stored, outbox| {
                 stored.machine.receive(to, &answer, outbox);
                 Ok(())
             })?;
@@ -238,12 +258,14 @@ impl<'w, W: Host, M: Describe + Serialize + DeserializeOwned> Participant<'w, W,
         Ok(stored)
     }
 
-    /// Changes the stored state. `change` is called again if another call has changed it meanwhile.
+    /// Changes the stored state. `change` is called again if another call has changed it meanwhile. `received` is the
+    /// message that causes the step, with its sender.
     fn step(
         &self,
+        received: Option<(&str, &M::Message)>,
         mut change: impl FnMut(&mut Stored<M>, &mut Outbox<M::Message>) -> Result<(), Fault>,
     ) -> Result<StepResult<M, M::Message>, Fault> {
-        let mut step = None;
+        let (mut step, mut line) = (None, None);
         let updated = self.host.update(BUCKET, KEY, |bytes| -> Result<Vec<u8>, Fault> {
             let mut stored: Stored<M> = decode(&bytes.ok_or(Fault::Stopped)?)?;
             let before = stored.machine.clone();
@@ -255,6 +277,10 @@ impl<'w, W: Host, M: Describe + Serialize + DeserializeOwned> Participant<'w, W,
             let now = self.host.now_ms();
             let changes = stored.machine.changes(&before, &stored.names);
             stored.machine.measure(&before, &outbox.messages, now);
+            // Most messages of the timer only find that it was extended.
+            let is_idle = stored.machine == before && outbox.timer.is_none() && outbox.messages.is_empty();
+            line = (received.is_some() || !is_idle)
+                .then(|| journal_line(received, &stored, &outbox, &changes, now));
             stored.events.extend(changes.into_iter().map(|text| (now, text)));
             let surplus = stored.events.len().saturating_sub(EVENTS_MAX);
             stored.events.drain(..surplus);
@@ -263,13 +289,22 @@ impl<'w, W: Host, M: Describe + Serialize + DeserializeOwned> Participant<'w, W,
             Ok(bytes)
         });
         match updated {
-            Ok(_) => Ok(step.expect("an update has called the change")),
+            Ok(_) => {
+                if let Some(line) = line {
+                    self.record(&line);
+                }
+                Ok(step.expect("an update has called the change"))
+            }
             Err(UpdateError::Refused(fault)) => Err(fault),
             Err(UpdateError::Busy) => Err(Fault::Storage(
                 "too many calls change the state at a time".to_owned(),
             )),
             Err(UpdateError::Store(error)) => Err(storage_fault(error)),
         }
+    }
+
+    fn record(&self, line: &Line) {
+        self.host.log(Level::Debug, &line.0);
     }
 
     /// Starts the timer, and sends a message unless the current one arrives early enough.
@@ -299,6 +334,30 @@ impl<'w, W: Host, M: Describe + Serialize + DeserializeOwned> Participant<'w, W,
         sent.required("the timer")?;
         Ok(())
     }
+}
+
+/// Describes a step for the journal.
+fn journal_line<M: Pictured>(
+    received: Option<(&str, &M::Message)>,
+    stored: &Stored<M>,
+    outbox: &Outbox<M::Message>,
+    changes: &[String],
+    now_ms: u64,
+) -> Line {
+    let mut line = Line::new::<M>();
+    if let Some((from, message)) = received {
+        line = line.with_message(from, &M::label(message));
+    }
+    line = line.with_state(&stored.machine, &stored.names);
+    if outbox.timer.is_some() {
+        line = line.with("timer", stored.timer.ends_ms.saturating_sub(now_ms));
+    }
+    for (to, message) in &outbox.messages {
+        line = line.with_sent(&stored.names[*to], &M::label(message));
+    }
+    changes
+        .iter()
+        .fold(line, |line, change| line.with("change", change))
 }
 
 fn encode<M: Serialize>(stored: &Stored<M>) -> Result<Vec<u8>, Fault> {

@@ -20,7 +20,7 @@ impl Describe for RaftMachine {
             fact("vote", name(self.vote)),
             fact("leader", name(self.leader)),
             fact("log", list(&self.log)),
-            fact("final entries", self.committed),
+            fact("committed entries", self.committed),
         ]
     }
 
@@ -49,20 +49,20 @@ impl Describe for RaftMachine {
         }
         if self.committed > before.committed {
             let new = &self.log[before.committed as usize..self.committed as usize];
-            changes.push(format!("knows that {} is final", list(new)));
+            changes.push(format!("knows that {} is committed", list(new)));
         }
         changes
     }
 
     fn describe(message: &Message) -> String {
         match message {
-            Message::RequestVote { term, .. } => format!("asks for a vote in term {term}"),
+            Message::RequestVote { term, .. } => format!("sends RequestVote for term {term}"),
             Message::Vote { term } => format!("votes for it in term {term}"),
             Message::AppendEntries { term, entries, .. } if entries.is_empty() => {
-                format!("is leader of term {term}")
+                format!("sends a heartbeat of term {term}")
             }
             Message::AppendEntries { term, entries, .. } => {
-                format!("is leader of term {term} and sends {}", list(entries))
+                format!("sends AppendEntries of term {term} with {}", list(entries))
             }
             Message::Appended { index, .. } => format!("has the same log up to entry {index}"),
             Message::Mismatch { index, .. } => format!("lacks entries after entry {index}"),

@@ -6,6 +6,7 @@
 mod describe;
 pub mod exercises;
 mod machine;
+mod picture;
 mod promises;
 
 use lab::{Appended, Entry, Fault, Host, Id, Participant, ParticipantStatus, Peers, Raft, Vote, find_rule};
@@ -69,7 +70,7 @@ impl<H: Host, P: Raft + Names> Raft for RaftHandler<'_, H, P> {
             Ok(index as u32)
         } else {
             Err(Fault::Invalid(
-                "no majority has stored the value yet, so it is not final".to_owned(),
+                "no quorum has stored the value yet, so it is not committed".to_owned(),
             ))
         }
     }

@@ -126,10 +126,10 @@ pub struct RaftMachine {
     // In memory in a real system.
     pub role: Role,
     pub leader: Option<Id>,
-    /// Index up to which entries are final.
+    /// Index up to which entries are committed.
     pub committed: u32,
     /// Participants that voted for this candidate.
-    votes: BTreeSet<Id>,
+    pub(crate) votes: BTreeSet<Id>,
     /// For a leader: index after which each participant gets entries.
     sent: Vec<u32>,
     /// For a leader: index up to which the log of each participant is known to agree.
@@ -290,7 +290,7 @@ impl RaftMachine {
         Message::Appended { term, index }
     }
 
-    /// Marks entries as final that a majority has stored.
+    /// Commits the entries that a majority has stored.
     fn commit(&mut self) {
         for index in (self.committed + 1..=self.last_index()).rev() {
             let copies = self.matched.iter().filter(|matched| **matched >= index);

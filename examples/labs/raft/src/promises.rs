@@ -7,15 +7,15 @@ use lab::{Checked, Id};
 use crate::machine::{LogEntry, RaftMachine, Role};
 
 const ONE_LEADER: &str = "each term has at most one leader";
-const COMPLETE_LEADER: &str = "a leader has every entry that was final before its term";
-const FINAL_ENTRIES: &str = "a final entry never changes";
+const COMPLETE_LEADER: &str = "a leader has every entry that was committed before its term";
+const COMMITTED_ENTRIES: &str = "a committed entry never changes";
 const MATCHING_LOGS: &str = "two logs with the same entry agree in everything before it";
 
 /// Facts about the past.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct History {
     leaders: BTreeMap<u32, Id>,
-    /// Final entries, each with the term of the leader that made it final.
+    /// Committed entries, each with the term of the leader that committed it.
     pub committed: Vec<(LogEntry, u32)>,
     broken: Option<&'static str>,
 }
@@ -37,7 +37,7 @@ impl History {
         for (index, entry) in entries.enumerate() {
             match self.committed.get(index) {
                 Some((known, _)) if known != entry => {
-                    self.broken.get_or_insert(FINAL_ENTRIES);
+                    self.broken.get_or_insert(COMMITTED_ENTRIES);
                 }
                 Some(_) => {}
                 None => self.committed.push((entry.clone(), participant.term)),

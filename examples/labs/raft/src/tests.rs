@@ -114,7 +114,7 @@ fn handlers_elect_a_leader_and_store_a_value() {
     let reason = "only the leader accepts values: call `raft-1`".to_owned();
     assert_eq!(refused, Err(Fault::Invalid(reason)));
 
-    // Followers learn with the next message of the leader that the value is final.
+    // Followers learn with the next message of the leader that the value is committed.
     network.time_out("raft-1");
     let status = network.to("raft-3").status().unwrap();
     let changes: Vec<_> = status.events.into_iter().map(|event| event.text).collect();
@@ -123,8 +123,22 @@ fn handlers_elect_a_leader_and_store_a_value() {
         [
             "votes for raft-1 in term 1",
             "stores tea (1)",
-            "knows that tea (1) is final"
+            "knows that tea (1) is committed"
         ]
+    );
+    assert_eq!(
+        network
+            .host("raft-3")
+            .journal
+            .all()
+            .pop()
+            .unwrap()
+            .split(" | timer")
+            .next(),
+        Some(
+            "debug raft step | from: raft-1 | message: AppendEntries(heartbeat, term 1) | state: follower | term: 1 \
+             | committed entries: 1 | vote: raft-1 | entry 1: tea (1)"
+        )
     );
     assert_eq!(network.to("raft-3").stop(), Ok(()));
     assert_eq!(network.to("raft-3").status().unwrap_err(), Fault::Stopped);

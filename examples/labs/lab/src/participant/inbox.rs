@@ -10,7 +10,8 @@ use serde::de::DeserializeOwned;
 
 use super::{Host, Participant};
 use crate::Fault;
-use crate::machine::{Describe, Machine};
+use crate::journal::Pictured;
+use crate::machine::Machine;
 
 /// Largest difference between the clocks of participants and queues, in ms.
 const CLOCK_ERROR_MS: u64 = 1_000;
@@ -23,7 +24,7 @@ pub enum Mail<M: Machine> {
     Command(M::Command),
 }
 
-impl<W: Host, M: Describe + Serialize + DeserializeOwned> Participant<'_, W, M> {
+impl<W: Host, M: Pictured + Serialize + DeserializeOwned> Participant<'_, W, M> {
     /// Handles a message of the own inbox. `format` returns the text of a message for the inboxes of others. After an
     /// error nothing is stored, and the message is delivered again.
     pub fn receive(
@@ -32,7 +33,11 @@ impl<W: Host, M: Describe + Serialize + DeserializeOwned> Participant<'_, W, M> 
         mail: &Mail<M>,
         format: impl Fn(&M::Message) -> String,
     ) -> Result<(), String> {
-        let step = self.step(|stored, outbox| {
+        let received = match mail {
+            Mail::Message(content) => Some((message.sender.as_str(), content)),
+            Mail::Command(_) => None,
+        };
+        let step = self.step(received, |stored, outbox| {
             if message.sent_ms + CLOCK_ERROR_MS < stored.started_ms {
                 // It concerns a state that was forgotten.
                 return Ok(());

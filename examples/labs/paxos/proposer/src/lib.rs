@@ -50,7 +50,7 @@ impl<H: Host, P: Acceptor + Names> Proposer for ProposerHandler<'_, H, P> {
         let (_, stored) = self.participant().command(&request, self)?;
         let chosen = stored.machine.chosen().map(str::to_owned);
         chosen.ok_or_else(|| {
-            let reason = "no majority has accepted a value yet; the proposer continues to try";
+            let reason = "no quorum has accepted a value yet; the proposer continues to try";
             Fault::Invalid(reason.to_owned())
         })
     }

@@ -1,6 +1,6 @@
 //! `Acceptor`: keeps its promises, and accepts everything else. It never sends a message unasked.
 
-use lab::{Describe, Fact, Id, Machine, Outbox, fact};
+use lab::{Describe, Fact, Id, Machine, Outbox, Pictured, fact};
 use serde::{Deserialize, Serialize};
 
 use crate::{Message, Proposal, Rule, label};
@@ -94,5 +94,13 @@ impl Describe for Acceptor {
 
     fn describe(message: &Message) -> String {
         crate::describe(message)
+    }
+}
+
+impl Pictured for Acceptor {
+    const LAB: &str = "paxos";
+
+    fn label(message: &Message) -> String {
+        crate::message_label(message)
     }
 }

@@ -90,6 +90,23 @@ fn label(proposal: Option<&Proposal>) -> String {
     }
 }
 
+/// Returns the name of a message with its values.
+fn message_label(message: &Message) -> String {
+    match message {
+        Message::Prepare { number } => format!("prepare(number {number})"),
+        Message::Promise {
+            number,
+            accepted: None,
+        } => format!("promise(number {number})"),
+        Message::Promise { number, accepted } => {
+            format!("promise({number}, has {})", label(accepted.as_ref()))
+        }
+        Message::Accept(proposal) => format!("accept({})", label(Some(proposal))),
+        Message::Accepted { number } => format!("accepted(number {number})"),
+        Message::Refused { highest } => format!("refused(promised {highest})"),
+    }
+}
+
 /// Describes a message. The text continues the sender's name.
 fn describe(message: &Message) -> String {
     match message {

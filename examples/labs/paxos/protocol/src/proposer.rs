@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use lab::{Delay, Describe, Fact, Id, Machine, Outbox, fact};
+use lab::{Delay, Describe, Fact, Id, Machine, Outbox, Pictured, fact};
 use serde::{Deserialize, Serialize};
 
 use crate::{Message, Proposal, RETRY, Rule};
@@ -257,7 +257,7 @@ impl Describe for Proposer {
             (Phase::Preparing { .. }, _) if number > before.number => {
                 vec![format!("prepares number {number}")]
             }
-            (Phase::Pausing { .. }, _) => vec![format!("has the promises of a majority for number {number}")],
+            (Phase::Pausing { .. }, _) => vec![format!("has the promises of a quorum for number {number}")],
             (Phase::Proposing { .. }, Phase::Proposing { .. }) => Vec::new(),
             (Phase::Proposing { value, .. }, _) => vec![format!("proposes {value} ({number})")],
             (Phase::Done { value }, _) => vec![format!("knows that {value} is chosen")],
@@ -267,5 +267,24 @@ impl Describe for Proposer {
 
     fn describe(message: &Message) -> String {
         crate::describe(message)
+    }
+}
+
+impl Pictured for Proposer {
+    const LAB: &str = "paxos";
+
+    fn label(message: &Message) -> String {
+        crate::message_label(message)
+    }
+
+    fn sketch(&self, names: &[String]) -> Vec<Fact> {
+        let share = |answered: &BTreeSet<Id>| format!("{} of {}", answered.len(), self.acceptors.len());
+        let mut facts = self.facts(names);
+        match &self.phase {
+            Phase::Preparing { promises, .. } => facts.push(fact("promises", share(promises))),
+            Phase::Proposing { accepted_by, .. } => facts.push(fact("accepted by", share(accepted_by))),
+            _ => {}
+        }
+        facts
     }
 }

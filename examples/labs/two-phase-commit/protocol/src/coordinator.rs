@@ -1,9 +1,9 @@
 //! `Coordinator`: decides about orders and informs the services, until each of them has confirmed.
 
-use lab::{Delay, Describe, Fact, Id, Machine, Outbox, fact};
+use lab::{Delay, Describe, Fact, Id, Machine, Outbox, Pictured, fact};
 use serde::{Deserialize, Serialize};
 
-use crate::{Message, Method, RETRY, Rule};
+use crate::{Message, Method, PICTURED_ORDERS, RETRY, Rule};
 
 /// Pause between the decision about a slow order and its first message.
 const PAUSE: Delay = Delay {
@@ -255,8 +255,8 @@ impl Describe for Coordinator {
             let decision = former.and_then(|former| former.decision);
             match order.decision {
                 new if new == decision => {}
-                Some(true) => changes.push(format!("decides to do order {number}")),
-                _ => changes.push(format!("decides against order {number}")),
+                Some(true) => changes.push(format!("decides to commit order {number}")),
+                _ => changes.push(format!("decides to abort order {number}")),
             }
             let had_ended = former.is_some_and(OrderState::has_ended);
             if order.has_ended() && !had_ended {
@@ -282,5 +282,27 @@ impl Describe for Coordinator {
                 order.cost.duration_ms = Some(now_ms.saturating_sub(order.placed_ms));
             }
         }
+    }
+}
+
+impl Pictured for Coordinator {
+    const LAB: &str = "two-phase-commit";
+
+    fn label(message: &Message) -> String {
+        crate::message_label(message)
+    }
+
+    fn sketch(&self, _names: &[String]) -> Vec<Fact> {
+        let orders = self.orders.iter().zip(1_u32..);
+        let latest = orders.skip(self.orders.len().saturating_sub(PICTURED_ORDERS));
+        let facts = latest.map(|(order, number)| {
+            let decision = match order.decision {
+                None => "undecided",
+                Some(true) => "committed",
+                Some(false) => "aborted",
+            };
+            fact(&format!("order {number}"), decision)
+        });
+        facts.collect()
     }
 }

@@ -24,6 +24,9 @@ pub const RETRY: Delay = Delay {
     max_ms: 4_000,
 };
 
+/// Number of the latest orders of each coordinator that the picture shows.
+const PICTURED_ORDERS: usize = 3;
+
 /// How an order reaches all services.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Method {
@@ -105,6 +108,22 @@ impl Rule {
     }
 }
 
+/// Returns the name of a message with its values.
+fn message_label(message: &Message) -> String {
+    let (name, answer) = match message {
+        Message::Prepare { .. } => ("prepare", ""),
+        Message::Execute { .. } => ("execute", ""),
+        Message::Answer { accepted: true, .. } => ("vote", "yes, "),
+        Message::Answer { .. } => ("vote", "no, "),
+        Message::Finish { commit: true, .. } => ("commit", ""),
+        Message::Finish { .. } => ("abort", ""),
+        Message::Cancel { .. } => ("cancel", ""),
+        Message::Confirm { .. } => ("ack", ""),
+        Message::Ask { .. } => ("ask", ""),
+    };
+    format!("{name}({answer}order {})", message.number())
+}
+
 /// Describes a message. The text continues the sender's name.
 fn describe(message: &Message) -> String {
     match message {
@@ -113,10 +132,10 @@ fn describe(message: &Message) -> String {
         Message::Answer {
             number,
             accepted: true,
-        } => format!("accepts order {number}"),
-        Message::Answer { number, .. } => format!("refuses order {number}"),
-        Message::Finish { number, commit: true } => format!("has decided to do order {number}"),
-        Message::Finish { number, .. } => format!("has decided against order {number}"),
+        } => format!("votes yes on order {number}"),
+        Message::Answer { number, .. } => format!("votes no on order {number}"),
+        Message::Finish { number, commit: true } => format!("has decided to commit order {number}"),
+        Message::Finish { number, .. } => format!("has decided to abort order {number}"),
         Message::Cancel { number } => format!("cancels order {number}"),
         Message::Confirm { number } => format!("has finished order {number}"),
         Message::Ask { number } => format!("asks for the decision about order {number}"),

@@ -4,10 +4,10 @@
 
 use std::collections::BTreeMap;
 
-use lab::{Describe, Fact, Id, Machine, Outbox, fact};
+use lab::{Describe, Fact, Id, Machine, Outbox, Pictured, fact};
 use serde::{Deserialize, Serialize};
 
-use crate::{Message, Order, RETRY, Rule};
+use crate::{Message, Order, PICTURED_ORDERS, RETRY, Rule};
 
 /// Number of items at the start.
 pub const STOCK: u32 = 5;
@@ -194,6 +194,35 @@ impl Describe for ResourceManager {
                 *self.writes.entry(*order).or_default() += 1;
             }
         }
+    }
+}
+
+impl Pictured for ResourceManager {
+    const LAB: &str = "two-phase-commit";
+
+    fn label(message: &Message) -> String {
+        crate::message_label(message)
+    }
+
+    fn refusal(request: &Message) -> Option<String> {
+        matches!(request, Message::Ask { .. }).then(|| format!("wait(order {})", request.number()))
+    }
+
+    fn sketch(&self, names: &[String]) -> Vec<Fact> {
+        let mut facts = self.facts(names);
+        for (order, share) in &self.orders {
+            let later = self.orders.range(order..).skip(1);
+            let later = later.take_while(|(other, _)| other.coordinator == order.coordinator);
+            if later.take(PICTURED_ORDERS).count() < PICTURED_ORDERS {
+                let outcome = match share {
+                    Share::Prepared => "locked",
+                    Share::Done => "committed",
+                    Share::Undone => "aborted",
+                };
+                facts.push(fact(&label(*order, names), outcome));
+            }
+        }
+        facts
     }
 }
 
