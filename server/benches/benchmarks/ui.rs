@@ -4,6 +4,7 @@
 //! shares no cache or compiled code with others. Browser, home node and this program run on the same machine.
 
 mod frames;
+mod gossip;
 mod page_load;
 mod seed;
 mod tail;
@@ -60,6 +61,8 @@ pub fn rows(executor: &Runtime) -> Vec<Row> {
         rows.extend(harness.large().await);
         rows.extend(harness.diff().await);
         rows.push(harness.tail().await);
+        harness.home.stop();
+        rows.push(gossip::row(&mut harness.chromium).await);
         rows
     })
 }

@@ -8,6 +8,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use js_sys::JsString;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 use protocol::api::edges::Edge;
@@ -42,6 +43,8 @@ type CpuSeconds = BTreeMap<(NodeName, u64), f64>;
 thread_local! {
     /// True after the first request for the lists.
     static HAS_FETCHED: Cell<bool> = const { Cell::new(false) };
+    /// The newest large snapshots by name, while they are held back.
+    static HELD: RefCell<Option<BTreeMap<String, JsString>>> = const { RefCell::new(None) };
     /// Number of received events.
     static EVENT_COUNT: Cell<u32> = const { Cell::new(0) };
     /// Time of the last node snapshot, and the CPU time that each process had used by then.
@@ -185,8 +188,13 @@ impl Live {
 
     /// Receives the newest snapshots at once, and then all events for as long as the page is open.
     fn subscribe(self) {
-        let callback = Closure::<dyn Fn(String, String, f64)>::new(move |name: String, data, unix_ms| {
-            self.receive(&name, &escape_bidi(data), unix_ms);
+        let callback = Closure::<dyn Fn(String, JsString, f64)>::new(move |name: String, data, unix_ms| {
+            let is_large = matches!(name.as_str(), "handlers" | "edges" | "queues");
+            if is_large && HELD.with_borrow(Option::is_some) {
+                HELD.with_borrow_mut(|held| held.get_or_insert_default().insert(name, data));
+            } else {
+                self.receive(&name, &escape_bidi(data.into()), unix_ms);
+            }
         });
         // Fails only if `events.js` was not loaded. The page then reports that it has no connection.
         let subscribed = js_sys::Reflect::get(&window(), &"subscribeToEvents".into())
@@ -194,6 +202,17 @@ impl Live {
             .and_then(|subscribe| subscribe.call1(&window(), &callback.into_js_value()));
         if subscribed.is_err() {
             self.receive("error", "", js_sys::Date::now());
+        }
+    }
+
+    /// Holds back the snapshots of handlers, edges and queues, or applies those that were held. With thousands of edges,
+    /// parsing them takes longer than a frame, so an animation that does not need them holds them while it runs.
+    pub fn hold_large_snapshots(self, is_held: bool) {
+        if is_held {
+            return HELD.with_borrow_mut(|held| _ = held.get_or_insert_default());
+        }
+        for (name, data) in HELD.take().into_iter().flatten() {
+            self.receive(&name, &escape_bidi(data.into()), js_sys::Date::now());
         }
     }
 

@@ -109,7 +109,7 @@ async fn wheel(page: &mut Page, (x, y): (f64, f64), by: f64, modifiers: u32) {
 }
 
 /// Sums the tasks of the page's main thread between the starts of two frames, in ms.
-fn frame_times(events: &[Value]) -> Vec<(f64, f64)> {
+pub fn frame_times(events: &[Value]) -> Vec<(f64, f64)> {
     let thread = |event: &Value| (event["pid"].as_u64(), event["tid"].as_u64());
     let at = |event: &Value| number(&event["ts"]);
     let begins = |event: &&Value| event["name"] == "BeginMainThreadFrame";

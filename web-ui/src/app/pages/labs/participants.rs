@@ -1,4 +1,4 @@
-//! Live state of the participants: one card each, or the display of a crowd, and their latest changes.
+//! Live state of the participants: the calls that read it, the picture, and their latest changes.
 
 use leptos::prelude::*;
 use leptos::task::spawn_local;
@@ -6,12 +6,11 @@ use protocol::HandlerName;
 use protocol::api::calls::CallRequest;
 use protocol::api::handlers::Handler;
 
-use super::crowd;
+use super::picture;
 use crate::app::live::{LiveList, live};
 use crate::app::waiting::sleep;
 use crate::app::{api, shell};
-use crate::labs::{Lab, Participant, latest_events};
-use crate::route::Route;
+use crate::labs::{Event, Lab, Participant, latest_events};
 
 /// Pause between two calls of `status` to a participant, in ms.
 const POLL_INTERVAL_MS: u64 = 700;
@@ -105,31 +104,30 @@ async fn poll_one(
     }
 }
 
-/// Returns all participants and their latest changes.
+/// Returns the picture and the latest changes.
 pub fn view(lab: &'static Lab, participants: RwSignal<Vec<Participant>>) -> AnyView {
-    let all = match &lab.crowd {
-        Some(crowd) => crowd::view(crowd, participants),
-        None => cards(participants),
-    };
-    let events = move || {
+    // Most updates of the participants have no new change.
+    let latest = Memo::new(move |_| {
         participants.with(|all| {
             let events = latest_events(all, EVENTS_MAX).into_iter();
             events
-                .map(|(name, event)| {
-                    view! {
-                        <tr>
-                            <td class="num-left soft">{shell::time_of_day(event.at_ms)}</td>
-                            <td class="num-left">{name.to_owned()}</td>
-                            <td>{event.text.clone()}</td>
-                        </tr>
-                    }
-                })
-                .collect_view()
+                .map(|(name, event)| (name.to_owned(), event.clone()))
+                .collect::<Vec<_>>()
         })
+    });
+    let row = |(name, event): (String, Event)| {
+        view! {
+            <tr>
+                <td class="num-left soft">{shell::time_of_day(event.at_ms)}</td>
+                <td class="num-left">{name}</td>
+                <td>{event.text}</td>
+            </tr>
+        }
     };
+    let events = move || latest.get().into_iter().map(row).collect_view();
     let is_empty = move || participants.with(Vec::is_empty);
     view! {
-        {all}
+        {picture::view(lab, participants)}
         <section class="card" aria-label="Latest changes" hidden=is_empty>
             <table data-list="lab-events">
                 <thead><tr><th scope="col">"time"</th><th scope="col">"participant"</th><th scope="col">"change"</th></tr></thead>
@@ -138,68 +136,4 @@ pub fn view(lab: &'static Lab, participants: RwSignal<Vec<Participant>>) -> AnyV
         </section>
     }
     .into_any()
-}
-
-/// Returns the names of all participants.
-pub fn names(participants: RwSignal<Vec<Participant>>) -> Vec<String> {
-    participants.with(|all| all.iter().map(|participant| participant.name.clone()).collect())
-}
-
-/// Returns the live state of a participant.
-pub fn participant(participants: RwSignal<Vec<Participant>>, name: String) -> Memo<Participant> {
-    Memo::new(move |_| {
-        participants.with(|all| {
-            let found = all.iter().find(|participant| participant.name == name);
-            found.cloned().unwrap_or_default()
-        })
-    })
-}
-
-fn cards(participants: RwSignal<Vec<Participant>>) -> AnyView {
-    let is_empty = move || participants.with(Vec::is_empty);
-    view! {
-        <section class="participants" aria-label="Participants" hidden=is_empty>
-            <For each=move || names(participants) key=Clone::clone children=move |name| card(participants, name) />
-        </section>
-    }
-    .into_any()
-}
-
-/// Returns the card of a participant. Its texts are updated in place.
-fn card(participants: RwSignal<Vec<Participant>>, name: String) -> AnyView {
-    let participant = participant(participants, name.clone());
-    let state = Memo::new(move |_| participant.with(state_and_class));
-    let (text, class) = (move || state.get().0, move || state.get().1);
-    let facts = move || {
-        participant.with(|participant| {
-            let facts = participant.status.facts.iter();
-            facts
-                .map(|fact| {
-                    view! { <div><dt>{fact.name.clone()}</dt><dd class="num-left">{fact.value.clone()}</dd></div> }
-                })
-                .collect_view()
-        })
-    };
-    let is_silent = move || participant.with(Participant::is_silent);
-    let href = HandlerName::parse(&name).map(|name| Route::Handler(name).path());
-    view! {
-        <article class="card participant" class:silent=is_silent data-participant=name.clone() data-state=text>
-            <h2><a href=href.unwrap_or_default()>{name.clone()}</a></h2>
-            <p class=class>{text}</p>
-            <dl>{facts}</dl>
-        </article>
-    }
-    .into_any()
-}
-
-/// Returns the state of a participant as text, and its style.
-pub fn state_and_class(participant: &Participant) -> (String, &'static str) {
-    if !participant.was_asked {
-        return ("loading".to_owned(), "state soft");
-    }
-    match (participant.is_answering, participant.status.state.as_str()) {
-        (false, _) => ("no answer".to_owned(), "state bad"),
-        (true, "") => ("not started".to_owned(), "state soft"),
-        (true, state) => (state.to_owned(), "state ok"),
-    }
 }

@@ -3,14 +3,16 @@
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 use protocol::api::endpoints;
+use protocol::api::logs::{LogLine, LogQuery};
 use protocol::api::rows::Rows;
 
 use super::chart::class;
 use super::state::TraceState;
 use crate::app::api;
-use crate::app::live::FetchState;
+use crate::app::live::{FetchState, live};
 use crate::format;
-use crate::waterfall::row_cache::RowCache;
+use crate::labs::film::received_values;
+use crate::waterfall::row_cache::{RowCache, RowRef};
 use crate::waterfall::sequence::{Message, Sequence, sequence};
 
 /// Maximum number of calls in the diagram.
@@ -36,11 +38,23 @@ pub fn view(state: TraceState) -> AnyView {
         parameters.push(("count", (CALLS_MAX + 12).to_string()));
         endpoints::TRACE_ROWS.at(state.id).with_all(&parameters)
     });
+    let handlers = live().handlers;
+    let has_labs = Memo::new(move |_| {
+        handlers.with(|list| {
+            let mut exports = list
+                .ready()
+                .into_iter()
+                .flatten()
+                .flat_map(|handler| &handler.exports);
+            exports.any(|export| export.interface.as_str().starts_with("cleave:labs/"))
+        })
+    });
     Effect::new(move |_| {
-        let path = path.get();
+        let (path, has_labs) = (path.get(), has_labs.get());
         spawn_local(async move {
             let response = api::fetch(&path).await;
-            let response = response.map(|rows| draw(state, rows));
+            let journal = if has_labs { journal(state).await } else { Vec::new() };
+            let response = response.map(|rows| draw(state, rows, &journal));
             drawing.try_update(|drawing| {
                 *drawing = match response {
                     Ok(drawn) => FetchState::Ready(drawn),
@@ -61,7 +75,21 @@ pub fn view(state: TraceState) -> AnyView {
     .into_any()
 }
 
-fn draw(state: TraceState, response: Rows) -> SequenceView {
+/// Returns the lines that the participants of a lab have written in the trace, the oldest first.
+async fn journal(state: TraceState) -> Vec<LogLine> {
+    let query = LogQuery {
+        trace: Some(state.id),
+        q: Some(" step | ".to_owned()),
+        after: Some(0),
+        ..LogQuery::default()
+    };
+    let page = api::fetch(&endpoints::LOGS.query(&query)).await;
+    page.map(|page| page.items).unwrap_or_default()
+}
+
+/// Builds the diagram. That of a lab shows its protocol: messages with their values, and no calls of `state`.
+fn draw(state: TraceState, response: Rows, journal: &[LogLine]) -> SequenceView {
+    let servers: Vec<_> = response.rows.iter().map(|row| row.server).collect();
     let (total, spans) = (
         response.total,
         response.rows.iter().map(|row| row.key.span).collect(),
@@ -76,9 +104,22 @@ fn draw(state: TraceState, response: Rows) -> SequenceView {
                 .map(|link| link.node.to_string())
         })?
     };
-    let drawn = sequence(cache.all(), consumer_node, CALLS_MAX);
+    let is_drawn = |row: &RowRef<'_>| journal.is_empty() || row.handler() != "state";
+    let hidden = cache.all().filter(|(_, row)| !is_drawn(row)).count() as u64;
+    let mut drawn = sequence(
+        cache.all().filter(|(_, row)| is_drawn(row)),
+        consumer_node,
+        CALLS_MAX,
+    );
+    for call in drawn.messages.iter_mut().filter(|message| !message.reply) {
+        let server = servers.get(call.row as usize).copied().flatten();
+        let first = journal.iter().find(|line| Some(line.record.span_id) == server);
+        if let Some(values) = first.and_then(|line| received_values(&line.record.message)) {
+            call.label = format!("{} {values}", call.label);
+        }
+    }
     let calls = drawn.messages.iter().filter(|message| !message.reply).count() as u64;
-    (drawn, spans, total.saturating_sub(calls + 1))
+    (drawn, spans, total.saturating_sub(calls + hidden + 1))
 }
 
 fn diagram(state: TraceState, drawn: &Sequence, spans: &[protocol::SpanId], more: u64) -> AnyView {
