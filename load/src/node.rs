@@ -8,3 +8,5 @@ pub(crate) mod policies;
 pub(crate) mod process;
 pub(crate) mod query_counter;
 pub(crate) mod server_stats;
+
+pub use api::serves;

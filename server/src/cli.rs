@@ -1,7 +1,7 @@
 //! The command line: `cleave COMMAND`.
 //!
 //! Most commands talk to a running node over its HTTP API, as any script could. `up`, `join`, `demo`, `new`, `dev`,
-//! `check`, `restore`, `completions` and the hidden `node` and `man` need no running node, and `backup` reads its files.
+//! `check`, `restore`, `completions` and the hidden `man` need no running node, and `backup` reads its files.
 //! Only `dev` runs the build commands of a project.
 //!
 //! Exit codes: 0 ok, 1 failed, 2 usage, 3 a threshold was missed, 4 the load generator was the bottleneck, 5 worse than
@@ -15,12 +15,14 @@ mod check;
 mod client;
 mod completions;
 mod demo;
+mod deploy;
 mod dev;
 mod doctor;
-mod drain;
+mod edge;
 mod error;
 mod fault;
 mod handler;
+mod help;
 mod load;
 mod logs;
 mod ls;
@@ -28,6 +30,7 @@ mod machine;
 mod man;
 mod mcp;
 mod new;
+mod node;
 mod output;
 mod place;
 mod placement_summary;
@@ -39,7 +42,9 @@ mod queue;
 mod run;
 mod scale;
 mod schedule;
+mod show;
 mod split;
+mod status;
 mod token;
 mod topic;
 mod trace;
@@ -50,8 +55,7 @@ mod work;
 use std::future::Future;
 use std::process::ExitCode;
 
-use clap::{Args, Parser, Subcommand};
-use cleave_node as node;
+use clap::{Args, FromArgMatches as _, Parser, Subcommand};
 use protocol::api::Page;
 use protocol::api::endpoint::Endpoint;
 use serde::Serialize;
@@ -60,9 +64,6 @@ use serde::de::DeserializeOwned;
 use client::Client;
 use error::Error;
 
-/// Default URL of a node's API.
-const SERVER: &str = "http://127.0.0.1:7070";
-
 #[derive(Debug, Parser)]
 #[command(
     name = "cleave",
@@ -70,16 +71,17 @@ const SERVER: &str = "http://127.0.0.1:7070";
     about = "Runs WebAssembly components together in one process or split across many: same modules, no rebuild",
     after_help = "\
 EXAMPLES:
-  cleave demo                                            start a demo shop of ten handlers; needs no files
-  cleave up                                              start a node, then open http://127.0.0.1:7070
-  cleave new greeter --lang python                       create a handler; `cleave new --list` shows all languages
-  cleave dev                                             build it, serve it, and repeat both on each change
-  cleave check my.wasm                                   its exports, imports and problems
-  cleave call shop:catalog/catalog list-products         call any function
-  cleave place apart                                     one process per handler, without a failed call
-  cleave trace                                           the newest traces; `cleave trace ID` shows one
-  cleave logs cart --follow                              what a handler prints, as it happens
-  cleave load --compare together,apart                   what a split costs and what it gains
+  cleave demo                    start a shop of ten handlers
+  cleave new api --lang python   create a handler
+  cleave dev                     build and serve it on each change
+  cleave status                  what runs, and what needs attention
+  cleave place --split checkout  give checkout a process of its own
+  cleave trace ls                the newest traces
+  cleave logs cart -f            what a handler prints, as it happens
+  cleave load --split checkout   measure what that process costs
+
+Commands use the node at the address in CLEAVE_SERVER, or else at http://127.0.0.1:7070; --server overrides both. A
+node on another machine needs `https` and an access token in CLEAVE_TOKEN. Durations have a unit: 500ms, 10s, 5m, 2h.
 
 EXIT CODES: 0 ok · 1 failed · 2 usage · 3 a threshold was missed · 4 the load generator was the bottleneck ·
 5 worse than the baseline · 6 placements behave differently"
@@ -89,70 +91,73 @@ struct Cli {
     command: Command,
 }
 
+/// The commands, in the order of [`help::GROUPS`]. Each description fits into one line there.
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Start a shop of ten handlers to try, in a temporary directory
-    Demo(node::demo::DemoArgs),
+    Demo(cleave_node::demo::DemoArgs),
     /// Start a node and serve the handlers of its data directory
-    Up(node::UpArgs),
+    Up(cleave_node::UpArgs),
     /// Join a cluster: this machine then runs handlers for another one
-    Join(node::JoinArgs),
-    /// Create a project for a handler or a web service, in one of several languages
+    Join(cleave_node::JoinArgs),
+    /// Show what a node runs, and what needs attention
+    Status(status::StatusArgs),
+    /// Create a project for a handler or a web service
     New(new::NewArgs),
     /// Build a project, serve it, and repeat both on each change
     Dev(dev::DevArgs),
-    /// Inspect components: exports, imports and problems. Does not start a node
+    /// Inspect components: exports, imports and problems
     Check(check::CheckArgs),
-    /// Write the `.proto` files of public interfaces, for gRPC clients
-    Proto(proto::ProtoArgs),
-    /// Write the WIT with which handlers call the gRPC services of a .proto file
-    Wit(wit::WitArgs),
-    /// List handlers, nodes, edges or queues
-    Ls(ls::LsArgs),
-    /// Call any function from the command line, with JSON in and out
+    /// Send components to a running node, without a failed call
+    Deploy(deploy::DeployArgs),
+    /// Call any function, with JSON in and out
     Call(call::CallArgs),
     /// Run a program (`wasi:cli/run`) and print what it prints
     Run(run::RunArgs),
+    /// Write the `.proto` files of public interfaces, for gRPC clients
+    Proto(proto::ProtoArgs),
+    /// Write the WIT with which handlers call a gRPC service
+    Wit(wit::WitArgs),
     /// Change which handlers share a process, while calls run
     Place(place::PlaceArgs),
-    /// Estimate the latency after a split or a merge, for handlers or from the traces of any system
-    Predict(predict::PredictArgs),
     /// Change how many processes serve a handler, while calls run
     Scale(scale::ScaleArgs),
-    /// Restart a node without downtime
-    Drain(drain::DrainArgs),
-    /// List, drain and remove the machines of a cluster; create tokens with which others join
-    Machine(machine::MachineArgs),
-    /// Find the problems of a cluster, such as blocked ports
-    Doctor(doctor::DoctorArgs),
-    /// Write the handlers, state, queues and objects of a running node to one archive
-    Backup(backup::BackupArgs),
-    /// Check an archive of `cleave backup`, and unpack it into a data directory
-    Restore(backup::RestoreArgs),
-    /// Inject faults: kill or freeze a handler, delay, lose or duplicate its calls
-    Fault(fault::FaultArgs),
-    /// List and change the policies against overload and failures: breakers, rate limits, retries and fallbacks
-    Policy(policy::PolicyArgs),
-    /// Restart, stop or start a handler
-    Handler(handler::HandlerArgs),
-    /// Give a new version of a handler a share of its calls; compare, promote or roll back
-    Canary(canary::CanaryArgs),
+    /// Estimate the latency after a split or a merge, from traces
+    Predict(predict::PredictArgs),
+    /// Send a scenario's requests, or compare placements
+    Load(Box<load::LoadArgs>),
     /// List traces, show one, or follow them
-    Trace(trace::TraceArgs),
+    Trace(Box<trace::TraceArgs>),
     /// Print the log lines of handlers, or follow them
     Logs(logs::LogsArgs),
-    /// List queues and messages; send, retry and delete messages; pause queues
+    /// List, restart, stop and remove handlers
+    Handler(handler::HandlerArgs),
+    /// List and restart the processes that run handlers
+    Node(node::NodeArgs),
+    /// List the calls between handlers, with transport and latency
+    Edge(edge::EdgeArgs),
+    /// Inspect queues; send, retry, process and remove messages
     Queue(queue::QueueArgs),
     /// List topics, publish messages
     Topic(topic::TopicArgs),
     /// List schedules, which send messages regularly
     Schedule(schedule::ScheduleArgs),
-    /// Process the messages of a queue in the foreground
-    Work(work::WorkArgs),
-    /// Send a scenario's requests, or compare placements
-    Load(Box<load::LoadArgs>),
-    /// Create, list and revoke the access tokens of users on other machines
+    /// Give a new version of a handler a share of its calls
+    Canary(canary::CanaryArgs),
+    /// Set breakers, rate limits, retries and fallbacks
+    Policy(policy::PolicyArgs),
+    /// Kill or freeze a handler; delay, lose or duplicate its calls
+    Fault(fault::FaultArgs),
+    /// Drain and remove the machines of a cluster; let others join
+    Machine(machine::MachineArgs),
+    /// Create and revoke the access tokens of users on other machines
     Token(token::TokenArgs),
+    /// Find the problems of a cluster, such as blocked ports
+    Doctor(doctor::DoctorArgs),
+    /// Write handlers, state, queues and objects to one archive
+    Backup(backup::BackupArgs),
+    /// Check a backup, and unpack it into a data directory
+    Restore(backup::RestoreArgs),
     /// Print what users have changed, logins, and refused requests
     Audit(audit::AuditArgs),
     /// Let coding agents use a node, over the Model Context Protocol
@@ -162,16 +167,22 @@ enum Command {
     /// Write the manual pages, for packages
     #[command(hide = true)]
     Man(man::ManArgs),
-    /// Run a child node. Only a home node starts it
+    /// The same as `cleave handler ls`, `node ls`, `edge ls` or `queue ls`
     #[command(hide = true)]
-    Node,
+    Ls(ls::LsArgs),
+    /// The same as `cleave node restart`
+    #[command(hide = true)]
+    Drain(node::RestartArgs),
+    /// The same as `cleave queue work`
+    #[command(hide = true)]
+    Work(work::WorkArgs),
 }
 
 /// Connection and output options.
 #[derive(Debug, Clone, Args)]
 struct Remote {
-    /// The node's address. One on another machine needs `https` and an access token in CLEAVE_TOKEN
-    #[arg(long, value_name = "URL", default_value = SERVER, value_parser = client::server)]
+    /// The node's address [default: CLEAVE_SERVER, or http://127.0.0.1:7070]
+    #[arg(long, value_name = "URL", default_value = client::default_server(), hide_default_value = true, value_parser = client::server)]
     server: String,
 
     /// Print JSON, for scripts
@@ -202,7 +213,8 @@ impl Remote {
 /// Runs the command that the arguments name.
 pub fn run() -> ExitCode {
     let is_unsafe = |text: &str| cleave_core::text::escape(text) != text;
-    let cli = match Cli::try_parse() {
+    let matches = help::command().try_get_matches();
+    let cli = match matches.and_then(|matches| Cli::from_arg_matches(&matches)) {
         Ok(cli) => cli,
         // The error repeats arguments as they are.
         Err(error)
@@ -214,12 +226,15 @@ pub fn run() -> ExitCode {
         }
         Err(error) => error.exit(),
     };
-    match cli.command {
-        // A child builds its own runtime, with as few threads as it needs.
-        Command::Node => node::child(),
+    dispatch(cli.command)
+}
+
+fn dispatch(command: Command) -> ExitCode {
+    match command {
+        Command::Node(args) => node::run(args),
         Command::Demo(args) => demo::run(&args),
-        Command::Up(args) => run_multi_threaded(node::up(args)),
-        Command::Join(args) => run_multi_threaded(node::join(args)),
+        Command::Up(args) => run_multi_threaded(cleave_node::up(args)),
+        Command::Join(args) => run_multi_threaded(cleave_node::join(args)),
         Command::Load(args) => run_multi_threaded(load::run(*args)),
         Command::Predict(args) => run_multi_threaded(predict::run(args)),
         Command::Dev(args) => dev::run(args),
@@ -232,7 +247,10 @@ pub fn run() -> ExitCode {
         Command::Run(args) => run_single_threaded("run", async move { run::run(&args).await }),
         Command::Place(args) => run_single_threaded("place", async move { place::run(&args).await }),
         Command::Scale(args) => run_single_threaded("scale", async move { scale::run(&args).await }),
-        Command::Drain(args) => run_single_threaded("drain", async move { drain::run(&args).await }),
+        Command::Drain(args) => run_single_threaded("drain", async move { node::restart(&args).await }),
+        Command::Status(args) => run_single_threaded("status", async move { status::run(&args).await }),
+        Command::Deploy(args) => run_single_threaded("deploy", async move { deploy::run(&args).await }),
+        Command::Edge(args) => run_single_threaded("edge", async move { edge::run(&args).await }),
         Command::Machine(args) => run_single_threaded("machine", async move { machine::run(&args).await }),
         Command::Doctor(args) => run_single_threaded("doctor", async move { doctor::run(&args).await }),
         Command::Backup(args) => run_single_threaded("backup", async move { backup::backup(&args).await }),

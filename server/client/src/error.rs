@@ -12,7 +12,7 @@ use crate::connector::TlsError;
 pub enum Error {
     /// The connection failed.
     #[error(
-        "no node is running at {server} ({reason}); start one with `cleave up`, or pass its address with `--server URL`"
+        "no node is running at {server} ({reason}); start one with `cleave up`, or set CLEAVE_SERVER to its URL"
     )]
     NotRunning { server: String, reason: String },
     /// The node rejected the request.

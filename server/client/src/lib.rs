@@ -187,9 +187,7 @@ impl Client {
         }
         if status.is_redirection() && location.is_some_and(|to| to.as_bytes().starts_with(b"https:")) {
             let (server, secure) = (&self.server, self.server.replacen("http:", "https:", 1));
-            return Err(Error::Failed(format!(
-                "`{server}` needs HTTPS; use `--server {secure}`"
-            )));
+            return Err(Error::Failed(format!("`{server}` needs HTTPS; use `{secure}`")));
         }
         let problem = serde_json::from_slice(&self.read_body(response).await?);
         Err(problem.map_or_else(|_| Error::unexpected(&self.server, &status), Error::Refused))

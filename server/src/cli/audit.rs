@@ -16,10 +16,10 @@ are counted. All entries are also in DATA/audit.log, as lines of JSON.
 
 EXAMPLES:
   cleave audit
-  cleave audit --limit 1000 --json")]
+  cleave audit -n 1000 --json")]
 pub(super) struct AuditArgs {
     /// Maximum number of entries, the newest first
-    #[arg(long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..=10_000))]
+    #[arg(long, short = 'n', value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     limit: u32,
 
     #[command(flatten)]

@@ -37,7 +37,7 @@ pub(super) struct BackupArgs {
     /// Archive to write, or `-` for standard output
     file: PathBuf,
 
-    /// Data directory to back up [default: that of the node at --server]
+    /// Data directory to back up [default: that of the running node]
     #[arg(long, value_name = "DIR", conflicts_with = "server")]
     data: Option<PathBuf>,
 

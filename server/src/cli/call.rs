@@ -25,8 +25,9 @@ object, a variant \"case\" or {\"case\": value}, an option null or the value, li
 
 EXAMPLES:
   cleave call shop:catalog/catalog list-products
-  cleave call shop:catalog/catalog get-product '[\"lamp\"]'
-  cleave call shop:cart/cart add-item '{\"user\": \"ann\", \"item\": {\"product-id\": \"lamp\", \"quantity\": 2}}'
+  cleave call shop:catalog/catalog get-product '[\"harbour-mug\"]'
+  cleave call shop:cart/cart add-item \\
+  '{\"user-id\": \"ann\", \"item\": {\"product-id\": \"harbour-mug\", \"quantity\": 2}}'
   cleave call shop:cart/cart add-item @item.json
   cleave call greeter greet '[\"Ada\"]'                                       any function of one handler
   cleave call audit@shop:email/email send-confirmation - < order.json      a specific handler when several export it")]

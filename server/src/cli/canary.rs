@@ -4,15 +4,14 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use cleave_runtime::load_component::read_file;
 use protocol::HandlerName;
 use protocol::api::canaries::{Canary, CanarySettings, CanaryShare, CanaryState, VersionStats, percent};
 use protocol::api::endpoints;
 use protocol::format::count;
 
-use super::Remote;
 use super::error::Error;
 use super::output::{Table, duration, print, print_json};
+use super::{Remote, deploy};
 
 /// Time in which all machines must have compiled a component.
 const COMPILE_TIMEOUT: Duration = Duration::from_secs(600);
@@ -24,7 +23,8 @@ Both versions have the handler's name, and so its state, queues, databases and g
 
 EXAMPLES:
   cleave canary start cart new.wasm --share 10%
-  cleave canary start cart new.wasm --sticky parameter:user-id --rollback-if errors=+2%,p99=3x
+  cleave canary start cart new.wasm --sticky parameter:user-id
+  cleave canary start cart new.wasm --rollback-if errors=+2%,p99=3x
   cleave canary show cart          calls, errors and latencies of both versions
   cleave canary share cart 50%
   cleave canary promote cart
@@ -53,6 +53,7 @@ enum Action {
     /// Replace the handler's file with the canary
     Promote(Selection),
     /// End the canary, so that the stable version gets all calls
+    #[command(visible_alias = "rm")]
     Rollback(Selection),
 }
 
@@ -112,9 +113,7 @@ pub(super) async fn run(args: &CanaryArgs) -> Result<(), Error> {
     let canary = match &args.action {
         Action::Start(start) => {
             let endpoint = endpoints::START_CANARY.at(name).query(&start.settings()?);
-            let file = read_file(&start.file);
-            let file =
-                file.map_err(|rejection| Error::Failed(format!("`{}`: {rejection}", start.file.display())))?;
+            let file = deploy::read(&start.file)?;
             patient.upload(&endpoint, "application/wasm", file.into()).await?
         }
         Action::Share { share, .. } => {

@@ -38,7 +38,7 @@ Imports are resolved among the given files, so pass all files that belong togeth
 
 EXAMPLES:
   cleave check my.wasm
-  cleave check --config shop.toml data/handlers/*.wasm     with the limits and grants of that file
+  cleave check --config shop.toml *.wasm     with the limits and grants of that file
   cleave check data/handlers/*.wasm
   cleave check new.wasm --against old.wasm                 exit code 1 if a function is gone or has changed
   cleave check new.wasm --against cart                     the same for the version that a node runs")]
@@ -55,7 +55,7 @@ pub(super) struct CheckArgs {
     #[arg(long, value_name = "FILE|HANDLER")]
     against: Option<String>,
 
-    /// Address of that node [default: port 7070 of this machine]
+    /// Address of that node [default: CLEAVE_SERVER, or http://127.0.0.1:7070]
     #[arg(long, value_name = "URL", requires = "against", value_parser = super::client::server)]
     server: Option<String>,
 

@@ -1,4 +1,7 @@
-//! The client of a node's API as commands use it. With `https`, it sends the token in `CLEAVE_TOKEN`.
+//! The client of a node's API as commands use it. `CLEAVE_SERVER` names the node.
+//! With `https`, it sends the token in `CLEAVE_TOKEN`.
+
+use std::sync::LazyLock;
 
 pub(super) use cleave_client::Client;
 use cleave_client::Credentials;
@@ -8,8 +11,33 @@ use http::Uri;
 /// Environment variable with the access token for a node on another machine.
 const TOKEN_VARIABLE: &str = "CLEAVE_TOKEN";
 
-/// Validates `--server`.
+/// Environment variable with the URL of the node.
+const SERVER_VARIABLE: &str = "CLEAVE_SERVER";
+/// URL of a node with the default port.
+pub(super) const LOCAL_SERVER: &str = "http://127.0.0.1:7070";
+
+/// Returns the default of `--server`. As a default, the variable conflicts with no option, such as `load --demo`.
+pub(super) fn default_server() -> &'static str {
+    static GIVEN: LazyLock<String> = LazyLock::new(|| {
+        let given = std::env::var_os(SERVER_VARIABLE).unwrap_or_default();
+        given.to_string_lossy().into_owned()
+    });
+    if GIVEN.is_empty() { LOCAL_SERVER } else { &GIVEN }
+}
+
+/// Validates `--server` or its default.
 pub(super) fn server(text: &str) -> Result<String, String> {
+    let is_variable = text == default_server();
+    url(text).map_err(|reason| {
+        if is_variable {
+            format!("it is from {SERVER_VARIABLE}; {reason}")
+        } else {
+            reason
+        }
+    })
+}
+
+fn url(text: &str) -> Result<String, String> {
     let uri: Uri = text
         .parse()
         .map_err(|error| format!("{error}; write http://127.0.0.1:7070"))?;

@@ -2,11 +2,11 @@
 //!
 //! The script describes the running binary, without its hidden commands. No node is needed.
 
-use clap::{Args, Command, CommandFactory, ValueEnum};
+use clap::{Args, Command, ValueEnum};
 use clap_complete::aot;
 
-use super::Cli;
 use super::error::Error;
+use super::help;
 use super::output::print;
 
 /// Arguments of `cleave completions`.
@@ -16,7 +16,7 @@ Packages install these scripts. After `cargo install`, write the script to your 
 
 EXAMPLES:
   mkdir -p ~/.local/share/bash-completion/completions
-  cleave completions bash > ~/.local/share/bash-completion/completions/cleave    requires the package bash-completion
+  cleave completions bash > ~/.local/share/bash-completion/completions/cleave  requires bash-completion
   cleave completions zsh > \"${fpath[1]}/_cleave\"                                 any directory in $fpath, before compinit
   cleave completions fish > ~/.config/fish/completions/cleave.fish")]
 pub(super) struct CompletionsArgs {
@@ -43,7 +43,7 @@ fn script(shell: Shell) -> String {
         Shell::Fish => aot::Shell::Fish,
     };
     let mut script = Vec::new();
-    aot::generate(generator, &mut visible(Cli::command()), "cleave", &mut script);
+    aot::generate(generator, &mut visible(help::command()), "cleave", &mut script);
     String::from_utf8_lossy(&script).into_owned()
 }
 
@@ -64,12 +64,12 @@ mod tests {
     fn completions_omit_hidden_commands() {
         for shell in Shell::value_variants() {
             let script = script(*shell);
-            for word in ["place", "completions", "ingress", "poisson"] {
+            for word in ["place", "status", "deploy", "completions", "ingress", "poisson"] {
                 assert!(script.contains(word), "{shell:?} does not know `{word}`");
             }
             // Syntax of a subcommand in bash, zsh and fish.
-            for hidden in ["cleave,node)", "'node:", "-a \"node\""] {
-                assert!(!script.contains(hidden), "{shell:?} offers `cleave node`");
+            for hidden in ["cleave,man)", "'man:", "-a \"man\"", "cleave,drain)"] {
+                assert!(!script.contains(hidden), "{shell:?} offers `{hidden}`");
             }
         }
     }

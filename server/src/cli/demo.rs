@@ -10,7 +10,7 @@ use cleave_node::quoted;
 use rustix::process::{Signal, set_parent_process_death_signal};
 
 use super::output::list;
-use super::{SERVER, run_multi_threaded};
+use super::{client, run_multi_threaded};
 
 /// Text before the address of the shop in the output.
 pub(super) const SHOP_LABEL: &str = "The shop   ";
@@ -67,7 +67,11 @@ fn print_line(text: &str) {
 
 fn started_text(args: &DemoArgs, started: &StartupSummary) -> String {
     let cleave = format!("http://{}", started.ui_url);
-    let server = if cleave == SERVER { String::new() } else { format!(" --server {cleave}") };
+    let server = if cleave == client::default_server() {
+        String::new()
+    } else {
+        format!(" --server {cleave}")
+    };
     let mut text = String::new();
     for (wanted, got) in &started.replaced_ports {
         text.push_str(&format!("Port {wanted} is in use; using {got} instead.\n"));

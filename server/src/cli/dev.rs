@@ -55,7 +55,8 @@ pub(super) struct DevArgs {
     #[arg(long)]
     shop: bool,
 
-    /// Deploy to this running node instead of starting one. That node keeps its own settings
+    /// Deploy to this running node instead of starting one. That node keeps its own settings. CLEAVE_SERVER
+    /// does not select it
     #[arg(long, value_name = "URL", value_parser = client::server, conflicts_with_all = ["shop", "placement", "ui", "ingress", "open"])]
     server: Option<String>,
 

@@ -33,7 +33,7 @@ EXAMPLES:
   cleave fault set cart --freeze --for 10s                cart stands still for 10 s
   cleave fault kill cart --for 10s                        cart crashes and starts again after 10 s
   cleave fault partition cart,email payment --for 30s     no calls between the two groups
-  cleave fault clear                                      end all faults now")]
+  cleave fault rm                                         end all faults now")]
 pub(super) struct FaultArgs {
     #[command(subcommand)]
     command: FaultCommand,
@@ -52,11 +52,21 @@ enum FaultCommand {
         #[command(flatten)]
         remote: Remote,
     },
+    /// Show the faults of a handler and of the calls to it
+    Show {
+        /// Name of the handler
+        handler: HandlerName,
+
+        #[command(flatten)]
+        remote: Remote,
+    },
     /// End the faults of a handler, or all faults
-    Clear(ClearArgs),
+    #[command(alias = "clear")]
+    Rm(ClearArgs),
 }
 
 #[derive(Debug, Args)]
+#[command(override_usage = "cleave fault set [OPTIONS] <HANDLER> <--delay <D>|--errors <P>|...>")]
 #[group(id = "effect", required = true, multiple = true, args = [
     "delay", "cpu", "errors", "freeze", "cut", "drop", "drop_replies", "duplicate", "reorder",
 ])]
@@ -160,8 +170,17 @@ pub(super) async fn run(args: &FaultArgs) -> Result<(), Error> {
         FaultCommand::Kill(args) => kill(args).await,
         FaultCommand::Partition(args) => partition::run(args).await,
         FaultCommand::Ls { remote } => remote.print_list(&endpoints::FAULTS, table).await,
-        FaultCommand::Clear(args) => clear(args).await,
+        FaultCommand::Show { handler, remote } => show(handler, remote).await,
+        FaultCommand::Rm(args) => clear(args).await,
     }
+}
+
+async fn show(handler: &HandlerName, remote: &Remote) -> Result<(), Error> {
+    // Otherwise a misspelled name would seem to have no faults.
+    remote.client().fetch(&endpoints::HANDLER.at(handler)).await?;
+    let mut faults = remote.client().fetch(&endpoints::FAULTS).await?.items;
+    faults.retain(|fault| fault.handler == *handler);
+    if remote.json { print_json(&faults) } else { print(&table(&faults)) }
 }
 
 async fn set(args: &SetArgs) -> Result<(), Error> {

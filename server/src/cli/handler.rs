@@ -1,21 +1,26 @@
-//! `cleave handler`: restarts, stops or starts a handler.
+//! `cleave handler`: lists and shows handlers; restarts, stops, starts or removes one.
+
+use std::collections::BTreeSet;
 
 use clap::{Args, Subcommand};
 use protocol::HandlerName;
 use protocol::api::endpoints;
-use protocol::api::handlers::HandlerAction;
+use protocol::api::handlers::{Handler, HandlerAction};
 
-use super::Remote;
 use super::error::Error;
-use super::output::{print, print_json};
+use super::output::{list, print, print_json};
+use super::{Remote, ls};
 
 /// Arguments of `cleave handler`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 EXAMPLES:
+  cleave handler ls                their state and exports
+  cleave handler show cart         with its callers and its WIT
   cleave handler restart cart      new instances, without a failed call
   cleave handler stop payment      see what its callers do without it
-  cleave handler start payment")]
+  cleave handler start payment
+  cleave handler rm ad --force     although frontend calls it")]
 pub(super) struct HandlerArgs {
     #[command(subcommand)]
     action: Action,
@@ -23,12 +28,25 @@ pub(super) struct HandlerArgs {
 
 #[derive(Debug, Subcommand)]
 enum Action {
+    /// List the handlers
+    Ls(Remote),
+    /// Show a handler with its callers and its WIT
+    Show(Selection),
     /// Replace its instances, and the processes of its nodes. No call fails
     Restart(Selection),
     /// Take it out of service until it is started, or until Cleave restarts
     Stop(Selection),
     /// Return it to service
     Start(Selection),
+    /// Remove it and delete its file. Its state and its queues stay
+    Rm {
+        #[command(flatten)]
+        selection: Selection,
+
+        /// Remove it although other handlers call it
+        #[arg(long)]
+        force: bool,
+    },
 }
 
 #[derive(Debug, Args)]
@@ -43,6 +61,9 @@ struct Selection {
 
 pub(super) async fn run(args: &HandlerArgs) -> Result<(), Error> {
     let (selection, action, done) = match &args.action {
+        Action::Ls(remote) => return remote.print_list(&endpoints::HANDLERS, ls::handlers).await,
+        Action::Show(selection) => return show(selection).await,
+        Action::Rm { selection, force } => return remove(selection, *force).await,
         Action::Restart(selection) => (selection, HandlerAction::Restart, "restarted"),
         Action::Stop(selection) => (selection, HandlerAction::Stop, "stopped"),
         Action::Start(selection) => (selection, HandlerAction::Start, "started"),
@@ -54,4 +75,40 @@ pub(super) async fn run(args: &HandlerArgs) -> Result<(), Error> {
         return print_json(&detail.handler);
     }
     print(&format!("{name} {done}\n"))
+}
+
+async fn show(Selection { name, remote }: &Selection) -> Result<(), Error> {
+    let detail = remote.client().fetch(&endpoints::HANDLER.at(name)).await?;
+    if remote.json {
+        return print_json(&detail);
+    }
+    let handler = &detail.handler;
+    print(&format!(
+        "{}\ncalled by  {}\ncalls      {}\n\n{}",
+        ls::handlers(std::slice::from_ref(handler)),
+        list(callers(handler)),
+        list(handler.declared_callees().collect::<BTreeSet<_>>()),
+        detail.wit
+    ))
+}
+
+async fn remove(Selection { name, remote }: &Selection, force: bool) -> Result<(), Error> {
+    let client = remote.client();
+    let handler = client.fetch(&endpoints::HANDLER.at(name)).await?.handler;
+    if !force && !handler.callers.is_empty() {
+        return Err(Error::Failed(format!(
+            "`{name}` is called by {}; remove its callers first, or add --force",
+            list(callers(&handler))
+        )));
+    }
+    client.fetch(&endpoints::DELETE_HANDLER.at(name)).await?;
+    if remote.json {
+        print_json(&serde_json::json!({}))
+    } else {
+        print(&format!("{name} removed\n"))
+    }
+}
+
+fn callers(handler: &Handler) -> BTreeSet<&HandlerName> {
+    handler.callers.iter().map(|caller| &caller.handler).collect()
 }

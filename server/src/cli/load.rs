@@ -1,7 +1,7 @@
 //! `cleave load`: sends a scenario's requests and reports their latency, or compares placements.
 //!
 //! This module has the arguments and the output; the `load` crate does the work. Progress goes to standard error
-//! if that is a terminal. The report goes to standard output, as text or, with `--json -`, as JSON alone. Each run is
+//! if that is a terminal. The report goes to standard output, as text or, with `--json`, as JSON alone. Each run is
 //! stored; the subcommands show and repeat stored runs.
 
 mod arg_values;
@@ -19,6 +19,7 @@ mod scale;
 mod scenario;
 mod scenario_file;
 mod split;
+mod target;
 mod verify;
 mod write_document;
 
@@ -26,7 +27,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use clap::{Args, Subcommand};
+use clap::{Arg, Args, Subcommand};
 use cleave_core::clock::Clock;
 use load::experiments::run::Options;
 use load::experiments::runs::diff::Baseline;
@@ -55,8 +56,8 @@ use self::runs::RunsCommand;
 use self::saving::SavingArgs;
 pub(super) use self::scenario_file::read_scenario;
 use self::split::SplitArgs;
+pub(super) use self::target::default_target;
 use self::write_document::write_document;
-use super::SERVER;
 use super::client;
 use super::error::Error;
 use super::output::{self, eprint_line};
@@ -73,11 +74,13 @@ const RATES_MAX: usize = 8;
 #[derive(Debug, Args)]
 #[command(
     args_conflicts_with_subcommands = true,
+    mut_args(with_heading),
     after_help = "\
 EXAMPLES:
   cleave load --rate 200 --duration 1m --threshold 'p99<50ms'
   cleave load --split checkout                               measure what a process of its own costs checkout
   cleave load --compare together,apart                       measure the cost of splitting everything
+  cleave load --compare together,apart --split checkout      compare all three
   cleave load --demo --compare together,apart                the same with a demo shop that runs only meanwhile
   cleave load --scale frontend=2                             measure what replicas of one handler bring
   cleave load --verify together,apart                        find code that breaks when it is split
@@ -87,7 +90,7 @@ EXAMPLES:
   cleave load scenario --from session.har -o scenario.toml   write the requests of your own application
   cleave load repeat last                                    send the identical requests again
   cleave load --baseline main.json --junit load.xml          fail if the target became slower
-  cleave load --server https://HOST:7070 --target http://HOST:8080    measure a node on another machine
+  cleave load --target http://HOST:8080    measure any HTTP server
 
 EXIT CODES: 0 ok · 1 failed · 2 usage · 3 a threshold was missed · 4 the generator was the bottleneck ·
 5 worse than the baseline · 6 --verify found differences"
@@ -96,16 +99,15 @@ pub struct LoadArgs {
     #[command(subcommand)]
     command: Option<LoadCommand>,
 
-    /// URL that receives the requests
-    #[arg(long, value_name = "URL", default_value = "http://127.0.0.1:8080", value_parser = url)]
-    target: String,
+    /// URL that receives the requests [default: the ingress of the node]
+    #[arg(long, value_name = "URL", value_parser = url)]
+    target: Option<String>,
 
     #[command(flatten)]
     shop: ShopArgs,
 
-    /// URL of Cleave's API, for placements, CPU time and network bytes. One on another machine needs `https` and an
-    /// access token in CLEAVE_TOKEN
-    #[arg(long, value_name = "URL", default_value = SERVER, value_parser = client::server)]
+    /// The node's address, for placements, CPU time and network bytes [default: CLEAVE_SERVER, or http://127.0.0.1:7070]
+    #[arg(long, value_name = "URL", default_value = client::default_server(), hide_default_value = true, value_parser = client::server)]
     server: String,
 
     /// File with the requests to send; `cleave load scenario` creates one [default: the demo shop's mix]
@@ -180,8 +182,8 @@ pub struct LoadArgs {
     #[arg(long, value_name = "EXPR")]
     threshold: Vec<Threshold>,
 
-    /// Write the report as JSON; `-` is standard output
-    #[arg(long, value_name = "FILE")]
+    /// Print the report as JSON, or write it to a file
+    #[arg(long, value_name = "FILE", num_args = 0..=1, default_missing_value = "-")]
     json: Option<PathBuf>,
 
     /// Write the report as one HTML file
@@ -220,6 +222,19 @@ enum Spacing {
     Constant,
 }
 
+/// Puts an option below its heading in the help.
+fn with_heading(arg: Arg) -> Arg {
+    match arg.get_long().unwrap_or_default() {
+        "split" | "compare" | "scale" | "verify" | "faults" | "peak" => arg.help_heading("Experiments"),
+        "focus" | "find-knee" | "slo" | "visits" | "fault-handlers" | "operations" | "compare-policies" => {
+            arg.help_heading("Settings of experiments")
+        }
+        "threshold" | "baseline" | "json" | "html" | "junit" | "markdown" | "progress" | "name"
+        | "no-save" | "runs-dir" => arg.help_heading("Results"),
+        _ => arg,
+    }
+}
+
 /// Runs the command, with a demo shop of its own if requested.
 pub async fn run(mut args: LoadArgs) -> ExitCode {
     let scenario = match args.command.take() {
@@ -250,10 +265,10 @@ pub async fn run(mut args: LoadArgs) -> ExitCode {
         Err(error) => return fail(FAILED, &format!("{error:#}")),
     };
     if let Some(shop) = &shop {
-        args.target.clone_from(&shop.shop);
+        args.target = Some(shop.shop.clone());
         args.server.clone_from(&shop.api);
     }
-    let code = match args.resolve_split().await {
+    let code = match args.resolve().await {
         // Boxed, because it contains the futures of a whole run.
         Ok(()) => Box::pin(send(&args, scenario, baseline)).await,
         Err(error) => fail(error.exit_code(), &error.to_string()),
@@ -296,13 +311,13 @@ async fn send(args: &LoadArgs, scenario: Scenario, baseline: Option<Baseline>) -
     let has_traces = report.has_traces() && !args.shop.demo;
     if !args.is_json_shown() && !args.progress.is_json() && has_traces {
         let [from, to] = [began, Clock::system().unix_ms()].map(output::time);
-        let server = if args.server == SERVER {
+        let server = if args.server == client::default_server() {
             String::new()
         } else {
             format!(" --server {}", args.server)
         };
         eprint_line(&format!(
-            "sampled traces of this run: cleave trace --since {from} --until {to} --limit 100000 --export \
+            "sampled traces of this run: cleave trace ls --since {from} --until {to} -n 100000 --export \
              run.jsonl{server}"
         ));
     }
@@ -342,17 +357,24 @@ impl LoadArgs {
         !self.compare.is_empty() || self.split.is_requested()
     }
 
-    /// Sets the placements that `--split` compares. They depend on the running target.
-    async fn resolve_split(&mut self) -> Result<(), Error> {
+    fn target(&self) -> String {
+        self.target.clone().expect("`resolve` has set the target")
+    }
+
+    /// Sets what depends on the running node: the target, and the placements that `--split` compares.
+    async fn resolve(&mut self) -> Result<(), Error> {
         if self.split.is_requested() {
-            self.compare = self.split.sides(&self.server).await?;
+            self.compare = self.split.sides(&self.server, &self.compare).await?;
+            check_sides("--compare", &self.compare).map_err(Error::Usage)?;
             self.check_thresholds().map_err(Error::Usage)?;
+        }
+        if self.target.is_none() {
+            self.target = Some(default_target(&self.server).await?);
         }
         Ok(())
     }
 
     fn check(&self) -> Result<(), String> {
-        check_sides("--compare", &self.compare)?;
         check_sides("--verify", &self.verify.verify)?;
         if !self.is_comparison() && self.rate.len() > 1 {
             return Err("several values of --rate need --compare or --split".to_owned());
@@ -363,6 +385,11 @@ impl LoadArgs {
         if self.rate.len() > RATES_MAX {
             return Err(format!("--rate takes at most {RATES_MAX} values"));
         }
+        if self.split.is_requested() {
+            // Not all placements are known yet.
+            return Ok(());
+        }
+        check_sides("--compare", &self.compare)?;
         self.check_thresholds()
     }
 
@@ -411,7 +438,7 @@ fn check_sides(option: &str, sides: &[Side]) -> Result<(), String> {
 /// Returns the options that every kind of run has.
 fn options(args: &LoadArgs, scenario: Scenario) -> Options {
     Options {
-        target: args.target.clone(),
+        target: args.target(),
         server: client::for_server(&args.server),
         scenario,
         arrivals: match args.arrivals {

@@ -24,10 +24,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 #[command(after_help = "\
 EXAMPLES:
   cleave logs                               the newest lines of all handlers
-  cleave logs cart --follow                 print the lines of `cart` as they arrive
+  cleave logs cart -f                       print the lines of `cart` as they arrive
   cleave logs --level warn --since 10m      problems of the last ten minutes
   cleave logs --grep 'card declined'        lines with this text
-  cleave logs --trace 4bf92f3577b34da6a3ce929d0e0e4736   the lines of one request
+  cleave logs --trace ID   the lines of one request
 
 Lines include the output on stdout and stderr, which counts as `info` and `warn`. `[logs] retention` in cleave.toml
 limits their size.")]
@@ -165,7 +165,7 @@ impl LogsArgs {
     }
 }
 
-/// Formats a line: time in UTC, level, handler and node, message.
+/// Formats a line: time, level, handler and node, message.
 fn text(line: &LogLine) -> String {
     let record = &line.record;
     let time = time((record.unix_ns / 1_000_000).cast_signed());
@@ -178,6 +178,6 @@ fn text(line: &LogLine) -> String {
         "{time}  {:<8}  {}{node}  {}\n",
         escape(&record.level),
         record.handler,
-        escape(&record.message)
+        super::output::log_text(&record.message)
     )
 }

@@ -1,4 +1,4 @@
-//! `cleave ls`: lists handlers, nodes, edges or queues as tables.
+//! The tables of handlers, nodes, edges and queues, and the hidden `cleave ls`, which prints any of them.
 
 mod foreign_edges;
 
@@ -20,21 +20,20 @@ use super::error::{ApiError, Error};
 use super::output::{Table, duration, enum_name, eprint_line, list, print, print_json, size};
 use super::trace::parse_time;
 
-/// Arguments of `cleave ls`.
+/// Arguments of `cleave handler ls`.
 #[derive(Debug, Args)]
-#[command(after_help = "\
-EXAMPLES:
-  cleave ls                    handlers: their state and exports
-  cleave ls nodes              processes, with their CPU time and memory
-  cleave ls edges              edges, with call counts, transport and latency
-  cleave ls edges --json       the same with all metrics, for scripts
-  cleave ls edges --foreign    only edges of services outside Cleave, from their stored traces
-  cleave ls queues             queues, what hinders them, and the durability of their engine")]
 pub(super) struct LsArgs {
     /// Resource to list
     #[arg(value_enum, default_value_t = Resource::Handlers)]
     what: Resource,
 
+    #[command(flatten)]
+    edges: EdgesArgs,
+}
+
+/// Arguments of `cleave edge ls`.
+#[derive(Debug, Args)]
+pub(super) struct EdgesArgs {
     /// Only the edges of services outside Cleave. With --json, they need this option
     #[arg(long)]
     foreign: bool,
@@ -60,11 +59,11 @@ enum Resource {
 }
 
 pub(super) async fn run(args: &LsArgs) -> Result<(), Error> {
-    let remote = &args.remote;
+    let remote = &args.edges.remote;
     match args.what {
-        Resource::Edges => list_edges(args).await,
-        _ if args.foreign => Err(Error::Usage(
-            "--foreign applies only to edges; write `cleave ls edges --foreign`".to_owned(),
+        Resource::Edges => list_edges(&args.edges).await,
+        _ if args.edges.foreign => Err(Error::Usage(
+            "--foreign applies only to edges; write `cleave edge ls --foreign`".to_owned(),
         )),
         Resource::Handlers => remote.print_list(&endpoints::HANDLERS, handlers).await,
         Resource::Nodes => remote.print_list(&endpoints::NODES, nodes).await,
@@ -72,7 +71,7 @@ pub(super) async fn run(args: &LsArgs) -> Result<(), Error> {
     }
 }
 
-async fn list_edges(args: &LsArgs) -> Result<(), Error> {
+pub(super) async fn list_edges(args: &EdgesArgs) -> Result<(), Error> {
     let (remote, since, until) = (&args.remote, args.since, args.until);
     let query = ForeignEdgesQuery { since, until };
     let foreign = remote
@@ -98,10 +97,9 @@ async fn list_edges(args: &LsArgs) -> Result<(), Error> {
     remote.print_list(&endpoints::EDGES, both).await
 }
 
-fn handlers(handlers: &[Handler]) -> String {
+pub(super) fn handlers(handlers: &[Handler]) -> String {
     if handlers.is_empty() {
-        return "no handlers yet; copy a component into the handlers directory, e.g. `cp my.wasm data/handlers/`\n"
-            .to_owned();
+        return "no handlers yet; add one with `cleave deploy FILE`\n".to_owned();
     }
     let mut table = Table::new(
         &[
@@ -167,7 +165,7 @@ fn note(handler: &Handler, text: &str) -> String {
     format!("{}: {}\n", escape(handler.display_name()), escape(text))
 }
 
-fn state(handler: &Handler) -> String {
+pub(super) fn state(handler: &Handler) -> String {
     match (&handler.state, &handler.compiling) {
         (HandlerState::Loading, Some(progress)) => progress.to_string(),
         (HandlerState::Loading, None) => "loading".to_owned(),
@@ -185,7 +183,7 @@ fn state(handler: &Handler) -> String {
     }
 }
 
-fn nodes(nodes: &[Node]) -> String {
+pub(super) fn nodes(nodes: &[Node]) -> String {
     let mut table = Table::new(
         &[
             "NODE", "STATE", "PID", "STARTS", "CPU", "MEMORY", "SENT", "RECEIVED", "ADDRESS", "HANDLERS",
@@ -361,7 +359,7 @@ fn engine(queue: &Queue) -> String {
 }
 
 /// Returns everything that prevents the queue from accepting or processing messages, with the remedies.
-fn obstacles(queue: &Queue) -> Vec<String> {
+pub(super) fn obstacles(queue: &Queue) -> Vec<String> {
     let mut obstacles = Vec::new();
     if queue.paused {
         obstacles.push(format!(

@@ -16,6 +16,7 @@ use super::Remote;
 use super::client::Client;
 use super::error::Error;
 use super::output::{Table, duration, enum_name, eprint_line, list, print, print_json, size};
+use super::show::{ShowArgs, not_found};
 
 /// Output for a node without machines.
 pub(super) const NO_CLUSTER: &str = "this node has no cluster; start it with `cleave up --listen IP:7443`\n";
@@ -31,7 +32,7 @@ EXAMPLES:
   cleave machine ls                    state, load and clock of all machines
   cleave machine token create          prints the command for the next machine
   cleave machine drain b               moves its handlers to other machines, without a failed call
-  cleave machine remove b              drains it, then removes it from the cluster")]
+  cleave machine rm b                  drains it, then removes it from the cluster")]
 pub(super) struct MachineArgs {
     #[command(subcommand)]
     command: MachineCommand,
@@ -44,10 +45,13 @@ enum MachineCommand {
         #[command(flatten)]
         remote: Remote,
     },
+    /// Show a machine
+    Show(ShowArgs),
     /// Move all handlers of a machine to others
     Drain(DrainArgs),
     /// Remove a machine from the cluster. It needs a new token to join again
-    Remove(RemoveArgs),
+    #[command(alias = "remove")]
+    Rm(RemoveArgs),
     /// Create, list and revoke the tokens with which machines join
     Token(token::TokenArgs),
 }
@@ -76,8 +80,8 @@ struct DrainArgs {
 #[derive(Debug, Args)]
 #[command(after_help = "\
 EXAMPLES:
-  cleave machine remove b
-  cleave machine remove b --force      do not wait for its handlers, for example after it has failed")]
+  cleave machine rm b
+  cleave machine rm b --force          do not wait for its handlers, for example after it has failed")]
 struct RemoveArgs {
     /// Name of the machine
     machine: MachineName,
@@ -98,7 +102,11 @@ pub(super) async fn run(args: &MachineArgs) -> Result<(), Error> {
     match &args.command {
         MachineCommand::Ls { remote } => remote.print_list(&endpoints::MACHINES, table).await,
         MachineCommand::Drain(args) => drain(args).await,
-        MachineCommand::Remove(args) => remove(args).await,
+        MachineCommand::Show(args) => {
+            args.run("machine", &endpoints::MACHINES, |machine| machine.name.as_str())
+                .await
+        }
+        MachineCommand::Rm(args) => remove(args).await,
         MachineCommand::Token(args) => token::run(args).await,
     }
 }
@@ -156,7 +164,7 @@ async fn wait_until_empty(client: &Client, name: &MachineName, timeout: Duration
         }
         if began.elapsed() >= timeout {
             return Err(Error::Failed(format!(
-                "{} still runs on `{name}` after {}; `cleave place` shows the reason, and `cleave machine remove {name} \
+                "{} still runs on `{name}` after {}; `cleave place` shows the reason, and `cleave machine rm {name} \
                  --force` does not wait",
                 list(&nodes),
                 humantime::format_duration(timeout)
@@ -179,7 +187,7 @@ async fn obstacle(client: &Client, name: &MachineName) -> Result<Option<String>,
 async fn find(client: &Client, name: &MachineName) -> Result<Machine, Error> {
     let page = client.fetch(&endpoints::MACHINES).await?;
     let found = page.items.into_iter().find(|machine| machine.name == *name);
-    found.ok_or_else(|| Error::Failed(format!("there is no machine `{name}`; see `cleave machine ls`")))
+    found.ok_or_else(|| not_found("machine", name.as_str()))
 }
 
 /// Returns the nodes that serve calls on a machine, and those whose processes are still ending.

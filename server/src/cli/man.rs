@@ -5,11 +5,11 @@
 
 use std::path::{Path, PathBuf};
 
-use clap::{Args, Command, CommandFactory};
+use clap::{Args, Command};
 use clap_mangen::Man;
 
-use super::Cli;
 use super::error::Error;
+use super::help;
 
 /// Arguments of `cleave man`.
 #[derive(Debug, Args)]
@@ -37,7 +37,7 @@ fn failed(path: &Path, error: &std::io::Error) -> Error {
 
 /// Returns file names and contents.
 fn pages() -> Result<Vec<(String, Vec<u8>)>, Error> {
-    let mut program = Cli::command().disable_help_subcommand(true);
+    let mut program = help::command().disable_help_subcommand(true);
     program.build();
     let mut pages = Vec::new();
     add(&program, &mut pages)
@@ -136,12 +136,13 @@ mod tests {
         for name in [
             "cleave.1",
             "cleave-up.1",
+            "cleave-node-restart.1",
             "cleave-queue-retry.1",
             "cleave-completions.1",
         ] {
             assert!(names.contains(&name), "{name} is not in {names:?}");
         }
-        for name in ["cleave-node.1", "cleave-man.1", "cleave-help.1"] {
+        for name in ["cleave-drain.1", "cleave-man.1", "cleave-help.1"] {
             assert!(!names.contains(&name), "{name}");
         }
     }

@@ -15,9 +15,9 @@ use rmcp::model::{
 use rmcp::service::{RequestContext, RoleServer, ServerInitializeError};
 use rmcp::{ErrorData, ServerHandler, ServiceExt as _};
 
+use super::Remote;
 use super::client;
 use super::error::Error;
-use super::{Remote, SERVER};
 use requests::Requests;
 use tools::Tool;
 
@@ -35,15 +35,15 @@ tools search traces and logs, show handlers with their WIT, and compare placemen
 functions, change the placement, and restart or stop handlers.
 
 EXAMPLES:
-  cleave mcp                                    read only, for the node at http://127.0.0.1:7070
+  cleave mcp                                    read only
   cleave mcp --allow-writes
   cleave mcp --server http://127.0.0.1:7071
 
 Most agents read their servers from a JSON file:
   { \"mcpServers\": { \"cleave\": { \"command\": \"cleave\", \"args\": [\"mcp\"] } } }")]
 pub(super) struct McpArgs {
-    /// The node's address
-    #[arg(long, value_name = "URL", default_value = SERVER, value_parser = client::server)]
+    /// The node's address [default: CLEAVE_SERVER, or http://127.0.0.1:7070]
+    #[arg(long, value_name = "URL", default_value = client::default_server(), hide_default_value = true, value_parser = client::server)]
     server: String,
 
     /// Offer tools that call functions and change the node

@@ -190,7 +190,7 @@ async fn find_on_node(remote: &Remote, interface: &InterfaceName, known: &[Strin
     let Some((handler, _)) = provider else {
         let exported = exports.iter().map(|(_, export)| export.as_str());
         return Err(Error::Failed(format!(
-            "no handler exports `{interface}`{}; `cleave ls` lists all exports",
+            "no handler exports `{interface}`{}; `cleave handler ls` lists all exports",
             did_you_mean(interface, exported.chain(known.iter().map(String::as_str)))
         )));
     };

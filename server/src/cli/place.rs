@@ -6,13 +6,13 @@ use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use cleave_node::config;
 use protocol::api::endpoints;
-use protocol::api::placement::Placement;
+use protocol::api::placement::{Placement, PlacementStatus};
 use protocol::transport::{Bandwidth, Delay, Loss};
 use protocol::{HandlerName, TransportOptions, TransportSetting};
 
 use super::Remote;
 use super::error::Error;
-use super::output::{print, print_json};
+use super::output::{eprint_line, print, print_json};
 use super::split::Deployment;
 use super::wait_for_placement::{apply_and_wait, warn_config_differs};
 use crate::cli::placement_summary::summary;
@@ -28,15 +28,15 @@ between nodes it is uds, tcp (with TLS) or quic. With fastest, calls within a no
 the machine use uds, and those to other machines quic.
 
 Delay, jitter, loss and bandwidth apply between nodes, in each direction. A file can set the same keys for single edges,
-in sections [edge.\"CALLER -> INTERFACE\"]. `cleave ls edges` marks settings that have no effect in the current
-placement.
+in sections [edge.\"CALLER -> INTERFACE\"]. A new placement ends the settings of the one before, except those of edges
+in cleave.toml. `cleave edge ls` marks settings that have no effect in the current placement.
 
 EXAMPLES:
   cleave place apart
   cleave place --split checkout    checkout in a process of its own, the rest as it is
   cleave place groups.toml         a file with [placement], mode = \"groups\" and groups = [[\"cart\", \"checkout\"]]
-  cleave place apart --transport uds --delay 2ms --jitter 500us --loss 1% --bandwidth 100Mbit/s
-  cleave place apart+uds+2ms+~500us+1%+100Mbit/s        the same
+  cleave place apart --transport uds --delay 2ms --jitter 500us --loss 1%
+  cleave place apart+uds+2ms+~500us+1%        the same
   cleave place --transport tcp     keep the placement, change only the transport
   cleave place apart+fastest       Unix sockets within the machine, QUIC to other machines
   cleave place                     show the current placement")]
@@ -84,7 +84,7 @@ fn transport_parser() -> impl TypedValueParser<Value = TransportSetting> {
 
 impl PlaceArgs {
     /// Returns the requested placement, or `None` if the arguments request no change.
-    async fn requested_placement(&self) -> Result<Option<Placement>, Error> {
+    async fn requested_placement(&self, current: &PlacementStatus) -> Result<Option<Placement>, Error> {
         let options = TransportOptions {
             transport: self.transport,
             delay: self.delay,
@@ -94,10 +94,15 @@ impl PlaceArgs {
         };
         let mut placement = match &self.placement {
             Some(text) => {
-                config::placement_argument(text).map_err(|error| Error::Usage(error.to_string()))?
+                let mut new =
+                    config::placement_argument(text).map_err(|error| Error::Usage(error.to_string()))?;
+                if new.edges.is_empty() {
+                    new.edges.clone_from(&current.file.edges);
+                }
+                new
             }
             None if options.is_empty() && self.split.is_empty() => return Ok(None),
-            None => self.remote.client().fetch(&endpoints::PLACEMENT).await?.desired,
+            None => current.desired.clone(),
         };
         if !self.split.is_empty() {
             let deployment = Deployment::read(&self.remote.client()).await?;
@@ -109,10 +114,20 @@ impl PlaceArgs {
 }
 
 pub(super) async fn run(args: &PlaceArgs) -> Result<(), Error> {
-    let status = match args.requested_placement().await? {
-        None => args.remote.client().fetch(&endpoints::PLACEMENT).await?,
-        Some(placement) => apply_and_wait(&args.remote, &endpoints::PLACE, &placement, args.timeout).await?,
-    };
+    let mut status = args.remote.client().fetch(&endpoints::PLACEMENT).await?;
+    if let Some(placement) = args.requested_placement(&status).await? {
+        // Without the field, the node would keep the settings of edges.
+        let mut body = serde_json::json!(placement);
+        body["edges"] = serde_json::json!(placement.edges);
+        let before = status.desired.edges;
+        status = apply_and_wait(&args.remote, &endpoints::PLACE.cast(), &body, args.timeout).await?;
+        for (edge, options) in before
+            .iter()
+            .filter(|(edge, _)| !placement.edges.contains_key(*edge))
+        {
+            eprint_line(&format!("edge {edge}: {options} no longer applies"));
+        }
+    }
     if args.remote.json {
         return print_json(&status);
     }

@@ -20,14 +20,16 @@ const APPLY_TIMEOUT: Duration = Duration::from_secs(20);
 /// Arguments of `cleave policy`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-A change applies to all nodes and lasts until the home node restarts; cleave.toml has the same settings. `cleave ls edges`
+A change applies to all nodes and lasts until the home node restarts; cleave.toml has the same settings. `cleave edge ls`
 shows what the policies do, and traces have it as `cleave.policy`.
 
 EXAMPLES:
   cleave policy set 'frontend -> shop:ad/ad' --breaker                   stop calling after 5 failures in a row
   cleave policy set 'frontend -> shop:ad/ad' --idempotent get-ads        try a failed call twice more
-  cleave policy set 'frontend -> shop:ad/ad' --fallback '{\"get-ads\": {\"ok\": []}}'
+  cleave policy set 'frontend -> shop:ad/ad' \\
+  --fallback '{\"get-ads\": {\"ok\": []}}'
   cleave policy set / --rate-limit 100/s                                 limit the root route of the ingress
+  cleave policy show 'frontend -> shop:ad/ad'
   cleave policy rm 'frontend -> shop:ad/ad' breaker                      keep the rest of its policy
   cleave policy off                                                      see how the system behaves without any")]
 pub(super) struct PolicyArgs {
@@ -39,6 +41,15 @@ pub(super) struct PolicyArgs {
 enum PolicyCommand {
     /// List the policies
     Ls {
+        #[command(flatten)]
+        remote: Remote,
+    },
+    /// Show the policies that apply to an edge or a route
+    Show {
+        /// An edge, as 'CALLER -> INTERFACE', or a route of the ingress, as /api; / is its root
+        #[arg(value_parser = target)]
+        target: Target,
+
         #[command(flatten)]
         remote: Remote,
     },
@@ -67,6 +78,7 @@ enum Target {
 }
 
 #[derive(Debug, Args)]
+#[command(override_usage = "cleave policy set [OPTIONS] <TARGET> <--breaker|--retries <N>|...>")]
 #[group(id = "policy", required = true, multiple = true, args = [
     "breaker", "failures", "pause", "rate_limit", "idempotent", "retries", "fallback",
 ])]
@@ -153,6 +165,7 @@ pub(super) async fn run(args: &PolicyArgs) -> Result<(), Error> {
     let client = |remote: &Remote| remote.client().waiting(APPLY_TIMEOUT);
     let (remote, settings) = match &args.command {
         PolicyCommand::Ls { remote } => (remote, remote.client().fetch(&endpoints::POLICIES).await?),
+        PolicyCommand::Show { target, remote } => (remote, applying(&remote.client(), target).await?),
         PolicyCommand::Set(args) => (&args.remote, set(&client(&args.remote), args).await?),
         PolicyCommand::Rm(args) => (&args.remote, remove(&client(&args.remote), args).await?),
         PolicyCommand::On { switch, max_wait } => {
@@ -189,6 +202,24 @@ impl SwitchArgs {
             retries: named(Switch::Retries),
         }
     }
+}
+
+/// Returns the settings without those of other edges and routes.
+async fn applying(client: &Client, target: &Target) -> Result<PolicySettings, Error> {
+    let mut settings = client.fetch(&endpoints::POLICIES).await?;
+    settings.edges = match target {
+        Target::Edge(edge) => Vec::from_iter(settings.of_edge(&edge.caller, &edge.interface).cloned()),
+        Target::Route(route) if route.starts_with('/') => Vec::new(),
+        Target::Route(text) => {
+            return Err(Error::Usage(format!(
+                "`{text}` is neither an edge, as 'CALLER -> INTERFACE', nor a route, as /api"
+            )));
+        }
+    };
+    settings
+        .routes
+        .retain(|limit| matches!(target, Target::Route(route) if *route == limit.route));
+    Ok(settings)
 }
 
 async fn set(client: &Client, args: &SetArgs) -> Result<PolicySettings, Error> {

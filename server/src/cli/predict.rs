@@ -24,9 +24,12 @@ use protocol::api::placement::Placement;
 use super::Remote;
 use super::client;
 use super::error::Error;
-use super::load::{measured_time, progress_sink, rate, read_scenario, stop_on_ctrl_c, time, url};
+use super::load::{
+    default_target, measured_time, progress_sink, rate, read_scenario, stop_on_ctrl_c, time, url,
+};
 use super::output::{eprint_line, print, print_json_text};
 use super::split::{Deployment, is_alone};
+use super::trace::parse_time;
 
 /// Default age of the stored requests of handlers.
 const AGE_DEFAULT: Duration = Duration::from_secs(10 * 60);
@@ -63,7 +66,7 @@ EXAMPLES:
   cleave predict --processes 3 --output best.toml  the best placement for three processes, for `cleave place`
   cleave predict --traces traces/                  which merge saves most, and which module is cheapest to split off
   cleave predict --traces traces/ --merge search,geo
-  cleave predict --traces traces/ --split billing --by namespace --call-cost 500us
+  cleave predict --traces traces/ --split billing --by namespace
 
 EXIT CODES: 0 ok, also if the traces allow no number · 1 failed · 2 usage")]
 pub struct PredictArgs {
@@ -100,7 +103,7 @@ pub struct PredictArgs {
     processes: Option<u16>,
 
     /// With --processes: write the proposal as a placement file
-    #[arg(long, value_name = "FILE", requires = "processes", conflicts_with_all = ["split", "merge", "placement", "run", "traces", "stored", "by", "call_cost"])]
+    #[arg(long, short, value_name = "FILE", requires = "processes", conflicts_with_all = ["split", "merge", "placement", "run", "traces", "stored", "by", "call_cost"])]
     output: Option<PathBuf>,
 
     /// Also write the report as one HTML page
@@ -111,8 +114,8 @@ pub struct PredictArgs {
     #[arg(long)]
     run: bool,
 
-    /// Maximum age of the stored requests [default: 10m for handlers, any for other systems]
-    #[arg(long, value_name = "D", conflicts_with = "run", value_parser = humantime::parse_duration)]
+    /// Only requests after this: an age or a time [default: 10m for handlers, any for other systems]
+    #[arg(long, value_name = "WHEN", conflicts_with = "run", value_parser = age)]
     since: Option<Duration>,
 
     /// With --run: requests per second
@@ -127,9 +130,9 @@ pub struct PredictArgs {
     #[arg(long, value_name = "D", default_value = "4s", requires = "run", value_parser = time)]
     warmup: Duration,
 
-    /// With --run: URL that receives the requests
-    #[arg(long, value_name = "URL", default_value = "http://127.0.0.1:8080", requires = "run", value_parser = url)]
-    target: String,
+    /// With --run: URL that receives the requests [default: the ingress of the node]
+    #[arg(long, value_name = "URL", requires = "run", value_parser = url)]
+    target: Option<String>,
 
     /// With --run: scenario file [default: the example shop's mix]
     #[arg(long, value_name = "FILE", requires = "run")]
@@ -184,7 +187,7 @@ async fn predict(args: &PredictArgs) -> Result<(), Error> {
         }
     } else {
         match other_placement(args, &deployment) {
-            Ok(predict) => return predict_placement(args, &predict).await,
+            Ok(predict) => return predict_placement(args, predict).await,
             Err(error) => error,
         }
     };
@@ -201,11 +204,14 @@ async fn predict(args: &PredictArgs) -> Result<(), Error> {
     }
 }
 
-async fn predict_placement(args: &PredictArgs, predict: &Predict) -> Result<(), Error> {
+async fn predict_placement(args: &PredictArgs, mut predict: Predict) -> Result<(), Error> {
+    if args.run && args.target.is_none() {
+        predict.options.target = default_target(&args.remote.server).await?;
+    }
     let (handle, stop) = stop::channel();
     let sink = progress_sink(args.remote.json);
     let report = tokio::select! {
-        report = load::experiments::predict::run(predict, &stop, &sink) => report,
+        report = load::experiments::predict::run(&predict, &stop, &sink) => report,
         never = stop_on_ctrl_c(handle) => match never {},
     };
     let report = report.map_err(|error| Error::Failed(format!("{error:#}")))?;
@@ -218,6 +224,12 @@ async fn predict_placement(args: &PredictArgs, predict: &Predict) -> Result<(), 
     } else {
         print(&document.to_text())
     }
+}
+
+/// Parses an age, or a time as its age.
+fn age(text: &str) -> Result<Duration, String> {
+    let age = |unix_ms| Duration::from_millis(Clock::system().now_ms().saturating_sub(unix_ms));
+    humantime::parse_duration(text).or_else(|_| parse_time(text).map(age))
 }
 
 fn write_file(path: &Path, text: &str) -> Result<(), Error> {
@@ -249,7 +261,7 @@ pub(super) async fn predict_stored(
         rate: 0.0,
         duration: Duration::ZERO,
         warmup: Duration::ZERO,
-        target: String::new(),
+        target: None,
         scenario: None,
         seed: None,
         remote: Remote { server, json: true },
@@ -278,7 +290,7 @@ fn prediction(args: &PredictArgs, deployment: &Deployment) -> Result<Predict, Er
     let (current, target) = places(args, deployment)?;
     Ok(Predict {
         options: Options {
-            target: args.target.clone(),
+            target: args.target.clone().unwrap_or_default(),
             server: client::for_server(&args.remote.server),
             scenario,
             arrivals: Arrivals::Poisson,
@@ -344,7 +356,7 @@ fn handler_names<'n>(names: impl Iterator<Item = &'n str>) -> Result<Vec<Handler
         .collect()
 }
 
-/// Takes replicas and edges over from the current placement if the requested one has none, as `cleave place` does.
+/// Takes replicas and edges over from the current placement if the requested one has none, as a measurement does.
 fn with_current_settings(mut requested: Placement, current: &Placement) -> Placement {
     if requested.replicas.is_empty() {
         requested.replicas.clone_from(&current.replicas);

@@ -14,9 +14,9 @@ use protocol::format::plural;
 
 use super::Remote;
 use super::error::Error;
-use super::ls;
 use super::output::{print, print_json};
 use super::trace::parse_time;
+use super::{ls, work};
 
 pub(super) use publish::{MessageArgs, send};
 
@@ -34,8 +34,7 @@ EXAMPLES:
   cleave queue pause news                           accept messages, but do not process them
   cleave queue purge news --state dead --yes        delete all dead messages
   cleave queue move news --to redis://host          store its messages in another engine
-
-To process messages in the foreground, see `cleave work --help`.")]
+  cleave queue work news                            process messages in the foreground")]
 pub(super) struct QueueArgs {
     #[command(subcommand)]
     command: QueueCommand,
@@ -58,9 +57,19 @@ enum QueueCommand {
     /// Retry dead messages with a fresh set of attempts
     Retry(selection::RetryArgs),
     /// Delete messages, also those that are being processed
-    Delete(selection::DeleteArgs),
+    #[command(alias = "delete")]
+    Rm(selection::DeleteArgs),
     /// Delete all messages of a queue
     Purge(selection::PurgeArgs),
+    /// Process messages in the foreground, and print each attempt
+    #[command(after_help = work::NOTES)]
+    Work {
+        /// Queue name
+        queue: QueueName,
+
+        #[command(flatten)]
+        options: work::Options,
+    },
     /// Process no more messages; the queue still accepts new ones
     Pause(ControlArgs),
     /// Process messages again after `pause`
@@ -130,8 +139,9 @@ pub(super) async fn run(args: &QueueArgs) -> Result<(), Error> {
         QueueCommand::Peek(args) => show::peek(args).await,
         QueueCommand::Publish(args) => publish::publish(args).await,
         QueueCommand::Retry(args) => selection::retry(args).await,
-        QueueCommand::Delete(args) => selection::delete(args).await,
+        QueueCommand::Rm(args) => selection::delete(args).await,
         QueueCommand::Purge(args) => selection::purge(args).await,
+        QueueCommand::Work { queue, options } => work::work(queue, options).await,
         QueueCommand::Pause(args) => set_paused(args, true).await,
         QueueCommand::Resume(args) => set_paused(args, false).await,
         QueueCommand::Replay(args) => replay(args).await,

@@ -5,17 +5,25 @@
 use std::fmt::Write as _;
 use std::path::Path;
 
-use clap::{Arg, Command, CommandFactory as _};
+use clap::{Arg, Command};
 
-use super::Cli;
+use super::help;
 
 const EXAMPLE: &str = include_str!("../../../examples/cleave.toml");
 
 #[test]
 fn reference_of_commands_is_current() {
-    let mut program = Cli::command().disable_help_subcommand(true);
+    let mut program = help::command().disable_help_subcommand(true);
     program.build();
     let mut page = String::from("# Commands\n\nThis page is generated from `cleave COMMAND --help`.\n");
+    page.push_str("\n| group | commands |\n|---|---|\n");
+    for (heading, names) in help::GROUPS {
+        let links: Vec<String> = names
+            .iter()
+            .map(|name| format!("[{name}](#cleave-{name})"))
+            .collect();
+        writeln!(page, "| {heading} | {} |", links.join(", ")).unwrap();
+    }
     add_command(&mut program, &mut page);
     check("cli.md", &page);
 }

@@ -10,6 +10,7 @@ use protocol::format::age;
 use super::Remote;
 use super::error::Error;
 use super::output::{Table, time};
+use super::show::ShowArgs;
 
 /// Arguments of `cleave schedule`.
 #[derive(Debug, Args)]
@@ -32,10 +33,19 @@ enum ScheduleCommand {
         #[command(flatten)]
         remote: Remote,
     },
+    /// Show a schedule
+    Show(ShowArgs),
 }
 
 pub(super) async fn run(args: &ScheduleArgs) -> Result<(), Error> {
-    let ScheduleCommand::Ls { remote } = &args.command;
+    let remote = match &args.command {
+        ScheduleCommand::Ls { remote } => remote,
+        ScheduleCommand::Show(args) => {
+            return args
+                .run("schedule", &endpoints::SCHEDULES, |item| item.name.as_str())
+                .await;
+        }
+    };
     let now_ms = Clock::system().unix_ms();
     remote
         .print_list(&endpoints::SCHEDULES, |items| table(items, now_ms))

@@ -13,7 +13,7 @@ fn verify_cli() {
     Cli::command().debug_assert();
 }
 
-/// Command lines from the documentation.
+/// Valid command lines, also in forms that the help hides.
 const ACCEPTED: &[&str] = &[
     "cleave demo",
     "cleave demo --data shop --placement apart --ui 127.0.0.1:7071 --ingress 127.0.0.1:8081 --no-open",
@@ -127,6 +127,14 @@ const ACCEPTED: &[&str] = &[
     "cleave mcp",
     "cleave mcp --allow-writes --server http://127.0.0.1:7071",
     "cleave node",
+    "cleave node restart catalog --timeout 5s",
+    "cleave trace -f -n 5 --min-duration 500us",
+    "cleave trace --min-ms 50",
+    "cleave trace ls --since 10m --export run.jsonl",
+    "cleave trace show 4bf92f3577b34da6a3ce929d0e0e4736 --export one.json",
+    "cleave canary rm cart",
+    "cleave queue work emails --tries 3",
+    "cleave load --json --compare together --split cart",
     "cleave completions zsh",
     "cleave man pages",
 ];
@@ -187,6 +195,10 @@ const REJECTED: &[&str] = &[
     "cleave call Catalog list",
     "cleave call shop:catalog/catalog",
     "cleave trace 123",
+    "cleave trace show",
+    "cleave trace --min-duration 50",
+    "cleave deploy",
+    "cleave edge show cart",
     "cleave trace --status maybe",
     "cleave trace --limit 0",
     "cleave trace --follow --query status=error",
@@ -279,31 +291,14 @@ fn services_and_containers_start_with_valid_arguments() {
 }
 
 #[test]
-fn help_has_examples_and_hides_internal_commands() {
-    let help = Cli::command().render_long_help().to_string();
-    assert!(help.contains("EXAMPLES") && help.contains("EXIT CODES"));
-    assert!(!help.contains("\n  node") && !help.contains("\n  man"), "{help}");
-    for command in Cli::command().get_subcommands_mut() {
-        let name = command.get_name().to_owned();
-        let help = command.render_long_help().to_string();
-        if name != "node" {
-            assert!(help.contains("EXAMPLES"), "{name}");
-        }
-    }
-}
-
-/// Terminals break lines within words.
-#[test]
-fn help_about_messages_fits_a_terminal() {
-    let mut command = Cli::command().term_width(80);
-    command.build();
-    let queue = command.find_subcommand_mut("queue").expect("a command");
-    for name in ["show", "peek", "retry", "delete", "purge"] {
-        let command = queue.find_subcommand_mut(name).expect("a command");
-        let help = command.render_help().to_string();
-        for line in help.lines() {
-            assert!(line.chars().count() <= 80, "{name}: {line}");
-        }
+fn every_command_has_examples() {
+    let program = help::command();
+    for command in program.get_subcommands().filter(|command| !command.is_hide_set()) {
+        let notes = command
+            .get_after_help()
+            .map(ToString::to_string)
+            .unwrap_or_default();
+        assert!(notes.contains("EXAMPLES:\n"), "{}", command.get_name());
     }
 }
 

@@ -11,6 +11,7 @@ use serde_json::json;
 use super::Remote;
 use super::error::Error;
 use super::output::{Table, enum_name, eprint_line, print, print_json};
+use super::show::ShowArgs;
 
 /// Arguments of `cleave token`.
 #[derive(Debug, Args)]
@@ -22,8 +23,8 @@ EXAMPLES:
   cleave token create ada --role admin                     prints the token once
   cleave token create prometheus --role view --expires 90d
   cleave token create collector --role ingest              for OpenTelemetry's exporters on other machines
-  cleave token revoke 3f2a9c0d51e8b746                     ends its sessions, too
-  CLEAVE_TOKEN=cleave1-… cleave ls --server https://10.0.0.1:7070")]
+  cleave token rm 3f2a9c0d51e8b746                         ends its sessions, too
+  export CLEAVE_SERVER=https://10.0.0.1:7070 CLEAVE_TOKEN=cleave1-…")]
 pub(super) struct TokenArgs {
     #[command(subcommand)]
     command: TokenCommand,
@@ -38,8 +39,11 @@ enum TokenCommand {
         #[command(flatten)]
         remote: Remote,
     },
+    /// Show a token, without its secret
+    Show(ShowArgs),
     /// Revoke a token. Its user loses access at once
-    Revoke(RevokeArgs),
+    #[command(alias = "revoke")]
+    Rm(RevokeArgs),
 }
 
 #[derive(Debug, Args)]
@@ -100,7 +104,8 @@ pub(super) async fn run(args: &TokenArgs) -> Result<(), Error> {
                 .print_list(&endpoints::TOKENS, |items| table(items, Clock::system().now_ms()))
                 .await
         }
-        TokenCommand::Revoke(args) => revoke(args, &endpoints::REVOKE_TOKEN).await,
+        TokenCommand::Show(args) => args.run("token", &endpoints::TOKENS, |token| &token.id).await,
+        TokenCommand::Rm(args) => revoke(args, &endpoints::REVOKE_TOKEN).await,
     }
 }
 
@@ -130,7 +135,7 @@ async fn create(args: &CreateArgs) -> Result<(), Error> {
         Role::Ingest => format!(
             "set OTEL_EXPORTER_OTLP_ENDPOINT={server} and OTEL_EXPORTER_OTLP_HEADERS=authorization=Bearer%20TOKEN"
         ),
-        _ => format!("log in with it at {server}, or set it as CLEAVE_TOKEN and use --server {server}"),
+        _ => format!("log in with it at {server}, or set it as CLEAVE_TOKEN, with CLEAVE_SERVER={server}"),
     };
     eprint_line(&format!("{usage}; it is not shown again:"));
     print(&format!("{}\n", created.token))

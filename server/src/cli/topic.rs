@@ -12,6 +12,7 @@ use super::Remote;
 use super::error::Error;
 use super::output::{Table, list};
 use super::queue::{MessageArgs, send};
+use super::show::ShowArgs;
 
 /// Arguments of `cleave topic`.
 #[derive(Debug, Args)]
@@ -35,6 +36,8 @@ enum TopicCommand {
         #[command(flatten)]
         remote: Remote,
     },
+    /// Show a topic
+    Show(ShowArgs),
     /// Publish a message, or one for each line of a file
     Publish(Box<PublishArgs>),
 }
@@ -43,7 +46,7 @@ enum TopicCommand {
 #[command(after_help = "\
 EXAMPLES:
   cleave topic publish news 'Hello'
-  cleave topic publish news --file letter.html --header content-type:text/html")]
+  cleave topic publish news --file a.html --header content-type:text/html")]
 struct PublishArgs {
     /// Topic name
     topic: QueueName,
@@ -62,6 +65,10 @@ pub(super) async fn run(args: &TopicArgs) -> Result<(), Error> {
                 .print_list(&endpoints::TOPICS, |items| {
                     table(items, Clock::system().unix_ms())
                 })
+                .await
+        }
+        TopicCommand::Show(args) => {
+            args.run("topic", &endpoints::TOPICS, |topic| topic.name.as_str())
                 .await
         }
         TopicCommand::Publish(args) => {

@@ -7,14 +7,15 @@ mod pagination;
 mod tree;
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
-use clap::Args;
+use clap::{Args, Subcommand};
 use cleave_core::text::escape;
 use cleave_traces::otlp::service_slug;
 use protocol::api::endpoints;
 use protocol::api::events::Event;
 use protocol::api::logs::LINES_MAX;
-use protocol::api::traces::{TraceQuery, TraceSort, TraceSummary};
+use protocol::api::traces::{TracePage, TraceQuery, TraceSort, TraceSummary};
 use protocol::format::{noun, plural};
 use protocol::{HandlerName, TraceId};
 
@@ -22,30 +23,83 @@ pub(super) use pagination::parse_time;
 
 use super::Remote;
 use super::error::Error;
-use super::output::{Table, duration, eprint_line, list, print, print_json, print_json_text, stdout_closed};
+use super::output::{
+    Table, duration, eprint_line, list, print, print_json, print_json_text, stdout_closed, time,
+};
+
+/// Default number of traces in a list.
+const LIMIT: u32 = 20;
 
 /// Arguments of `cleave trace`.
 #[derive(Debug, Args)]
-#[command(after_help = "\
+#[command(
+    args_conflicts_with_subcommands = true,
+    after_help = "\
+`ls` and `show` can be left out.
+
 EXAMPLES:
-  cleave trace                                    the newest 20
-  cleave trace --status error --handler checkout  failed traces that involve checkout
-  cleave trace --edge 'checkout -> shop:email/email' --min-ms 50
-  cleave trace --query '{ handler = cart && duration > 5ms }'   query language: docs/measure/traces.md
-  cleave trace 4bf92f3577b34da6a3ce929d0e0e4736   its spans as a tree, the nine steps of its slowest call, its log lines
-  cleave trace --sort duration --since 10m         the slowest of the last ten minutes
-  cleave trace --follow                           print each trace as it ends
-  cleave trace 4bf92f3577b34da6a3ce929d0e0e4736 --export trace.json   as OTLP JSON
-  cleave trace --since 10m --export run.jsonl --limit 20000   the last ten minutes, one trace per line
-  cleave trace --import run.jsonl                 store them on this node
-  cleave trace --import downloads/ old.json.gz    files of Jaeger, Zipkin or OpenTelemetry; prints the link to their map")]
+  cleave trace ls                                 the newest 20
+  cleave trace ls --status error --handler checkout
+  cleave trace ls --edge 'checkout -> shop:email/email' --min-duration 50ms
+  cleave trace ls --query '{ handler = cart && duration > 5ms }'   see docs/measure/traces.md
+  cleave trace ls --sort duration --since 10m     the slowest of the last ten minutes
+  cleave trace ls -f                              print each trace as it ends
+  cleave trace show ID                            its spans as a tree, the nine steps of its slowest call, its log lines
+  cleave trace show ID --export one.json          as OTLP JSON
+  cleave trace ls --since 10m -n 20000 --export run.jsonl   one trace per line
+  cleave trace --import run.jsonl old/            store traces of Cleave, Jaeger, Zipkin or OpenTelemetry on this node"
+)]
 pub(super) struct TraceArgs {
-    /// Trace ID to show; every HTTP response carries it in the `x-trace-id` header
-    #[arg(conflicts_with_all = ["follow", "handler", "edge", "min_ms", "status", "query"])]
+    #[command(subcommand)]
+    command: Option<TraceCommand>,
+
+    /// Trace to show; every HTTP response has its ID in the `x-trace-id` header
+    #[arg(conflicts_with_all = FILTERS, conflicts_with = "sort")]
     id: Option<TraceId>,
 
+    /// Import files and folders with JSON of OTLP, Jaeger or Zipkin, also as gzip. A damaged file is skipped; the exit code is then 1
+    #[arg(long, value_name = "PATH", num_args = 1.., conflicts_with_all = FILTERS, conflicts_with_all = ["id", "export"])]
+    import: Vec<PathBuf>,
+
+    #[command(flatten)]
+    list: ListArgs,
+}
+
+/// Arguments that only a list has.
+const FILTERS: [&str; 9] = [
+    "follow",
+    "handler",
+    "edge",
+    "min_duration",
+    "min_ms",
+    "status",
+    "query",
+    "since",
+    "until",
+];
+
+#[derive(Debug, Subcommand)]
+enum TraceCommand {
+    /// List the newest traces, or follow them
+    Ls(Box<ListArgs>),
+    /// Show a trace with its spans and log lines
+    Show {
+        /// ID of the trace; every HTTP response has it in the `x-trace-id` header
+        id: TraceId,
+
+        /// Write it to a file as OTLP JSON
+        #[arg(long, value_name = "FILE")]
+        export: Option<PathBuf>,
+
+        #[command(flatten)]
+        remote: Remote,
+    },
+}
+
+#[derive(Debug, Args)]
+struct ListArgs {
     /// Print traces as they end, until Ctrl-C
-    #[arg(long, conflicts_with_all = ["edge", "limit", "query"])]
+    #[arg(long, short, conflicts_with_all = ["edge", "query"])]
     follow: bool,
 
     /// Only traces that involve this handler or foreign service
@@ -56,8 +110,12 @@ pub(super) struct TraceArgs {
     #[arg(long)]
     edge: Option<String>,
 
-    /// Minimum duration in milliseconds
-    #[arg(long, value_name = "MS")]
+    /// Only traces that took at least this long, e.g. 50ms
+    #[arg(long, value_name = "D", value_parser = humantime::parse_duration)]
+    min_duration: Option<Duration>,
+
+    /// The same as --min-duration, in milliseconds
+    #[arg(long, value_name = "MS", hide = true, conflicts_with = "min_duration")]
     min_ms: Option<u64>,
 
     /// Only traces with this outcome
@@ -69,51 +127,63 @@ pub(super) struct TraceArgs {
     query: Option<String>,
 
     /// Only traces that started after this: an age such as `10m`, or a time such as `2026-11-22T09:30:00Z`
-    #[arg(long, value_name = "WHEN", value_parser = pagination::parse_time, conflicts_with_all = ["id", "follow"])]
+    #[arg(long, value_name = "WHEN", value_parser = pagination::parse_time, conflicts_with = "follow")]
     since: Option<u64>,
 
     /// Only traces that started before this
-    #[arg(long, value_name = "WHEN", value_parser = pagination::parse_time, conflicts_with_all = ["id", "follow"])]
+    #[arg(long, value_name = "WHEN", value_parser = pagination::parse_time, conflicts_with = "follow")]
     until: Option<u64>,
 
     /// Order of the list, highest first: `newest`, `duration`, `errors` or `spans`
-    #[arg(long, value_name = "ORDER", default_value = "newest", conflicts_with_all = ["id", "follow"])]
+    #[arg(
+        long,
+        value_name = "ORDER",
+        default_value = "newest",
+        conflicts_with = "follow"
+    )]
     sort: TraceSort,
 
-    /// Maximum number of traces
-    #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=100_000))]
-    limit: u32,
+    /// Maximum number of traces [default: 20]; with --follow, of earlier ones to print first [default: none]
+    #[arg(long, short = 'n', value_name = "N", value_parser = clap::value_parser!(u32).range(1..=100_000))]
+    limit: Option<u32>,
 
     /// Write the result to a file as OTLP JSON, one trace per line
     #[arg(long, value_name = "FILE", conflicts_with = "follow")]
     export: Option<PathBuf>,
-
-    /// Import files and folders with JSON of OTLP, Jaeger or Zipkin, also as gzip. A damaged file is skipped; the exit code is then 1
-    #[arg(long, value_name = "PATH", num_args = 1.., conflicts_with_all = ["id", "follow", "export", "handler", "edge", "min_ms", "status", "query", "since", "until"])]
-    import: Vec<PathBuf>,
 
     #[command(flatten)]
     remote: Remote,
 }
 
 pub(super) async fn run(args: &TraceArgs) -> Result<(), Error> {
-    if !args.import.is_empty() {
-        return import::run(&args.remote, &args.import).await;
-    }
-    if let Some(file) = &args.export {
-        return export(args, file).await;
-    }
-    match args.id {
-        Some(id) => show(args, id).await,
-        None if args.follow => follow(args).await,
-        None => recent(args).await,
+    let list = match (&args.command, args.id) {
+        (Some(TraceCommand::Show { id, export, remote }), _) => {
+            return show(remote, *id, export.as_deref()).await;
+        }
+        (Some(TraceCommand::Ls(list)), _) => list.as_ref(),
+        (None, Some(id)) => return show(&args.list.remote, id, args.list.export.as_deref()).await,
+        (None, None) if !args.import.is_empty() => return import::run(&args.list.remote, &args.import).await,
+        (None, None) => &args.list,
+    };
+    match &list.export {
+        Some(file) => {
+            // Oldest first, so that an import stores them in the original order.
+            let traces = list.page().await?.items;
+            let ids: Vec<TraceId> = traces.iter().rev().map(|trace| trace.trace_id).collect();
+            export(&list.remote, &ids, file).await
+        }
+        None if list.follow => follow(list).await,
+        None => recent(list).await,
     }
 }
 
-async fn show(args: &TraceArgs, id: TraceId) -> Result<(), Error> {
-    let client = args.remote.client();
+async fn show(remote: &Remote, id: TraceId, file: Option<&Path>) -> Result<(), Error> {
+    if let Some(file) = file {
+        return export(remote, &[id], file).await;
+    }
+    let client = remote.client();
     let detail = client.fetch(&endpoints::TRACE.at(id)).await?;
-    if args.remote.json {
+    if remote.json {
         return print_json(&detail);
     }
     let first_lines = endpoints::LOGS.with("trace", id).with("after", 0);
@@ -122,17 +192,8 @@ async fn show(args: &TraceArgs, id: TraceId) -> Result<(), Error> {
     print(&format!("{}{lines}", tree::render(&detail)))
 }
 
-async fn export(args: &TraceArgs, file: &Path) -> Result<(), Error> {
-    let client = args.remote.client();
-    let traces = match args.id {
-        Some(id) => vec![id],
-        None => {
-            let page = pagination::list(&client, args.filters(), args.limit).await?;
-            // Oldest first, so that an import stores them in the original order.
-            page.items.iter().rev().map(|summary| summary.trace_id).collect()
-        }
-    };
-    let bytes = export::export(&client, &traces, file).await?;
+async fn export(remote: &Remote, traces: &[TraceId], file: &Path) -> Result<(), Error> {
+    let bytes = export::export(&remote.client(), traces, file).await?;
     eprint_line(&format!(
         "wrote {}, {bytes} bytes, to `{}`",
         plural(traces.len() as u64, "trace", "traces"),
@@ -141,8 +202,8 @@ async fn export(args: &TraceArgs, file: &Path) -> Result<(), Error> {
     Ok(())
 }
 
-async fn recent(args: &TraceArgs) -> Result<(), Error> {
-    let page = pagination::list(&args.remote.client(), args.filters(), args.limit).await?;
+async fn recent(args: &ListArgs) -> Result<(), Error> {
+    let page = args.page().await?;
     if args.remote.json {
         return print_json(&page);
     }
@@ -159,24 +220,28 @@ async fn recent(args: &TraceArgs) -> Result<(), Error> {
     Ok(())
 }
 
-async fn follow(args: &TraceArgs) -> Result<(), Error> {
+async fn follow(args: &ListArgs) -> Result<(), Error> {
     eprint_line("waiting for traces; press Ctrl-C to stop");
     let client = args.remote.client();
+    let print_trace = |trace: &TraceSummary| {
+        if args.remote.json {
+            print_json_text(&json_line(trace))
+        } else {
+            print(&line(trace))
+        }
+    };
     let printing = async {
         let mut events = client.events().await?;
+        let earlier = if args.limit.is_some() { args.page().await?.items } else { Vec::new() };
+        earlier.iter().rev().try_for_each(print_trace)?;
         while let Some((name, data)) = events.next_event().await? {
             if name == Event::Lagged.name() {
                 eprint_line("too many traces at once; some were skipped");
             }
             let traces = new_traces(&name, &data)?;
-            let mut wanted = traces.iter().filter(|trace| args.matches(trace));
-            wanted.try_for_each(|trace| {
-                if args.remote.json {
-                    print_json_text(&json_line(trace))
-                } else {
-                    print(&line(trace))
-                }
-            })?;
+            let is_new = |trace: &&TraceSummary| earlier.iter().all(|old| old.trace_id != trace.trace_id);
+            let wanted = traces.iter().filter(|trace| args.matches(trace));
+            wanted.filter(is_new).try_for_each(print_trace)?;
         }
         Err(Error::Failed(
             "the node closed the stream; is it shutting down?".to_owned(),
@@ -197,12 +262,21 @@ pub(super) fn new_traces(name: &str, data: &str) -> Result<Vec<TraceSummary>, Er
         .map_err(|error| Error::Failed(format!("cannot parse an event with traces: {error}")))
 }
 
-impl TraceArgs {
+impl ListArgs {
+    async fn page(&self) -> Result<TracePage, Error> {
+        pagination::list(&self.remote.client(), self.filters(), self.limit.unwrap_or(LIMIT)).await
+    }
+
+    fn min_us(&self) -> Option<u64> {
+        let min = self.min_duration.or(self.min_ms.map(Duration::from_millis))?;
+        Some(u64::try_from(min.as_micros()).unwrap_or(u64::MAX))
+    }
+
     fn filters(&self) -> TraceQuery {
         TraceQuery {
             handler: self.handler.clone(),
             edge: self.edge.clone(),
-            min_ms: self.min_ms,
+            min_us: self.min_us(),
             status: self.status.clone(),
             q: self.query.clone(),
             from: self.since,
@@ -219,8 +293,8 @@ impl TraceArgs {
         };
         self.handler.as_ref().is_none_or(is_in_trace)
             && self
-                .min_ms
-                .is_none_or(|ms| trace.duration_ns >= ms.saturating_mul(1_000_000))
+                .min_us()
+                .is_none_or(|us| trace.duration_ns >= us.saturating_mul(1_000))
             && self
                 .status
                 .as_deref()
@@ -232,7 +306,9 @@ fn table(traces: &[TraceSummary]) -> Table {
     let mut table = Table::new(
         &[
             "TRACE",
+            "TIME",
             "NAME",
+            "HTTP",
             "DURATION",
             "SPANS",
             "FAILED",
@@ -240,12 +316,14 @@ fn table(traces: &[TraceSummary]) -> Table {
             "PLACEMENT",
             "HANDLERS",
         ],
-        &[2, 3, 4, 5],
+        &[3, 4, 5, 6, 7],
     );
     for trace in traces {
         table.row([
             trace.trace_id.to_string(),
+            start(trace),
             trace.name.clone(),
+            http_status(trace),
             duration(trace.duration_ns),
             trace.spans.to_string(),
             trace.errors.to_string(),
@@ -257,6 +335,16 @@ fn table(traces: &[TraceSummary]) -> Table {
     table
 }
 
+fn start(trace: &TraceSummary) -> String {
+    time((trace.start_unix_ns / 1_000_000).cast_signed())
+}
+
+fn http_status(trace: &TraceSummary) -> String {
+    trace
+        .http_status
+        .map_or_else(|| "-".to_owned(), |status| status.to_string())
+}
+
 fn json_line(trace: &TraceSummary) -> String {
     let json = serde_json::to_string(trace).expect("a summary is text and numbers");
     format!("{json}\n")
@@ -264,15 +352,17 @@ fn json_line(trace: &TraceSummary) -> String {
 
 fn line(trace: &TraceSummary) -> String {
     let failed = match (&trace.error, trace.errors) {
-        (Some(error), _) => format!("  failed: {}", escape(error)),
+        (Some(error), _) => format!("  failed: {}", super::output::log_text(error)),
         (None, 0) => String::new(),
         (None, errors) => format!("  {errors} failed"),
     };
     let duration_text = duration(trace.duration_ns);
     let (spans, nodes) = (trace.spans, trace.nodes);
     format!(
-        "{}  {duration_text:>8}  {spans:>4} {:<5}  {nodes:>2} {:<5}  {}{failed}\n",
+        "{}  {}  {:>3}  {duration_text:>8}  {spans:>4} {:<5}  {nodes:>2} {:<5}  {}{failed}\n",
         trace.trace_id,
+        start(trace),
+        http_status(trace),
         noun(spans.into(), "span", "spans"),
         noun(nodes.into(), "node", "nodes"),
         escape(&trace.name)

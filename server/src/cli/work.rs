@@ -1,4 +1,4 @@
-//! `cleave work`: processes the messages of a queue in the foreground, with one line per attempt.
+//! `cleave queue work`: processes the messages of a queue in the foreground, with one line per attempt.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -18,22 +18,30 @@ use super::client::Client;
 use super::error::{ApiError, Error, INTERRUPTED};
 use super::output::{duration, eprint_line, print, print_json_text, stdout_closed, time};
 
-/// Arguments of `cleave work`.
-#[derive(Debug, Args)]
-#[command(after_help = "\
+/// Text below the options of `cleave queue work`.
+pub(super) const NOTES: &str = "\
 The node calls the handler, so this command can run anywhere and needs no component. Ctrl-C finishes the running
 messages. The queue's own consumer works at the same time, unless `[queue.NAME]` in cleave.toml has `consume = false`.
 
 EXAMPLES:
-  cleave work --queue emails
-  cleave work --queue emails --tries 3 --backoff 10s --timeout 60s
-  cleave work --queue emails --handler email-test --concurrency 4
-  cleave work --queue emails --stop-when-empty        for cron jobs and tests")]
+  cleave queue work emails
+  cleave queue work emails --tries 3 --backoff 10s --timeout 60s
+  cleave queue work emails --handler email-test --concurrency 4
+  cleave queue work emails --stop-when-empty          for cron jobs and tests";
+
+/// Arguments of the hidden command `work`, which names the queue by an option.
+#[derive(Debug, Args)]
 pub(super) struct WorkArgs {
     /// Queue whose messages to process
     #[arg(long, value_name = "QUEUE")]
     queue: QueueName,
 
+    #[command(flatten)]
+    options: Options,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct Options {
     /// Handler for the messages, instead of that of the queue
     #[arg(long, value_name = "HANDLER")]
     handler: Option<HandlerName>,
@@ -62,7 +70,7 @@ pub(super) struct WorkArgs {
     remote: Remote,
 }
 
-impl WorkArgs {
+impl Options {
     fn request(&self) -> WorkRequest {
         let ms = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
         WorkRequest {
@@ -77,17 +85,20 @@ impl WorkArgs {
 }
 
 pub(super) async fn run(args: &WorkArgs) -> Result<(), Error> {
+    work(&args.queue, &args.options).await
+}
+
+pub(super) async fn work(queue: &QueueName, args: &Options) -> Result<(), Error> {
     let client = args.remote.client();
-    let consumers = endpoints::START_CONSUMER.at(&args.queue);
+    let consumers = endpoints::START_CONSUMER.at(queue);
     let events = client.stream(&consumers, &args.request()).await?;
     if !args.remote.json {
         eprint_line(&format!(
-            "processing the messages of {}; press Ctrl-C to stop",
-            args.queue
+            "processing the messages of {queue}; press Ctrl-C to stop"
         ));
     }
     tokio::select! {
-        ended = process(args, &client, events) => ended,
+        ended = process(queue, args, &client, events) => ended,
         () = stdout_closed() => Ok(()),
     }
 }
@@ -102,7 +113,12 @@ fn attempt_timeout(text: &str) -> Result<Duration, String> {
 }
 
 /// Prints the events until the consumer ends. The first signal stops it, the second one exits at once.
-async fn process(args: &WorkArgs, client: &Client, mut events: ResponseStream) -> Result<(), Error> {
+async fn process(
+    queue: &QueueName,
+    args: &Options,
+    client: &Client,
+    mut events: ResponseStream,
+) -> Result<(), Error> {
     let signals = ShutdownSignals::listen().and_then(ShutdownSignals::with_hangup);
     let mut signals = signals.map_err(|error| Error::Failed(format!("cannot wait for signals: {error}")))?;
     let mut printer = EventPrinter::new(args.remote.json);
@@ -116,7 +132,7 @@ async fn process(args: &WorkArgs, client: &Client, mut events: ResponseStream) -
                 }
                 is_stopping = true;
                 eprint_line("finishing the running messages; press Ctrl-C again to exit immediately");
-                stop(client, &args.queue, &events).await?;
+                stop(client, queue, &events).await?;
                 signals.skip_duplicates().await;
             }
             event = events.next_line::<WorkEvent>() => match event {
@@ -128,8 +144,7 @@ async fn process(args: &WorkArgs, client: &Client, mut events: ResponseStream) -
                 }),
                 Ok(None) if is_stopping || args.stop_when_empty => return Ok(()),
                 Ok(None) => return Err(Error::Failed(format!(
-                    "the node stopped processing {}; start this command again when the node is back",
-                    args.queue
+                    "the node stopped processing {queue}; start this command again when the node is back"
                 ))),
             },
         }

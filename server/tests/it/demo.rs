@@ -1,6 +1,7 @@
 //! `cleave demo` as a user runs it, starting in an empty directory: the shop, `--keep`, exporting, changing a handler
 //! and cleaning up.
 
+mod help_examples;
 mod process;
 
 use std::io::Write as _;

@@ -102,7 +102,7 @@ fn dev_serves_each_version_and_survives_broken_ones() {
     let address = address.trim_end_matches("/handlers/stock");
 
     let server = format!("http://{address}");
-    let option = dev.wait_for_output("  option   --server ");
+    let option = dev.wait_for_output("  shell    export CLEAVE_SERVER=");
     assert!(option.starts_with(&server), "{option}");
     let call = [
         "call",

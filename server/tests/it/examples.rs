@@ -116,7 +116,7 @@ fn deploy(home: &Home, from: &str, name: &str) {
 }
 
 /// Splits a shell command into words. Supports single quotes.
-fn split(command: &str) -> Vec<String> {
+pub(crate) fn split(command: &str) -> Vec<String> {
     let mut words = vec![String::new()];
     let mut is_quoted = false;
     for c in command.chars() {

@@ -90,17 +90,17 @@ impl Reader {
         // Until `cleave dev` runs, no node answers.
         let unused = TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr());
         terminal.run(&format!(
-            r#"API=http://{}
+            r#"export CLEAVE_SERVER=http://{}
             cleave() {{
-                if [ "$1" = load ]; then set -- "$@" --target "$INGRESS" --json "$HERE/report.json"; fi
+                if [ "$1" = load ]; then set -- "$@" --json "$HERE/report.json"; fi
                 if [ "$1" = trace ]; then
                     # A reader is slower than the spans of the ingress and of `render`.
                     for second in $(seq 60); do
-                        [ "$(command cleave "$@" --server "$API" | grep -cE '(ingress|render) POST')" -ge 2 ] && break
+                        [ "$(command cleave "$@" | grep -cE '(ingress|render) POST')" -ge 2 ] && break
                         sleep 1
                     done
                 fi
-                command cleave "$@" --server "$API"
+                command cleave "$@"
             }}"#,
             unused.expect("a free port")
         ));
@@ -146,7 +146,7 @@ impl Reader {
             .start("cd notes; exec cleave dev --ui 127.0.0.1:0 --ingress 127.0.0.1:0");
         let output = self
             .dev
-            .read_until(|line| line.starts_with("  option ") || line == "waiting for a change");
+            .read_until(|line| line.starts_with("  shell ") || line == "waiting for a change");
         assert_eq!(output.matches(" serves version ").count(), 3, "{output}");
         let address = |label: &str| {
             let (_, rest) = output
@@ -155,11 +155,8 @@ impl Reader {
             format!("http://{}", rest.split(['/', ' ']).next().unwrap_or_default())
         };
         self.ingress = address("  page     http://");
-        self.terminal.run(&format!(
-            "INGRESS={} API={}",
-            self.ingress,
-            address("--server http://")
-        ));
+        self.terminal
+            .run(&format!("CLEAVE_SERVER={}", address("CLEAVE_SERVER=http://")));
     }
 }
 

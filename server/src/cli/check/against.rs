@@ -15,9 +15,9 @@ use protocol::api::endpoints;
 use serde_json::json;
 
 use super::CheckArgs;
+use crate::cli::client;
 use crate::cli::error::Error;
 use crate::cli::output::{list, print, print_json};
-use crate::cli::{SERVER, client};
 
 /// The version to compare with.
 struct Old {
@@ -39,7 +39,12 @@ pub(super) async fn run(
     };
     let old = match against.parse::<HandlerName>() {
         Ok(name) if !Path::new(against).is_file() => {
-            from_node(args.server.as_deref().unwrap_or(SERVER), name).await?
+            let server = client::server(args.server.as_deref().unwrap_or(client::default_server()));
+            from_node(
+                &server.map_err(|reason| Error::Usage(format!("invalid address: {reason}")))?,
+                name,
+            )
+            .await?
         }
         _ if args.server.is_some() => {
             return Err(Error::Usage(
@@ -102,7 +107,7 @@ async fn from_node(server: &str, name: HandlerName) -> Result<Old, Error> {
         .handler;
     if handler.version.is_empty() {
         return Err(Error::Failed(format!(
-            "no version of `{name}` is loaded; see `cleave ls handlers`"
+            "no version of `{name}` is loaded; see `cleave handler ls`"
         )));
     }
     Ok(Old {

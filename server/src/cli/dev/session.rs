@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use cleave_embedded::is_shop_interface;
 use cleave_node::config::Config;
@@ -17,14 +17,12 @@ use super::activity::Activity;
 use super::sources::Sources;
 use super::watcher::{Change, Watcher};
 use super::{DevArgs, batch, build, load};
-use crate::cli::SERVER;
 use crate::cli::client::Client;
+use crate::cli::client::default_server;
+use crate::cli::deploy;
 use crate::cli::error::{ApiError, Error};
 use crate::cli::output::{eprint_line, list, print};
 use crate::cli::project::{Build, Project, wit_deps};
-
-/// Additional timeout of a deployment, for the compilation of a large component.
-const DEPLOY_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The node that serves a project.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -208,14 +206,7 @@ impl<'p> Session<'p> {
     ) -> Result<bool, Error> {
         let name = &build.handler;
         let deployed = match build::component(build) {
-            Ok(component) => {
-                let (client, deploy) = (
-                    self.client.waiting(DEPLOY_TIMEOUT),
-                    endpoints::DEPLOY_HANDLER.at(name),
-                );
-                let sent = client.upload(&deploy, "application/wasm", component.into());
-                sent.await.map_err(Error::from)
-            }
+            Ok(component) => deploy::upload(&self.client, name, component).await,
             Err(error) => Err(error),
         };
         match deployed {
@@ -252,9 +243,9 @@ impl<'p> Session<'p> {
                 text.push_str(&self.links(handler, status));
             }
         }
-        if !text.is_empty() && self.server != SERVER {
+        if !text.is_empty() && self.server != default_server() {
             text.push_str(&format!(
-                "  option   --server {} (add it to `cleave call` and other commands)\n",
+                "  shell    export CLEAVE_SERVER={} (for `cleave call` and other commands)\n",
                 self.server
             ));
         }

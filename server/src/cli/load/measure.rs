@@ -31,7 +31,7 @@ pub(super) async fn measure(args: &LoadArgs, scenario: Scenario, stop: &Stop) ->
     let options = match &args.repeated {
         // The target can be another one, such as a new demo shop.
         Some(plan) => Options {
-            target: args.target.clone(),
+            target: args.target(),
             server: client::for_server(&args.server),
             ..plan.options(scenario, args.threshold.clone())
         },

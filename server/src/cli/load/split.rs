@@ -12,12 +12,13 @@ use crate::cli::split::{self, Deployment};
 /// Arguments that make a comparison answer one question.
 #[derive(Debug, Args)]
 pub(super) struct SplitArgs {
-    /// Measure what it costs to give each of these handlers a process of its own, for each operation that uses one
+    /// Measure what it costs to give each of these handlers a process of its own, for each operation that uses one. With
+    /// --compare, this adds its first placement with that change
     #[arg(
         long,
         value_name = "HANDLER,…",
         value_delimiter = ',',
-        conflicts_with_all = ["compare", "scale", "verify", "faults", "peak"]
+        conflicts_with_all = ["scale", "verify", "faults", "peak"]
     )]
     split: Vec<HandlerName>,
 
@@ -37,17 +38,28 @@ impl SplitArgs {
         self.focus || self.is_requested()
     }
 
-    /// Returns the placements to compare. Handlers that are split already run at home in the base.
-    pub(super) async fn sides(&self, server: &str) -> Result<Vec<Side>, Error> {
+    /// Returns the placements to compare: the given ones, and the first of them with the split. Without any, the first
+    /// is the current one, in which handlers that are split already run at home.
+    pub(super) async fn sides(&self, server: &str, given: &[Side]) -> Result<Vec<Side>, Error> {
         let deployment = Deployment::read(&client::for_server(server)).await?;
-        let base = split::merge(deployment.placement.clone(), &self.split).map_err(Error::Usage)?;
+        let base = match given.first() {
+            Some(first) => first.placement.clone(),
+            None => split::merge(deployment.placement.clone(), &self.split).map_err(Error::Usage)?,
+        };
         let other = deployment
             .split(base.clone(), &self.split)
             .map_err(Error::Usage)?;
+        if let Some(first) = given.first().filter(|_| other == base) {
+            return Err(Error::Usage(format!(
+                "--split changes nothing in `{}`; begin --compare with another placement, such as `together`",
+                first.name
+            )));
+        }
         let side = |side: ComparedPlacement| Side {
             name: side.name,
             placement: side.placement,
         };
-        Ok(ComparedPlacement::pair(&base, &other).map(side).into())
+        let [base, other] = ComparedPlacement::pair(&base, &other).map(side);
+        Ok(if given.is_empty() { vec![base, other] } else { [given, &[other]].concat() })
     }
 }

@@ -1,4 +1,4 @@
-//! The table of foreign edges in `cleave ls edges`.
+//! The table of foreign edges in `cleave edge ls`.
 
 use protocol::api::foreign_edges::{EdgeEnd, EdgeEndKind, ForeignEdges};
 use protocol::format::{count, plural};

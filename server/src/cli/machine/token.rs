@@ -8,6 +8,7 @@ use protocol::api::machines::{MachineToken, NewMachineToken};
 use crate::cli::Remote;
 use crate::cli::error::Error;
 use crate::cli::output::{Table, eprint_line, print, print_json};
+use crate::cli::show::ShowArgs;
 use crate::cli::token::{RevokeArgs, lifetime_ms, revoke, time_left};
 
 /// Arguments of `cleave machine token`.
@@ -16,7 +17,7 @@ use crate::cli::token::{RevokeArgs, lifetime_ms, revoke, time_left};
 EXAMPLES:
   cleave machine token create                              for one machine, within an hour
   cleave machine token create --uses any --expires never   for machines that are created automatically
-  cleave machine token revoke 3f2a9c0d51e8b746")]
+  cleave machine token rm 3f2a9c0d51e8b746")]
 pub(super) struct TokenArgs {
     #[command(subcommand)]
     command: TokenCommand,
@@ -31,8 +32,11 @@ enum TokenCommand {
         #[command(flatten)]
         remote: Remote,
     },
+    /// Show a token, without its secret
+    Show(ShowArgs),
     /// Revoke a token. Machines that have joined with it stay
-    Revoke(RevokeArgs),
+    #[command(alias = "revoke")]
+    Rm(RevokeArgs),
 }
 
 #[derive(Debug, Args)]
@@ -63,7 +67,11 @@ pub(super) async fn run(args: &TokenArgs) -> Result<(), Error> {
                 })
                 .await
         }
-        TokenCommand::Revoke(args) => revoke(args, &endpoints::REVOKE_MACHINE_TOKEN).await,
+        TokenCommand::Show(args) => {
+            args.run("machine token", &endpoints::MACHINE_TOKENS, |token| &token.id)
+                .await
+        }
+        TokenCommand::Rm(args) => revoke(args, &endpoints::REVOKE_MACHINE_TOKEN).await,
     }
 }
 

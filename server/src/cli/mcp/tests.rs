@@ -41,7 +41,7 @@ async fn every_tool_is_implemented() {
 
 #[tokio::test]
 async fn invalid_arguments_are_explained() {
-    let server = Server::new(SERVER, false);
+    let server = Server::new(client::LOCAL_SERVER, false);
     let show = server.find("show_handler").unwrap();
     for (arguments, words) in [
         (json!({}), "needs `handler`"),
@@ -61,8 +61,8 @@ async fn invalid_arguments_are_explained() {
 
 #[test]
 fn writes_need_permission() {
-    let reading = Server::new(SERVER, false);
-    let writing = Server::new(SERVER, true);
+    let reading = Server::new(client::LOCAL_SERVER, false);
+    let writing = Server::new(client::LOCAL_SERVER, true);
     for tool in &tools::ALL {
         assert_eq!(reading.find(tool.name).is_ok(), !tool.writes, "{}", tool.name);
         assert!(writing.find(tool.name).is_ok());

@@ -111,8 +111,8 @@ pub(super) struct RetryArgs {
 #[derive(Debug, Args)]
 #[command(after_help = "\
 EXAMPLES:
-  cleave queue delete news 17 18                     these messages
-  cleave queue delete news --state dead --until 7d   those older than a week")]
+  cleave queue rm news 17 18                         these messages
+  cleave queue rm news --state dead --until 7d       those older than a week")]
 pub(super) struct DeleteArgs {
     /// Queue name
     queue: QueueName,

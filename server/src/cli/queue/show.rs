@@ -32,7 +32,7 @@ pub(super) struct ShowArgs {
     filter: MessageFilter,
 
     /// Maximum number of messages
-    #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=200))]
+    #[arg(long, short = 'n', value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=200))]
     limit: u32,
 
     /// Only messages older than this one
@@ -142,12 +142,7 @@ fn state(message: &Message, now_ms: i64) -> String {
 
 /// Truncates a text to the width of a table cell.
 fn shortened(text: &str) -> String {
-    const CHARACTERS_MAX: usize = 80;
-    if text.chars().count() <= CHARACTERS_MAX {
-        return text.to_owned();
-    }
-    let start: String = text.chars().take(CHARACTERS_MAX).collect();
-    format!("{start}…")
+    crate::cli::output::shortened(text, 80)
 }
 
 /// Formats a message. Its content is last, because it can have any number of lines.

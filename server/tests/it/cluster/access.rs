@@ -42,7 +42,7 @@ fn user_on_another_host_needs_a_token_with_the_right_role() {
         (list("", &server), "its certificate is not trusted"),
         (
             list(token, &format!("http://{address}")),
-            "needs HTTPS; use `--server https://",
+            "needs HTTPS; use `https://",
         ),
         (
             hosts.cleave(Host::B, token, &["place", "apart", "--server", &server]),

@@ -1,0 +1,107 @@
+//! `cleave deploy`: sends components to a running node, and waits until each one serves.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use clap::Args;
+use cleave_runtime::load_component::read_file;
+use protocol::HandlerName;
+use protocol::api::endpoints;
+use protocol::api::handlers::Handler;
+
+use super::Remote;
+use super::client::Client;
+use super::error::{ApiError, Error};
+use super::output::{eprint_line, print, print_json};
+
+/// Time in which the node must have compiled a component.
+const COMPILE_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Arguments of `cleave deploy`.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+The node keeps the file in its handlers folder. A new version replaces the one before without a failed call. If the
+node rejects a file, the version before keeps serving, and the files behind it are not sent.
+
+EXAMPLES:
+  cleave deploy cart.wasm                 as the handler `cart`
+  cleave deploy out/app.wasm --name cart
+  cleave deploy stock.wasm shop.wasm      one after the other
+  cleave canary start cart cart.wasm      give it only a share of the calls")]
+pub(super) struct DeployArgs {
+    /// Components to deploy
+    #[arg(value_name = "FILE", required = true)]
+    files: Vec<PathBuf>,
+
+    /// Name of the handler [default: that of the file, without `.wasm`]
+    #[arg(long, value_name = "HANDLER")]
+    name: Option<HandlerName>,
+
+    #[command(flatten)]
+    remote: Remote,
+}
+
+pub(super) async fn run(args: &DeployArgs) -> Result<(), Error> {
+    // A mistake in one argument must not leave a part of the files deployed.
+    let mut components = Vec::new();
+    for file in &args.files {
+        let name = args.name.clone().map_or_else(|| name_of(file), Ok)?;
+        if components.iter().any(|(earlier, _)| *earlier == name) {
+            return Err(Error::Usage(format!(
+                "several files would become the handler `{name}`; deploy each one with its own --name"
+            )));
+        }
+        components.push((name, read(file)?));
+    }
+    let client = args.remote.client();
+    let mut deployed = Vec::new();
+    for (file, (name, component)) in args.files.iter().zip(components) {
+        let handler = upload(&client, &name, component)
+            .await
+            .map_err(|error| match error {
+                Error::Api(error @ ApiError::Refused(_)) => {
+                    Error::Failed(format!("`{}`: {error}", file.display()))
+                }
+                other => other,
+            })?;
+        if !args.remote.json {
+            print(&format!("{name} serves version {}\n", handler.version))?;
+        }
+        deployed.push(name);
+    }
+    // Only now it is known which imports stay missing.
+    let mut handlers = client.fetch(&endpoints::HANDLERS).await?.items;
+    handlers.retain(|handler| deployed.contains(&handler.name));
+    for handler in &handlers {
+        for warning in &handler.warnings {
+            eprint_line(&format!("warning: {}: {warning}", handler.name));
+        }
+    }
+    if args.remote.json { print_json(&handlers) } else { Ok(()) }
+}
+
+/// Reads the file of a component.
+pub(super) fn read(file: &Path) -> Result<Vec<u8>, Error> {
+    read_file(file).map_err(|rejection| Error::Failed(format!("`{}`: {rejection}", file.display())))
+}
+
+/// Deploys a component, and returns the handler when it serves.
+pub(super) async fn upload(
+    client: &Client,
+    name: &HandlerName,
+    component: Vec<u8>,
+) -> Result<Handler, Error> {
+    let (client, endpoint) = (
+        client.waiting(COMPILE_TIMEOUT),
+        endpoints::DEPLOY_HANDLER.at(name),
+    );
+    Ok(client
+        .upload(&endpoint, "application/wasm", component.into())
+        .await?)
+}
+
+fn name_of(file: &Path) -> Result<HandlerName, Error> {
+    let name = file.file_name().unwrap_or_default().to_string_lossy();
+    HandlerName::parse(name.strip_suffix(".wasm").unwrap_or(&name))
+        .map_err(|error| Error::Usage(format!("`{}`: {error}; choose one with --name", file.display())))
+}
