@@ -78,7 +78,7 @@ pub async fn run(plan: &FaultPlan, stop: &Stop, sink: &Sink) -> anyhow::Result<F
     check_handlers(&plan.handlers, &handlers)?;
     if let Some(active) = api.faults().await.context("read the active faults")?.first() {
         let (handler, fault) = (&active.handler, &active.fault);
-        bail!("`{handler}` already has an injected fault ({fault}); end it with `cleave fault clear`");
+        bail!("`{handler}` already has an injected fault ({fault}); end it with `cleave fault rm`");
     }
     let mut options = plan.options.clone();
     // A login may take longer than a visitor waits during a fault.
@@ -141,7 +141,7 @@ fn check_handlers(selected: &[HandlerName], serving: &[HandlerName]) -> anyhow::
     };
     match suggest(unknown.as_str(), serving.iter().map(HandlerName::as_str)) {
         Some(near) => bail!("no handler `{unknown}` is serving; did you mean `{near}`?"),
-        None => bail!("no handler `{unknown}` is serving; see `cleave ls handlers`"),
+        None => bail!("no handler `{unknown}` is serving; see `cleave handler ls`"),
     }
 }
 

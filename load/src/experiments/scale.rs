@@ -152,7 +152,7 @@ impl Scale {
             let names = handlers.iter().map(HandlerName::as_str);
             match suggest(handler.as_str(), names) {
                 Some(near) => bail!("no handler is called `{handler}`; did you mean `{near}`?"),
-                None => bail!("no handler is called `{handler}`; see `cleave ls handlers`"),
+                None => bail!("no handler is called `{handler}`; see `cleave handler ls`"),
             }
         }
         if replicas < 2 {

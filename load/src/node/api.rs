@@ -118,7 +118,7 @@ impl Api {
                 return Ok(false);
             }
             if Instant::now() >= deadline {
-                let reason = now.error.unwrap_or_else(|| "see `cleave ls handlers`".to_owned());
+                let reason = now.error.unwrap_or_else(|| "see `cleave handler ls`".to_owned());
                 bail!(
                     "the placement is not applied after {}: {reason}",
                     humantime::format_duration(limit)

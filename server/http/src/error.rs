@@ -273,7 +273,7 @@ impl Failure {
 
     /// Returns 503 if a change of the policies has not reached all nodes in time.
     pub(super) fn policies_not_applied() -> Self {
-        let detail = "the change is accepted, but not all nodes have confirmed it yet; see `cleave ls nodes`";
+        let detail = "the change is accepted, but not all nodes have confirmed it yet; see `cleave node ls`";
         Self::new(StatusCode::SERVICE_UNAVAILABLE, "not-ready", "Not ready", detail)
     }
 

@@ -562,7 +562,9 @@ impl Home {
             args::next_steps(&folder).iter().for_each(|line| print_line(line));
         }
         for name in self.handlers.loading() {
-            print_line(&format!("compiling {name}; `cleave ls` shows the progress"));
+            print_line(&format!(
+                "compiling {name}; `cleave handler ls` shows the progress"
+            ));
         }
     }
 }

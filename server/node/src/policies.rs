@@ -164,7 +164,7 @@ impl PolicyApi for HomePolicies {
                     && !artifacts.contains_key(name)
                 {
                     return Err(format!(
-                        "`fallback`: there is no handler `{name}`; see `cleave ls handlers`"
+                        "`fallback`: there is no handler `{name}`; see `cleave handler ls`"
                     ));
                 }
                 resolve::check(&self.config, &change.edge, &policy, &artifacts)?;

@@ -338,7 +338,7 @@ impl RouteTable {
         let interface = &call.function.interface;
         if let Some(name) = &call.handler {
             let (handler, served) = self.handlers.get_key_value(name).ok_or_else(|| {
-                let message = format!("handler `{name}` is not running; see `cleave ls handlers`");
+                let message = format!("handler `{name}` is not running; see `cleave handler ls`");
                 CallError::new(ErrorCode::NotFound, message)
             })?;
             return Ok(self.resolve_callee(call, handler, served));

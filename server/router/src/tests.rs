@@ -734,7 +734,7 @@ async fn faults_of_an_edge_affect_its_calls_only() {
     );
     let lost = bound_route.dispatch(given.clone()).await.unwrap_err();
     assert_eq!((lost.code, lost.unsent), (ErrorCode::Unreachable, false));
-    let remedy = "cleave fault clear email --from checkout";
+    let remedy = "cleave fault rm email --from checkout";
     assert!(lost.message.contains(remedy), "{lost}");
     let span = harness.spans.try_recv().unwrap();
     let mark = (fields::FAULT.into(), Value::Text("call lost".into()));

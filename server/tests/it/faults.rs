@@ -62,10 +62,7 @@ fn fault_follows_its_handler_until_it_is_cleared() {
     let check = |place: &str| {
         let problem = list_products(&home).problem(503);
         assert_eq!(problem.code, "overloaded", "{place}: {problem:?}");
-        assert!(
-            problem.detail.contains("cleave fault clear catalog"),
-            "{problem:?}"
-        );
+        assert!(problem.detail.contains("cleave fault rm catalog"), "{problem:?}");
         let id = problem.trace_id.expect("every trace is recorded").to_string();
         assert_eq!(marks(&home, &id), ["errors 100%"], "{place}");
     };

@@ -94,7 +94,7 @@ fn agents_read_and_write_only_with_permission() {
     let (text, failed) = reader.call("show_handler", &json!({ "handler": "catalog" }));
     assert!(!failed && text.contains("list-products: func()"), "{text}");
     let (text, failed) = reader.call("show_handler", &json!({ "handler": "catalogue" }));
-    assert!(failed && text.contains("cleave ls handlers"), "{text}");
+    assert!(failed && text.contains("cleave handler ls"), "{text}");
     let call = json!({ "interface": "shop:catalog/catalog", "function": "list-products" });
     let refused = reader.request(
         "tools/call",

@@ -143,7 +143,7 @@ impl Run<'_> {
                 return Ok(());
             }
         }
-        bail!("node `{killed}` did not start again; see `cleave ls nodes`")
+        bail!("node `{killed}` did not start again; see `cleave node ls`")
     }
 }
 

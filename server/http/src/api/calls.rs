@@ -209,7 +209,7 @@ fn find_in_handler(
             let functions: Vec<&str> = functions.map(|known| known.name.as_str()).collect();
             let hint = did_you_mean(function, functions.iter().copied());
             Err(Failure::not_found(format!(
-                "`{name}` has no function `{function}`{hint}; see `cleave ls handlers`"
+                "`{name}` has no function `{function}`{hint}; see `cleave handler ls`"
             )))
         }
         [export] => {
@@ -238,7 +238,7 @@ fn suggest_alternatives(
     if let Some(name) = handler
         && !handlers.iter().any(|known| known.name == *name)
     {
-        return format!("there is no handler `{name}`; see `cleave ls handlers`");
+        return format!("there is no handler `{name}`; see `cleave handler ls`");
     }
     let of = handlers
         .iter()
@@ -275,7 +275,7 @@ fn suggest_alternatives(
     );
     match handler {
         Some(name) => format!("`{name}` does not export `{interface}`{hint}"),
-        None => format!("no handler exports `{interface}`{hint}; see `cleave ls handlers`"),
+        None => format!("no handler exports `{interface}`{hint}; see `cleave handler ls`"),
     }
 }
 

@@ -154,7 +154,7 @@ pub(super) async fn kill(
         Err(handler_not_found(&handler))
     } else {
         Err(Failure::not_found(format!(
-            "`{handler}` is not running; see `cleave ls handlers`"
+            "`{handler}` is not running; see `cleave handler ls`"
         )))
     }
 }

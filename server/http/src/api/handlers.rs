@@ -56,7 +56,7 @@ pub(super) fn control(
         true => Ok(StatusCode::NO_CONTENT),
         false if shared.context.home.handler(&name).is_none() => Err(handler_not_found(&name)),
         false => Err(Failure::invalid(format!(
-            "`{name}` is not in service, so it cannot {}; see `cleave ls handlers`",
+            "`{name}` is not in service, so it cannot {}; see `cleave handler ls`",
             action.as_str()
         ))),
     }
@@ -65,8 +65,8 @@ pub(super) fn control(
 pub(super) fn handler_not_found(name: &HandlerName) -> Failure {
     if name.is_external() {
         return Failure::not_found(format!(
-            "`{name}` is a database or a server, not a handler; name a handler that calls it, see `cleave ls edges`"
+            "`{name}` is a database or a server, not a handler; name a handler that calls it, see `cleave edge ls`"
         ));
     }
-    Failure::not_found(format!("there is no handler `{name}`; see `cleave ls handlers`"))
+    Failure::not_found(format!("there is no handler `{name}`; see `cleave handler ls`"))
 }

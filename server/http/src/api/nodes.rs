@@ -34,7 +34,7 @@ pub(super) async fn kill(
         Ok(StatusCode::NO_CONTENT)
     } else {
         Err(Failure::not_found(format!(
-            "node `{node}` is not running; see `cleave ls nodes`"
+            "node `{node}` is not running; see `cleave node ls`"
         )))
     }
 }

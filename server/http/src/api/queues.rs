@@ -1,5 +1,5 @@
 //! `queues`, `queues/{name}`, `queues/{name}/paused` and `queues/{name}/replay`. The files below have the messages, the
-//! moves to other engines, and the consumer of `cleave work`.
+//! moves to other engines, and the consumer of `cleave queue work`.
 
 mod content;
 pub(super) mod edit;

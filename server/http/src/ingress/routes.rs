@@ -210,7 +210,7 @@ impl IngressRoutes {
         let parsed = HandlerName::parse(name).ok().filter(|name| !name.is_reserved());
         let name = parsed.ok_or_else(|| {
             Failure::not_found(format!(
-                "handler `{name}` is not running; see `cleave ls handlers`"
+                "handler `{name}` is not running; see `cleave handler ls`"
             ))
         })?;
         Ok(self.target(&name, &format!("/~{name}"), rest, outer_prefix))

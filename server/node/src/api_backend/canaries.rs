@@ -86,7 +86,7 @@ impl ApiBackend {
         }
         Err(Rejection::new(
             format!("the nodes did not apply the change within {DEPLOY_TIMEOUT:?}"),
-            "check them with `cleave ls nodes`",
+            "check them with `cleave node ls`",
         ))
     }
 

@@ -166,7 +166,7 @@ impl MachineJoins {
             if *name == MachineName::home() || (known.is_some() && !is_same) {
                 return Err(Error::Refused(format!(
                     "a machine is already called `{name}`; choose another --name, or remove the old machine on home \
-                     with `cleave machine remove {name}`"
+                     with `cleave machine rm {name}`"
                 )));
             }
         }

@@ -40,7 +40,7 @@ impl Handlers {
             Delivery::Queue => Via::Queue,
         };
         let import = queued_edges::check(self, edge, via)
-            .map_err(|reason| Rejection::new(reason, "see its imports with `cleave ls handlers`"))?;
+            .map_err(|reason| Rejection::new(reason, "see its imports with `cleave handler ls`"))?;
         let rules = self.edge_rules();
         let applied = EdgeName::find_rule(&rules, &edge.caller, &import);
         if via == Via::Queue && applied.is_some_and(|(_, rule)| !rule.policy.is_empty()) {

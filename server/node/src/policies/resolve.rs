@@ -83,11 +83,11 @@ pub(super) fn called_interface(
     match called(config, edge, artifacts)?.first() {
         Some(called) => Ok(called.interface.clone()),
         None if edge.caller == HandlerName::ingress() => Err(format!(
-            "no handler exports `{}`; see `cleave ls handlers`",
+            "no handler exports `{}`; see `cleave handler ls`",
             edge.interface
         )),
         None => Err(format!(
-            "there is no handler `{}`; see `cleave ls handlers`",
+            "there is no handler `{}`; see `cleave handler ls`",
             edge.caller
         )),
     }

@@ -233,7 +233,7 @@ impl HandlerFault {
     /// Returns the command that ends the fault.
     pub fn clear_command(&self) -> String {
         let from = self.caller.as_ref().map(|caller| format!(" --from {caller}"));
-        format!("cleave fault clear {}{}", self.handler, from.unwrap_or_default())
+        format!("cleave fault rm {}{}", self.handler, from.unwrap_or_default())
     }
 }
 

@@ -1,4 +1,4 @@
-//! Foreground consumers, for `cleave work`: they process messages with settings of their own and report each attempt.
+//! Foreground consumers, for `cleave queue work`: they process messages with settings of their own and report each attempt.
 //!
 //! A consumer ends when its client drops or closes the receiver of the events. Running attempts finish first. After
 //! `close`, their events still arrive.
@@ -70,7 +70,8 @@ impl Consumers {
             Some(false) => (
                 ErrorCode::Invalid,
                 format!(
-                    "`{queue}` has no handler for its messages; name one, as with `cleave work --handler NAME`"
+                    "`{queue}` has no handler for its messages; name one, as with `cleave queue work {queue} \
+                     --handler NAME`"
                 ),
             ),
             None => (

@@ -85,7 +85,7 @@ impl Handlers {
         let entry = table.entries.get(name).filter(|entry| !entry.is_stopped);
         let version = entry.and_then(|entry| entry.version.clone());
         version
-            .ok_or_else(|| Rejection::new(format!("`{name}` is not in service"), "see `cleave ls handlers`"))
+            .ok_or_else(|| Rejection::new(format!("`{name}` is not in service"), "see `cleave handler ls`"))
     }
 
     /// Returns the key that selects the version, as text and for the nodes.
