@@ -5,6 +5,7 @@ use cleave_core::clock::Clock;
 use http::Method;
 use serde_json::{Value, json};
 
+use super::resilience::run_off_thread;
 use super::{run_scenario, screenshots_dir};
 use crate::support::{Home, Req};
 
@@ -53,7 +54,7 @@ fn works_in_chinese_and_in_many_tabs() {
         page.close().await;
         let mut page = others.pop().unwrap();
         page.evaluate(TRANSLATE).await;
-        import(&home, TRACES + 1..=TRACES + 1);
+        run_off_thread(|| import(&home, TRACES + 1..=TRACES + 1));
         others[0]
             .wait_for(&format!("tr[data-trace='{:032x}']", TRACES + 1))
             .await;
