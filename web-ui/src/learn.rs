@@ -28,8 +28,9 @@ pub const STEPS: [TutorialStep; STEPS_MAX as usize] = [
     TutorialStep {
         title: "A call takes nine steps",
         paragraphs: &[
-            "A remote procedure call looks like a function call, but it isn't one. The arguments are read from the caller's memory, encoded, \
-             sent, received and decoded; a function runs; then all of it happens again on the way back.",
+            "A remote procedure call looks like a function call, but it isn't one. The arguments are read from the \
+             caller's memory, encoded, sent, received and decoded; a function runs; then all of it happens again on the \
+             way back.",
             "Textbooks draw this with a client stub and a server stub. Here each of the nine steps is measured, in \
              nanoseconds, on a call from the recommendation handler to the catalog.",
         ],
@@ -41,12 +42,13 @@ pub const STEPS: [TutorialStep; STEPS_MAX as usize] = [
     TutorialStep {
         title: "Together or apart: the same call",
         paragraphs: &[
-            "In a monolith, caller and callee share a process; as microservices, each has its own. The code here is the same for \
-             both: where a handler runs is one line of configuration.",
+            "In a monolith, caller and callee share a process; as microservices, each has its own. The code here is the \
+             same for both: where a handler runs is one line of configuration.",
             "The button puts all handlers together, calls, then gives each its own process, and calls again.",
         ],
         action: "Call together, then apart",
-        hint: "Both calls have the same nine steps. Together, steps 3 and 8 stay in the process; apart, they cross the network.",
+        hint: "Both calls have the same nine steps. Together, steps 3 and 8 stay in the process; apart, they cross the \
+               network.",
         changes_placement: true,
         required_handlers: RECOMMENDATION_HANDLERS,
     },
@@ -119,8 +121,8 @@ pub const STEPS: [TutorialStep; STEPS_MAX as usize] = [
     TutorialStep {
         title: "Distance is a parameter",
         paragraphs: &[
-            "Two processes on one machine are close. Two machines in one room are further apart, two continents much further. Distance \
-             is added to every call that crosses, in both directions.",
+            "Two processes on one machine are close. Two machines in one room are further apart, two continents much \
+             further. Distance is added to every call that crosses, in both directions.",
             "The button gives the edge from the recommendation to the catalog 20 ms each way, and calls again.",
         ],
         action: "Add 20 ms",
@@ -144,9 +146,9 @@ pub const STEPS: [TutorialStep; STEPS_MAX as usize] = [
     TutorialStep {
         title: "Binary RPC, gRPC or JSON",
         paragraphs: &[
-            "Between Cleave's processes, both sides know the types, so binary RPC sends only values. gRPC adds a number to each \
-             field, so old clients can skip new fields, and compresses its headers. JSON over HTTP/1.1 spells out every name and \
-             header, so any program or person can read it.",
+            "Between Cleave's processes, both sides know the types, so binary RPC sends only values. gRPC adds a number \
+             to each field, so old clients can skip new fields, and compresses its headers. JSON over HTTP/1.1 spells \
+             out every name and header, so any program or person can read it.",
             "The button asks the catalog for the same product in all three ways. A browser cannot send gRPC, so the node \
              makes the calls.",
         ],

@@ -68,8 +68,8 @@ const STEPS: &[LabStep] = &[
         paragraphs: &[
             "An order must be paid and shipped, or neither. Payment and shipping are separate services, and each of them \
              can refuse.",
-            "The coordinator first sends prepare to both: each locks what it needs, and votes yes or no. If both vote yes, it \
-             decides to commit, and tells them. Otherwise it aborts.",
+            "The coordinator first sends prepare to both: each locks what it needs, and votes yes or no. If both vote \
+             yes, it decides to commit, and tells them. Otherwise it aborts.",
         ],
         actions: &[
             Action::call("Start all participants", "start", start, everybody),
@@ -109,9 +109,10 @@ const STEPS: &[LabStep] = &[
         ],
         goal: "Wait until the coordinator is silent and both services are still locked.",
         check: blocking,
-        explanation: "The services ask for the decision, and nobody answers. A service that aborts now is wrong if the other \
-                      one was told to commit. A service that commits is wrong if the other one has voted no. It can do neither, \
-                      so it keeps its item locked until the coordinator returns. That is why two-phase commit blocks.",
+        explanation: "The services ask for the decision, and nobody answers. A service that aborts now is wrong if the \
+                      other one was told to commit. A service that commits is wrong if the other one has voted no. It \
+                      can do neither, so it keeps its item locked until the coordinator returns. That is why two-phase \
+                      commit blocks.",
     },
     LabStep {
         title: "Others must wait too",
@@ -172,9 +173,9 @@ const STEPS: &[LabStep] = &[
         ],
         goal: "Wait until the order is cancelled, and look at the latest changes.",
         check: compensation,
-        explanation: "Nothing was locked, and an order that succeeds needs one call to each service instead of two. But for a \
-                      moment the customer had paid for something that does not exist, and everybody could see it. The \
-                      payment was not prevented, but given back.",
+        explanation: "Nothing was locked, and an order that succeeds needs one call to each service instead of two. But \
+                      for a moment the customer had paid for something that does not exist, and everybody could see it. \
+                      The payment was not prevented, but given back.",
     },
     LabStep {
         title: "An outbox answers at once",
@@ -265,8 +266,8 @@ const STEPS: &[LabStep] = &[
         }],
         goal: "Read how it goes wrong.",
         check: broken_promise,
-        explanation: "After the crash, the coordinator knew of no decision and aborted the order, but a service had been told \
-                      to commit. A promise to others must be on disk before it is given.",
+        explanation: "After the crash, the coordinator knew of no decision and aborted the order, but a service had been \
+                      told to commit. A promise to others must be on disk before it is given.",
     },
 ];
 

@@ -89,8 +89,9 @@ const STEPS: &[LabStep] = &[
         ],
         goal: "Wait until everybody knows both.",
         check: more_peers,
-        explanation: "On average, twice as many messages in each round need half of the rounds. So the rumour is faster, but not \
-                      cheaper: until everybody knows it, each participant has sent about as many messages as before.",
+        explanation: "On average, twice as many messages in each round need half of the rounds. So the rumour is faster, \
+                      but not cheaper: until everybody knows it, each participant has sent about as many messages as \
+                      before.",
     },
     LabStep {
         title: "Half of the messages get lost",
@@ -106,9 +107,9 @@ const STEPS: &[LabStep] = &[
         )],
         goal: "Wait until everybody knows it.",
         check: lossy_rumour,
-        explanation: "On average, the rumour is as fast as one that is told to a single other without losses. No message is important: \
-                      if one gets lost, somebody else will tell the same. That is why gossip needs no timeouts and no \
-                      retries.",
+        explanation: "On average, the rumour is as fast as one that is told to a single other without losses. No message \
+                      is important: if one gets lost, somebody else will tell the same. That is why gossip needs no \
+                      timeouts and no retries.",
     },
     LabStep {
         title: "Ten times as many participants",

@@ -52,8 +52,8 @@ const STEPS: &[LabStep] = &[
     LabStep {
         title: "A quorum chooses a value",
         paragraphs: &[
-            "Two proposers suggest values, and five acceptors decide. Each proposal has a number of its own. A value is chosen \
-             when a quorum, three of the five, has accepted the same proposal.",
+            "Two proposers suggest values, and five acceptors decide. Each proposal has a number of its own. A value is \
+             chosen when a quorum, three of the five, has accepted the same proposal.",
             "Start the participants, and let the first proposer suggest “tea”. The trace shows its calls.",
         ],
         actions: &[
@@ -67,9 +67,9 @@ const STEPS: &[LabStep] = &[
         ],
         goal: "Wait until the proposer knows that “tea” is chosen.",
         check: first_choice,
-        explanation: "There were two phases. The proposer sent prepare with its number, and each acceptor answered with a \
-                      promise to ignore lower numbers. With the promises of a quorum, it sent accept with the value. The next \
-                      steps show why one phase is not enough.",
+        explanation: "There were two phases. The proposer sent prepare with its number, and each acceptor answered with \
+                      a promise to ignore lower numbers. With the promises of a quorum, it sent accept with the value. \
+                      The next steps show why one phase is not enough.",
     },
     LabStep {
         title: "A chosen value stays",
@@ -85,9 +85,9 @@ const STEPS: &[LabStep] = &[
         )],
         goal: "Wait until the second proposer knows the chosen value.",
         check: adoption,
-        explanation: "A promise also reports what the acceptor has accepted, and the proposer must adopt the value with the \
-                      highest number. It needs the promises of a quorum, and any two quorums have an acceptor in common. So it \
-                      cannot miss a chosen value.",
+        explanation: "A promise also reports what the acceptor has accepted, and the proposer must adopt the value with \
+                      the highest number. It needs the promises of a quorum, and any two quorums have an acceptor in \
+                      common. So it cannot miss a chosen value.",
     },
     LabStep {
         title: "Two proposers compete",
@@ -112,9 +112,9 @@ const STEPS: &[LabStep] = &[
         ],
         goal: "Wait until both know that “milk” is chosen: about 15 seconds.",
         check: competition,
-        explanation: "The acceptors had promised the higher number of the second proposer, so they refused the accept with \
-                      the lower one. The first proposer prepared a new number, and learned about “milk”. Without the promises, both \
-                      values could have been chosen.",
+        explanation: "The acceptors had promised the higher number of the second proposer, so they refused the accept \
+                      with the lower one. The first proposer prepared a new number, and learned about “milk”. Without \
+                      the promises, both values could have been chosen.",
     },
     LabStep {
         title: "A minority cannot decide",
@@ -146,8 +146,8 @@ const STEPS: &[LabStep] = &[
     LabStep {
         title: "The quorum returns",
         paragraphs: &[
-            "The proposer has sent prepare again and again, each time with a higher number. That is not dangerous: an attempt can fail at any point, and the next \
-             one finds what is left of it.",
+            "The proposer has sent prepare again and again, each time with a higher number. That is not dangerous: an \
+             attempt can fail at any point, and the next one finds what is left of it.",
             "Let the acceptors run again.",
         ],
         actions: &[Action {
@@ -212,8 +212,8 @@ const STEPS: &[LabStep] = &[
     LabStep {
         title: "May a proposer keep its own value?",
         paragraphs: &[
-            "Two of three acceptors have chosen “tea”. The second proposer reads that in a promise, but proposes its own value \
-             nevertheless. Run random simulations until something breaks.",
+            "Two of three acceptors have chosen “tea”. The second proposer reads that in a promise, but proposes its own \
+             value nevertheless. Run random simulations until something breaks.",
         ],
         actions: &[Action {
             label: "Let it keep its value",
@@ -223,8 +223,9 @@ const STEPS: &[LabStep] = &[
         }],
         goal: "Read how it goes wrong.",
         check: broken_promise,
-        explanation: "An acceptor can change its mind if the number is higher. So a decision is only safe because every later \
-                      proposal has the same value. Paxos is not a vote about values, in which the most popular one wins.",
+        explanation: "An acceptor can change its mind if the number is higher. So a decision is only safe because every \
+                      later proposal has the same value. Paxos is not a vote about values, in which the most popular one \
+                      wins.",
     },
     LabStep {
         title: "Can a promise be forgotten?",

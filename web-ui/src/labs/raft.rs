@@ -95,8 +95,8 @@ const STEPS: &[LabStep] = &[
         actions: &[Action::call("Store “tea”", "propose", |_| json!(["tea"]), LEADER)],
         goal: "Wait until every participant knows that the entry is committed.",
         check: claims::replication,
-        explanation: "The entry was committed as soon as a quorum, three of five, had stored it. From then on, it can never be \
-                      lost. The followers learn that from the next heartbeat.",
+        explanation: "The entry was committed as soon as a quorum, three of five, had stored it. From then on, it can \
+                      never be lost. The followers learn that from the next heartbeat.",
     },
     LabStep {
         title: "The leader is cut off",
@@ -113,8 +113,8 @@ const STEPS: &[LabStep] = &[
         }],
         goal: "Wait until the others elect a new leader in a later term.",
         check: claims::second_leader,
-        explanation: "The new leader has every committed entry. A quorum has stored each of them, and refuses the RequestVote \
-                      of a candidate with an older log. So a candidate that lacks one cannot win.",
+        explanation: "The new leader has every committed entry. A quorum has stored each of them, and refuses the \
+                      RequestVote of a candidate with an older log. So a candidate that lacks one cannot win.",
     },
     LabStep {
         title: "Two leaders, two logs",
@@ -138,9 +138,9 @@ const STEPS: &[LabStep] = &[
         ],
         goal: "Wait until “juice” is committed.",
         check: claims::divergence,
-        explanation: "Both leaders have appended their value. But the AppendEntries of the former one reach nobody, so it has \
-                      no quorum, and its client gets no confirmation. Logs can differ, but only in entries that are not \
-                      committed.",
+        explanation: "Both leaders have appended their value. But the AppendEntries of the former one reach nobody, so \
+                      it has no quorum, and its client gets no confirmation. Logs can differ, but only in entries that \
+                      are not committed.",
     },
     LabStep {
         title: "The uncommitted entry is replaced",
@@ -159,7 +159,8 @@ const STEPS: &[LabStep] = &[
         title: "Without a quorum, nothing is committed",
         paragraphs: &[
             "Five participants survive the loss of two. What if three are gone?",
-            "Stop three followers, and try to store another value. The leader appends it, but only one follower can store it.",
+            "Stop three followers, and try to store another value. The leader appends it, but only one follower can \
+             store it.",
         ],
         actions: &[
             Action {
@@ -191,9 +192,9 @@ const STEPS: &[LabStep] = &[
         ],
         goal: "Wait until all logs are equal and committed.",
         check: claims::recovery,
-        explanation: "If the leader has stayed the same, “milk” is committed now. If one of the others was elected meanwhile, \
-                      it has replaced the entry, like “coffee”. So a client that got no confirmation must ask what became of \
-                      its value, or send it again in a way that does no harm.",
+        explanation: "If the leader has stayed the same, “milk” is committed now. If one of the others was elected \
+                      meanwhile, it has replaced the entry, like “coffee”. So a client that got no confirmation must ask \
+                      what became of its value, or send it again in a way that does no harm.",
     },
     LabStep {
         title: "Is half of the votes enough?",
@@ -214,8 +215,8 @@ const STEPS: &[LabStep] = &[
     LabStep {
         title: "May everybody become leader?",
         paragraphs: &[
-            "A participant refuses a RequestVote if its own log is more up to date than that of the candidate. Remove this rule, \
-             and run random simulations until something breaks.",
+            "A participant refuses a RequestVote if its own log is more up to date than that of the candidate. Remove \
+             this rule, and run random simulations until something breaks.",
         ],
         actions: &[Action {
             label: "Vote for everybody",
