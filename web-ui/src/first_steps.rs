@@ -16,11 +16,13 @@ const TRACE_AGE_MAX_NS: u64 = 30_000_000_000;
 
 /// Returns the load test that only keeps the application busy.
 pub fn traffic(scenario: Option<String>) -> LoadTestRequest {
-    let options = [("no-save", ""), ("warmup", "0s")];
+    // A warm-up is not analysed, so the test ends at once when it is stopped.
+    let warmup = format!("{}s", MINUTES * 60);
+    let options = [("no-save", ""), ("warmup", warmup.as_str())];
     LoadTestRequest {
         scenario,
         rate_per_s: Some(RATE_PER_S),
-        duration_s: Some(MINUTES * 60),
+        duration_s: Some(1),
         more_options: options
             .map(|(name, value)| (name.to_owned(), value.to_owned()))
             .into(),

@@ -2,12 +2,10 @@
 //! to the cost of a split, each in at most three clicks and without scrolling. Then the other tests of the Load page.
 
 use chromium::{Chromium, Page};
-use protocol::api::load_runs::LoadRun;
 use serde_json::json;
 
 use super::gallery::Gallery;
 use super::own_application::SHORTEN_LOAD_TEST;
-use super::resilience::run_off_thread;
 use super::{cleave, run_scenario, screenshots_dir};
 use crate::support::{Home, Req};
 
@@ -34,10 +32,6 @@ fn three_clicks_lead_to_a_trace_across_processes_and_to_the_cost() {
         gallery.take(&mut page, "first-trace").await;
         page.goto(&home.url()).await;
         see_the_cost(&mut page).await;
-        gallery.take(&mut page, "first-cost").await;
-        // The traffic is no stored run.
-        let runs = run_off_thread(|| home.api.list::<LoadRun>("/api/v1/load-runs"));
-        assert_eq!(runs.len(), 1);
         compare_placements(&mut page).await;
         read_other_reports(&mut page, &home).await;
         let complaints = page.take_console_errors().await;
@@ -84,20 +78,23 @@ async fn follow_a_request(page: &mut Page) {
     page.set_viewport(DESKTOP.0, DESKTOP.1, 1.0).await;
 }
 
-/// The traffic still runs, and gives way to the measurement.
+/// The traffic still runs, and gives way to the measurement. `own_application` waits for the result of such a one.
 async fn see_the_cost(page: &mut Page) {
     page.evaluate(SHORTEN_LOAD_TEST).await;
     page.wait_for(".first-steps [data-action='stop-load']").await;
     page.wait_for(&format!("[name='path'][placeholder='{PATH}']"))
         .await;
     page.click("[data-action='see-cost']").await;
-    page.wait_for("[data-traffic='finished'] [data-answer]").await;
-    wait_in_window(page, "[data-result]", 1).await;
+    let measures = "document.querySelector('[data-traffic=running]').innerText.includes('round')";
+    page.wait_until("the first round of the comparison", measures)
+        .await;
+    wait_in_window(page, "[data-traffic] .btn", 2).await;
     assert_eq!(page.evaluate("window.clicks").await, 1);
     let sides = page.evaluate("window.asked.compare.map(side => side.name)").await;
     assert_eq!(sides, json!(["together", "apart"]));
-    let operations = page.attributes("[data-answer]", "data-answer").await;
-    assert_eq!(operations, [format!("GET {PATH}")]);
+    page.click("[data-traffic] [data-action='stop-load']").await;
+    page.wait_for("[data-traffic]:not([data-traffic='running'])")
+        .await;
 }
 
 async fn compare_placements(page: &mut Page) {

@@ -97,11 +97,17 @@ impl FirstSteps {
     }
 
     pub fn card(self) -> AnyView {
+        // The tour works only with the shop.
+        let has_tour = move || {
+            self.live
+                .handlers
+                .with(|list| list.ready().is_some_and(|list| first_steps::is_shop(list)))
+        };
         view! {
             <section class="card first-steps" aria-label="First steps" hidden=move || self.is_hidden.get()>
                 <p data-about="">
                     <b>"Cleave runs WebAssembly handlers in one process or in many, with the same code, and measures what the split costs."</b>
-                    " " <a href="/learn">"Take the tour"</a>
+                    " " <a href="/learn" hidden=move || !has_tour()>"Take the tour"</a>
                 </p>
                 <ol>
                     {move || if self.serves_http.get() { self.send_step() } else { self.call_step() }}
