@@ -84,7 +84,11 @@ fn transport_parser() -> impl TypedValueParser<Value = TransportSetting> {
 
 impl PlaceArgs {
     /// Returns the requested placement, or `None` if the arguments request no change.
-    async fn requested_placement(&self, current: &PlacementStatus) -> Result<Option<Placement>, Error> {
+    async fn requested_placement(
+        &self,
+        named: Option<Placement>,
+        current: &PlacementStatus,
+    ) -> Result<Option<Placement>, Error> {
         let options = TransportOptions {
             transport: self.transport,
             delay: self.delay,
@@ -92,15 +96,12 @@ impl PlaceArgs {
             loss: self.loss,
             bandwidth: self.bandwidth,
         };
-        let mut placement = match &self.placement {
-            Some(text) => {
-                let mut new =
-                    config::placement_argument(text).map_err(|error| Error::Usage(error.to_string()))?;
-                if new.edges.is_empty() {
-                    new.edges.clone_from(&current.file.edges);
-                }
-                new
-            }
+        let mut placement = match named {
+            Some(named) if named.edges.is_empty() => Placement {
+                edges: current.file.edges.clone(),
+                ..named
+            },
+            Some(named) => named,
             None if options.is_empty() && self.split.is_empty() => return Ok(None),
             None => current.desired.clone(),
         };
@@ -114,8 +115,12 @@ impl PlaceArgs {
 }
 
 pub(super) async fn run(args: &PlaceArgs) -> Result<(), Error> {
+    let named = args.placement.as_deref().map(config::placement_argument);
+    let named = named
+        .transpose()
+        .map_err(|error| Error::Usage(error.to_string()))?;
     let mut status = args.remote.client().fetch(&endpoints::PLACEMENT).await?;
-    if let Some(placement) = args.requested_placement(&status).await? {
+    if let Some(placement) = args.requested_placement(named, &status).await? {
         // Without the field, the node would keep the settings of edges.
         let mut body = serde_json::json!(placement);
         body["edges"] = serde_json::json!(placement.edges);

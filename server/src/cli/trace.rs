@@ -268,7 +268,9 @@ impl ListArgs {
     }
 
     fn min_us(&self) -> Option<u64> {
-        let min = self.min_duration.or(self.min_ms.map(Duration::from_millis))?;
+        let min = self
+            .min_duration
+            .or_else(|| self.min_ms.map(Duration::from_millis))?;
         Some(u64::try_from(min.as_micros()).unwrap_or(u64::MAX))
     }
 

@@ -39,7 +39,8 @@ pub(super) async fn run(
     };
     let old = match against.parse::<HandlerName>() {
         Ok(name) if !Path::new(against).is_file() => {
-            let server = client::server(args.server.as_deref().unwrap_or(client::default_server()));
+            let default = client::default_server();
+            let server = client::server(args.server.as_deref().unwrap_or(default));
             from_node(
                 &server.map_err(|reason| Error::Usage(format!("invalid address: {reason}")))?,
                 name,

@@ -89,7 +89,7 @@ impl RepeatArgs {
             args.target = is_same_node.then(|| plan.target.clone());
             args.server.clone_from(&plan.server);
         }
-        args.target = self.target.or(args.target.take());
+        args.target = self.target.or_else(|| args.target.take());
         if let Some(server) = self.server {
             args.server = server;
         }

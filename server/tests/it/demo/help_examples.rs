@@ -169,7 +169,7 @@ fn check_deploy_and_remove(terminal: &Terminal) {
     );
 
     let file = terminal.workspace.work().join("new_ad.wasm");
-    std::fs::write(&file, "a letter").unwrap();
+    std::fs::write(&file, "a letter").expect("the folder is writable");
     assert!(
         terminal
             .run("deploy new_ad.wasm")
@@ -178,7 +178,7 @@ fn check_deploy_and_remove(terminal: &Terminal) {
             .contains("--name")
     );
     terminal.run("deploy new_ad.wasm --name ad").failed(1);
-    std::fs::copy(component("ad"), &file).unwrap();
+    std::fs::copy(component("ad"), &file).expect("the folder is writable");
     let deployed = terminal.run("deploy new_ad.wasm --name ad --json").ok().json();
     let shown = terminal.run("handler show ad --json").ok().json();
     assert_eq!(deployed[0]["version"], shown["version"]);
@@ -187,7 +187,7 @@ fn check_deploy_and_remove(terminal: &Terminal) {
 
 fn check_delay_of_an_edge_ends(terminal: &Terminal) {
     let slow = "[placement]\nmode = \"together\"\n[edge.\"frontend -> shop:ad/ad\"]\ndelay = \"20ms\"\n";
-    std::fs::write(terminal.workspace.work().join("slow.toml"), slow).unwrap();
+    std::fs::write(terminal.workspace.work().join("slow.toml"), slow).expect("the folder is writable");
     terminal.run("place slow.toml").ok();
     assert!(
         terminal
