@@ -16,10 +16,11 @@ const PARTICIPANTS: usize = 50;
 /// Counts the frames of ten seconds. Returns their rate, and the largest number of messages in one of them.
 const COUNT_FRAMES: &str = "(async () => {
     const frame = () => new Promise(requestAnimationFrame);
-    const messages = document.getElementsByClassName('stage-message');
+    const [links, paths] = [document.getElementsByClassName('stage-message'), document.querySelectorAll('.stage-swarm path')];
+    const messages = () => [...paths].reduce((sum, path) => sum + path.getAttribute('d').split('M').length - 1, links.length);
     const start = await frame();
     let [now, frames, most] = [start, 0, 0];
-    while (now - start < 10000) [now, frames, most] = [await frame(), frames + 1, Math.max(most, messages.length)];
+    while (now - start < 10000) [now, frames, most] = [await frame(), frames + 1, Math.max(most, messages())];
     return [frames * 1000 / (now - start), most];
 })()";
 

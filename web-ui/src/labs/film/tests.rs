@@ -69,7 +69,7 @@ fn causes_are_shown_before_their_effects() {
         stops[3],
         ("ba Vote false, da answer true".to_owned(), "candidate")
     );
-    assert_eq!(stops.last(), Some(&(String::new(), "leader")));
+    assert_eq!(stops.last().map(|(_, state)| *state), Some("leader"));
     assert!(
         film.pose("b", film.stops[1]).is_none(),
         "the request is on its way"

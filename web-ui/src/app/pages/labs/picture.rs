@@ -5,6 +5,7 @@
 
 mod board;
 mod faults;
+mod messages;
 mod reel;
 mod stage;
 

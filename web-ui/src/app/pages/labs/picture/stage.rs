@@ -7,17 +7,12 @@ use std::sync::Arc;
 
 use leptos::prelude::*;
 
-use super::{Mode, Player, faults};
-use crate::app::live::live;
-use crate::labs::film::{Film, Flight};
+use super::{Player, faults, messages};
+use crate::labs::film::Film;
 use crate::labs::outages::CUT;
 use crate::labs::scene::{Figure, Look, Part, Scene};
-use crate::route::Route;
 
-type Place = (f64, f64);
-
-/// Number of messages up to which a crowd shows their names.
-const NAMED_MAX: usize = 6;
+pub type Place = (f64, f64);
 
 /// Returns the stage for these figures.
 pub fn view(player: Player, figures: Arc<[Figure]>, scene: Memo<Scene>) -> AnyView {
@@ -36,38 +31,18 @@ pub fn view(player: Player, figures: Arc<[Figure]>, scene: Memo<Scene>) -> AnyVi
         figure(player, one, look)
     });
     let shapes: Vec<_> = shapes.collect();
-    let flights = Memo::new(move |_| player.with(|film, time| film.flights(time)));
-    let is_busy =
-        move || is_crowd && flights.with(|all| all.iter().filter(|one| !one.is_routine).count() > NAMED_MAX);
-    let is_moving =
-        Memo::new(move |_| is_crowd && player.mode.get() != Mode::Paused && !flights.with(Vec::is_empty));
-    let live = live();
-    Effect::new(move |_| live.hold_large_snapshots(is_moving.get()));
-    on_cleanup(move || live.hold_large_snapshots(false));
-    let query = window()
-        .match_media("(prefers-reduced-motion: reduce)")
-        .ok()
-        .flatten();
-    let is_still = query.is_some_and(|query| query.matches());
-    let message = move |flight: Arc<Flight>| {
-        let place = |name: &str| Some(figures.iter().find(|figure| figure.name == name)?.place);
-        let ends = place(&flight.from).zip(place(&flight.to));
-        ends.map(|ends| message(player, &flight, ends, is_still))
-    };
     view! {
-        <div class="stage" class:crowded=is_crowd class:busy=is_busy role="group" aria-label="Participants and links">
+        <div class="stage" class:crowded=is_crowd role="group" aria-label="Participants and links">
             <svg class="stage-lines" aria-hidden="true">{lines}</svg>
             {shapes}
             {switches}
-            <div class="stage-messages" aria-hidden="true">
-                <For each=move || flights.get() key=|flight| flight.id children=message />
-            </div>
+            {messages::view(player, figures)}
         </div>
     }
     .into_any()
 }
 
-fn between(from: Place, to: Place, share: f64) -> Place {
+pub fn between(from: Place, to: Place, share: f64) -> Place {
     (from.0 + (to.0 - from.0) * share, from.1 + (to.1 - from.1) * share)
 }
 
@@ -149,33 +124,6 @@ fn figure(player: Player, figure: &Figure, look: Memo<Look>) -> AnyView {
             <span class="stage-words"><b>{figure.name.clone()}</b>" "<span>{read(|look| &look.caption)}</span></span>
             " "<span class="stage-condition">{read(|look| look.condition.unwrap_or_default())}</span>
         </button>
-    }
-    .into_any()
-}
-
-/// Returns a message. With `is_still`, it stays in the middle of its way.
-fn message(player: Player, flight: &Flight, (from, to): (Place, Place), is_still: bool) -> AnyView {
-    let (departs, arrives) = (flight.departs, flight.arrives);
-    let angle = (to.1 - from.1).atan2(to.0 - from.0);
-    // Each direction has its own side of the link.
-    let side = (-angle.sin() * 1.5, angle.cos() * 1.5);
-    let end = if flight.is_lost { 0.36 } else { 1.0 };
-    let place = move || {
-        let share = if is_still { 0.5 } else { (player.time.get() - departs) / (arrives - departs) };
-        let (x, y) = between(from, to, (0.16 + 0.68 * share).min(end));
-        format!("translate({:.2}cqw, {:.2}cqh)", x + side.0, y + side.1)
-    };
-    let href = flight.span.map(|(trace, span)| Route::span(trace, span).path());
-    let words = (!flight.is_routine).then(|| {
-        let values = if flight.is_lost { "lost" } else { &flight.values };
-        view! {
-            <i style:rotate=format!("{angle:.2}rad")></i>
-            <span><b>{flight.name.clone()}</b>" "{values.to_owned()}</span>
-        }
-    });
-    view! {
-        <a class="stage-message" class:lost=flight.is_lost class:routine=flight.is_routine data-message=flight.name.clone() href=href tabindex="-1"
-            title=format!("{} {}", flight.name, flight.values) style:transform=place>{words}</a>
     }
     .into_any()
 }
