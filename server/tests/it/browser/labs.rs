@@ -78,7 +78,6 @@ async fn complete_step(page: &mut Page, lab: &str, step: usize) {
     let mut proof = press_all(page, &name).await;
     for _ in 0..REPEATS_MAX {
         if proof == "missed" {
-            println!("{name}: {}", page.text("[data-proof]").await);
             assert_eq!(
                 page.text("[data-action='repeat']").await,
                 "Repeat this step",

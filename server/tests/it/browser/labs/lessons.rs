@@ -67,7 +67,6 @@ pub(super) async fn check(page: &mut Page, lab: &str, step: usize) {
         _ => &GOSSIP,
     };
     let (pattern, lesson) = (patterns[step - 1], page.text(".proof-finding").await);
-    println!("step {step} of {lab}: {lesson}");
     let test = format!(
         "new RegExp({}).test({})",
         json!(format!(r"^{pattern}\.$")),

@@ -2,7 +2,12 @@
 
 mod measured_order;
 
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
 use leptos::prelude::*;
+use leptos::task::spawn_local;
 use protocol::api::calls::{CallReply, CallRequest};
 use protocol::api::faults::{Fault, HandlerFault};
 use protocol::api::problem::Problem;
@@ -13,6 +18,7 @@ use serde_json::{Value, json};
 use self::measured_order::MeasuredOrder;
 use super::placement;
 use crate::app::api::{self, problem_text};
+use crate::app::waiting::sleep;
 use crate::format;
 use crate::labs::commit::OrderCost;
 use crate::labs::{Lab, LabEffect, Participant, answer_lines, answer_text};
@@ -90,20 +96,33 @@ pub async fn perform(
     }
 }
 
-/// Reads the states of all participants. The live ones can be older than the last action.
-pub async fn read_states(mut participants: Vec<Participant>) -> Vec<Participant> {
+/// Reads the states of all participants, at the same time. The live ones can be older than the last action.
+pub async fn read_states(participants: Vec<Participant>) -> Vec<Participant> {
+    let size = participants.len();
+    let read = Rc::new(RefCell::new(BTreeMap::new()));
+    for (position, mut participant) in participants.into_iter().enumerate() {
+        let read = Rc::clone(&read);
+        spawn_local(async move {
+            let status = status(&participant).await;
+            participant.update(status.as_ref());
+            read.borrow_mut().insert(position, participant);
+        });
+    }
+    while read.borrow().len() < size {
+        sleep(10).await;
+    }
+    read.take().into_values().collect()
+}
+
+async fn status(participant: &Participant) -> Option<Value> {
+    let name = HandlerName::parse(&participant.name).ok()?;
     let request = CallRequest {
         timeout_ms: Some(STATUS_TIMEOUT_MS),
         sampled: Some(false),
         ..CallRequest::default()
     };
-    for participant in &mut participants {
-        if let Ok(name) = HandlerName::parse(&participant.name) {
-            let reply = api::send(&api::call(&name, &participant.interface, "status"), &request).await;
-            participant.update(reply.ok().as_ref().map(|reply| &reply.result));
-        }
-    }
-    participants
+    let reply = api::send(&api::call(&name, &participant.interface, "status"), &request).await;
+    Some(reply.ok()?.result)
 }
 
 /// Calls the same function of several participants, one after the other. Ends with the first error.
