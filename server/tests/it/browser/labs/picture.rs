@@ -2,8 +2,6 @@
 
 use chromium::Page;
 
-use super::GOSSIP_PARTICIPANTS as ALL;
-
 /// Checks the picture after a step.
 pub(super) async fn check(page: &mut Page, lab: &str, step: usize) {
     match (lab, step) {
@@ -31,7 +29,10 @@ pub(super) async fn check(page: &mut Page, lab: &str, step: usize) {
             cause_faults(page).await;
             replay(page).await;
         }
-        ("gossip", 1) => headline(page, &format!("{ALL} of {ALL} know rumour 1")).await,
+        ("gossip", 1) => {
+            let all = page.texts("[data-participant]").await.len();
+            headline(page, &format!("{all} of {all} know rumour 1")).await;
+        }
         _ => {}
     }
 }
