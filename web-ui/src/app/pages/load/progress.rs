@@ -22,11 +22,17 @@ pub type CurrentTest = RwSignal<Option<LoadTest>>;
 
 /// Follows the test while the view exists.
 pub fn poll() -> CurrentTest {
+    poll_with_scenario(RwSignal::new(None))
+}
+
+/// Also follows whether the node has a scenario, which the same response says.
+pub fn poll_with_scenario(has_scenario: RwSignal<Option<bool>>) -> CurrentTest {
     let test: CurrentTest = RwSignal::new(None);
     let read = move || {
         spawn_local(async move {
             // Without an answer, the previous state stays.
             if let Ok(status) = api::fetch(&endpoints::LOAD_TEST).await {
+                let _ = has_scenario.try_set(Some(status.has_scenario));
                 let _ = test.try_set(status.test);
             }
         });

@@ -132,17 +132,9 @@ pub fn card(live: Live, traffic: Traffic) -> AnyView {
 impl Traffic {
     pub fn start(live: Live) -> Self {
         let has_scenario = RwSignal::new(None);
-        Effect::new(move |_| {
-            live.reconnects.track();
-            spawn_local(async move {
-                if let Ok(status) = api::fetch(&endpoints::LOAD_TEST).await {
-                    let _ = has_scenario.try_set(Some(status.has_scenario));
-                }
-            });
-        });
         Self {
             change: expect_context(),
-            test: progress::poll(),
+            test: progress::poll_with_scenario(has_scenario),
             needs_path: Memo::new(move |_| {
                 let is_shop = live
                     .handlers
