@@ -31,7 +31,7 @@ use protocol::{SpanKind, TraceId};
 
 pub use self::chart::{CHAR_WIDTH, Canvas, Colours, TextStyle, capture_palette, class, colours};
 use self::state::TraceState;
-use crate::app::components::{async_state, badges};
+use crate::app::components::{async_state, badges, prose};
 use crate::app::keyboard;
 use crate::app::live::{live, store_result};
 use crate::app::{api, shell};
@@ -158,7 +158,7 @@ fn body(state: TraceState) -> AnyView {
     Effect::new(move |_| shell::set_title(&title.get()));
     let failure = move || {
         read_head(state, |head| head.failure.clone())
-            .map(|text| view! { <p class="trouble failure" role="alert" data-finding="failure">{text}</p> })
+            .map(|text| view! { <p class="trouble failure" role="alert" data-finding="failure">{prose::with_code(&text)}</p> })
     };
     let path = move || {
         read_head(state, headlines::critical_path).map(|text| view! {

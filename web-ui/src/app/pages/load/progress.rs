@@ -9,6 +9,7 @@ use protocol::api::load_tests::{LoadTest, LoadTestRequest, LoadTestSecond, LoadT
 
 use super::summary;
 use crate::app::api;
+use crate::app::components::prose;
 use crate::app::live::live;
 use crate::first_steps::is_measurement;
 use crate::format;
@@ -181,7 +182,7 @@ fn outcome((run, has_report, error): (Option<u32>, bool, Option<String>)) -> Any
         }
     });
     let error = error.map(
-        |error| view! { <pre class="bad small load-error" role="alert">{summary::with_code(&error)}</pre> },
+        |error| view! { <pre class="bad small load-error" role="alert">{prose::with_code(&error)}</pre> },
     );
     let download = has_report.then(|| {
         let source = endpoints::LOAD_TEST_REPORT.url().to_owned();

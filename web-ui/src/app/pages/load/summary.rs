@@ -7,6 +7,7 @@ use protocol::api::endpoints;
 use protocol::api::load_tests::{LoadSummary, LoadWarning, OperationAnswer};
 
 use crate::app::api;
+use crate::app::components::prose::with_code;
 use crate::app::live::{FetchState, store_result};
 
 /// Fetches the result and shows it.
@@ -42,15 +43,4 @@ fn lines(summary: &LoadSummary) -> AnyView {
         {summary.sentences.iter().map(sentence).collect_view()}
     }
     .into_any()
-}
-
-/// Shows a text of the command line, whose code is between backticks.
-pub fn with_code(text: &str) -> AnyView {
-    let count = text.matches('`').count();
-    let part = |(at, part): (usize, &str)| match at % 2 {
-        1 if at == count => format!("`{part}").into_any(),
-        1 => view! { <code>{part.to_owned()}</code> }.into_any(),
-        _ => part.to_owned().into_any(),
-    };
-    text.split('`').enumerate().map(part).collect_view().into_any()
 }

@@ -10,9 +10,9 @@ use protocol::api::traces::TraceSummary;
 use super::placement_toggle::PlacementToggle;
 use super::traffic::Traffic;
 use crate::app::browser_storage;
+use crate::app::components::prose;
 use crate::app::live::Live;
 use crate::app::pages::load::progress::{self, is_running};
-use crate::app::pages::load::summary;
 use crate::first_steps::{self, MINUTES, RATE_PER_S, is_better_crossing, is_traffic, served_path};
 use crate::format;
 use crate::route::Route;
@@ -180,7 +180,7 @@ impl FirstSteps {
             })
         };
         let error = move || {
-            error().map(|error| view! { <p class="small bad traffic-error" role="alert">{summary::with_code(&error)}</p> })
+            error().map(|error| view! { <p class="small bad traffic-error" role="alert">{prose::with_code(&error)}</p> })
         };
         view! { <li>{action} {path} <p class="small soft" data-sent="">{text}</p> {error}</li> }.into_any()
     }

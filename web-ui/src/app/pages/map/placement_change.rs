@@ -8,6 +8,7 @@ use protocol::api::placement::{Mode, Placement, PlacementStatus};
 
 use super::MapState;
 use crate::app::api;
+use crate::app::components::prose;
 use crate::format;
 use crate::headlines::sentence_case;
 use crate::map::forecast::{Forecast, Outcome};
@@ -182,7 +183,7 @@ fn failed(state: ChangeState, error: &str) -> AnyView {
     let text = sentence_case(error);
     view! {
         <h2 class="bad">"Change failed; nothing was changed"</h2>
-        <p class="small soft" role="alert" data-plan="error">{text} "."</p>
+        <p class="small soft" role="alert" data-plan="error">{prose::with_code(&text)} "."</p>
         <p class="buttons"><button class="btn small" on:click=move |_| state.error.set(None)>"Close"</button></p>
     }
     .into_any()

@@ -11,6 +11,7 @@ use protocol::api::load_tests::{ComparedPlacement, LoadTestRequest, LoadTestStat
 use protocol::api::placement::Placement;
 
 use crate::app::api;
+use crate::app::components::prose;
 use crate::app::live::Live;
 use crate::app::pages::load::progress::{self, CurrentTest, is_running};
 use crate::app::pages::load::summary;
@@ -252,7 +253,8 @@ impl Traffic {
                 (summary::of_run(run), link.into_any())
             }
             Measurement::Failed(error) => {
-                let text = view! { <p class="small bad traffic-error" role="alert">{summary::with_code(&error)}</p> };
+                let text =
+                    view! { <p class="small bad traffic-error" role="alert">{prose::with_code(&error)}</p> };
                 (text.into_any(), self.start_button("Try again"))
             }
         };
