@@ -22,6 +22,7 @@ use super::PeerTransport;
 use super::body_frames::{BodyOrigin, write_frames};
 use super::call_body::CallBody;
 use super::call_connection::{CallConnection, Receiver, Sender};
+use super::driver;
 use super::frame_io::{FrameIoError, read_body, read_exact, read_head};
 use super::in_flight::InFlightGuard;
 use super::peer_connection::PeerConnection;
@@ -120,8 +121,9 @@ impl IncomingCall {
         let (bytes, value) = encode_reply(outcome, times.as_ref(), body.is_some());
         let call_body = call_body.filter(|call_body| !call_body.has_ended());
         if body.is_none() && call_body.is_none() {
-            self.send.write(bytes, value).await?;
-            return Ok(None);
+            let (written, woken) = driver::catch(self.send.write(bytes, value)).await;
+            woken.run_unless(self.connection.incoming_calls.count() > 1);
+            return written.map(|()| None);
         }
         // The body can take an hour, and nobody needs the arguments any more.
         drop(permit);

@@ -21,6 +21,7 @@ mod codec_loopback;
 mod connect;
 mod control;
 mod deflate;
+mod driver;
 mod emulation;
 mod error;
 mod frame_io;
@@ -83,6 +84,7 @@ pub use tls::signing_request::{generate_key, signing_request};
 pub use wire_version::wire_versions;
 
 use byte_counters::QuicByteCounters;
+use driver::DriverRuntime;
 use function_table::Exports;
 use handshake_limits::HandshakeLimits;
 use in_flight::InFlight;
@@ -233,7 +235,7 @@ impl PeerTransport {
         let quic_config = QuicConfig::new(&config);
         let server = quic_config.server(&tls);
         let endpoint =
-            Endpoint::new_with_abstract_socket(endpoint, Some(server), socket, Arc::new(TokioRuntime))
+            Endpoint::new_with_abstract_socket(endpoint, Some(server), socket, DriverRuntime::current())
                 .map_err(|source| Error::Bind {
                     address: config.listen,
                     source,

@@ -18,7 +18,7 @@ use super::handshake_limits::{HandshakeGuard, TOO_MANY_HANDSHAKES};
 use super::incoming_call::IncomingCall;
 use super::peer::Peer;
 use super::peer_connection::{CloseReason, PeerConnection};
-use super::{CONTROL_QUEUE_MAX, PeerTransport, control};
+use super::{CONTROL_QUEUE_MAX, PeerTransport, control, driver};
 use crate::tls::identity::node_from_certificate;
 
 /// Timeout for the TLS handshake and the hello. They take milliseconds, or longer while a busy machine starts many
@@ -256,7 +256,9 @@ impl PeerTransport {
         peer_connection: &Arc<PeerConnection>,
         call_connection: &CallConnection,
     ) {
-        while let Ok((send, recv)) = call_connection.accept().await {
+        while let (Ok((send, recv)), woken) = driver::catch(call_connection.accept()).await {
+            // quinn wakes the driver for each accepted stream. As a second task, it would wake a second thread.
+            woken.run_unless(peer_connection.incoming_calls.count() > 0);
             // Each connection limits its streams. This limits the calls on all of them together.
             let in_flight = peer_connection.incoming_calls.enter_below(self.streams_max).await;
             let stream = IncomingCall {

@@ -9,12 +9,14 @@ mod streams;
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::Context;
+use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
 use parking_lot::{Mutex, MutexGuard};
 use protocol::frame::{FrameError, decode_mux};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::{Notify, Semaphore};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::call_connection::ConnectionLost;
@@ -23,6 +25,10 @@ use crate::mux::streams::{StreamError, Streams};
 
 /// Capacity of the read buffer.
 const READ_BYTES: usize = 64 << 10;
+/// With so many open streams, data that follows a write so soon lets the other tasks run before it is written. Otherwise
+/// each reply of a group would have its own write, because tokio runs a woken task next.
+const BATCHING_STREAMS_MIN: usize = 8;
+const BATCHING_GAP_MAX: Duration = Duration::from_micros(50);
 
 /// Call streams multiplexed over one connection.
 pub struct Mux {
@@ -72,6 +78,15 @@ impl Mux {
 
     fn streams(&self) -> MutexGuard<'_, Streams> {
         self.streams.lock()
+    }
+
+    /// Releases the lock, and wakes the write loop if it has something to send.
+    fn wake_writer(&self, streams: MutexGuard<'_, Streams>) {
+        let has_output = streams.has_output();
+        drop(streams);
+        if has_output {
+            self.can_write.notify_one();
+        }
     }
 
     pub(crate) fn is_open(&self) -> bool {
@@ -153,17 +168,21 @@ impl Mux {
     async fn write_loop(&self, mut writer: impl AsyncWrite + Unpin) -> MuxClosed {
         let mut out = BytesMut::with_capacity(READ_BYTES);
         loop {
-            let had_room = {
+            let (had_room, open_streams) = {
                 let mut streams = self.streams();
                 let had_room = streams.has_queue_room();
                 streams.write_batch(&mut out);
-                had_room
+                (had_room, streams.open_streams())
             };
             if !had_room {
                 self.has_queue_room.notify_waiters();
             }
             if out.is_empty() {
+                let busy_at = (open_streams >= BATCHING_STREAMS_MIN).then(Instant::now);
                 self.can_write.notified().await;
+                if busy_at.is_some_and(|at| at.elapsed() < BATCHING_GAP_MAX) {
+                    tokio::task::yield_now().await;
+                }
                 continue;
             }
             let written = async {
@@ -195,21 +214,19 @@ impl Mux {
     /// Handles every complete frame.
     fn handle_frames(&self, bytes: &mut BytesMut) -> Result<(), FrameError> {
         let mut has_fresh = false;
-        {
-            let mut streams = self.streams();
-            while let Some((head, taken)) = decode_mux(bytes)? {
-                if bytes.len() < taken + head.len {
-                    break;
-                }
-                bytes.advance(taken);
-                has_fresh |= streams.receive(head, bytes)?;
+        let mut streams = self.streams();
+        while let Some((head, taken)) = decode_mux(bytes)? {
+            if bytes.len() < taken + head.len {
+                break;
             }
+            bytes.advance(taken);
+            has_fresh |= streams.receive(head, bytes)?;
         }
+        // The frames can have opened a send window, or made a window update due.
+        self.wake_writer(streams);
         if has_fresh {
             self.has_new_stream.notify_one();
         }
-        // The frames can have opened a send window, or made a window update due.
-        self.can_write.notify_one();
         Ok(())
     }
 }
@@ -223,14 +240,12 @@ struct HalfStream {
 
 impl Drop for HalfStream {
     fn drop(&mut self) {
-        {
-            let mut streams = self.mux.streams();
-            if self.is_receiver {
-                streams.stop_reading(self.id);
-            }
-            streams.release(self.id);
+        let mut streams = self.mux.streams();
+        if self.is_receiver {
+            streams.stop_reading(self.id);
         }
-        self.mux.can_write.notify_one();
+        streams.release(self.id);
+        self.mux.wake_writer(streams);
     }
 }
 
@@ -287,11 +302,7 @@ impl Receiver {
         let read = |cx: &mut Context<'_>| {
             let mut streams = mux.streams();
             let read = streams.poll_read(*id, cx);
-            let has_pending_control = streams.has_pending_control();
-            drop(streams);
-            if has_pending_control {
-                mux.can_write.notify_one();
-            }
+            mux.wake_writer(streams);
             read
         };
         Ok(poll_fn(read).await?)

@@ -19,6 +19,7 @@ use super::PeerTransport;
 use super::body_frames::{BodyFrames, BodyOrigin, write_body};
 use super::call_connection::{CallConnection, Receiver, Sender};
 use super::client::CallStart;
+use super::driver;
 use super::frame_io::{FrameIoError, read_body, read_exact, read_head};
 use super::in_flight::InFlightGuard;
 use super::peer_connection::PeerConnection;
@@ -57,7 +58,8 @@ impl OpenCall {
     ) -> Result<Result<Reply, CallError>, FrameIoError> {
         let head = std::mem::take(&mut self.head);
         let call_head_bytes = head.len() as u8;
-        match self.upload.write_call(head, call).await {
+        let (written, woken) = driver::catch(self.upload.write_call(head, call)).await;
+        match written {
             // After a reset, the callee does not read the arguments. Its reply has the reason.
             Ok(()) | Err(FrameIoError::Reset) => {}
             Err(error) => return Err(error),
@@ -68,6 +70,8 @@ impl OpenCall {
         } else {
             0
         };
+        // After the clock is read, because the callee can take over this core as soon as the packet is sent.
+        woken.run_unless(self.connection.outgoing_calls.count() > 1);
         let start = self.read_reply(&mut recv, &quic.tasks, call).await;
         if call.body.is_none() {
             self.upload.set_complete();

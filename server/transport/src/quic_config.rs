@@ -29,22 +29,43 @@ pub(super) struct QuicConfig {
     /// Address of this node. Peers with the same one are on the same machine.
     ip: IpAddr,
     connections_max: usize,
+    dialing: Paths,
+    accepting: Paths,
+}
+
+/// Parameters for peers on this machine, and for those on others.
+struct Paths {
     local: Arc<TransportConfig>,
     remote: Arc<TransportConfig>,
 }
 
-impl QuicConfig {
-    pub(super) fn new(config: &Config) -> Self {
-        let mut local = transport_config(config);
+impl Paths {
+    fn new(config: &Config, keep_alive: Duration) -> Self {
+        let mut local = transport_config(config, keep_alive);
         // Probed by MTU discovery, so a loopback with smaller datagrams works too.
         let mut discovery = MtuDiscoveryConfig::default();
         discovery.upper_bound(LOCAL_DATAGRAM_BYTES_MAX);
         local.mtu_discovery_config(Some(discovery));
         Self {
+            local: Arc::new(local),
+            remote: Arc::new(transport_config(config, keep_alive)),
+        }
+    }
+
+    fn select(&self, is_local: bool) -> Arc<TransportConfig> {
+        Arc::clone(if is_local { &self.local } else { &self.remote })
+    }
+}
+
+impl QuicConfig {
+    pub(super) fn new(config: &Config) -> Self {
+        Self {
             ip: config.listen.ip(),
             connections_max: config.connections_max,
-            local: Arc::new(local),
-            remote: Arc::new(transport_config(config)),
+            dialing: Paths::new(config, config.keep_alive),
+            // The keep-alive of the dialer and its acknowledgement serve both sides, so this one is needed only if
+            // the dialer has longer timeouts.
+            accepting: Paths::new(config, config.keep_alive * 3 / 2),
         }
     }
 
@@ -55,7 +76,7 @@ impl QuicConfig {
 
     /// Returns the parameters of a connection to this address.
     pub(super) fn transport(&self, peer: IpAddr) -> Arc<TransportConfig> {
-        Arc::clone(if self.is_local(peer) { &self.local } else { &self.remote })
+        self.dialing.select(self.is_local(peer))
     }
 
     /// Returns the configuration for incoming connections from the same machine, which is the default.
@@ -66,7 +87,7 @@ impl QuicConfig {
     /// Returns the configuration for incoming connections from this address.
     pub(super) fn server_for(&self, tls: &Tls, peer: IpAddr) -> ServerConfig {
         let mut server = ServerConfig::with_crypto(tls.quic_server());
-        server.transport_config(self.transport(peer));
+        server.transport_config(self.accepting.select(self.is_local(peer)));
         // Nodes do not change their address, so packets from another one are not theirs.
         server.migration(false);
         server.max_incoming(self.connections_max);
@@ -99,13 +120,13 @@ pub(super) fn emulated_transport_config() -> TransportConfig {
 }
 
 /// Returns the parameters of every other connection, with datagrams of normal size.
-fn transport_config(config: &Config) -> TransportConfig {
+fn transport_config(config: &Config, keep_alive: Duration) -> TransportConfig {
     let mut transport = TransportConfig::default();
     transport
         .max_concurrent_bidi_streams(VarInt::from_u32(config.streams_max))
         // The control stream is the only unidirectional stream.
         .max_concurrent_uni_streams(VarInt::from_u32(1))
-        .keep_alive_interval(Some(config.keep_alive))
+        .keep_alive_interval(Some(keep_alive))
         .max_idle_timeout(IdleTimeout::try_from(config.idle_timeout).ok())
         .receive_window(RECEIVE_WINDOW)
         .stream_receive_window(STREAM_RECEIVE_WINDOW)

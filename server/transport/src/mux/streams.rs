@@ -93,9 +93,14 @@ impl Streams {
         self.close_reason.as_ref()
     }
 
-    /// Returns true if a reset or a window update is waiting to be sent.
-    pub(crate) fn has_pending_control(&self) -> bool {
-        !self.control_frames.is_empty()
+    /// Returns true if data, a reset or a window update is waiting to be sent.
+    pub(crate) fn has_output(&self) -> bool {
+        !self.control_frames.is_empty() || !self.ready.is_empty()
+    }
+
+    /// Returns the number of streams that are not finished on the wire.
+    pub(crate) fn open_streams(&self) -> usize {
+        self.open_streams
     }
 
     /// Returns true if more data may be queued.

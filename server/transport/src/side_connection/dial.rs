@@ -14,6 +14,7 @@ use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
 use super::super::call_connection::{CallConnection, ConnectionLost};
+use super::super::driver::DriverRuntime;
 use super::super::emulation::udp::EmulatedUdpSocket;
 use super::super::peer_connection::{CloseReason, PeerConnection};
 use super::super::tls::SERVER_NAME;
@@ -129,7 +130,7 @@ impl PeerTransport {
             socket.map_err(|error| format!("cannot open a socket for the network emulation: {error}"))?;
         let socket = EmulatedUdpSocket::new(socket, key.emulation, self.emulation_seed());
         let endpoint = EndpointConfig::default();
-        let endpoint = Endpoint::new_with_abstract_socket(endpoint, None, socket, Arc::new(TokioRuntime));
+        let endpoint = Endpoint::new_with_abstract_socket(endpoint, None, socket, DriverRuntime::current());
         let endpoint = endpoint.map_err(|error| error.to_string())?;
         let mut config =
             quinn::ClientConfig::new(self.tls.load().side_quic_client(&peer_connection.peer.node));
