@@ -3,6 +3,8 @@
 //! Home sends its identity on stdin, and its handlers and routes over the network. The process exits when stdin closes,
 //! so that no child outlives home.
 
+mod outbox;
+
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -19,11 +21,9 @@ use cleave_router::edges::Edges;
 use cleave_transport as transport;
 use cleave_transport::{CodecLoopback, Identity, PeerTransport};
 use parking_lot::Mutex;
-use protocol::control::{CONTROL_BYTES_MAX, Control, NodeBootstrap, NodeMetrics, Routes, WithNames};
-use protocol::log_record::LogRecord;
+use protocol::NodeName;
+use protocol::control::{Control, NodeBootstrap, NodeMetrics, Routes, WithNames};
 use protocol::policy::PolicyMetrics;
-use protocol::span::Value;
-use protocol::{NodeName, Span};
 use tokio::sync::mpsc;
 
 use super::access_control::AccessControl;
@@ -31,16 +31,10 @@ use super::grpc_services::GrpcServices;
 use super::local_dispatch::LocalDispatch;
 use super::local_node::LocalNode;
 use crate::cluster::CONNECTIONS_MAX;
+use outbox::Outbox;
 
 /// Number of worker threads. Two are enough: a child runs few handlers and shares the machine with other nodes.
 const WORKER_THREADS: usize = 2;
-/// Maximum number of spans or log lines in a control message.
-const BATCH_MAX: usize = 512;
-/// Size of the texts in a control message from which on the next spans or log lines wait for another one. Each has much
-/// less than the rest of the maximum size.
-const BATCH_BYTES: usize = CONTROL_BYTES_MAX / 4;
-/// Maximum time that a span or log line waits for its batch.
-const FLUSH_DELAY: Duration = Duration::from_millis(100);
 const STATS_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum time for calls in flight when home drains this node.
 const DRAIN_MAX: Duration = Duration::from_secs(10);
@@ -75,10 +69,7 @@ async fn run(bootstrap: NodeBootstrap) -> anyhow::Result<()> {
     let tasks = Tasks::new();
     let clock = Clock::system();
     let (recorder, spans) = Recorder::channel(bootstrap.node.clone(), clock.clone());
-    let finished = Finished {
-        spans,
-        log_lines: recorder.log_lines(),
-    };
+    let finished = Outbox::new(spans, recorder.log_lines());
     let edges = Arc::new(Edges::new(clock.clone()));
     let router = Router::new(Arc::clone(&recorder), Arc::clone(&edges));
     let router = Arc::new(router.with_recorded_args(bootstrap.record_arguments));
@@ -125,49 +116,13 @@ async fn run(bootstrap: NodeBootstrap) -> anyhow::Result<()> {
         recorder,
         edges,
     };
-    context.serve(finished, inbox, home_gone).await;
-    Ok(())
-}
-
-/// Spans and log lines that wait to be sent to home.
-struct Finished {
-    spans: mpsc::Receiver<Span>,
-    log_lines: mpsc::Receiver<LogRecord>,
-}
-
-impl Finished {
-    /// Returns a message with spans and one with log lines, as far as there are any.
-    fn next_batches(&mut self) -> Vec<Control> {
-        let spans = take_waiting(&mut self.spans, text_bytes);
-        let log_lines = take_waiting(&mut self.log_lines, |line| line.message.len());
-        let spans = (!spans.is_empty()).then_some(Control::Spans(spans));
-        let log_lines = (!log_lines.is_empty()).then_some(Control::Logs(log_lines));
-        spans.into_iter().chain(log_lines).collect()
-    }
-}
-
-/// Takes the items that are waiting, up to [`BATCH_MAX`] and [`BATCH_BYTES`].
-fn take_waiting<T>(queue: &mut mpsc::Receiver<T>, bytes: impl Fn(&T) -> usize) -> Vec<T> {
-    let mut items = Vec::new();
-    let mut taken = 0;
-    while items.len() < BATCH_MAX
-        && taken < BATCH_BYTES
-        && let Ok(item) = queue.try_recv()
-    {
-        taken += bytes(&item);
-        items.push(item);
-    }
-    items
-}
-
-/// Returns the size of the texts of a span. They can contain long paths and log lines.
-fn text_bytes(span: &Span) -> usize {
-    let attributes = span.attributes.iter().map(|(_, value)| match value {
-        Value::Text(text) => text.len(),
-        Value::Int(_) | Value::Float(_) | Value::Bool(_) => 0,
-    });
-    let logs = span.logs.iter().map(|log| log.message.len());
-    span.name.len() + attributes.chain(logs).sum::<usize>()
+    // On the main thread, each batch of spans would wake two threads.
+    let serving = async move { context.serve(finished, inbox, home_gone).await };
+    let served = tasks.spawn("child node", serving).await;
+    served
+        .ok()
+        .flatten()
+        .context("the main loop of this node has failed")
 }
 
 /// State of a child's main loop.
@@ -181,12 +136,11 @@ struct ChildContext {
 impl ChildContext {
     async fn serve(
         &self,
-        mut finished: Finished,
+        mut finished: Outbox,
         mut inbox: mpsc::Receiver<(NodeName, Control)>,
         home_gone: impl Future<Output = ()>,
     ) {
         let mut stats_timer = tokio::time::interval(STATS_INTERVAL);
-        let mut flush_timer = tokio::time::interval(FLUSH_DELAY);
         tokio::pin!(home_gone);
         loop {
             tokio::select! {
@@ -198,11 +152,7 @@ impl ChildContext {
                     None => return,
                 },
                 _ = stats_timer.tick() => self.send(Control::Metrics(Box::new(self.node_stats()))).await,
-                _ = flush_timer.tick() => {
-                    let batches = finished.next_batches();
-                    if !batches.is_empty() {
-                        flush_timer.reset_immediately();
-                    }
+                batches = finished.due_batches() => {
                     for batch in batches {
                         self.send(batch).await;
                     }
@@ -299,41 +249,5 @@ impl ChildContext {
         {
             tracing::debug!("cannot send a message to home: {error}");
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use protocol::{HandlerName, SpanKind, frame};
-
-    use super::*;
-    use cleave_core::telemetry::{OpenSpan, unsampled_context};
-
-    #[test]
-    fn spans_of_long_paths_fit_into_control_messages() {
-        let (recorder, spans) = Recorder::channel(NodeName::home(), Clock::system());
-        let path: Arc<str> = "x".repeat(CONTROL_BYTES_MAX / BATCH_MAX * 2).into();
-        let (trace, handler) = (unsampled_context(), HandlerName::ingress());
-        for _ in 0..BATCH_MAX {
-            drop(OpenSpan::begin_always(
-                &recorder,
-                &trace,
-                SpanKind::Server,
-                &handler,
-                &path,
-            ));
-        }
-        let log_lines = recorder.log_lines();
-        let mut finished = Finished { spans, log_lines };
-        let mut sent = 0;
-        loop {
-            let batches = finished.next_batches();
-            let [Control::Spans(spans)] = batches.as_slice() else {
-                break;
-            };
-            sent += spans.len();
-            frame::encode_control(&batches[0]).unwrap();
-        }
-        assert_eq!(sent, BATCH_MAX);
     }
 }
