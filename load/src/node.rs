@@ -2,6 +2,7 @@
 
 pub(crate) mod api;
 pub(crate) mod edges;
+pub mod floor;
 pub(crate) mod machine;
 pub mod placement;
 pub(crate) mod policies;

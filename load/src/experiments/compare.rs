@@ -5,6 +5,7 @@
 //! applied, plus a warm-up whose requests are answered. The original placement is always restored at the end, also
 //! after an error.
 
+mod bare_round_trip;
 mod capacities;
 mod caveats;
 mod knee_search;
@@ -133,7 +134,9 @@ pub async fn run(compare: &Compare, stop: &Stop, sink: &Sink) -> anyhow::Result<
         run.notes
             .push(format!("the original placement could not be restored: {error:#}"));
     }
-    Ok(run.report(layout, sampling))
+    let mut report = run.report(layout, sampling);
+    bare_round_trip::add_to(&mut report).await;
+    Ok(report)
 }
 
 /// State of a running comparison.
@@ -403,6 +406,7 @@ impl Run<'_> {
             generator: Generator::assess(totals, self.threads, options.users),
             sampling,
             machine: self.prepared.machine,
+            bare_round_trip_ns: None,
             thresholds: Vec::new(),
             interrupted: self.stop.is_stopped(),
             notes: self.notes,

@@ -49,6 +49,17 @@ pub struct EdgeStats {
     pub overhead_ns: u64,
     /// Average overhead in a request, over all traced requests. Concurrent calls count once.
     pub request_overhead_ns: u64,
+    /// True if the calls go to another process, without a queue. Absent otherwise.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub remote: bool,
+}
+
+impl TracedCalls {
+    /// Returns the average number of calls to another process that a request causes.
+    pub fn remote_per_request(&self) -> f64 {
+        let remote = self.edges.iter().filter(|edge| edge.remote);
+        remote.map(|edge| edge.calls_per_request).sum()
+    }
 }
 
 /// Reads the calls of requests that started in one of these periods, and adds their traces to `statements`.
@@ -143,6 +154,7 @@ fn combine(periods: &[EdgeCosts]) -> TracedCalls {
         calls: f64,
         overhead_ns: f64,
         request_overhead_ns: f64,
+        remote: bool,
     }
     let mut sums: BTreeMap<(&str, &str), Sum> = BTreeMap::new();
     // No placement changes the calls to a database or a server.
@@ -152,6 +164,7 @@ fn combine(periods: &[EdgeCosts]) -> TracedCalls {
         let sum = sums
             .entry((edge.caller.as_str(), edge.callee.as_str()))
             .or_default();
+        sum.remote |= edge.transport.is_between_nodes();
         sum.calls += f64::from(sample.calls);
         sum.overhead_ns += f64::from(sample.calls) * sample.overhead_p50_ns as f64;
         sum.request_overhead_ns += f64::from(sample.requests) * sample.request_overhead_ns as f64;
@@ -164,6 +177,7 @@ fn combine(periods: &[EdgeCosts]) -> TracedCalls {
         calls_per_request: sum.calls / each,
         overhead_ns: (sum.overhead_ns / sum.calls.max(1.0)) as u64,
         request_overhead_ns: (sum.request_overhead_ns / each) as u64,
+        remote: sum.remote,
     };
     let mut edges: Vec<EdgeStats> = sums.into_iter().map(stats).collect();
     edges.sort_by_key(|edge| std::cmp::Reverse(edge.request_overhead_ns));
@@ -204,6 +218,7 @@ mod tests {
         assert_eq!((edge.calls_per_request, edge.overhead_ns), (2.0, 200));
         // Two interfaces × half of the requests × two calls × 200 ns.
         assert_eq!(edge.request_overhead_ns, 400);
+        assert_eq!(calls.remote_per_request(), 2.0);
         assert_eq!(combine(&[]), TracedCalls::default());
     }
 }

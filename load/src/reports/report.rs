@@ -98,6 +98,9 @@ pub struct Report {
     pub sampling: String,
     /// Machine of the load generator.
     pub machine: Machine,
+    /// Median time of a bare UDP round trip on that machine. Only comparisons with remote calls on it have one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub bare_round_trip_ns: Option<u64>,
     /// Thresholds and their results.
     pub thresholds: Vec<ThresholdResult>,
     /// True if the run was stopped early.
@@ -399,7 +402,7 @@ impl BlockStats {
 
 impl Report {
     /// Returns the largest number of other machines on which handlers ran.
-    fn other_machines(&self) -> usize {
+    pub(crate) fn other_machines(&self) -> usize {
         let counts = self
             .placements
             .iter()

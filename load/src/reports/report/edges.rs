@@ -44,6 +44,20 @@ pub(super) fn added<'r>(base: &'r PlacementResult, other: &'r PlacementResult) -
     added
 }
 
+/// Returns the share of the time of new remote calls that bare round trips would add too, if there are such calls.
+pub(super) fn bare_share(added: &[AddedTime<'_>], round_trip_ns: u64) -> Option<f64> {
+    let is_new = |added: &&AddedTime<'_>| added.edge.remote && added.base.is_none_or(|base| !base.remote);
+    let (mut bare_ns, mut all_ns) = (0.0, 0.0);
+    for added in added.iter().filter(is_new) {
+        let before = added.base.map_or(0, |base| base.overhead_ns);
+        let call_ns = added.edge.overhead_ns.saturating_sub(before).max(1);
+        // A share, not a number of calls, because concurrent calls add their time only once.
+        bare_ns += added.ns as f64 * (round_trip_ns as f64 / call_ns as f64).min(1.0);
+        all_ns += added.ns as f64;
+    }
+    (all_ns > 0.0).then(|| bare_ns / all_ns)
+}
+
 pub(super) fn sections(report: &Report) -> Vec<Section> {
     if report.comparisons.is_empty() {
         return report
@@ -127,4 +141,40 @@ fn single(report: &Report, placement: &PlacementResult) -> Option<Section> {
 
 fn name(edge: &EdgeStats) -> String {
     format!("{} → {}", edge.caller, edge.callee)
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::reports::report::tests::comparison;
+
+    #[test]
+    fn report_names_the_share_of_bare_round_trips() {
+        // Apart, a call of the catalog takes 450 µs longer, and one of the cart 300 µs. A request has two of each.
+        let said = |round_trip_ns, remote: [[bool; 2]; 2]| {
+            let mut report = comparison();
+            report.bare_round_trip_ns = round_trip_ns;
+            for (placement, remote) in report.placements.iter_mut().zip(remote) {
+                let edges = &mut placement.calls.as_mut().unwrap().edges;
+                edges
+                    .iter_mut()
+                    .zip(remote)
+                    .for_each(|(edge, remote)| edge.remote = remote);
+            }
+            let sentences = report.summary().sentences;
+            sentences
+                .into_iter()
+                .find(|sentence| sentence.starts_with("Any program"))
+        };
+        let split = [[false; 2], [true; 2]];
+        assert_eq!(
+            said(Some(150_000), split).unwrap(),
+            "Any program would pay about 40 % of the time that the remote calls add: a bare round trip takes \
+             150 µs on this machine."
+        );
+        let only_cart = [[true, false], [true; 2]];
+        assert!(said(Some(150_000), only_cart).unwrap().contains("about 50 %"));
+        assert!(said(Some(900_000), split).unwrap().contains("about 100 %"));
+        assert_eq!(said(Some(150_000), [[true; 2]; 2]), None);
+        assert_eq!(said(None, split), None);
+    }
 }

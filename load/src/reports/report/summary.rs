@@ -1,4 +1,5 @@
-//! The two sentences with which a report begins: what a placement costs, and which calls cause most of it.
+//! The sentences with which a report begins: what a placement costs, which calls cause most of it, and how much of that
+//! no program could avoid.
 //!
 //! A difference is named only if a verdict is behind it. Everything else is "no clear difference". A spoiled run gives
 //! no advice.
@@ -27,7 +28,12 @@ pub(super) fn sentences(report: &Report) -> Vec<String> {
     for (comparison, base, other) in compared {
         let subject = subject(report, base, other);
         sentences.push(cost(report, comparison, &subject));
-        sentences.extend(cause(report, comparison, base, other));
+        if slowest(report, comparison).is_some_and(|operation| operation.metric.other > operation.metric.base)
+        {
+            let added = edges::added(base, other);
+            sentences.push(cause(report, &added));
+            sentences.extend(unavoidable(report, &added));
+        }
     }
     sentences.push(match report.other_machines() {
         0 => "All processes ran on one host. This shows the price of a split, not its benefits: independent scaling, \
@@ -150,31 +156,31 @@ fn cpu_text(cpu: &ComparedMetric, rate_per_s: f64) -> Option<String> {
 }
 
 /// Names the calls that add most of the time.
-fn cause(
-    report: &Report,
-    comparison: &Comparison,
-    base: &PlacementResult,
-    other: &PlacementResult,
-) -> Option<String> {
-    if !slowest(report, comparison).is_some_and(|operation| operation.metric.other > operation.metric.base) {
-        return None;
-    }
-    let added = edges::added(base, other);
+fn cause(report: &Report, added: &[AddedTime<'_>]) -> String {
     let Some(AddedTime { edge, share, .. }) = added.first() else {
-        return Some(
-            "Which calls add this time is unknown, because no traces of this run were stored.".to_owned(),
-        );
+        return "Which calls add this time is unknown, because no traces of this run were stored.".to_owned();
     };
     // The ingress and the platform's services cannot be moved.
     let is_fixed = [&edge.caller, &edge.callee]
         .iter()
         .any(|name| RESERVED.contains(&name.as_str()));
     let advice = if is_fixed || report.is_spoiled() { "" } else { ": keep these two together" };
-    Some(format!(
+    format!(
         "The largest part of the added time, {:.0} %, is on the calls from {} to {}{advice}.",
         share * 100.0,
         edge.caller,
         edge.callee
+    )
+}
+
+/// Says how much of the added time is that of the machine, and not of Cleave.
+fn unavoidable(report: &Report, added: &[AddedTime<'_>]) -> Option<String> {
+    let round_trip_ns = report.bare_round_trip_ns.filter(|_| !report.is_spoiled())?;
+    Some(format!(
+        "Any program would pay about {:.0} % of the time that the remote calls add: a bare round trip takes {} on \
+         this machine.",
+        edges::bare_share(added, round_trip_ns)? * 100.0,
+        format::duration(round_trip_ns)
     ))
 }
 

@@ -45,6 +45,12 @@ pub(super) fn section(report: &Report) -> Section {
             "highest throughput, when each user sends its next request at once (closed loop)",
         );
     }
+    if report.bare_round_trip_ns.is_some() {
+        term(
+            "bare round trip",
+            "200 bytes to a sleeping thread and back by UDP, without encryption or work",
+        );
+    }
     if !report.comparisons.is_empty() {
         term(
             "95 % interval",

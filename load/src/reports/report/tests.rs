@@ -26,6 +26,7 @@ fn calls(edges: &[(&str, u64)]) -> TracedCalls {
         calls_per_request: 2.0,
         overhead_ns: ns / 2,
         request_overhead_ns: *ns,
+        remote: false,
     };
     TracedCalls {
         requests: 300,
@@ -204,6 +205,7 @@ pub(crate) fn comparison() -> Report {
         notes: Vec::new(),
         plan: None,
         operation_calls: Vec::new(),
+        bare_round_trip_ns: None,
         baseline: None,
     }
 }
