@@ -5,6 +5,7 @@
 //! confirmation is written immediately. `shop-native` serves it over HTTP.
 
 pub mod platform;
+pub mod server;
 
 use ad::AdHandler;
 use cart::CartHandler;

@@ -70,6 +70,10 @@ fn main() -> ExitCode {
         "queue" => queue::rows(&executor, words.get(1..).unwrap_or_default()),
         "resilience" => resilience::rows(&executor, words.get(1).map_or("", String::as_str)),
         "shop" => shop::rows(),
+        shop::services::SERVICE => {
+            shop::services::run();
+            return ExitCode::SUCCESS;
+        }
         "sql" => sql::rows(&executor),
         "traces" => traces::rows(&executor),
         "ui" => ui::rows(&executor),

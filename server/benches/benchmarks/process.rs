@@ -107,14 +107,30 @@ impl Process {
 
     /// Returns the CPU time of its threads and of those of its child processes so far.
     pub fn cpu_ns(&self) -> f64 {
+        self.sum_of_threads(|thread| {
+            let line = std::fs::read_to_string(thread.join("schedstat")).ok()?;
+            line.split(' ').next()?.parse().ok()
+        })
+    }
+
+    /// Returns how often these threads have gone to sleep so far.
+    pub fn wake_ups(&self) -> f64 {
+        self.sum_of_threads(|thread| {
+            let status = thread.join("status");
+            procfs::field(status.to_str()?, "voluntary_ctxt_switches")?
+                .parse()
+                .ok()
+        })
+    }
+
+    fn sum_of_threads(&self, read: impl Fn(&Path) -> Option<f64>) -> f64 {
         let own = self.child.id();
         ProcessStat::read_all()
             .into_iter()
             .filter(|(id, process)| *id == own || process.parent == own)
             .filter_map(|(id, _)| std::fs::read_dir(format!("/proc/{id}/task")).ok())
             .flat_map(Iterator::flatten)
-            .filter_map(|task| std::fs::read_to_string(task.path().join("schedstat")).ok())
-            .filter_map(|line| line.split(' ').next()?.parse::<f64>().ok())
+            .filter_map(|thread| read(&thread.path()))
             .sum()
     }
 

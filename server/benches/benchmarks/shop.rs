@@ -1,16 +1,21 @@
-//! Cost of the whole shop: CPU time per request in one Cleave process, compared with the same handlers linked natively
-//! (`handlers/native`). Also compares one process per handler with one process, and measures an idle home node.
+//! Cost of the whole shop. In one process, it is compared with the same handlers linked natively (`handlers/native`). With
+//! one process per handler, it is compared with bare round trips, and with [`services`] of tonic.
 //!
-//! Both are separate processes under the same open-loop load from `cleave load`, in alternating measurements. The
-//! native shop stores carts in a map, writes no traces and sends its confirmation immediately. The ratio therefore
-//! includes all of Cleave: instances, copies, routing, durable state and queue, and traces at their usual rate.
+//! All get the same open-loop load from `cleave load`, in alternating measurements. The native shops store carts in a map,
+//! write no traces and send their confirmation immediately. The ratios therefore include all of Cleave: instances, copies,
+//! routing, durable state and queue, and traces at their usual rate.
 
-use std::path::Path;
+mod message;
+pub mod services;
+
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
+use load::node::floor::Floor;
+use load::reports::report::{PlacementResult, Report};
+
 use crate::process::{Process, program};
-use crate::table::{Bound, Row, format_rounded, measure_paired};
+use crate::table::{Bound, PairedResult, Row, format_rounded, measure_alternating, measure_paired, quantile};
 
 /// Number of measurements of each server.
 const ROUNDS: usize = 7;
@@ -36,103 +41,158 @@ struct Load {
     seconds: u64,
 }
 
-/// Runs all benchmarks of `shop`.
-pub fn rows() -> Vec<Row> {
-    let directory = tempfile::tempdir().expect("a directory for home");
-    let cleave = Process::shop(directory.path());
-    let idle_mb = idle_mb(&cleave);
-    let native = native();
-    let compare = |name, load, limit, target| {
-        let measured = measure_paired(
-            ROUNDS,
-            || cpu_us_per_request(&cleave, directory.path(), load),
-            || cpu_us_per_request(&native, directory.path(), load),
-        );
-        let compared = ("Cleave", "native", "µs of CPU time per request");
-        measured.row(name, Bound::AtMost(limit), target, compared)
-    };
-    vec![
-        compare("shop_cpu_vs_native", LOW, 3.0, 2.0),
-        compare("shop_full_cpu_vs_native", FULL, 2.5, 1.6),
-        apart(&cleave, directory.path()),
-        Row {
-            name: "idle_mb",
-            value: idle_mb,
-            limit: Bound::AtMost(45.0),
-            target: 30.0,
-            detail: format!(
-                "{} MB resident after the start, with ten handlers in one process",
-                format_rounded(idle_mb)
-            ),
-        },
-    ]
-}
-
-/// Compares a second shop with one process per handler with the one in a single process.
-fn apart(together: &Process, reports: &Path) -> Row {
-    let directory = tempfile::tempdir().expect("a directory for home");
-    let apart = Process::shop(directory.path());
-    apart.place("apart");
-    let measured = measure_paired(
-        ROUNDS,
-        || cpu_us_per_request(&apart, reports, LOW),
-        || cpu_us_per_request(together, reports, LOW),
-    );
-    let compared = ("apart", "together", "µs of CPU time per request");
-    measured.row("shop_apart_cpu_vs_together", Bound::AtMost(2.0), 1.5, compared)
+/// What one request costs.
+#[derive(Clone, Copy, Default)]
+struct Cost {
+    cpu_us: f64,
+    p50_us: f64,
+    wake_ups: f64,
 }
 
 /// Name of the listener under load.
 const LISTENER: &str = "ingress";
+const CPU_PER_REQUEST: &str = "µs of CPU time per request";
 
-fn native() -> Process {
-    Process::native(&mut Command::new(program("shop-native")), LISTENER)
+/// Runs all benchmarks of `shop`.
+pub fn rows() -> Vec<Row> {
+    let directory = tempfile::tempdir().expect("a directory for home");
+    let together = [Process::shop(directory.path())];
+    let idle_mb = idle_mb(&together[0]);
+    let native = [Process::native(
+        &mut Command::new(program("shop-native")),
+        LISTENER,
+    )];
+    let compare = |name, load, limit, target| {
+        let measured = measure_paired(
+            ROUNDS,
+            || cost(&together, load).cpu_us,
+            || cost(&native, load).cpu_us,
+        );
+        measured.row(
+            name,
+            Bound::AtMost(limit),
+            target,
+            ("Cleave", "native", CPU_PER_REQUEST),
+        )
+    };
+    let mut rows = vec![
+        compare("shop_cpu_vs_native", LOW, 3.0, 2.0),
+        compare("shop_full_cpu_vs_native", FULL, 2.5, 1.6),
+    ];
+    rows.extend(apart_rows(&together));
+    let detail = format!(
+        "{} MB resident after the start, with ten handlers in one process",
+        format_rounded(idle_mb)
+    );
+    rows.push(Row::at_most("idle_mb", idle_mb, (45.0, 30.0), &detail));
+    rows
 }
 
-/// Returns the CPU time per request under load, in µs.
-fn cpu_us_per_request(server: &Process, directory: &Path, load: Load) -> f64 {
-    let report = directory.join("load.json");
-    let before = server.cpu_ns();
+/// Compares a second shop, which has one process per handler.
+fn apart_rows(together: &[Process]) -> Vec<Row> {
+    let directory = tempfile::tempdir().expect("a directory for home");
+    let (apart, services) = ([Process::shop(directory.path())], services::start());
+    apart[0].place("apart");
+    let traced = send(&apart[0], apart[0].url("Cleave"), LOW).calls;
+    let calls = traced.expect("the traces of the run").remote_per_request();
+    let mut sides: [&mut dyn FnMut() -> Cost; 4] = [
+        &mut || cost(&apart, LOW),
+        &mut || cost(together, LOW),
+        &mut || cost(&services, LOW),
+        &mut || floor(calls),
+    ];
+    let costs = measure_alternating(ROUNDS, &mut sides);
+    let (apart, together, services, floor) = (&costs[0], &costs[1], &costs[2], &costs[3]);
+    let each = |side: &[Cost], value: fn(&Cost) -> f64| side.iter().map(value).collect::<Vec<_>>();
+    let added_per_call = |value: fn(&Cost) -> f64| {
+        let rounds = apart.iter().zip(together);
+        rounds
+            .map(|(apart, together)| (value(apart) - value(together)) / calls)
+            .collect::<Vec<_>>()
+    };
+    let compare = |other: &[Cost], value| PairedResult::new(&each(apart, value), &each(other, value));
+    let cpu: fn(&Cost) -> f64 = |cost| cost.cpu_us;
+    let wake_ups = quantile(&added_per_call(|cost| cost.wake_ups), 0.5);
+    let detail = format!("added wake-ups per remote call; a request makes {calls:.1} remote calls");
+    vec![
+        Row::at_most("shop_call_wake_ups", wake_ups, (3.0, 2.0), &detail),
+        PairedResult::new(&added_per_call(cpu), &each(floor, cpu)).row(
+            "shop_call_cpu_vs_floor",
+            Bound::AtMost(2.0),
+            1.3,
+            ("remote call", "bare round trip", "µs of CPU time"),
+        ),
+        compare(services, cpu).row(
+            "shop_apart_cpu_vs_tonic",
+            Bound::AtMost(1.25),
+            0.8,
+            ("apart", "tonic", CPU_PER_REQUEST),
+        ),
+        compare(services, |cost| cost.p50_us).row(
+            "shop_apart_p50_vs_tonic",
+            Bound::AtMost(1.25),
+            0.8,
+            ("apart", "tonic", "µs"),
+        ),
+        compare(together, cpu).row(
+            "shop_apart_cpu_vs_together",
+            Bound::Informational,
+            f64::NAN,
+            ("apart", "together", CPU_PER_REQUEST),
+        ),
+    ]
+}
+
+/// Returns the cost of one bare round trip, in requests with so many of them.
+fn floor(calls: f64) -> Cost {
+    let period = Duration::from_secs(1) / LOW.requests_per_s as u32;
+    let measure =
+        |pause, length| Floor::measure(calls.round() as usize, pause, length).expect("sockets on loopback");
+    let busy = Duration::from_nanos(measure(period, 20 * period).round_trip_ns).mul_f64(calls);
+    let floor = measure(period.saturating_sub(busy), Duration::from_secs(LOW.seconds));
+    Cost {
+        cpu_us: floor.cpu_ns as f64 / 1e3,
+        ..Cost::default()
+    }
+}
+
+/// Returns the cost of a request under load, in all these processes. The last one serves the pages.
+fn cost(processes: &[Process], load: Load) -> Cost {
+    let used = || [Process::cpu_ns, Process::wake_ups].map(|read| processes.iter().map(read).sum::<f64>());
+    let before = used();
+    // Without the address of the node, the generator asks it for nothing.
+    let sent = send(processes.last().expect("a server"), "http://127.0.0.1:1", load);
+    let after = used();
+    Cost {
+        cpu_us: (after[0] - before[0]) / sent.requests as f64 / 1e3,
+        p50_us: sent.latency_ns.expect("responses").p50 as f64 / 1e3,
+        wake_ups: (after[1] - before[1]) / sent.requests as f64,
+    }
+}
+
+/// Sends a load, which the server must answer without an error.
+fn send(server: &Process, api: &str, load: Load) -> PlacementResult {
+    let report = tempfile::NamedTempFile::new().expect("a file for the report");
     // Output and exit code of the load generator do not matter here.
     Command::new(program("cleave"))
-        .args([
-            "load",
-            "--target",
-            server.url(LISTENER),
-            "--server",
-            "http://127.0.0.1:1",
-            "--warmup",
-            "0s",
-        ])
-        .args([
-            "--rate",
-            &load.requests_per_s.to_string(),
-            "--duration",
-            &format!("{}s", load.seconds),
-            "--seed",
-            "7",
-            "--no-save",
-            "--json",
-        ])
-        .arg(&report)
+        .args(["load", "--target", server.url(LISTENER), "--server", api])
+        .args(["--rate", &load.requests_per_s.to_string()])
+        .args(["--duration", &format!("{}s", load.seconds)])
+        .args(["--warmup", "0s", "--seed", "7", "--no-save", "--json"])
+        .arg(report.path())
         .stdout(Stdio::null())
         .stderr(Stdio::null())
         .status()
         .expect("the load runs");
-    let used = server.cpu_ns() - before;
-    let report = std::fs::read_to_string(report).expect("the load's report");
-    let report: serde_json::Value = serde_json::from_str(&report).expect("JSON");
-    let side = report["placements"]
-        .as_object()
-        .and_then(|sides| sides.values().next());
-    let side = side.expect("one side");
+    let report = std::fs::read_to_string(report.path()).expect("the load's report");
+    let mut report: Report = serde_json::from_str(&report).expect("a report");
+    let side = report.placements.pop().expect("one side");
     assert_eq!(
-        side["errors"], 0,
-        "every request is answered: {}",
-        side["errors_by_kind"]
+        side.errors, 0,
+        "every request is answered: {:?}",
+        side.errors_by_kind
     );
-    let requests = side["requests"].as_f64().expect("a number of requests");
-    used / requests / 1e3
+    side
 }
 
 /// Returns the resident memory of the idle server, in MB.

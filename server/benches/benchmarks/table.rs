@@ -138,7 +138,7 @@ pub fn measure_paired(
 }
 
 /// Alternates between several measurements, `turns` times, after one warm-up of each. Returns the values of each.
-pub fn measure_alternating<F: FnMut() -> f64>(turns: usize, sides: &mut [F]) -> Vec<Vec<f64>> {
+pub fn measure_alternating<T: Clone, F: FnMut() -> T>(turns: usize, sides: &mut [F]) -> Vec<Vec<T>> {
     for side in &mut *sides {
         side();
     }

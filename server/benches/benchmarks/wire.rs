@@ -6,7 +6,7 @@
 //! only the bytes with default settings and has no deadline. gRPC uses TCP, the other two use UDP.
 
 pub mod cleave;
-mod grpc;
+pub mod grpc;
 mod raw_quic;
 pub mod tls;
 
