@@ -102,11 +102,14 @@ async fn return_to_list(page: &mut Page) {
     page.wait_for("tr[data-trace]").await;
     page.wait_until("a long list", "(scrollTo(0, 3000), scrollY === 3000)")
         .await;
-    page.evaluate("document.querySelector('tr[data-trace] a').click()")
+    page.evaluate("window.left = scrollY; document.querySelector('tr[data-trace] a').click()")
         .await;
     page.wait_for("main[data-page='trace'] [data-span]").await;
     page.evaluate("history.back()").await;
-    page.wait_until("the old position", "scrollY === 3000").await;
+    // The browser corrects the position by a few pixels when content above arrives, so the unit is a row.
+    let rows_off = "Math.abs(scrollY - left) / document.querySelector('tr[data-trace]').offsetHeight";
+    page.wait_until("the old position", &format!("left > 2000 && {rows_off} < 0.5"))
+        .await;
 }
 
 async fn search_with_input_method(page: &mut Page) {
