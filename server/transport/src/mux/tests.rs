@@ -6,7 +6,7 @@ use tokio::io::duplex;
 use super::*;
 
 async fn with_watchdog<F: Future>(future: F) -> F::Output {
-    tokio::time::timeout(std::time::Duration::from_secs(60), future)
+    tokio::time::timeout(Duration::from_secs(60), future)
         .await
         .expect("it happens before the watchdog barks")
 }
