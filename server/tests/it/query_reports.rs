@@ -173,5 +173,13 @@ fn comparison_has_the_queries_of_each_placement() {
         check_counts_and_loop(apart);
         assert_eq!(together["shared_tables"], json!([]));
         check_shared_table(&apart["shared_tables"]);
+        for (name, is_remote) in [("together", false), ("apart", true)] {
+            let edges = report["placements"][name]["calls"]["edges"].as_array().unwrap();
+            assert!(
+                edges.iter().all(|edge| (edge["remote"] == true) == is_remote),
+                "{edges:?}"
+            );
+        }
+        assert!(report["bare_round_trip_ns"].is_u64(), "{}", report["notes"]);
     }
 }
