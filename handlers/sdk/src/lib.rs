@@ -17,6 +17,7 @@ pub mod bindings {
     });
 }
 
+mod allocator;
 mod call;
 mod consumer;
 #[cfg(not(target_arch = "wasm32"))]
@@ -34,6 +35,7 @@ mod settings;
 mod time;
 pub mod websocket;
 
+pub use allocator::Allocator;
 pub use call::{CallError, Fault, Outcome};
 pub use consumer::{Consumer, Message};
 pub use keyvalue::{KeyPage, KeyValue, StoreError, SwapError, UpdateError};

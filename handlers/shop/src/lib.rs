@@ -19,4 +19,9 @@ pub use bindings::shop::shipping::types::{Address, Fault as ShippingFault};
 /// Currency of the shop's prices.
 pub const SHOP_CURRENCY: &str = "EUR";
 
+/// Every handler of the shop links this crate, so all of them use it.
+#[cfg(target_arch = "wasm32")]
+#[global_allocator]
+static ALLOCATOR: sdk::Allocator = sdk::Allocator::new();
+
 sdk::contract! { path: "../wit", world: "shop" }
