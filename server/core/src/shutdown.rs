@@ -48,8 +48,9 @@ impl Tasks {
         self.spawn_boxed(name, task.boxed())
     }
 
+    /// Like [`Self::spawn`], for a future that is large and already on the heap.
     #[expect(clippy::disallowed_methods, reason = "the one place that starts tasks")]
-    fn spawn_boxed<T: Send + 'static>(
+    pub fn spawn_boxed<T: Send + 'static>(
         &self,
         name: &'static str,
         task: BoxFuture<'static, T>,

@@ -41,7 +41,8 @@ const LOG_QUEUE_SIZE: usize = 16_384;
 pub struct Recorder {
     node: NodeName,
     clock: Clock,
-    spans: mpsc::Sender<Span>,
+    /// Boxed, because the channel would copy each span several times, into memory that no cache has.
+    spans: mpsc::Sender<Box<Span>>,
     finished: AtomicU64,
     dropped: AtomicU64,
     log_lines: LogQueue,
@@ -51,7 +52,7 @@ pub struct Recorder {
 
 impl Recorder {
     /// Creates a recorder and the receiver of its spans.
-    pub fn channel(node: NodeName, clock: Clock) -> (Arc<Self>, mpsc::Receiver<Span>) {
+    pub fn channel(node: NodeName, clock: Clock) -> (Arc<Self>, mpsc::Receiver<Box<Span>>) {
         let (spans, out) = mpsc::channel(SPAN_QUEUE_SIZE);
         let recorder = Self {
             node,
@@ -86,7 +87,8 @@ impl Recorder {
     }
 
     /// Queues a finished span. If the queue is full, drops and counts it.
-    pub fn record(&self, mut span: Span) {
+    pub fn record(&self, span: impl Into<Box<Span>>) {
+        let mut span = span.into();
         self.redact_span(&mut span);
         self.finished.fetch_add(1, Ordering::Relaxed);
         if self.spans.try_send(span).is_err() {

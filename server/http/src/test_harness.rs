@@ -388,7 +388,7 @@ impl TestResponse {
 async fn open_stores(
     folder: &Path,
     recorder: &Arc<Recorder>,
-    spans: mpsc::Receiver<Span>,
+    spans: mpsc::Receiver<Box<Span>>,
     tasks: &Tasks,
 ) -> (Traces, Queues, Logs) {
     let traces = Traces::open(

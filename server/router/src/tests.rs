@@ -51,7 +51,7 @@ where
 struct Harness {
     router: Arc<Router>,
     edges: Arc<Edges>,
-    spans: mpsc::Receiver<Span>,
+    spans: mpsc::Receiver<Box<Span>>,
 }
 
 fn harness() -> Harness {

@@ -2,7 +2,7 @@
 //!
 //! The guest writes the response while it runs, so both proceed at the same time.
 
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -82,10 +82,10 @@ pub(super) async fn handle(
     })?;
     let proxy = proxy.load(&mut *store, instance)?;
     let _guard = request.guard;
-    let handled = receive(answer, progress, Instant::now());
-    let guest = proxy
-        .wasi_http_incoming_handler()
-        .call_handle(&mut *store, request.request, request.out);
+    // Pinned here, because each function that gets such a large future would copy it.
+    let handled = pin!(receive(answer, progress, Instant::now()));
+    let handler = proxy.wasi_http_incoming_handler();
+    let guest = pin!(handler.call_handle(&mut *store, request.request, request.out));
     finish(guest, handled, early).await
 }
 
@@ -93,11 +93,10 @@ pub(super) async fn handle(
 /// incomplete. The store still contains the sender after a trap or a forgotten response, so waiting longer would never
 /// end.
 async fn finish(
-    guest: impl Future<Output = wasmtime::Result<()>>,
-    handled: impl Future<Output = wasmtime::Result<HandledRequest>>,
+    mut guest: Pin<&mut impl Future<Output = wasmtime::Result<()>>>,
+    handled: Pin<&mut impl Future<Output = wasmtime::Result<HandledRequest>>>,
     early: impl FnOnce(&mut HandledRequest),
 ) -> wasmtime::Result<HandledRequest> {
-    let mut guest = pin!(guest);
     // Unconstrained: `Pending` must mean that there is nothing to read, not that the task's budget is exhausted.
     let mut handled = pin!(tokio::task::unconstrained(handled));
     let returned = tokio::select! {

@@ -231,7 +231,7 @@ impl Runtime {
                     arrived: Some(arrived),
                     span,
                 };
-                return Box::pin(self.serve_http(exchange, request)).await;
+                return boxed_in_place(|| self.serve_http(exchange, request)).await;
             }
             Ok(invocation) => {
                 self.run(&deployed, invocation, call, Some(arrived), span.as_mut())

@@ -55,7 +55,7 @@ impl Dispatch for FakeRouter {
 pub(crate) struct Harness {
     pub(crate) runtime: Arc<Runtime>,
     pub(crate) router: Arc<FakeRouter>,
-    spans: mpsc::Receiver<Span>,
+    spans: mpsc::Receiver<Box<Span>>,
     _directory: tempfile::TempDir,
 }
 

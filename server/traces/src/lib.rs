@@ -159,7 +159,7 @@ impl Traces {
         file: &Path,
         retention: Retention,
         recorder: Arc<Recorder>,
-        spans: mpsc::Receiver<Span>,
+        spans: mpsc::Receiver<Box<Span>>,
         tasks: &Tasks,
     ) -> Result<Self, Error> {
         let (db, mut store) = Store::open(file).await?;

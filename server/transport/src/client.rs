@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwapOption;
 use bytes::BytesMut;
-use cleave_core::dispatch::{BodyStream, Call, Dispatch, Reply, ReplyFuture};
+use cleave_core::dispatch::{BodyStream, Call, Dispatch, Reply, ReplyFuture, boxed_in_place};
 use futures_util::poll;
 use protocol::frame::{self, CALL_HEAD_BYTES_MAX, CallHead};
 use protocol::{CallError, ErrorCode, NetworkEmulation, TransportChoice};
@@ -78,7 +78,7 @@ impl std::fmt::Debug for PeerClient {
 
 impl Dispatch for PeerClient {
     fn dispatch(&self, call: Call) -> ReplyFuture<'_> {
-        Box::pin(self.call(call))
+        boxed_in_place(|| self.call(call))
     }
 }
 
@@ -114,7 +114,7 @@ impl PeerClient {
             connecting: Duration::ZERO,
         };
         let answered = match &call.body {
-            None => timeout_at(call.deadline.into(), self.call_with_retry(&call, start))
+            None => timeout_at(call.deadline.into(), pin!(self.call_with_retry(&call, start)))
                 .await
                 .ok(),
             // Boxed, so that it does not enlarge the future of other calls.

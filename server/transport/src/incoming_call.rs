@@ -5,7 +5,7 @@
 //! clock. If the peer resets the stream, the call is cancelled. The call's `hop` is passed on unchanged, because the
 //! router increments it.
 
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::{Duration, Instant};
@@ -82,7 +82,7 @@ impl IncomingCall {
             let (head, rest) = read_head(&mut recv, first, |bytes: &[u8]| self.decode_head(bytes)).await?;
             Ok::<_, FrameIoError>((arrived, head, rest))
         };
-        let Some(head) = with_deadline(|| Instant::now() + HEAD_TIMEOUT, head).await else {
+        let Some(head) = with_deadline(|| Instant::now() + HEAD_TIMEOUT, pin!(head)).await else {
             return Err(FrameError::CutShort.into());
         };
         let (arrived, head, mut rest) = head?;
@@ -92,8 +92,11 @@ impl IncomingCall {
         let deadline = arrived + head.remaining;
         let mut permit = None;
         let is_whole = rest.len() >= head.len;
-        let call = self.read_call(&head, &mut recv, &mut rest, deadline, &mut permit);
-        let mut call = match with_deadline(|| deadline, call).await {
+        let call = {
+            let call = pin!(self.read_call(&head, &mut recv, &mut rest, deadline, &mut permit));
+            with_deadline(|| deadline, call).await
+        };
+        let mut call = match call {
             Some(call) => call?,
             None => Err(CallError::new(
                 ErrorCode::Deadline,
@@ -328,8 +331,10 @@ impl IncomingCall {
 }
 
 /// Returns the output of a future, or `None` after the deadline. A future that is ready at once needs no timer.
-async fn with_deadline<F: Future>(deadline: impl FnOnce() -> Instant, future: F) -> Option<F::Output> {
-    let mut future = pin!(future);
+async fn with_deadline<F: Future>(
+    deadline: impl FnOnce() -> Instant,
+    mut future: Pin<&mut F>,
+) -> Option<F::Output> {
     match poll!(&mut future) {
         Poll::Ready(output) => Some(output),
         Poll::Pending => timeout_at(deadline().into(), future).await.ok(),

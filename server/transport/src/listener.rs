@@ -5,6 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use cleave_core::dispatch::boxed_in_place;
 use protocol::NodeName;
 use protocol::control::epoch_of;
 use protocol::frame::{Hello, MUX_ALPN, PROBE_ALPN, Version};
@@ -267,7 +268,8 @@ impl PeerTransport {
                 call_connection: call_connection.clone(),
                 send,
             };
-            self.tasks.spawn("quic call", stream.run(recv, in_flight));
+            let serving = boxed_in_place(|| stream.run(recv, in_flight));
+            self.tasks.spawn_boxed("quic call", serving);
         }
     }
 

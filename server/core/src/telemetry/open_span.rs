@@ -134,7 +134,7 @@ impl Drop for OpenSpan {
     fn drop(&mut self) {
         if let Some(mut span) = self.span.take() {
             span.duration_ns = self.started_at.elapsed().as_nanos() as u64;
-            self.recorder.record(*span);
+            self.recorder.record(span);
         }
     }
 }

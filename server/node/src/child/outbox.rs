@@ -20,14 +20,14 @@ const BATCH_BYTES: usize = CONTROL_BYTES_MAX / 4;
 const FLUSH_DELAY: Duration = Duration::from_millis(100);
 
 pub(super) struct Outbox {
-    spans: Waiting<Span>,
+    spans: Waiting<Box<Span>>,
     log_lines: Waiting<LogRecord>,
     /// Time of the next batches. `None` if there was nothing to send at the last time.
     due: Option<Instant>,
 }
 
 impl Outbox {
-    pub(super) fn new(spans: mpsc::Receiver<Span>, log_lines: mpsc::Receiver<LogRecord>) -> Self {
+    pub(super) fn new(spans: mpsc::Receiver<Box<Span>>, log_lines: mpsc::Receiver<LogRecord>) -> Self {
         Self {
             spans: Waiting::new(spans),
             log_lines: Waiting::new(log_lines),
@@ -54,7 +54,8 @@ impl Outbox {
 
     /// Returns a message with spans and one with log lines, as far as there are any.
     pub(super) fn next_batches(&mut self) -> Vec<Control> {
-        let spans = self.spans.take(text_bytes);
+        let spans = self.spans.take(|span| text_bytes(span));
+        let spans: Vec<Span> = spans.into_iter().map(|span| *span).collect();
         let log_lines = self.log_lines.take(|line| line.message.len());
         let spans = (!spans.is_empty()).then_some(Control::Spans(spans));
         let log_lines = (!log_lines.is_empty()).then_some(Control::Logs(log_lines));

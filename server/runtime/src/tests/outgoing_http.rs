@@ -286,7 +286,7 @@ async fn unanswered_request_ends_with_call() {
 async fn fetch_spans(harness: &mut Harness, authority: &str) -> (Span, Span) {
     harness.value(sampled(fetch(authority))).await;
     let client = harness.spans.recv().await.unwrap();
-    (client, harness.spans.recv().await.unwrap())
+    (*client, *harness.spans.recv().await.unwrap())
 }
 
 #[tokio::test]

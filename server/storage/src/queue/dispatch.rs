@@ -4,15 +4,17 @@
 //! was granted; all others look as if they did not exist. Queues of edges are closed to guests.
 
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use cleave_core::dispatch::{Call, Dispatch, ReplyFuture, ServerSpan};
+use cleave_core::dispatch::{Call, Dispatch, ReplyFuture, ServerSpan, boxed_in_place};
 use cleave_core::telemetry::Recorder;
 use messaging::{BODY_BYTES_MAX, Error, NewMessage, RejectReason};
 use protocol::builtin::queue::{Function, QueueFault, RESERVED_HEADER_PREFIX, Request, encode_reply};
 use protocol::{CallError, ErrorCode, Grants, HandlerName, QueueName, SpanKind};
+use tokio::time::timeout_at;
 
 use super::Queues;
 use super::edge::call_error;
@@ -131,16 +133,12 @@ impl QueueDispatch {
 
 impl Dispatch for QueueDispatch {
     fn dispatch(&self, call: Call) -> ReplyFuture<'_> {
-        Box::pin(async move {
+        boxed_in_place(|| async move {
             let name: Arc<str> = call.function.to_string().into();
             let callee = HandlerName::queue();
             let serving = ServerSpan::begin(&self.recorder, &call, SpanKind::Server, &callee, &name);
-            let outcome =
-                match tokio::time::timeout_at(call.deadline.into(), self.serve(&call, &serving)).await {
-                    Ok(outcome) => outcome,
-                    Err(_) => Err(call.deadline_error()),
-                };
-            serving.end(outcome)
+            let outcome = timeout_at(call.deadline.into(), pin!(self.serve(&call, &serving))).await;
+            serving.end(outcome.unwrap_or_else(|_| Err(call.deadline_error())))
         })
     }
 }

@@ -107,7 +107,7 @@ pub(super) struct ConsumerHarness {
     harness: Harness,
     pub handler: Arc<FakeHandler>,
     calls: mpsc::Receiver<Call>,
-    spans: mpsc::Receiver<Span>,
+    spans: mpsc::Receiver<Box<Span>>,
     pub consumers: Consumers,
     pub tasks: Tasks,
 }
@@ -156,6 +156,6 @@ impl ConsumerHarness {
 
     pub async fn next_span(&mut self) -> Span {
         let span = tokio::time::timeout(WATCHDOG, self.spans.recv()).await;
-        span.expect("a span within the watchdog's time").unwrap()
+        *span.expect("a span within the watchdog's time").unwrap()
     }
 }

@@ -28,6 +28,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use cleave_core::clock::Clock;
+use cleave_core::dispatch::boxed_in_place;
 use cleave_core::shutdown::Tasks;
 use cleave_db::group_commit::{self, OPS_QUEUED_MAX, Request};
 use cleave_db::{self as db, Db, Synchronous, Writer};
@@ -244,7 +245,7 @@ impl Engine for SqliteEngine {
     }
 
     fn enqueue(&self, message: NewMessage) -> BoxFuture<'_, Result<MessageId>> {
-        Box::pin(async move {
+        boxed_in_place(|| async move {
             message.check()?;
             let queue = message.queue.clone();
             let is_ready = message.delay.is_zero();
@@ -380,7 +381,7 @@ impl Engine for SqliteEngine {
     }
 
     fn publish(&self, message: NewMessage) -> BoxFuture<'_, Result<i64>> {
-        Box::pin(async move {
+        boxed_in_place(|| async move {
             message.check()?;
             let topic = message.queue.clone();
             let announce = || {

@@ -2,13 +2,15 @@
 //!
 //! Calls of a handler that processes a message belong to the transaction of this attempt.
 
+use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use cleave_core::dispatch::{Call, Dispatch, ReplyFuture, ServerSpan};
+use cleave_core::dispatch::{Call, Dispatch, ReplyFuture, ServerSpan, boxed_in_place};
 use cleave_core::telemetry::{Recorder, new_span_id};
 use protocol::builtin::state::{Function, Request, StateFault, encode_reply};
 use protocol::{CallError, ErrorCode, HandlerName, SpanKind};
+use tokio::time::timeout_at;
 
 use super::{Error, StateStore};
 use crate::transactions::{self, Transactions};
@@ -71,15 +73,12 @@ fn fault(caller: &HandlerName, error: Error) -> StateFault {
 
 impl Dispatch for StateDispatch {
     fn dispatch(&self, call: Call) -> ReplyFuture<'_> {
-        Box::pin(async move {
+        boxed_in_place(|| async move {
             let name: Arc<str> = call.function.to_string().into();
             let callee = HandlerName::state();
             let serving = ServerSpan::begin(&self.recorder, &call, SpanKind::Server, &callee, &name);
-            let outcome = match tokio::time::timeout_at(call.deadline.into(), self.serve(&call)).await {
-                Ok(outcome) => outcome,
-                Err(_) => Err(call.deadline_error()),
-            };
-            serving.end(outcome)
+            let outcome = timeout_at(call.deadline.into(), pin!(self.serve(&call))).await;
+            serving.end(outcome.unwrap_or_else(|_| Err(call.deadline_error())))
         })
     }
 }

@@ -67,7 +67,7 @@ pub(crate) struct TraceStats {
 /// Input channels of the writer.
 #[derive(Debug)]
 pub(crate) struct Inputs {
-    pub(crate) spans: mpsc::Receiver<Span>,
+    pub(crate) spans: mpsc::Receiver<Box<Span>>,
     pub(crate) batches: mpsc::Receiver<Vec<Span>>,
     pub(crate) flushes: mpsc::Receiver<Flush>,
 }
@@ -183,7 +183,7 @@ impl TraceWriter {
             let mut batch = Vec::new();
             while batch.len() < BATCH_SPANS && left > 0 {
                 left -= 1;
-                batch.extend(self.inputs.spans.try_recv());
+                batch.extend(self.inputs.spans.try_recv().map(|span| *span));
             }
             while batch.len() < BATCH_SPANS && batches > 0 {
                 batches -= 1;
@@ -340,7 +340,7 @@ impl Inputs {
             biased;
             () = cancelled.cancelled() => Wake::Ended,
             Some(flush) = self.flushes.recv() => Wake::Flush(flush),
-            Some(span) = self.spans.recv() => Wake::Span(Box::new(span)),
+            Some(span) = self.spans.recv() => Wake::Span(span),
             Some(batch) = self.batches.recv() => Wake::Batch(batch),
             () = tokio::time::sleep(pause) => Wake::Timer,
         }
@@ -365,10 +365,11 @@ impl Inputs {
 
     /// Adds queued spans, up to a full batch. The last batch of another node can exceed the limit.
     fn take_waiting(&mut self, batch: &mut Vec<Span>, stats: &TraceStats) {
+        batch.reserve(self.spans.len().min(BATCH_SPANS.saturating_sub(batch.len())));
         while batch.len() < BATCH_SPANS
             && let Ok(span) = self.spans.try_recv()
         {
-            batch.push(span);
+            batch.push(*span);
         }
         while batch.len() < BATCH_SPANS
             && let Ok(more) = self.batches.try_recv()

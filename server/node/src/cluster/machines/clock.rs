@@ -117,7 +117,7 @@ mod tests {
             &handler,
             &"GET /".into(),
         ));
-        let mut message = Control::Spans(vec![spans.try_recv().unwrap()]);
+        let mut message = Control::Spans(vec![*spans.try_recv().unwrap()]);
         let ahead = ClockOffset {
             offset_ns: 2_000 * MS as i64,
             error_ns: 0,
