@@ -25,7 +25,7 @@ jobs:
           - { architecture: amd64, runner: ubuntu-24.04 }
           - { architecture: arm64, runner: ubuntu-24.04-arm }
     runs-on: ${{ matrix.runner }}
-    timeout-minutes: 120
+    timeout-minutes: 180
     permissions:
       contents: read
     # This release of Debian decides the oldest glibc of the packages, and provides the libraries of the image.
@@ -39,6 +39,7 @@ jobs:
           # The checkout belongs to the user of the runner, and the packages get their time from git.
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           rustup toolchain install
+          rustup component add llvm-tools
       - name: Compare the tag with the version
         run: |
           package=$(cargo pkgid --package cleave)
@@ -47,12 +48,15 @@ jobs:
             echo "::error::The tag is $GITHUB_REF_NAME, but Cargo.toml has the version $version."
             exit 1
           fi
-      - run: cargo xtask dist
-      - run: cargo xtask image
+      - run: cargo xtask train
+      - run: cargo xtask dist --pgo target/pgo/cleave.profdata
+      - run: cargo xtask image --pgo target/pgo/cleave.profdata
       - name: Collect the files
         run: |
           mkdir release
           cp target/dist/*.tar.gz target/dist/*.deb target/image/*.tar release/
+          # Two trainings never count the same, so only this profile gives the same binary again.
+          gzip --no-name <target/pgo/cleave.profdata >release/cleave-${{ matrix.architecture }}.profdata.gz
       - uses: actions/upload-artifact@v6
         with:
           name: release-${{ matrix.architecture }}

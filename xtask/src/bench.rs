@@ -4,6 +4,8 @@
 //! ratios to `<target>/bench/NAME.json`.
 //! Not here: the measurements, which are in `server/benches/benchmarks`.
 
+use std::path::PathBuf;
+
 use anyhow::{Result, bail};
 use clap::Args;
 use clap::builder::PossibleValuesParser;
@@ -108,6 +110,10 @@ pub struct Options {
     #[arg(value_parser = PossibleValuesParser::new(NAMES), hide_possible_values = true)]
     name: String,
 
+    /// With `http`, `public` and `shop`: server to measure, such as that of a package [default: a release build]
+    #[arg(long, value_name = "FILE", value_parser = server::existing_file)]
+    binary: Option<PathBuf>,
+
     /// With `calibration`: number of comparisons [default: 20]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(2..=1_000))]
     repetitions: Option<u32>,
@@ -154,7 +160,8 @@ pub fn run(project: &Project, options: &Options) -> Result<()> {
         .args(["--bench", "benchmarks", "--", name])
         .args(arguments(options))
         .env("CLEAVE_BENCH_DIR", project.target.join("bench"))
-        .env("CLEAVE_COMPONENTS", project.components_dir());
+        .env("CLEAVE_COMPONENTS", project.components_dir())
+        .envs(options.binary.iter().map(|file| ("CLEAVE_BENCH_BINARY", file)));
     command::run(&mut cargo)
 }
 
@@ -167,6 +174,9 @@ fn check_options(options: &Options) -> Result<()> {
     }
     if options.only.is_some() && !matches!(name, CALLS | "predict" | QUEUE | RESILIENCE) {
         bail!("--only belongs to `{CALLS}`, `predict`, `{QUEUE}` and `{RESILIENCE}`, not to `{name}`");
+    }
+    if options.binary.is_some() && !matches!(name, HTTP | "public" | "shop") {
+        bail!("--binary belongs to `{HTTP}`, `public` and `shop`, not to `{name}`");
     }
     if options.waiting.is_some() && name != QUEUE {
         bail!("--waiting belongs to `{QUEUE}`, not to `{name}`");

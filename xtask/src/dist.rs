@@ -27,7 +27,7 @@ use crate::command;
 use crate::embedded::{self, Part};
 use crate::progress::{Progress, print_detail};
 use crate::project::Project;
-use crate::server;
+use crate::server::{self, CompactOptions};
 
 /// Details for `cargo xtask dist --help`.
 pub const HELP: &str = "\
@@ -37,8 +37,8 @@ Builds the server and writes to target/dist:
   SHA256SUMS                           checksums of both
 
 Each contains the stripped binary, manual pages, completions for bash, zsh and fish, systemd units
-and the licences of all included software. Builds are reproducible: files have the time of the
-commit, or SOURCE_DATE_EPOCH.
+and the licences of all included software. Builds with the same --pgo are reproducible: files have
+the time of the commit, or SOURCE_DATE_EPOCH.
 
 The binary is optimized as a whole to make it small. This takes much longer than `cargo xtask build`
 and needs several GB of memory. With CARGO_PROFILE_COMPACT_LTO=thin it needs less.
@@ -104,10 +104,10 @@ impl Layout {
     }
 }
 
-pub fn run(project: &Project) -> Result<()> {
+pub fn run(project: &Project, options: &CompactOptions) -> Result<()> {
     check_requirements(project)?;
     let mut steps = Progress::new(2);
-    let binary = steps.run("Build the server", || server::build_compact(project))?;
+    let binary = steps.run("Build the server", || server::build_compact(project, options))?;
     steps.run("Create the packages", || {
         warn_if_large(pack(project, &binary)?.binary_bytes);
         Ok(())
@@ -239,8 +239,7 @@ fn third_party(project: &Project, machine: &str) -> Result<String> {
 
 /// Returns the notices of Rust's standard library from the toolchain. Every binary contains this library.
 fn standard_library(project: &Project) -> Result<Vec<u8>> {
-    let mut rustc = command::program("rustc");
-    let sysroot = command::capture_stdout(rustc.current_dir(&project.root).args(["--print", "sysroot"]))?;
+    let sysroot = command::capture_stdout(server::rustc(project).args(["--print", "sysroot"]))?;
     let path = Path::new(sysroot.trim()).join("share/doc/rust/COPYRIGHT-library.html");
     fs::read(&path).with_context(|| {
         format!(

@@ -37,6 +37,7 @@ mod server;
 mod soak;
 mod standalone;
 mod test;
+mod train;
 mod up;
 mod wasm_std;
 mod web_ui;
@@ -82,10 +83,13 @@ enum Command {
     Build(build::Options),
     /// Create an archive and a Debian package
     #[command(after_help = dist::HELP)]
-    Dist,
+    Dist(server::CompactOptions),
     /// Create a container image
     #[command(after_help = dist::image::HELP)]
-    Image,
+    Image(server::CompactOptions),
+    /// Record a profile with which `dist` and `image` make a faster server
+    #[command(after_help = train::HELP)]
+    Train,
     /// Check format, clippy and the licences of dependencies
     #[command(after_help = lint::HELP)]
     Lint,
@@ -122,8 +126,9 @@ fn run(cli: Cli) -> anyhow::Result<()> {
         Command::Up(options) => up::run(&project, &options),
         Command::Test(options) => test::run(&project, &options),
         Command::Build(options) => build::run(&project, options),
-        Command::Dist => dist::run(&project),
-        Command::Image => dist::image::run(&project),
+        Command::Dist(options) => dist::run(&project, &options),
+        Command::Image(options) => dist::image::run(&project, &options),
+        Command::Train => train::run(&project),
         Command::Lint => lint::run(&project),
         Command::Bench(options) => bench::run(&project, &options),
         Command::Soak(options) => soak::run(&project, &options),
@@ -164,6 +169,8 @@ mod tests {
             "bench calls calls",
             "bench calibration --repetitions 1",
             "lint extra",
+            "dist --pgo no-such-file",
+            "image --pgo .",
             "soak --count 5",
             "soak power-cuts --count 0",
             "build -- --guests",

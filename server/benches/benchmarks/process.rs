@@ -16,7 +16,8 @@ pub struct Process {
 impl Process {
     /// Starts `cleave up` with the `cleave.toml` of the directory. Returns when the URLs of these listeners are known.
     pub fn cleave(directory: &Path, names: &[&str]) -> Self {
-        let mut child = Command::new(program("cleave"))
+        let binary = std::env::var_os("CLEAVE_BENCH_BINARY").map_or_else(|| program("cleave"), PathBuf::from);
+        let mut child = Command::new(binary)
             .current_dir(directory)
             .args(["up", "--ui", "127.0.0.1:0", "--ingress", "127.0.0.1:0"])
             .stderr(Stdio::piped())

@@ -39,12 +39,12 @@ SOURCE_DATE_EPOCH. See docs/install.md for the use of the image.";
 /// User of the containers, without any rights on the machine.
 const USER: &str = "65532:65532";
 
-pub fn run(project: &Project) -> Result<()> {
+pub fn run(project: &Project, options: &server::CompactOptions) -> Result<()> {
     check_requirements(project)?;
     let mut steps = Progress::new(3);
     let stage = stage(project)?;
     let packages = steps.run("Download the base packages", || BasePackages::download(&stage))?;
-    let binary = steps.run("Build the server", || server::build_compact(project))?;
+    let binary = steps.run("Build the server", || server::build_compact(project, options))?;
     steps.run("Create the image", || pack(project, &binary, &stage, &packages))?;
     Ok(())
 }
