@@ -265,7 +265,8 @@ fn report_and_prediction_have_exactly_the_calls_and_the_delay() {
         }))
     };
 
-    let prediction = run("predict --split beta --run --rate 15 --duration 3s --warmup 500ms --json");
+    // A prediction needs 30 requests. Their arrival is random, and a slow machine may shed some.
+    let prediction = run("predict --split beta --run --rate 15 --duration 6s --warmup 500ms --json");
     assert_eq!(
         calls_per_request(&prediction["edges"]),
         operation.calls_by_pair(),

@@ -7,7 +7,7 @@ use protocol::api::traces::TraceDetail;
 use protocol::span::Value;
 use serde_json::json;
 
-use crate::support::{CommandOutput, Home, Req, Slot, cleave, send_signal, wait_for};
+use crate::support::{CommandOutput, Home, Req, Slot, cleave, cleave_in, send_signal, wait_for};
 use crate::traces::wait_trace;
 
 fn fault(home: &Home, arguments: &[&str]) -> CommandOutput {
@@ -353,11 +353,21 @@ fn api_refuses_invalid_faults() {
     assert!(home.api.list::<HandlerFault>("/api/v1/faults").is_empty());
 }
 
-/// Scenario: an architect wants to know what a crash of the cart or of the advertisements would break.
+/// Scenario: an architect wants to know what a crash of the cart or of the frontend would break.
 #[test]
 fn load_shows_what_a_crash_breaks_together_and_apart() {
-    // The shop apart needs most of the machine at this rate, and an overloaded one fails everywhere.
+    // An overloaded shop fails everywhere, so the operations are cheap and no other test runs a node.
+    const SCENARIO: &str = r#"
+        [[operations]]
+        name = "set currency"
+        steps = [{ method = "POST", path = "/currency", form = { currency = "USD", back = "/" }, status = 303 }]
+        [[operations]]
+        name = "empty cart"
+        steps = [{ method = "POST", path = "/cart/empty", status = 303 }]
+    "#;
     let _alone = Slot::take();
+    let folder = tempfile::tempdir().expect("a temporary directory can be created");
+    std::fs::write(folder.path().join("cheap.toml"), SCENARIO).expect("the folder is writable");
     let home = Home::shop().start();
     let target = format!("http://{}", home.ingress.address());
     let before = home.placement().desired;
@@ -365,12 +375,14 @@ fn load_shows_what_a_crash_breaks_together_and_apart() {
         "load",
         "--faults=killed",
         "--fault-handlers",
-        "cart,ad",
-        "--rate",
-        "100",
+        "frontend,cart",
+        "--scenario=cheap.toml",
+        "--rate=50",
     ];
     let addresses = ["--target", &target, "--server", &home.url(), "--json", "-"];
-    let report = cleave(&[&arguments[..], &addresses].concat()).ok().json();
+    let report = cleave_in(folder.path(), &[&arguments[..], &addresses].concat())
+        .ok()
+        .json();
     let faults = report["faults"].as_array().expect("a list of faults");
     let hit: Vec<_> = faults
         .iter()
@@ -379,9 +391,9 @@ fn load_shows_what_a_crash_breaks_together_and_apart() {
     assert_eq!(
         hit,
         [
-            (&json!("together"), &json!(["ad", "cart"])),
-            (&json!("apart"), &json!(["ad"])),
+            (&json!("together"), &json!(["cart", "frontend"])),
             (&json!("apart"), &json!(["cart"])),
+            (&json!("apart"), &json!(["frontend"])),
         ]
     );
     let failed = |fault: usize, operation: &str| {
@@ -391,15 +403,13 @@ fn load_shows_what_a_crash_breaks_together_and_apart() {
             .and_then(|found| found["failed"].as_u64())
             .expect("a number")
     };
-    assert!(
-        failed(0, "browse product") > 0,
-        "together, a crash stops all pages: {report}"
-    );
+    let has_failed = |fault| ["empty cart", "set currency"].map(|operation| failed(fault, operation) > 0);
     assert_eq!(
-        failed(1, "check out"),
-        0,
-        "nobody needs advertisements to pay: {report}"
+        has_failed(0),
+        [true, true],
+        "together, a crash stops all: {report}"
     );
-    assert!(failed(2, "add to cart") > 0, "{report}");
+    assert_eq!(has_failed(1), [true, false], "{report}");
+    assert_eq!(has_failed(2), [true, true], "{report}");
     assert_eq!(home.placement().desired, before);
 }
