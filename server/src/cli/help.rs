@@ -34,31 +34,67 @@ pub(super) const GROUPS: [(&str, &[&str]); 6] = [
     ("Connect tools", &["mcp", "completions"]),
 ];
 
+/// Commands that only repeat others. The help names them last; completions and the manual leave them out.
+const ALIASES: [&str; 3] = ["ls", "drain", "work"];
+
+/// A name in a list of commands, with its description.
+type Entry = (String, String);
+
 /// Returns the definition of the command line, with its help laid out.
 pub(super) fn command() -> Command {
     let program = with_layout(Cli::command()).max_term_width(COLUMNS);
-    // Clap has headings for options, but not for commands.
-    let (header, literal) = (
-        program.get_styles().get_header(),
-        program.get_styles().get_literal(),
-    );
-    let mut template = String::from("{about-with-newline}\n{usage-heading} {usage}\n");
-    for (heading, names) in GROUPS {
-        template.push_str(&format!("\n{header}{heading}:{header:#}\n"));
-        for name in names {
-            let about = program.find_subcommand(name).and_then(Command::get_about);
-            let about = about.map(ToString::to_string).unwrap_or_default();
-            template.push_str(&format!("  {literal}{name:<11}{literal:#}  {about}\n"));
-        }
-    }
-    template.push_str(&format!(
-        "\n{header}Options:{header:#}\n{{options}}{{after-help}}"
-    ));
+    let groups = GROUPS.into_iter().chain([("Aliases", &ALIASES[..])]);
+    let groups = groups.map(|(heading, names)| {
+        let commands = names.iter().filter_map(|name| program.find_subcommand(name));
+        (Some(heading), commands.map(entry).collect())
+    });
+    let template = template(&program, &groups.collect::<Vec<_>>());
     program.help_template(template)
 }
 
+fn entry(command: &Command) -> Entry {
+    let about = command.get_about().map(ToString::to_string);
+    (command.get_name().to_owned(), about.unwrap_or_default())
+}
+
+/// Returns a template of the help with these groups of commands. Clap has neither headings nor lines for aliases there.
+/// All are in one section `Commands:` without empty lines, because programs read it to find the commands.
+fn template(command: &Command, groups: &[(Option<&str>, Vec<Entry>)]) -> String {
+    let styles = command.get_styles();
+    let (header, literal) = (styles.get_header(), styles.get_literal());
+    let entries = groups.iter().flat_map(|(_, entries)| entries);
+    let width = entries.map(|(name, _)| name.len()).max().unwrap_or_default();
+    let mut list = String::new();
+    for (heading, entries) in groups {
+        list.extend(heading.map(|heading| format!(" {header}{heading}{header:#}\n")));
+        for (name, about) in entries {
+            let about = wrap(about, COLUMNS - width - 4).join(&format!("\n    {:width$}", ""));
+            list.push_str(&format!("  {literal}{name:width$}{literal:#}  {about}\n"));
+        }
+    }
+    format!(
+        "{{about-with-newline}}\n{{usage-heading}} {{usage}}\n\n{header}Commands:{header:#}\n{list}\n\
+         {header}Options:{header:#}\n{{options}}{{after-help}}"
+    )
+}
+
+/// Lists the aliases of subcommands after them, if there are any.
+fn with_aliases(command: Command) -> Command {
+    let aliases = command.get_subcommands().flat_map(|verb| {
+        let about = move || format!("The same as `{}`", verb.get_name());
+        verb.get_aliases().map(move |alias| (alias.to_owned(), about()))
+    });
+    let aliases: Vec<Entry> = aliases.collect();
+    if aliases.is_empty() {
+        return command;
+    }
+    let verbs = command.get_subcommands().map(entry).collect();
+    let template = template(&command, &[(None, verbs), (Some("Aliases"), aliases)]);
+    command.help_template(template)
+}
+
 fn with_layout(command: Command) -> Command {
-    let command = command.mut_subcommands(with_layout);
+    let command = with_aliases(command.mut_subcommands(with_layout));
     let Some(notes) = command.get_after_help().map(ToString::to_string) else {
         return command;
     };

@@ -35,7 +35,8 @@ const LIMIT: u32 = 20;
 #[command(
     args_conflicts_with_subcommands = true,
     after_help = "\
-`ls` and `show` can be left out.
+`ls` and `show` can be left out. One option has an alias:
+  --min-ms 50  the same as --min-duration 50ms
 
 EXAMPLES:
   cleave trace ls                                 the newest 20

@@ -32,6 +32,23 @@ fn groups_have_the_visible_commands_in_their_order() {
 }
 
 #[test]
+fn section_of_commands_has_every_command_and_alias() {
+    for mut command in visible_commands() {
+        let help = command.render_long_help().to_string();
+        let section = help.split_once("Commands:\n").unwrap_or_default().1;
+        let section = section.split_once("\n\n").unwrap_or_default().0;
+        for verb in command.get_subcommands().filter(|verb| verb.get_name() != "man") {
+            for word in verb.get_aliases().chain([verb.get_name()]) {
+                let is_listed = section
+                    .lines()
+                    .any(|line| line.starts_with(&format!("  {word} ")));
+                assert!(is_listed, "{} {word}:\n{help}", name(&command));
+            }
+        }
+    }
+}
+
+#[test]
 fn all_help_fits_a_terminal() {
     let mut wide = Vec::new();
     for mut command in visible_commands() {
