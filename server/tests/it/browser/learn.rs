@@ -84,7 +84,12 @@ async fn check_claim(page: &mut Page, step: u8) {
             !shown(page, "failed calls of catalog").await.starts_with("0 of")
                 && shown(page, "failed calls of currency").await.starts_with("0 of")
         }
-        5 => first_number.is_some_and(|emails| (2.0..=20.0).contains(&emails)),
+        5 => {
+            // Each email needs a round trip of 400 ms, and the last one is sent during the last order.
+            let orders = to_ms(&shown(page, "all orders").await);
+            first_number.is_some_and(|emails| (2.0..=20.0).contains(&emails))
+                && orders + to_ms(&shown(page, "last email sent").await) >= 400.0
+        }
         6 => first_number >= Some(2.0) && shown(page, "last error").await.contains("invalid-recipient"),
         7 => to_ms(&shown(page, "wait in the queue").await) >= 1_000.0,
         8 => {

@@ -134,10 +134,10 @@ async fn measure_calls(report: OnProgress<'_>, label: &str) -> Result<(TraceId, 
 
 async fn compare_placements(report: OnProgress<'_>) -> Result<StepResult, String> {
     report("Moving all handlers into one process …".to_owned());
-    change_placement("together", json!([]), json!({})).await?;
+    change_placement(json!({ "mode": "together" })).await?;
     let (first, together) = measure_calls(report, "Together").await?;
     report("Moving each handler into its own process …".to_owned());
-    change_placement("apart", json!([]), json!({})).await?;
+    change_placement(json!({ "mode": "apart" })).await?;
     let (second, apart) = measure_calls(report, "Apart").await?;
     let times = apart.duration_ns as f64 / together.duration_ns.max(1) as f64;
     let finding = format!("Apart, the same call takes {}× as long.", format::ratio(times));
@@ -166,13 +166,13 @@ async fn compare_placements(report: OnProgress<'_>) -> Result<StepResult, String
 
 pub(super) async fn split_catalog(report: OnProgress<'_>) -> Result<(), String> {
     report("Moving the catalog into its own process …".to_owned());
-    change_placement("groups", json!([["catalog"]]), json!({})).await
+    change_placement(json!({ "mode": "groups", "groups": [["catalog"]] })).await
 }
 
 /// Splits the catalog off while it is called. Returns the number of these calls, and of those that failed.
 async fn split_under_calls(report: OnProgress<'_>) -> Result<(u64, u64), String> {
     report("Moving all handlers into one process …".to_owned());
-    change_placement("together", json!([]), json!({})).await?;
+    change_placement(json!({ "mode": "together" })).await?;
     report("Moving the catalog into its own process, while it is called …".to_owned());
     let outcome = Rc::new(RefCell::new(None));
     let slot = Rc::clone(&outcome);
@@ -372,7 +372,7 @@ async fn add_network_delay(report: OnProgress<'_>) -> Result<StepResult, String>
     let (near_trace, near) = measure_calls(report, "Near").await?;
     report(format!("Moving the catalog {DISTANCE_MS} ms away …"));
     let delay = json!({ CATALOG_EDGE: { "delay": format!("{DISTANCE_MS}ms") } });
-    change_placement("groups", json!([["catalog"]]), delay).await?;
+    change_placement(json!({ "mode": "groups", "groups": [["catalog"]], "edges": delay })).await?;
     let (far_trace, far) = measure_calls(report, "Far").await?;
     let finding = format!(
         "The call takes {}, {} of it in transit.",

@@ -7,7 +7,7 @@ use leptos::task::spawn_local;
 use protocol::api::endpoints;
 use serde_json::json;
 
-use super::actions::{EMAIL_EDGE, EMAIL_QUEUE, OnProgress, get};
+use super::actions::{EMAIL_QUEUE, OnProgress, get};
 use super::result::StepResult;
 use super::settings::change_placement;
 use super::shop;
@@ -18,7 +18,7 @@ use crate::series::Series;
 /// Number of customers who order at the same time. Each places several orders in sequence.
 const BUYERS: usize = 5;
 const PURCHASES_PER_BUYER: usize = 4;
-/// One-way delay to the email handler. It is the maximum that an edge accepts.
+/// One-way delay to the email handler. It is the maximum that a placement accepts.
 const EMAIL_DELAY: &str = "200ms";
 const POLL_INTERVAL_MS: u64 = 80;
 
@@ -35,12 +35,8 @@ struct PurchaseStats {
 pub async fn absorb_spike(report: OnProgress<'_>) -> Result<StepResult, String> {
     const ALL: usize = BUYERS * PURCHASES_PER_BUYER;
     report("Moving the email handler far away …".to_owned());
-    change_placement(
-        "groups",
-        json!([["email"]]),
-        json!({ EMAIL_EDGE: { "delay": EMAIL_DELAY } }),
-    )
-    .await?;
+    // The delay of a queued edge has no effect. This one applies between all nodes, and `email` has the only other one.
+    change_placement(json!({ "mode": "groups", "groups": [["email"]], "delay": EMAIL_DELAY })).await?;
     let product = shop::first_product().await?;
     let orders = Rc::new(PurchaseStats::default());
     let began = js_sys::Date::now();

@@ -31,7 +31,7 @@ struct Overhead {
 
 pub async fn show_overhead(report: OnProgress<'_>) -> Result<StepResult, String> {
     report("Moving each handler into its own process …".to_owned());
-    change_placement("apart", json!([]), json!({})).await?;
+    change_placement(json!({ "mode": "apart" })).await?;
     let product = shop::first_product().await?;
     for number in 1..=WARMUP_ORDERS {
         report(format!("Warming up: order {number} of {WARMUP_ORDERS} …"));

@@ -21,7 +21,7 @@ pub struct Comparison([Measurement; 3]);
 
 pub async fn compare(report: OnProgress<'_>) -> Result<StepResult, String> {
     report("Moving all handlers into one process …".to_owned());
-    change_placement("together", json!([]), json!({})).await?;
+    change_placement(json!({ "mode": "together" })).await?;
     let product = shop::first_product().await?;
     let measure = async |protocol, name: &str| {
         report(format!("Calling the catalog with {name} …"));

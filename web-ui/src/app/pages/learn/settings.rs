@@ -42,24 +42,24 @@ pub fn is_changed() -> bool {
 }
 
 /// Requests a placement and waits until it is active. Stores the previous placement.
-pub async fn change_placement(mode: &str, groups: Value, edges: Value) -> Result<(), String> {
+pub async fn change_placement(wanted: Value) -> Result<(), String> {
     let status = get(&endpoints::PLACEMENT).await?;
     check_open()?;
     if stored(PLACEMENT_KEY).is_empty() {
-        let mut before = serde_json::to_value(&status.desired).unwrap_or_default();
-        // Empty parts are set explicitly, because the server keeps parts that are missing.
-        for part in ["replicas", "edges"] {
-            if before.get(part).is_none() {
-                before[part] = json!({});
-            }
+        let before = serde_json::to_value(&status.desired).unwrap_or_default();
+        store(PLACEMENT_KEY, &with_all_parts(before).to_string());
+    }
+    submit_placement(&with_all_parts(wanted)).await
+}
+
+/// Adds the missing parts of a placement as empty ones, because the server would keep their current values.
+fn with_all_parts(mut placement: Value) -> Value {
+    for part in ["replicas", "edges"] {
+        if placement.get(part).is_none() {
+            placement[part] = json!({});
         }
-        store(PLACEMENT_KEY, &before.to_string());
     }
-    let mut wanted = json!({ "mode": mode, "replicas": {}, "edges": edges });
-    if mode == "groups" {
-        wanted["groups"] = groups;
-    }
-    submit_placement(&wanted).await
+    placement
 }
 
 /// Queues the calls of the checkout to the email handler, unless they are queued already.
