@@ -19,6 +19,8 @@ const CHECK_MS: u32 = 1_000;
 
 /// Interval in which a check evaluates its condition, in ms.
 const CHECK_INTERVAL_MS: u32 = 30;
+/// Precedes a scroll. After going back, a page keeps returning to its old position until the user acts.
+const AS_USER: &str = "dispatchEvent(new WheelEvent('wheel'))";
 
 /// Chunk size for reading a browser trace.
 const TRACE_CHUNK_BYTES: u32 = 4 << 20;
@@ -176,6 +178,11 @@ impl Page {
         serde_json::from_value(self.evaluate(&expression).await).expect("a list of texts")
     }
 
+    /// Scrolls the window to a position, as a user does.
+    pub async fn scroll_to(&mut self, y: u32) {
+        self.evaluate(&format!("{AS_USER}; scrollTo(0, {y})")).await;
+    }
+
     /// Clicks the first matching element with the mouse.
     pub async fn click(&mut self, selector: &str) {
         let at = self.press(selector).await;
@@ -191,6 +198,7 @@ impl Page {
                 const place = () => {{
                     const element = {element};
                     if (element.disabled) return null;
+                    {AS_USER};
                     element.scrollIntoView({{ block: 'center', inline: 'nearest', behavior: 'instant' }});
                     const box = element.getClientRects()[0];
                     const [x, y] = [box.left + box.width / 2, box.top + box.height / 2];

@@ -113,9 +113,7 @@ async fn return_to_list(page: &mut Page) {
 }
 
 async fn search_with_input_method(page: &mut Page) {
-    // A key ends the return to the old position. A scroll by a script does not, so a click could miss the field.
-    page.type_char('/').await;
-    page.wait_for("[data-query]:focus").await;
+    page.click("[data-query]").await;
     let unfinished = json!({ "text": "chahu", "selectionStart": 5, "selectionEnd": 5 });
     page.command("Input.imeSetComposition", unfinished).await;
     let enter = json!({ "type": "rawKeyDown", "key": "Enter", "windowsVirtualKeyCode": 229 });

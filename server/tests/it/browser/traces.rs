@@ -202,7 +202,7 @@ pub(super) async fn compare(page: &mut Page) {
 
 /// Scrolls down, which pauses the list.
 pub(super) async fn scroll_away(page: &mut Page) -> serde_json::Value {
-    page.evaluate("scrollTo(0, 500)").await;
+    page.scroll_to(500).await;
     page.wait_for("[data-note='paused']:not([hidden])").await;
     assert!(
         page.text("[data-note='paused']")
