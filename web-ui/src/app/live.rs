@@ -45,8 +45,8 @@ thread_local! {
     static HAS_FETCHED: Cell<bool> = const { Cell::new(false) };
     /// The newest large snapshots by name, while they are held back.
     static HELD: RefCell<Option<BTreeMap<String, JsString>>> = const { RefCell::new(None) };
-    /// Number of received events.
-    static EVENT_COUNT: Cell<u32> = const { Cell::new(0) };
+    /// Number of events and requests for each kind of snapshot, by the name of its event.
+    static VERSIONS: RefCell<BTreeMap<String, u32>> = const { RefCell::new(BTreeMap::new()) };
     /// Time of the last node snapshot, and the CPU time that each process had used by then.
     static CPU_BEFORE: RefCell<(f64, CpuSeconds)> = const { RefCell::new((0.0, BTreeMap::new())) };
 }
@@ -147,19 +147,19 @@ impl Live {
     /// Fetches all lists.
     pub fn fetch_all(self) {
         HAS_FETCHED.set(true);
-        fetch_list(endpoints::HANDLERS, self.handlers);
-        fetch_list(endpoints::NODES, self.nodes);
-        fetch_list(endpoints::EDGES, self.edges);
+        fetch_list("handlers", endpoints::HANDLERS, self.handlers);
+        fetch_list("nodes", endpoints::NODES, self.nodes);
+        fetch_list("edges", endpoints::EDGES, self.edges);
         self.fetch_queues();
         self.fetch_placement();
         self.fetch_status();
     }
 
     fn fetch_status(self) {
-        let (status, before) = (self.status, EVENT_COUNT.get());
+        let (status, before) = (self.status, next_version("status"));
         spawn_local(async move {
             if let Ok(now) = api::fetch(&endpoints::STATUS).await
-                && (EVENT_COUNT.get() == before || status.with_untracked(Option::is_none))
+                && (is_newest("status", before) || status.with_untracked(Option::is_none))
             {
                 status.set(Some(now));
             }
@@ -168,17 +168,19 @@ impl Live {
 
     /// Fetches the queues at once, so that a change is visible before the next event.
     pub fn fetch_queues(self) {
-        fetch_list(endpoints::QUEUES, self.queues);
+        fetch_list("queues", endpoints::QUEUES, self.queues);
     }
 
     /// Fetches the injected faults at once, so that a change is visible before the next event.
     pub fn fetch_faults(self) {
-        fetch_list(endpoints::FAULTS, self.faults);
+        fetch_list("faults", endpoints::FAULTS, self.faults);
     }
 
     /// Fetches the placement at once, so that a change is visible before the next event.
     pub fn fetch_placement(self) {
-        fetch_into(endpoints::PLACEMENT, self.placement, |placement| placement);
+        fetch_into("placement", endpoints::PLACEMENT, self.placement, |placement| {
+            placement
+        });
     }
 
     /// Returns the CSS class of a handler's colour, as a function for views.
@@ -256,7 +258,7 @@ impl Live {
             }
             _ => return,
         }
-        EVENT_COUNT.set(EVENT_COUNT.get().wrapping_add(1));
+        next_version(name);
     }
 
     /// Updates the CPU usage from two snapshots of the same process. A new process starts at zero.
@@ -301,25 +303,44 @@ fn set_from_json<T: DeserializeOwned + Send + Sync + 'static>(signal: RwSignal<F
     }
 }
 
+/// Counts an event or a request, and returns its number.
+fn next_version(event: &str) -> u32 {
+    VERSIONS.with_borrow_mut(|versions| {
+        let version = versions.entry(event.to_owned()).or_default();
+        *version = version.wrapping_add(1);
+        *version
+    })
+}
+
+fn is_newest(event: &str, version: u32) -> bool {
+    VERSIONS.with_borrow(|versions| versions.get(event) == Some(&version))
+}
+
 fn fetch_list<T: DeserializeOwned + Send + Sync + 'static>(
+    event: &'static str,
     endpoint: Endpoint<(), (), Page<T>>,
     list: LiveList<T>,
 ) {
-    fetch_into(endpoint, list, |page: Page<T>| page.items);
+    fetch_into(event, endpoint, list, |page: Page<T>| page.items);
 }
 
-/// Fetches a list that the event stream also delivers. A response is dropped if an event arrived during
-/// the request and data is shown, because the data may be newer.
-fn fetch_into<A, T>(endpoint: Endpoint<(), (), A>, signal: RwSignal<FetchState<T>>, of: fn(A) -> T)
-where
+/// Fetches a list that the event stream also delivers. If data is shown, a response is dropped after a later event or
+/// request for this list, which may be newer. Other events do not count: a change that is undone between two snapshots
+/// has no event, so only the response tells of it.
+fn fetch_into<A, T>(
+    event: &'static str,
+    endpoint: Endpoint<(), (), A>,
+    signal: RwSignal<FetchState<T>>,
+    of: fn(A) -> T,
+) where
     A: DeserializeOwned + 'static,
     T: Send + Sync + 'static,
 {
-    let before = EVENT_COUNT.get();
+    let before = next_version(event);
     spawn_local(async move {
         let response = api::fetch(&endpoint).await;
         let is_shown = signal.try_with_untracked(|now| now.ready().is_some()) == Some(true);
-        if EVENT_COUNT.get() == before || !is_shown {
+        if is_newest(event, before) || !is_shown {
             store_result(signal, response.map(of));
         }
     });

@@ -1,9 +1,9 @@
-//! Live lists of traces whose response arrives later than the event of a newer trace.
+//! Live lists whose response arrives later than an event.
 
 use chromium::{Chromium, Page};
 
 use super::resilience::call;
-use super::screenshots_dir;
+use super::{map, run_scenario, screenshots_dir};
 use crate::support::Home;
 
 /// While `delays` is true, keeps the responses with lists of traces until the test releases them. Also collects the
@@ -27,6 +27,38 @@ const DELAY_LISTS: &str = "(() => {
         }
     };
 })()";
+
+/// Hides the events of faults, and keeps each response with faults until another event has arrived.
+const DELAY_FAULTS: &str = "(() => {
+    const releases = [], real = window.fetch;
+    window.fetch = async (url, init) => {
+        const response = await real(url, init);
+        if (url === '/api/v1/faults') await new Promise(release => releases.push(release));
+        return response;
+    };
+    delete window.SharedWorker;
+    window.EventSource = class extends EventSource {
+        constructor(url) {
+            super(url);
+            this.addEventListener('faults', event => event.stopImmediatePropagation());
+            this.addEventListener('nodes', () => releases.splice(0).forEach(release => setTimeout(release)));
+        }
+    };
+})()";
+
+/// Scenario: a user injects a fault and ends it between two snapshots, so that no event tells of it.
+#[test]
+#[ignore = "needs browser"]
+fn fault_without_an_event_ends_on_the_map() {
+    let home = Home::with(&["currency"]).start();
+    run_scenario(async {
+        let mut chromium = Chromium::start(screenshots_dir()).await;
+        let mut page = chromium.open().await;
+        page.add_init_script(DELAY_FAULTS).await;
+        page.goto(&home.url()).await;
+        map::freeze_and_release(&mut page, "currency").await;
+    });
+}
 
 /// A trace finishes while a list is fetched: when its page opens, and when the user lets go of it.
 pub(super) async fn keep_new_traces(home: &Home) {
