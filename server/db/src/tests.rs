@@ -248,3 +248,41 @@ fn versions_compare_by_number() {
     assert!(parse_version("3.51.2") < Some(SQLITE_VERSION_MIN));
     assert!(parse_version("three") < Some(SQLITE_VERSION_MIN));
 }
+
+/// Returns the number of pages that a writer has read from its files.
+#[expect(unsafe_code, reason = "sqlx has no function for this")]
+async fn cache_misses(writer: &mut Writer) -> i32 {
+    use libsqlite3_sys::{SQLITE_DBSTATUS_CACHE_MISS, SQLITE_OK, sqlite3_db_status};
+    let mut locked = writer.connection().lock_handle().await.unwrap();
+    let database = locked.as_raw_handle().as_ptr();
+    let (mut misses, mut highest) = (0, 0);
+    let counter = SQLITE_DBSTATUS_CACHE_MISS;
+    // SAFETY: the database is open while its handle is locked.
+    let result = unsafe { sqlite3_db_status(database, counter, &raw mut misses, &raw mut highest, 0) };
+    assert_eq!(result, SQLITE_OK);
+    misses
+}
+
+#[tokio::test]
+async fn busy_database_leaves_the_cache_of_another_one_alone() {
+    async fn insert_megabytes(writer: &mut Writer, megabytes: i64) {
+        let insert = "WITH RECURSIVE rows (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM rows WHERE n < ?) \
+                      INSERT INTO notes (text) SELECT hex(zeroblob(500)) FROM rows";
+        for _ in 0..megabytes * 10 {
+            let inserted = sqlx::query(insert).bind(100).execute(writer.connection());
+            inserted.await.unwrap();
+        }
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let (_quiet_db, mut quiet) = open(&dir.path().join("quiet.db"), &[FIRST]).await.unwrap();
+    let (_busy_db, mut busy) = open(&dir.path().join("busy.db"), &[FIRST]).await.unwrap();
+    insert_megabytes(&mut quiet, 1).await;
+    let before = cache_misses(&mut quiet).await;
+    // A cache has 2 MB.
+    insert_megabytes(&mut busy, 8).await;
+
+    let sum = sqlx::query_scalar("SELECT sum(length(text)) FROM notes");
+    let bytes: i64 = sum.fetch_one(quiet.connection()).await.unwrap();
+    assert_eq!(bytes, 1_000_000);
+    assert_eq!(cache_misses(&mut quiet).await, before);
+}
