@@ -10,6 +10,7 @@ use std::future::poll_fn;
 use std::io;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Instant;
 
@@ -19,6 +20,8 @@ use parking_lot::Mutex;
 use quinn::{AsyncTimer, AsyncUdpSocket, Runtime, TokioRuntime};
 use tokio::runtime::Handle;
 use tokio::time::{Sleep, sleep_until};
+
+use super::udp::UdpSocket;
 
 /// The async runtime of quinn. It starts each future as a [`Driver`].
 #[derive(Debug)]
@@ -45,7 +48,7 @@ impl Runtime for DriverRuntime {
     }
 
     fn wrap_udp_socket(&self, socket: std::net::UdpSocket) -> io::Result<Arc<dyn AsyncUdpSocket>> {
-        TokioRuntime.wrap_udp_socket(socket)
+        Ok(UdpSocket::register(socket)?)
     }
 
     fn now(&self) -> Instant {
@@ -78,6 +81,8 @@ struct Driver {
     future: Mutex<Option<BoxFuture<'static, ()>>>,
     /// Wakes its own task.
     task: AtomicWaker,
+    /// True during a poll that can be repeated. A wake-up asks for that by clearing it.
+    can_repeat: AtomicBool,
 }
 
 impl Driver {
@@ -85,14 +90,21 @@ impl Driver {
         Arc::new(Self {
             future: Mutex::new(Some(future)),
             task: AtomicWaker::new(),
+            can_repeat: AtomicBool::new(false),
         })
     }
 
-    /// Polls the future, whose lock the caller holds.
+    /// Polls the future, whose lock the caller holds. Polls it once more if it is woken meanwhile.
+    ///
+    /// A connection wakes itself after each timer. The reader of the socket does so when its time is used up, which with
+    /// cold caches is after each datagram. tokio would wake a second thread for both.
     fn poll(self: &Arc<Self>, future: &mut Option<BoxFuture<'static, ()>>) -> Poll<()> {
         let waker = Waker::from(Arc::clone(self));
         let mut context = Context::from_waker(&waker);
-        if (future.as_mut()).is_some_and(|future| future.as_mut().poll(&mut context).is_pending()) {
+        let mut is_pending =
+            || (future.as_mut()).is_some_and(|future| future.as_mut().poll(&mut context).is_pending());
+        self.can_repeat.store(true, Ordering::Release);
+        if is_pending() && (self.can_repeat.swap(false, Ordering::AcqRel) || is_pending()) {
             return Poll::Pending;
         }
         *future = None;
@@ -102,6 +114,9 @@ impl Driver {
 
 impl Wake for Driver {
     fn wake(self: Arc<Self>) {
+        if self.can_repeat.swap(false, Ordering::AcqRel) {
+            return;
+        }
         // The slot is gone while a thread ends.
         let left = SLOT.try_with(|slot| match slot.take() {
             Slot::Empty => {

@@ -46,6 +46,7 @@ mod sockets;
 #[cfg(test)]
 mod tests;
 mod tls;
+mod udp;
 mod wire_version;
 
 use std::collections::{HashMap, HashSet};
@@ -66,7 +67,7 @@ use protocol::{
     CallError, ErrorCode, FunctionPath, HandlerName, MachineName, NetworkEmulation, NodeName,
     TransportChoice, TypeHash,
 };
-use quinn::{AsyncUdpSocket, Endpoint, EndpointConfig, Runtime as _, TokioRuntime, VarInt};
+use quinn::{AsyncUdpSocket, Endpoint, EndpointConfig, VarInt};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::timeout;
 
@@ -211,12 +212,10 @@ impl PeerTransport {
         tasks: Tasks,
     ) -> Result<Arc<Self>, Error> {
         let (socket, listeners) = sockets::bind(&config)?;
-        let socket = TokioRuntime
-            .wrap_udp_socket(socket)
-            .map_err(|source| Error::Bind {
-                address: config.listen,
-                source,
-            })?;
+        let socket = udp::UdpSocket::register(socket).map_err(|source| Error::Bind {
+            address: config.listen,
+            source,
+        })?;
         let endpoint = quic_config::endpoint_config();
         Self::bind_with_socket(socket, endpoint, listeners, config, local, control, tasks)
     }

@@ -86,6 +86,29 @@ fn driver_runs_the_one_that_it_wakes() {
 }
 
 #[test]
+fn driver_that_wakes_itself_needs_its_task_only_if_it_goes_on() {
+    for (own_wakes, expected_task_wakes) in [(1, 0), (usize::MAX, 1)] {
+        let connection = Counter::start(None);
+        let (packets, mut left) = (connection.messages.clone(), own_wakes);
+        let reading = poll_fn(move |context| {
+            packets.try_send(()).unwrap();
+            if left > 0 {
+                left -= 1;
+                context.waker().wake_by_ref();
+            }
+            Poll::Pending
+        });
+        let mut socket = Counter {
+            task: DriverTask(Driver::new(reading.boxed())),
+            ..Counter::start(None)
+        };
+        assert!(socket.poll_task().is_pending());
+        assert_eq!(connection.counts(), (2, 0));
+        assert_eq!(socket.counts().1, expected_task_wakes);
+    }
+}
+
+#[test]
 fn further_drivers_run_in_their_tasks() {
     let counters = [Counter::start(None), Counter::start(None)];
     catch_wake(|| counters.iter().for_each(Counter::send)).1.run();

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use protocol::{CallError, ErrorCode, TransportChoice};
-use quinn::{Endpoint, EndpointConfig, Runtime as _, TokioRuntime, VarInt};
+use quinn::{Endpoint, EndpointConfig, VarInt};
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite, join};
 use tokio::net::{TcpStream, UnixStream};
@@ -18,6 +18,7 @@ use super::super::driver::DriverRuntime;
 use super::super::emulation::udp::EmulatedUdpSocket;
 use super::super::peer_connection::{CloseReason, PeerConnection};
 use super::super::tls::SERVER_NAME;
+use super::super::udp;
 use super::super::{PeerTransport, quic_config};
 use super::socket::SideSocket;
 use super::{SideConnection, SideConnectionKey, handshake};
@@ -125,7 +126,7 @@ impl PeerTransport {
         key: &SideConnectionKey,
     ) -> Result<Arc<SideConnection>, String> {
         let any_port = SocketAddr::new(self.local_addr().ip(), 0);
-        let socket = UdpSocket::bind(any_port).and_then(|socket| TokioRuntime.wrap_udp_socket(socket));
+        let socket = UdpSocket::bind(any_port).and_then(udp::UdpSocket::register);
         let socket =
             socket.map_err(|error| format!("cannot open a socket for the network emulation: {error}"))?;
         let socket = EmulatedUdpSocket::new(socket, key.emulation, self.emulation_seed());
