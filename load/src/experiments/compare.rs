@@ -134,8 +134,12 @@ pub async fn run(compare: &Compare, stop: &Stop, sink: &Sink) -> anyhow::Result<
         run.notes
             .push(format!("the original placement could not be restored: {error:#}"));
     }
+    // Any program would pay for an emulated network too, and a bare round trip does not pass through it.
+    let is_emulated = run.placements.emulates_network();
     let mut report = run.report(layout, sampling);
-    bare_round_trip::add_to(&mut report).await;
+    if !is_emulated {
+        bare_round_trip::add_to(&mut report).await;
+    }
     Ok(report)
 }
 

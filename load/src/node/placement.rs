@@ -105,6 +105,14 @@ impl PlacementSwitch {
         self.longest
     }
 
+    /// Returns true if a side has network emulation on any edge.
+    pub fn emulates_network(&self) -> bool {
+        self.requested.iter().any(|(_, placement)| {
+            let mut options = (placement.edges.values().copied()).chain([placement.transport_options()]);
+            options.any(|options| !options.resolve().emulation.is_none())
+        })
+    }
+
     /// Returns true if applying a side changes the placement or restarts child processes.
     pub fn is_switch(&self, side: usize) -> bool {
         self.active != Some(side) || has_children(&self.requested[side].1)
@@ -218,6 +226,19 @@ mod tests {
         let one = with_restore_error::<()>(failed("no answer"), &Ok(())).unwrap_err();
         assert_eq!(format!("{one:#}"), "no answer");
         assert_eq!(with_restore_error(Ok(7), &failed("refused")).unwrap(), 7);
+    }
+
+    #[test]
+    fn finds_emulation_in_a_side_and_in_the_edges_that_it_keeps() {
+        let side =
+            |toml: &str| Side::parse("side", &format!("[placement]\nmode = \"apart\"\n{toml}")).unwrap();
+        let emulates = |compared, found| {
+            PlacementSwitch::new(&[side(""), side(compared)], side(found).placement).emulates_network()
+        };
+        let lossy_edge = "[edge.\"api -> local:notes/render\"]\nloss = \"1%\"";
+        assert!(emulates("delay = \"50ms\"", ""));
+        assert!(emulates(lossy_edge, "") && emulates("", lossy_edge));
+        assert!(!emulates("transport = \"uds\"", "delay = \"50ms\""));
     }
 
     #[test]

@@ -98,7 +98,8 @@ pub struct Report {
     pub sampling: String,
     /// Machine of the load generator.
     pub machine: Machine,
-    /// Median time of a bare UDP round trip on that machine. Only comparisons with remote calls on it have one.
+    /// Median time of a bare UDP round trip on that machine. Only comparisons with remote calls on it have one, unless
+    /// they emulate a network.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bare_round_trip_ns: Option<u64>,
     /// Thresholds and their results.

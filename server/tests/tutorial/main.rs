@@ -187,10 +187,11 @@ fn check_verdict(reader: &Reader) {
     let placements = report["placements"]
         .as_object()
         .expect("placements were compared");
-    assert!(
-        placements.values().all(|placement| placement["errors"] == 0),
-        "{placements:#?}"
-    );
+    for (name, placement) in placements {
+        assert_eq!(placement["errors"], 0, "{name}: {}", placement["errors_by_kind"]);
+    }
+    // It would leave out the delay, which any program pays.
+    assert!(report["bare_round_trip_ns"].is_null());
     let printed = format!("\"{}\": ", answer.operation);
     assert!(reader.output.iter().any(|output| output.contains(&printed)));
 }
