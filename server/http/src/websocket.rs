@@ -19,7 +19,7 @@ use cleave_core::open_files;
 use cleave_core::telemetry::{Recorder, new_span_id};
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use protocol::value::{Reader, put_leb, put_str};
-use protocol::{CallError, ErrorCode, HandlerName, SpanKind};
+use protocol::{CallError, ErrorCode, HandlerName};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
 
@@ -170,8 +170,7 @@ impl Dispatch for WebsocketService {
         Box::pin(async move {
             // Lets the connections write, even if a handler in this thread sends without a pause.
             tokio::task::coop::consume_budget().await;
-            let (callee, name) = (HandlerName::state(), call.function.to_string().into());
-            let span = ServerSpan::begin(&self.recorder, &call, SpanKind::Server, &callee, &name);
+            let span = ServerSpan::of_function(&self.recorder, &call, &HandlerName::state());
             let outcome = self.run(&call.caller, &call.function.function, &call.args);
             let mut value = vec![u8::from(outcome.is_err())];
             match &outcome {

@@ -13,56 +13,56 @@ use protocol::{CallError, CalleeStages, HandlerName, SpanKind, SpanStatus, Trace
 use super::{Call, Reply};
 use crate::telemetry::{OpenSpan, Recorder};
 
-/// A call being served.
+/// A call being served: its span and its start, if its trace is sampled. They are boxed, so that they do not enlarge the
+/// future of every call.
 #[derive(Debug)]
-pub struct ServerSpan {
-    started_at: Instant,
-    sampled: bool,
-    span: Option<OpenSpan>,
-}
+pub struct ServerSpan(Option<Box<(OpenSpan, Instant)>>);
 
 impl ServerSpan {
-    /// Starts the span if the call's trace is sampled.
+    /// Starts the span of a call to a built-in interface, which has the name of its function.
+    pub fn of_function(recorder: &Arc<Recorder>, call: &Call, callee: &HandlerName) -> Self {
+        Self::begin(recorder, call, SpanKind::Server, callee, || {
+            call.function.to_string()
+        })
+    }
+
+    /// Starts the span if the call's trace is sampled. Only then is its name needed.
     pub fn begin(
         recorder: &Arc<Recorder>,
         call: &Call,
         kind: SpanKind,
         callee: &HandlerName,
-        name: &Arc<str>,
+        name: impl FnOnce() -> String,
     ) -> Self {
-        let started_at = Instant::now();
-        let mut span = OpenSpan::begin(recorder, &call.trace, kind, callee, name);
-        if let Some(span) = &mut span {
+        Self(call.trace.sampled.then(|| {
+            let started_at = Instant::now();
+            let mut span = OpenSpan::begin_always(recorder, &call.trace, kind, callee, &name().into());
             span.span_mut().peer = Some(call.caller.clone());
-        }
-        Self {
-            started_at,
-            sampled: call.trace.sampled,
-            span,
-        }
+            Box::new((span, started_at))
+        }))
     }
 
     /// Returns the span, if the trace is sampled.
     pub fn span_mut(&mut self) -> Option<&mut OpenSpan> {
-        self.span.as_mut()
+        self.0.as_deref_mut().map(|(span, _)| span)
     }
 
     /// Returns the trace context for operations within the call.
     pub fn context(&self, call: &Call) -> TraceContext {
-        self.span.as_ref().map_or(call.trace, OpenSpan::context)
+        self.0.as_deref().map_or(call.trace, |(span, _)| span.context())
     }
 
     /// Ends the span and creates the reply from the value and its `is_err` flag.
     pub fn end(mut self, outcome: Result<(Bytes, bool), CallError>) -> Result<Reply, CallError> {
-        let total = u64::try_from(self.started_at.elapsed().as_nanos()).unwrap_or(u64::MAX);
-        let stages = self.sampled.then(|| CalleeStages {
-            total,
-            run: total,
-            ..CalleeStages::default()
-        });
-        if let Some(span) = &mut self.span {
+        let stages = self.0.as_deref_mut().map(|(span, started_at)| {
+            let total = u64::try_from(started_at.elapsed().as_nanos()).unwrap_or(u64::MAX);
+            let stages = CalleeStages {
+                total,
+                run: total,
+                ..CalleeStages::default()
+            };
             let span = span.span_mut();
-            span.stages = stages.map(Stages::Callee);
+            span.stages = Some(Stages::Callee(stages));
             span.status = match &outcome {
                 Ok((_, false)) => SpanStatus::Ok,
                 Ok((_, true)) => SpanStatus::Err,
@@ -71,7 +71,8 @@ impl ServerSpan {
                     message: error.message.clone(),
                 },
             };
-        }
+            stages
+        });
         outcome.map(|(value, is_err)| Reply {
             is_err,
             stages,

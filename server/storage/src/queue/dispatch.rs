@@ -13,7 +13,7 @@ use cleave_core::dispatch::{Call, Dispatch, ReplyFuture, ServerSpan, boxed_in_pl
 use cleave_core::telemetry::Recorder;
 use messaging::{BODY_BYTES_MAX, Error, NewMessage, RejectReason};
 use protocol::builtin::queue::{Function, QueueFault, RESERVED_HEADER_PREFIX, Request, encode_reply};
-use protocol::{CallError, ErrorCode, Grants, HandlerName, QueueName, SpanKind};
+use protocol::{CallError, ErrorCode, Grants, HandlerName, QueueName};
 use tokio::time::timeout_at;
 
 use super::Queues;
@@ -134,9 +134,7 @@ impl QueueDispatch {
 impl Dispatch for QueueDispatch {
     fn dispatch(&self, call: Call) -> ReplyFuture<'_> {
         boxed_in_place(|| async move {
-            let name: Arc<str> = call.function.to_string().into();
-            let callee = HandlerName::queue();
-            let serving = ServerSpan::begin(&self.recorder, &call, SpanKind::Server, &callee, &name);
+            let serving = ServerSpan::of_function(&self.recorder, &call, &HandlerName::queue());
             let outcome = timeout_at(call.deadline.into(), pin!(self.serve(&call, &serving))).await;
             serving.end(outcome.unwrap_or_else(|_| Err(call.deadline_error())))
         })

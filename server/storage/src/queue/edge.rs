@@ -138,12 +138,12 @@ impl QueueEdge {
 impl Dispatch for QueueEdge {
     fn dispatch(&self, call: Call) -> ReplyFuture<'_> {
         Box::pin(async move {
-            let queue = self
-                .edge(&call.caller, &call.function.interface)
-                .map_or_else(|| call.function.to_string(), |edge| edge.queue.to_string());
-            let name: Arc<str> = format!("send {queue}").into();
+            let name = || match self.edge(&call.caller, &call.function.interface) {
+                Some(edge) => format!("send {}", edge.queue),
+                None => format!("send {}", call.function),
+            };
             let callee = HandlerName::queue();
-            let mut serving = ServerSpan::begin(&self.recorder, &call, SpanKind::Producer, &callee, &name);
+            let mut serving = ServerSpan::begin(&self.recorder, &call, SpanKind::Producer, &callee, name);
             let outcome = self.enqueue(&call, &mut serving).await;
             serving.end(outcome)
         })

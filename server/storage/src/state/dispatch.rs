@@ -9,7 +9,7 @@ use bytes::Bytes;
 use cleave_core::dispatch::{Call, Dispatch, ReplyFuture, ServerSpan, boxed_in_place};
 use cleave_core::telemetry::{Recorder, new_span_id};
 use protocol::builtin::state::{Function, Request, StateFault, encode_reply};
-use protocol::{CallError, ErrorCode, HandlerName, SpanKind};
+use protocol::{CallError, ErrorCode, HandlerName};
 use tokio::time::timeout_at;
 
 use super::{Error, StateStore};
@@ -74,9 +74,7 @@ fn fault(caller: &HandlerName, error: Error) -> StateFault {
 impl Dispatch for StateDispatch {
     fn dispatch(&self, call: Call) -> ReplyFuture<'_> {
         boxed_in_place(|| async move {
-            let name: Arc<str> = call.function.to_string().into();
-            let callee = HandlerName::state();
-            let serving = ServerSpan::begin(&self.recorder, &call, SpanKind::Server, &callee, &name);
+            let serving = ServerSpan::of_function(&self.recorder, &call, &HandlerName::state());
             let outcome = timeout_at(call.deadline.into(), pin!(self.serve(&call))).await;
             serving.end(outcome.unwrap_or_else(|_| Err(call.deadline_error())))
         })

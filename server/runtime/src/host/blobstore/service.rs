@@ -28,7 +28,7 @@ use futures_util::StreamExt as _;
 use http_body::Frame;
 use http_body_util::{BodyExt as _, StreamBody};
 use parking_lot::Mutex;
-use protocol::{CallError, ErrorCode, HandlerName, SpanKind};
+use protocol::{CallError, ErrorCode, HandlerName};
 use tokio::fs::File;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, BufWriter};
 use tokio::sync::{OnceCell, OwnedSemaphorePermit};
@@ -124,9 +124,7 @@ impl BlobDispatch {
 impl Dispatch for BlobDispatch {
     fn dispatch(&self, call: Call) -> ReplyFuture<'_> {
         Box::pin(async move {
-            let name: Arc<str> = call.function.to_string().into();
-            let callee = HandlerName::state();
-            let serving = ServerSpan::begin(&self.recorder, &call, SpanKind::Server, &callee, &name);
+            let serving = ServerSpan::of_function(&self.recorder, &call, &HandlerName::state());
             let served = match &call.body {
                 None => timeout_at(call.deadline.into(), self.serve(&call)).await.ok(),
                 Some(body) => tokio::select! {
