@@ -91,6 +91,7 @@ async fn run(bootstrap: NodeBootstrap) -> anyhow::Result<()> {
             Some(_) => CONNECTIONS_MAX,
             None => defaults.connections_max,
         },
+        pings_on_demand: bootstrap.ports.is_none(),
         socket_directory: Some(bootstrap.socket_dir),
         ..defaults
     };

@@ -217,7 +217,10 @@ impl ClusterConfig<'_> {
         let incarnation = incarnation(self.epoch(), 1);
         let config = transport::Config::new(listen.unwrap_or(any_port), identity, incarnation);
         if listen.is_none() {
-            return Ok(config);
+            return Ok(transport::Config {
+                pings_on_demand: true,
+                ..config
+            });
         }
         let lost_after = self.config.cluster.lost_after;
         Ok(transport::Config {

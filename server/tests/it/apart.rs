@@ -104,6 +104,31 @@ fn restarts_a_dead_child_without_affecting_others() {
 }
 
 #[test]
+fn frozen_node_is_unreachable_until_it_continues() {
+    let home = Home::with(&["guests/hostile-trap"]).placement("apart").start();
+    // Ends before the idle timeout of QUIC, so only pings can reveal the silence.
+    let count = || {
+        home.call_within(
+            "hostile:guests/trap",
+            "count",
+            &serde_json::json!([]),
+            Some(30_000),
+        )
+    };
+    assert_eq!(count().status.as_u16(), 200);
+    let node = home.node("hostile-trap");
+    send_signal(node.pid, libc::SIGSTOP);
+    // The signal takes a moment to reach all threads.
+    let failed = std::iter::repeat_with(count)
+        .take(100)
+        .find(|response| !response.status.is_success());
+    send_signal(node.pid, libc::SIGCONT);
+    assert_eq!(failed.expect("a call fails").problem(503).code, "unreachable");
+    assert_eq!(count().status.as_u16(), 200);
+    assert_eq!(home.node("hostile-trap").pid, node.pid);
+}
+
+#[test]
 fn calls_of_a_dead_node_end_as_unreachable() {
     let home = Home::with(&["guests/hostile-spin", "guests/hostile-trap"])
         .placement("apart")

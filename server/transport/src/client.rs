@@ -103,7 +103,8 @@ impl PeerClient {
     }
 
     async fn call(&self, call: Call) -> Result<Reply, CallError> {
-        let began = Instant::now();
+        // The clock of the timers, which simulations replace.
+        let began = tokio::time::Instant::now().into_std();
         call.check_args()?;
         // Timers round up, so an expired deadline is checked before the call starts.
         if call.deadline <= began {
@@ -114,13 +115,33 @@ impl PeerClient {
             connecting: Duration::ZERO,
         };
         let answered = match &call.body {
-            None => timeout_at(call.deadline.into(), pin!(self.call_with_retry(&call, start)))
-                .await
-                .ok(),
+            None => {
+                self.wait(pin!(self.call_with_retry(&call, start)), began, call.deadline)
+                    .await
+            }
             // Boxed, so that it does not enlarge the future of other calls.
             Some(body) => Box::pin(self.call_with_body(&call, body, start)).await,
         };
         answered.unwrap_or_else(|| Err(call.deadline_error()))
+    }
+
+    /// Waits for a call, and has the peer checked if it takes long. Returns `None` after the deadline.
+    async fn wait<F: Future>(
+        &self,
+        mut calling: Pin<&mut F>,
+        began: Instant,
+        deadline: Instant,
+    ) -> Option<F::Output> {
+        if let Some(liveness) = self.quic.liveness {
+            let overdue = deadline.min(began + liveness.interval);
+            if let Ok(answered) = timeout_at(overdue.into(), &mut calling).await {
+                return Some(answered);
+            }
+            for peer_connection in &self.peer.connections().connections {
+                peer_connection.check_liveness();
+            }
+        }
+        timeout_at(deadline.into(), calling).await.ok()
     }
 
     /// Makes a call with a streamed body. Returns `None` if it made no progress for too long.

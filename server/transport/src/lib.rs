@@ -6,8 +6,8 @@
 //! - A node answers only for functions that it serves itself. It never forwards a call.
 //! - There is one logical connection per peer for both directions, opened on first use, and one stream per call. A side
 //!   connection belongs to it, carries only calls and closes with it.
-//! - A silent peer is detected within the idle timeout, or at once through [`PeerTransport::peer_down`]. Its calls fail
-//!   with `Unreachable`.
+//! - Calls to a silent peer fail with `Unreachable` after the idle timeout, or at once through
+//!   [`PeerTransport::peer_down`].
 //!
 //! Not here: starting nodes and choosing targets. `docs/internals/wire-protocol.md` describes the bytes.
 
@@ -18,6 +18,7 @@ mod call_connection;
 mod cert_rotation;
 mod client;
 mod codec_loopback;
+mod config;
 mod connect;
 mod control;
 mod deflate;
@@ -31,6 +32,7 @@ mod in_flight;
 mod incoming_call;
 mod join;
 mod listener;
+mod liveness;
 mod machines;
 // Public, so that a benchmark can compare it with other multiplexers.
 pub mod mux;
@@ -51,7 +53,6 @@ mod wire_version;
 
 use std::collections::{HashMap, HashSet};
 use std::net::SocketAddr;
-use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -73,6 +74,7 @@ use tokio::time::timeout;
 
 pub use client::PeerClient;
 pub use codec_loopback::CodecLoopback;
+pub use config::Config;
 pub use deflate::ControlMessage;
 pub use error::Error;
 pub use join::{JoinAttempt, JoinConnection, JoinService};
@@ -89,6 +91,7 @@ use driver::DriverRuntime;
 use function_table::Exports;
 use handshake_limits::HandshakeLimits;
 use in_flight::InFlight;
+use liveness::Liveness;
 use peer::Peer;
 use peer_connection::{CloseReason, PeerConnection};
 use permissions::Authorizer;
@@ -98,8 +101,6 @@ use side_connection::ByteCounter;
 use side_connection::listen::Listeners;
 use tls::Tls;
 
-/// Default maximum number of simultaneous connections, far above the number of nodes on one machine.
-const CONNECTIONS_MAX: usize = 256;
 /// Maximum number of control messages queued for one peer. Senders wait while the queue is full.
 const CONTROL_QUEUE_MAX: usize = 64;
 /// Time after which a control message that the peer does not accept has failed.
@@ -110,49 +111,6 @@ const IN_FLIGHT_BODY_BYTES_MAX: usize = 256 << 20;
 const BODY_BUDGET_UNIT: usize = 64 << 10;
 /// Error code of a stream that was reset because its call was cancelled.
 const CANCELLED: VarInt = VarInt::from_u32(1);
-
-/// Address, identity and limits of an endpoint.
-#[derive(Debug, Clone)]
-pub struct Config {
-    /// Address to listen on. Port 0 selects a free port. With another port, UDP and TCP use the same one.
-    pub listen: SocketAddr,
-    /// First and last port to try instead of the one in `listen`.
-    pub ports: Option<(u16, u16)>,
-    /// Node name and certificate.
-    pub identity: Identity,
-    /// Number of this start of the process. Peers use it to distinguish restarts.
-    pub incarnation: u64,
-    /// Maximum number of simultaneous connections.
-    pub connections_max: usize,
-    /// Maximum number of calls in flight from one peer. Further calls wait.
-    pub streams_max: u32,
-    /// Interval of keep-alive packets on an idle connection.
-    pub keep_alive: Duration,
-    /// Silence after which a peer counts as lost.
-    pub idle_timeout: Duration,
-    /// Private directory for the Unix socket. `None` disables Unix sockets.
-    pub socket_directory: Option<PathBuf>,
-    /// Highest version of the wire protocol to offer.
-    pub wire_version: Version,
-}
-
-impl Config {
-    /// Returns a config with the default limits.
-    pub fn new(listen: SocketAddr, identity: Identity, incarnation: u64) -> Self {
-        Self {
-            listen,
-            ports: None,
-            identity,
-            incarnation,
-            connections_max: CONNECTIONS_MAX,
-            streams_max: 1024,
-            keep_alive: Duration::from_millis(250),
-            idle_timeout: Duration::from_secs(1),
-            socket_directory: None,
-            wire_version: wire_version::offered(),
-        }
-    }
-}
 
 /// This node's endpoint.
 pub struct PeerTransport {
@@ -168,6 +126,8 @@ pub struct PeerTransport {
     /// Number of certificate rotations, each of which replaced `tls`.
     cert_generation: AtomicU64,
     quic_config: QuicConfig,
+    /// `None` if the keep-alives of QUIC notice a silent peer.
+    liveness: Option<Liveness>,
     /// Machines whose nodes may connect. `None` admits all.
     machines: ArcSwapOption<HashSet<MachineName>>,
     join_service: OnceLock<Arc<dyn JoinService>>,
@@ -232,6 +192,7 @@ impl PeerTransport {
     ) -> Result<Arc<Self>, Error> {
         let tls = Tls::new(&config.identity, config.wire_version)?;
         let quic_config = QuicConfig::new(&config);
+        let liveness = Liveness::new(&config);
         let server = quic_config.server(&tls);
         let endpoint =
             Endpoint::new_with_abstract_socket(endpoint, Some(server), socket, DriverRuntime::current())
@@ -255,6 +216,7 @@ impl PeerTransport {
             tls: ArcSwap::from_pointee(tls),
             cert_generation: AtomicU64::new(0),
             quic_config,
+            liveness,
             machines: ArcSwapOption::empty(),
             join_service: OnceLock::new(),
             local,
@@ -520,6 +482,7 @@ impl PeerTransport {
         };
         join_all(self.connections().iter().map(|peer_connection| async {
             peer_connection.close_requested.cancel();
+            peer_connection.check_liveness();
             tokio::select! {
                 () = peer_connection.flushed.cancelled() => {}
                 _ = peer_connection.connection.closed() => {}

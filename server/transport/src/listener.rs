@@ -221,6 +221,10 @@ impl PeerTransport {
         self.tasks.spawn("quic control writer", writer);
         let reader = Arc::clone(self).read_control(Arc::clone(&peer_connection), recv, rest);
         self.tasks.spawn("quic control reader", reader);
+        if let Some(liveness) = self.liveness {
+            self.tasks
+                .spawn("quic liveness", liveness.watch(Arc::clone(&peer_connection)));
+        }
         self.tasks.spawn(
             "quic connection",
             Arc::clone(self).serve_connection(Arc::clone(&peer_connection)),

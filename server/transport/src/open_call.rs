@@ -58,6 +58,9 @@ impl OpenCall {
     ) -> Result<Result<Reply, CallError>, FrameIoError> {
         let head = std::mem::take(&mut self.head);
         let call_head_bytes = head.len() as u8;
+        if call.body.is_some() {
+            self.connection.check_liveness();
+        }
         let (written, woken) = driver::catch(self.upload.write_call(head, call)).await;
         match written {
             // After a reset, the callee does not read the arguments. Its reply has the reason.
@@ -79,6 +82,7 @@ impl OpenCall {
         let (head, value, rest) = start?;
         let mut body = None;
         if head.has_body || self.upload.has_begun() {
+            self.connection.check_liveness();
             let frames = self.reply_frames(recv, rest, quic, call);
             let guard = (std::mem::take(&mut self.upload), self.in_flight.take());
             if head.has_body {

@@ -36,7 +36,7 @@ pub(super) enum CloseReason {
     Malformed = 1,
     /// The peer is not authenticated, or not the expected one.
     Unauthenticated = 2,
-    /// The peer's process was reported as ended.
+    /// The peer's process was reported as ended, or does not answer.
     PeerGone = 3,
     /// Normal close, after every accepted call was answered.
     Drained = 4,
@@ -67,6 +67,8 @@ pub(crate) struct PeerConnection {
     pub(super) control: mpsc::Sender<Bytes>,
     /// Wakes the writer of the control stream.
     pub(super) has_pending_control: Notify,
+    /// Wakes the task that pings the peer, if there is one.
+    pub(super) needs_liveness_check: Notify,
     /// Requests that the writer ends the control stream.
     pub(super) close_requested: CancellationToken,
     /// Cancelled when the peer has read that stream to its end.
@@ -143,6 +145,7 @@ impl PeerConnection {
             incoming_calls: Arc::default(),
             control,
             has_pending_control: Notify::new(),
+            needs_liveness_check: Notify::new(),
             close_requested: CancellationToken::new(),
             flushed: CancellationToken::new(),
             drained: CancellationToken::new(),
@@ -171,6 +174,19 @@ impl PeerConnection {
     /// Returns true if a call can start, as far as known without locking the QUIC connection.
     pub(super) fn accepts_calls(&self) -> bool {
         self.close_reason.get().is_none() && !self.is_lost.load(Ordering::SeqCst) && !self.is_retired()
+    }
+
+    /// Makes sure that the connection ends if the peer is silent now, or falls silent while this node waits for it.
+    pub(super) fn check_liveness(&self) {
+        self.needs_liveness_check.notify_one();
+    }
+
+    /// Returns true if this node waits for replies, or for the peer's part in closing the connection.
+    pub(super) fn waits_for_peer(&self) -> bool {
+        self.outgoing_calls.count() > 0
+            || self.is_drain_requested()
+            || self.is_retired()
+            || self.close_requested.is_cancelled()
     }
 
     pub(super) fn set_lost(&self) {
@@ -318,6 +334,7 @@ impl PeerConnection {
     /// Notifies the peer that this node accepts no new calls.
     pub(super) fn request_drain(&self) {
         self.is_drain_requested.store(true, Ordering::SeqCst);
+        self.check_liveness();
         self.has_pending_control.notify_one();
     }
 
@@ -353,6 +370,7 @@ impl PeerConnection {
     /// Stops new calls on this connection. Callers must count a call as outgoing before they check this.
     pub(super) fn set_retired(&self) {
         self.retired.store(true, Ordering::SeqCst);
+        self.check_liveness();
         self.has_pending_control.notify_one();
     }
 

@@ -18,11 +18,15 @@ const LOCAL_DATAGRAM_BYTES_MAX: u16 = 6_500;
 /// Keep-alive interval with network emulation. Ten packets fit the idle timeout, so that one arrives despite losses.
 const EMULATED_KEEP_ALIVE: Duration = Duration::from_millis(100);
 
+/// With pings on demand, keep-alive interval and idle timeout are so many times longer. They then only remove the
+/// connections that nobody uses.
+const ON_DEMAND_FACTOR: u32 = 60;
+
 /// Data that one peer may have in flight to this node on one stream. Slow readers of streamed bodies leave so much unread
 /// each.
 const STREAM_RECEIVE_WINDOW: VarInt = VarInt::from_u32(1 << 20);
 /// The same on all streams of a connection. Those of 1,024 calls fit, so that slow readers never block other calls.
-const RECEIVE_WINDOW: VarInt = VarInt::from_u32(1 << 30);
+pub(super) const RECEIVE_WINDOW: u32 = 1 << 30;
 
 /// Parameters of this node's connections.
 pub(super) struct QuicConfig {
@@ -112,7 +116,7 @@ pub(super) fn emulated_transport_config() -> TransportConfig {
         .max_concurrent_bidi_streams(VarInt::from_u32(0))
         .max_concurrent_uni_streams(VarInt::from_u32(0))
         .keep_alive_interval(Some(EMULATED_KEEP_ALIVE))
-        .receive_window(RECEIVE_WINDOW)
+        .receive_window(RECEIVE_WINDOW.into())
         .stream_receive_window(STREAM_RECEIVE_WINDOW)
         .send_window(64 << 20)
         .datagram_receive_buffer_size(None);
@@ -121,14 +125,15 @@ pub(super) fn emulated_transport_config() -> TransportConfig {
 
 /// Returns the parameters of every other connection, with datagrams of normal size.
 fn transport_config(config: &Config, keep_alive: Duration) -> TransportConfig {
+    let factor = if config.pings_on_demand { ON_DEMAND_FACTOR } else { 1 };
     let mut transport = TransportConfig::default();
     transport
         .max_concurrent_bidi_streams(VarInt::from_u32(config.streams_max))
         // The control stream is the only unidirectional stream.
         .max_concurrent_uni_streams(VarInt::from_u32(1))
-        .keep_alive_interval(Some(keep_alive))
-        .max_idle_timeout(IdleTimeout::try_from(config.idle_timeout).ok())
-        .receive_window(RECEIVE_WINDOW)
+        .keep_alive_interval(Some(keep_alive * factor))
+        .max_idle_timeout(IdleTimeout::try_from(config.idle_timeout * factor).ok())
+        .receive_window(RECEIVE_WINDOW.into())
         .stream_receive_window(STREAM_RECEIVE_WINDOW)
         .send_window(64 << 20)
         .datagram_receive_buffer_size(None);

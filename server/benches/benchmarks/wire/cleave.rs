@@ -65,6 +65,7 @@ impl CleaveNodes {
             let identity = authority.issue(&name).expect("a certificate");
             let config = Config {
                 socket_directory: Some(directory.path().join("sockets")),
+                pings_on_demand: true,
                 ..Config::new(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)), identity, 1)
             };
             let (control, _messages) = mpsc::channel(1);

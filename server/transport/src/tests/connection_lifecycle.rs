@@ -218,6 +218,27 @@ async fn idle_timeout_detects_dead_peer() {
 }
 
 #[tokio::test]
+async fn pings_detect_a_dead_peer_during_a_streamed_reply() {
+    let harness = Harness::new();
+    let impatient = |node| Config {
+        pings_on_demand: true,
+        ..Config::new(loopback(), harness.identity(node), 1)
+    };
+    let web = Node::start(impatient("web"));
+    let killable = KillableNode::start(impatient("cart"));
+    killable.node.allow_callers(&web, &["web"]);
+    let client = web.client(&killable.node);
+    with_watchdog(client.dispatch(call("echo", ""))).await.unwrap();
+    // The check with which each connection begins must be over.
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    let _reply = with_watchdog(client.dispatch(call("source", ""))).await.unwrap();
+    let peer_connection = web.quic.connections().remove(0);
+    let _dead = killable.kill();
+    let ended = with_watchdog(peer_connection.connection.closed()).await;
+    assert_eq!(ended, quinn::ConnectionError::LocallyClosed);
+}
+
+#[tokio::test]
 async fn drain_rejects_new_and_finishes_running_calls() {
     let harness = Harness::new();
     let (web, cart) = harness.pair();

@@ -7,6 +7,7 @@
 //! A failed run prints the command that repeats its seed: `CLEAVE_SEED=N cargo test --release --workspace --lib
 //! transport::tests::sim`.
 
+mod liveness;
 mod network;
 
 use std::cell::RefCell;
@@ -48,8 +49,7 @@ fn calls_end_once_and_in_time_on_faulty_network() {
         Some(seed) => seed..seed + 1,
         None => 0..number("CLEAVE_SEEDS").unwrap_or(SEEDS),
     };
-    let harness = Harness::new();
-    let identities: HashMap<_, _> = NODES.map(|node| (node, harness.identity(node))).into();
+    let identities = identities();
     for seed in seeds {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_time()
@@ -63,6 +63,11 @@ fn calls_end_once_and_in_time_on_faulty_network() {
             std::panic::resume_unwind(panic);
         }
     }
+}
+
+fn identities() -> HashMap<&'static str, Identity> {
+    let harness = Harness::new();
+    NODES.map(|node| (node, harness.identity(node))).into()
 }
 
 /// Number of executions of each call, by its number.
@@ -130,11 +135,27 @@ struct Cluster<'a> {
     identities: &'a HashMap<&'static str, Identity>,
     executions: Arc<ExecutionLog>,
     processes: RefCell<HashMap<&'static str, Process>>,
+    pings_on_demand: bool,
 }
 
-impl Cluster<'_> {
+impl<'a> Cluster<'a> {
+    fn new(identities: &'a HashMap<&'static str, Identity>, seed: u64, pings_on_demand: bool) -> Self {
+        let cluster = Self {
+            network: Network::new(seed),
+            identities,
+            executions: Arc::default(),
+            processes: RefCell::default(),
+            pings_on_demand,
+        };
+        NODES.iter().for_each(|node| cluster.start(node, 1));
+        cluster
+    }
+
     fn start(&self, node: &'static str, incarnation: u64) {
-        let config = Config::new(loopback(), self.identities[node].clone(), incarnation);
+        let config = Config {
+            pings_on_demand: self.pings_on_demand,
+            ..Config::new(loopback(), self.identities[node].clone(), incarnation)
+        };
         let (sender, control) = mpsc::channel(64);
         let tasks = Tasks::new();
         let worker = Arc::new(Worker(Arc::clone(&self.executions)));
@@ -262,13 +283,7 @@ impl CallOutcome {
 
 async fn run_simulation(identities: &HashMap<&'static str, Identity>, seed: u64) {
     let mut rng = StdRng::seed_from_u64(seed);
-    let cluster = Cluster {
-        network: Network::new(rng.random()),
-        identities,
-        executions: Arc::default(),
-        processes: RefCell::default(),
-    };
-    NODES.iter().for_each(|node| cluster.start(node, 1));
+    let cluster = Cluster::new(identities, rng.random(), false);
     cluster.network.set_faults(Faults {
         drop: rng.random_range(0.0..0.2),
         duplicate: rng.random_range(0.0..0.1),
