@@ -13,10 +13,15 @@ use protocol::{CallError, CalleeStages, HandlerName, SpanKind, SpanStatus, Trace
 use super::{Call, Reply};
 use crate::telemetry::{OpenSpan, Recorder};
 
-/// A call being served: its span and its start, if its trace is sampled. They are boxed, so that they do not enlarge the
-/// future of every call.
+/// A call being served. What a sampled one needs is boxed, so that it does not enlarge the future of every call.
 #[derive(Debug)]
-pub struct ServerSpan(Option<Box<(OpenSpan, Instant)>>);
+pub struct ServerSpan(Option<Box<Sampled>>);
+
+#[derive(Debug)]
+struct Sampled {
+    span: OpenSpan,
+    started_at: Instant,
+}
 
 impl ServerSpan {
     /// Starts the span of a call to a built-in interface, which has the name of its function.
@@ -38,23 +43,25 @@ impl ServerSpan {
             let started_at = Instant::now();
             let mut span = OpenSpan::begin_always(recorder, &call.trace, kind, callee, &name().into());
             span.span_mut().peer = Some(call.caller.clone());
-            Box::new((span, started_at))
+            Box::new(Sampled { span, started_at })
         }))
     }
 
     /// Returns the span, if the trace is sampled.
     pub fn span_mut(&mut self) -> Option<&mut OpenSpan> {
-        self.0.as_deref_mut().map(|(span, _)| span)
+        self.0.as_deref_mut().map(|sampled| &mut sampled.span)
     }
 
     /// Returns the trace context for operations within the call.
     pub fn context(&self, call: &Call) -> TraceContext {
-        self.0.as_deref().map_or(call.trace, |(span, _)| span.context())
+        self.0
+            .as_deref()
+            .map_or(call.trace, |sampled| sampled.span.context())
     }
 
     /// Ends the span and creates the reply from the value and its `is_err` flag.
     pub fn end(mut self, outcome: Result<(Bytes, bool), CallError>) -> Result<Reply, CallError> {
-        let stages = self.0.as_deref_mut().map(|(span, started_at)| {
+        let stages = self.0.as_deref_mut().map(|Sampled { span, started_at }| {
             let total = u64::try_from(started_at.elapsed().as_nanos()).unwrap_or(u64::MAX);
             let stages = CalleeStages {
                 total,
