@@ -94,8 +94,8 @@ Names:
              add to a call (about five minutes; needs `cargo xtask build` first)
   shop       CPU time per request of the shop in one process, compared with the same handlers
              linked natively, at 150 requests/s and under full load; one process per handler,
-             compared with bare round trips and with ten services of tonic; memory of an idle
-             server (about four minutes; needs `cargo xtask build` first)
+             compared with bare round trips, plain quinn and ten services of tonic; memory of an
+             idle server (about five minutes; needs `cargo xtask build` first)
   sql        CPU time of a query by primary key from a handler, compared with sqlx in native code,
              with SQLite and Postgres (about a minute; needs `cargo xtask build` first)
   traces     The trace store: spans stored per second of CPU time, opening and searching a trace

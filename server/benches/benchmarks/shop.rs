@@ -1,11 +1,12 @@
 //! Cost of the whole shop. In one process, it is compared with the same handlers linked natively (`handlers/native`). With
-//! one process per handler, it is compared with bare round trips, and with [`services`] of tonic.
+//! one process per handler, it is compared with bare round trips, with plain quinn, and with [`services`] of tonic.
 //!
 //! All get the same open-loop load from `cleave load`, in alternating measurements. The native shops store carts in a map,
 //! write no traces and send their confirmation immediately. The ratios therefore include all of Cleave: instances, copies,
 //! routing, durable state and queue, and traces at their usual rate.
 
 mod message;
+mod quic_floor;
 pub mod services;
 
 use std::process::{Command, Stdio};
@@ -14,6 +15,7 @@ use std::time::{Duration, Instant};
 use load::node::floor::Floor;
 use load::reports::report::{PlacementResult, Report};
 
+use self::quic_floor::QuicFloor;
 use crate::process::{Process, program};
 use crate::table::{Bound, PairedResult, Row, format_rounded, measure_alternating, measure_paired, quantile};
 
@@ -95,14 +97,15 @@ fn apart_rows(together: &[Process]) -> Vec<Row> {
     apart[0].place("apart");
     let traced = send(&apart[0], apart[0].url("Cleave"), LOW).calls;
     let calls = traced.expect("the traces of the run").remote_per_request();
-    let mut sides: [&mut dyn FnMut() -> Cost; 4] = [
+    let mut sides: [&mut dyn FnMut() -> Cost; 5] = [
         &mut || cost(&apart, LOW),
         &mut || cost(together, LOW),
         &mut || cost(&services, LOW),
         &mut || floor(calls),
+        &mut || quic_floor(calls),
     ];
     let costs = measure_alternating(ROUNDS, &mut sides);
-    let (apart, together, services, floor) = (&costs[0], &costs[1], &costs[2], &costs[3]);
+    let [apart, together, services, floor, quic] = [0, 1, 2, 3, 4].map(|side| &costs[side]);
     let each = |side: &[Cost], value: fn(&Cost) -> f64| side.iter().map(value).collect::<Vec<_>>();
     let added_per_call = |value: fn(&Cost) -> f64| {
         let rounds = apart.iter().zip(together);
@@ -121,6 +124,12 @@ fn apart_rows(together: &[Process]) -> Vec<Row> {
             Bound::AtMost(2.0),
             1.3,
             ("remote call", "bare round trip", "µs of CPU time"),
+        ),
+        PairedResult::new(&each(quic, cpu), &each(floor, cpu)).row(
+            "quinn_cpu_vs_floor",
+            Bound::Informational,
+            f64::NAN,
+            ("plain quinn", "bare round trip", "µs of CPU time"),
         ),
         compare(services, cpu).row(
             "shop_apart_cpu_vs_tonic",
@@ -152,6 +161,17 @@ fn floor(calls: f64) -> Cost {
     let floor = measure(period.saturating_sub(busy), Duration::from_secs(LOW.seconds));
     Cost {
         cpu_us: floor.cpu_ns as f64 / 1e3,
+        ..Cost::default()
+    }
+}
+
+/// Returns the same for plain quinn. Its connections are new, because nothing serves them between two measurements.
+fn quic_floor(calls: f64) -> Cost {
+    let period = Duration::from_secs(1) / LOW.requests_per_s as u32;
+    let (floor, calls) = (QuicFloor::start(), calls.round() as usize);
+    floor.cpu_us(calls, period, 20);
+    Cost {
+        cpu_us: floor.cpu_us(calls, period, (LOW.requests_per_s * LOW.seconds) as usize),
         ..Cost::default()
     }
 }

@@ -7,7 +7,7 @@
 
 pub mod cleave;
 pub mod grpc;
-mod raw_quic;
+pub mod raw_quic;
 pub mod tls;
 
 use std::future::Future;
@@ -42,7 +42,7 @@ pub trait EchoTransport: Send + Sync + 'static {
 pub fn rows(executor: &tokio::runtime::Runtime) -> Vec<Row> {
     let ours = Arc::new(executor.block_on(cleave::CleaveNodes::start()));
     let tasks = Tasks::new();
-    let bare = Arc::new(executor.block_on(raw_quic::RawQuic::start()));
+    let bare = Arc::new(executor.block_on(raw_quic::RawQuic::start(executor.handle())));
     let grpc = Arc::new(executor.block_on(grpc::Grpc::start(&tasks)));
     let against_grpc = measure_paired(
         ROUNDS,

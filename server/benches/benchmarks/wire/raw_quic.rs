@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
 use quinn::{ClientConfig, Connection, Endpoint, ServerConfig, TransportConfig};
+use tokio::runtime::Handle;
 
 use super::{EchoTransport, tls};
 
@@ -20,20 +21,19 @@ pub struct RawQuic {
 }
 
 impl RawQuic {
-    #[expect(
-        clippy::disallowed_methods,
-        reason = "quinn alone, without what our tasks cost"
-    )]
-    pub async fn start() -> Self {
+    /// Starts a server on the runtime `callee`, and connects to it from the current one.
+    pub async fn start(callee: &Handle) -> Self {
         let (server, client) = tls::configs();
         let server = QuicServerConfig::try_from(server).expect("a cipher for QUIC");
         let client = QuicClientConfig::try_from(client).expect("a cipher for QUIC");
         let loopback = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
-        let listening =
-            Endpoint::server(ServerConfig::with_crypto(Arc::new(server)), loopback).expect("a port");
+        let listening = {
+            let _entered = callee.enter();
+            Endpoint::server(ServerConfig::with_crypto(Arc::new(server)), loopback).expect("a port")
+        };
         let dialing = Endpoint::client(loopback).expect("a port");
         let address = listening.local_addr().expect("its address");
-        tokio::spawn(echo(listening.clone()));
+        callee.spawn(echo(listening.clone()));
         let mut client = ClientConfig::new(Arc::new(client));
         let mut transport = TransportConfig::default();
         // The measurements of the others take longer than quinn's idle timeout.
