@@ -1,6 +1,7 @@
 //! Simulation of nodes on a faulty network, with virtual time. A seed determines all faults.
 //!
 //! Datagrams are lost, delayed, duplicated and reordered. The network is partitioned, and nodes drain, die and restart.
+//! Odd seeds use pings on demand, even ones keep-alives.
 //! Each run checks these invariants: a call ends exactly once, by its deadline, with its own reply. No call runs twice.
 //! After the faults end, every node can reach every other, and no call is left running.
 //!
@@ -36,6 +37,9 @@ const RUN_MS: u64 = 4_000;
 const GRACE: Duration = Duration::from_millis(50);
 /// Time for handshakes and timers to recover from the faults.
 const RECOVERY_TIME: Duration = Duration::from_secs(5);
+/// Longest pause between keep-alives with pings on demand. An idle node learns only from the next one that its peer has
+/// given up the connection, if the packet that said so was lost.
+const ON_DEMAND_KEEP_ALIVE_MAX: Duration = Duration::from_millis(22_500);
 
 #[test]
 #[expect(clippy::print_stderr, reason = "the command that repeats a seed")]
@@ -283,7 +287,7 @@ impl CallOutcome {
 
 async fn run_simulation(identities: &HashMap<&'static str, Identity>, seed: u64) {
     let mut rng = StdRng::seed_from_u64(seed);
-    let cluster = Cluster::new(identities, rng.random(), false);
+    let cluster = Cluster::new(identities, rng.random(), seed % 2 == 1);
     cluster.network.set_faults(Faults {
         drop: rng.random_range(0.0..0.2),
         duplicate: rng.random_range(0.0..0.1),
@@ -307,6 +311,9 @@ async fn run_simulation(identities: &HashMap<&'static str, Identity>, seed: u64)
 
     cluster.network.heal_partitions();
     cluster.network.set_faults(Faults::default());
+    if cluster.pings_on_demand {
+        sleep(ON_DEMAND_KEEP_ALIVE_MAX).await;
+    }
     sleep(RECOVERY_TIME).await;
     let mut number = CALLS;
     for from in NODES {
