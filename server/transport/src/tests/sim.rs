@@ -1,7 +1,7 @@
 //! Simulation of nodes on a faulty network, with virtual time. A seed determines all faults.
 //!
 //! Datagrams are lost, delayed, duplicated and reordered. The network is partitioned, and nodes drain, die and restart.
-//! Odd seeds use pings on demand, even ones keep-alives.
+//! Each seed runs with keep-alives, and again with pings on demand.
 //! Each run checks these invariants: a call ends exactly once, by its deadline, with its own reply. No call runs twice.
 //! After the faults end, every node can reach every other, and no call is left running.
 //!
@@ -54,16 +54,18 @@ fn calls_end_once_and_in_time_on_faulty_network() {
         None => 0..number("CLEAVE_SEEDS").unwrap_or(SEEDS),
     };
     let identities = identities();
-    for seed in seeds {
+    for (seed, pings_on_demand) in seeds.flat_map(|seed| [(seed, false), (seed, true)]) {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_time()
             .start_paused(true)
             .build()
             .unwrap();
-        let played = AssertUnwindSafe(|| runtime.block_on(run_simulation(&identities, seed)));
+        let played =
+            AssertUnwindSafe(|| runtime.block_on(run_simulation(&identities, seed, pings_on_demand)));
         if let Err(panic) = std::panic::catch_unwind(played) {
+            let mode = if pings_on_demand { "pings on demand" } else { "keep-alives" };
             let command = "cargo test --release --workspace --lib transport::tests::sim";
-            eprintln!("seed {seed} fails; to repeat it: CLEAVE_SEED={seed} {command}");
+            eprintln!("seed {seed} fails with {mode}; to repeat it: CLEAVE_SEED={seed} {command}");
             std::panic::resume_unwind(panic);
         }
     }
@@ -285,9 +287,9 @@ impl CallOutcome {
     }
 }
 
-async fn run_simulation(identities: &HashMap<&'static str, Identity>, seed: u64) {
+async fn run_simulation(identities: &HashMap<&'static str, Identity>, seed: u64, pings_on_demand: bool) {
     let mut rng = StdRng::seed_from_u64(seed);
-    let cluster = Cluster::new(identities, rng.random(), seed % 2 == 1);
+    let cluster = Cluster::new(identities, rng.random(), pings_on_demand);
     cluster.network.set_faults(Faults {
         drop: rng.random_range(0.0..0.2),
         duplicate: rng.random_range(0.0..0.1),
