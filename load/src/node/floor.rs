@@ -13,7 +13,7 @@ use rustix::time::{ClockId, clock_gettime};
 use crate::generator::recorder::nanos;
 
 /// Number of threads that answer.
-const CALLEES: usize = 6;
+pub const CALLEES: usize = 6;
 /// Size of a call and of its reply.
 const MESSAGE_BYTES: usize = 200;
 /// Time after which a datagram counts as lost.

@@ -43,6 +43,13 @@ struct Load {
     seconds: u64,
 }
 
+impl Load {
+    /// Returns the time from one request to the next.
+    fn period(self) -> Duration {
+        Duration::from_secs(1) / self.requests_per_s as u32
+    }
+}
+
 /// What one request costs.
 #[derive(Clone, Copy, Default)]
 struct Cost {
@@ -154,7 +161,7 @@ fn apart_rows(together: &[Process]) -> Vec<Row> {
 
 /// Returns the cost of one bare round trip, in requests with so many of them.
 fn floor(calls: f64) -> Cost {
-    let period = Duration::from_secs(1) / LOW.requests_per_s as u32;
+    let period = LOW.period();
     let measure =
         |pause, length| Floor::measure(calls.round() as usize, pause, length).expect("sockets on loopback");
     let busy = Duration::from_nanos(measure(period, 20 * period).round_trip_ns).mul_f64(calls);
@@ -167,7 +174,7 @@ fn floor(calls: f64) -> Cost {
 
 /// Returns the same for plain quinn. Its connections are new, because nothing serves them between two measurements.
 fn quic_floor(calls: f64) -> Cost {
-    let period = Duration::from_secs(1) / LOW.requests_per_s as u32;
+    let period = LOW.period();
     let (floor, calls) = (QuicFloor::start(), calls.round() as usize);
     floor.cpu_us(calls, period, 20);
     Cost {

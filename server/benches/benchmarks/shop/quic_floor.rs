@@ -1,18 +1,16 @@
 //! `QuicFloor`: the bare round trips of a request, but with plain quinn. That is what QUIC and its encryption cost before
 //! any handler, deadline or trace.
 //!
-//! The caller and each callee have one thread, so a round trip wakes two, like a bare one.
+//! The caller and each callee have one thread, as for bare round trips.
 
 use std::time::Duration;
 
 use bytes::Bytes;
+use load::node::floor::CALLEES;
 use tokio::runtime::{Builder, Runtime};
 
 use crate::wire::raw_quic::RawQuic;
 use crate::wire::{BODY_BYTES, EchoTransport as _, cpu_seconds};
-
-/// Number of threads that answer, as for bare round trips.
-const CALLEES: usize = 6;
 
 pub struct QuicFloor {
     callees: Vec<(RawQuic, Runtime)>,
