@@ -109,7 +109,7 @@ impl PlacementSwitch {
     pub fn emulates_network(&self) -> bool {
         self.requested.iter().any(|(_, placement)| {
             let mut options = (placement.edges.values().copied()).chain([placement.transport_options()]);
-            options.any(|options| !options.resolve().emulation.is_none())
+            options.any(|options| options.has_emulation())
         })
     }
 

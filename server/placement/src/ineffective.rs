@@ -39,7 +39,7 @@ fn concerns_remote_calls(options: TransportOptions) -> bool {
     let is_remote_transport = options
         .transport
         .is_some_and(|transport| transport.in_process().is_none());
-    is_remote_transport || !options.resolve().emulation.is_none()
+    is_remote_transport || options.has_emulation()
 }
 
 fn check_edge(
@@ -78,7 +78,7 @@ fn check_edge(
         .transport
         .is_some_and(|transport| transport.between_nodes().is_none());
     let is_remote = !callers.iter().any(|node| callees.contains(node));
-    (is_remote && is_local_transport && options.resolve().emulation.is_none())
+    (is_remote && is_local_transport && !options.has_emulation())
         .then(|| "its calls go to another node".to_owned())
 }
 

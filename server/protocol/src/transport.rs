@@ -191,6 +191,11 @@ impl TransportOptions {
         }
     }
 
+    /// Returns true if the options emulate a network.
+    pub fn has_emulation(self) -> bool {
+        !self.resolve().emulation.is_none()
+    }
+
     /// Replaces unset settings by the defaults.
     pub fn resolve(self) -> TransportConfig {
         let defaults = TransportConfig::default();

@@ -102,7 +102,7 @@ fn is_emulated(event: &str) -> bool {
         .split('+')
         .skip(1)
         .try_fold(TransportOptions::default(), TransportOptions::with_suffix_part);
-    options.map_or(true, |options| !options.resolve().emulation.is_none())
+    options.map_or(true, TransportOptions::has_emulation)
 }
 
 #[cfg(test)]
