@@ -7,7 +7,7 @@ pub mod traced;
 
 use std::fmt;
 use std::str::FromStr;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use serde::{Deserialize, Serialize};
 
@@ -153,6 +153,14 @@ const DATABASE_PREFIX: &str = "db:";
 const SERVICE_PREFIX: &str = "grpc:";
 const TCP_PREFIX: &str = "tcp:";
 
+/// Returns a name of the platform. It is allocated once, because calls need it.
+macro_rules! platform_name {
+    ($text:literal) => {{
+        static NAME: LazyLock<HandlerName> = LazyLock::new(|| HandlerName($text.into()));
+        NAME.clone()
+    }};
+}
+
 impl HandlerName {
     /// Returns true if the platform uses the name, so that no component can be deployed under it.
     pub fn is_reserved(&self) -> bool {
@@ -197,28 +205,24 @@ impl HandlerName {
         format!("{self}.{}", callee.replace(':', "-"))
     }
 
-    fn platform(name: &'static str) -> Self {
-        Self(name.into())
-    }
-
     /// Returns the caller of HTTP requests.
     pub fn ingress() -> Self {
-        Self::platform("ingress")
+        platform_name!("ingress")
     }
 
     /// Returns the caller of manual calls.
     pub fn cli() -> Self {
-        Self::platform("cli")
+        platform_name!("cli")
     }
 
     /// Returns the caller of queued messages, which is also the callee of queued edges.
     pub fn queue() -> Self {
-        Self::platform("queue")
+        platform_name!("queue")
     }
 
     /// Returns the callee that stores the state of handlers.
     pub fn state() -> Self {
-        Self::platform("state")
+        platform_name!("state")
     }
 }
 

@@ -116,12 +116,18 @@ impl TraceContext {
 
     /// Returns the W3C `traceparent` header.
     pub fn to_header(&self) -> String {
-        format!(
-            "00-{}-{}-{:02x}",
-            self.trace_id,
-            self.span_id,
-            u8::from(self.sampled)
-        )
+        // Each message has a header, and `format!` takes several times as long.
+        let bytes = self.to_bytes();
+        let mut header = String::with_capacity(2 * CONTEXT_BYTES + 3);
+        for (position, byte) in bytes.into_iter().enumerate() {
+            if matches!(position, 1 | 17 | 25) {
+                header.push('-');
+            }
+            for digit in [byte >> 4, byte & 0xf] {
+                header.push(char::from(b"0123456789abcdef"[usize::from(digit)]));
+            }
+        }
+        header
     }
 
     /// Parses a W3C `traceparent` header. Returns `None` if it is malformed, as the standard requires.

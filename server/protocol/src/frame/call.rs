@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::{BufMut, BytesMut};
 
-use super::cursor::{Cursor, none_if_incomplete, put_leb};
+use super::cursor::{Cursor, none_if_incomplete, put_head, put_leb};
 use super::{BODY_BYTES_MAX, FrameError};
 use crate::trace::TraceContext;
 
@@ -49,13 +49,15 @@ pub struct CallHead {
 /// Writes the head. The arguments must follow.
 pub fn encode_call(call: &CallHead, out: &mut BytesMut) {
     let flag = |is_set, flag| if is_set { flag } else { 0 };
-    out.put_u8(flag(call.stages, FLAG_STAGES) | flag(call.has_body, FLAG_BODY));
-    put_leb(out, u64::from(call.caller));
-    put_leb(out, u64::from(call.function));
-    put_leb(out, call.remaining.min(REMAINING_MAX).as_micros() as u64);
-    out.put_u8(call.hop);
-    out.put_slice(&call.trace.to_bytes());
-    put_leb(out, call.len as u64);
+    put_head(out, |out| {
+        out.put_u8(flag(call.stages, FLAG_STAGES) | flag(call.has_body, FLAG_BODY));
+        put_leb(out, u64::from(call.caller));
+        put_leb(out, u64::from(call.function));
+        put_leb(out, call.remaining.min(REMAINING_MAX).as_micros() as u64);
+        out.put_u8(call.hop);
+        out.put_slice(&call.trace.to_bytes());
+        put_leb(out, call.len as u64);
+    });
 }
 
 /// Reads a head and returns it with its length, or `None` while bytes are missing.

@@ -15,7 +15,7 @@
 use bytes::{BufMut, BytesMut};
 
 use super::FrameError;
-use super::cursor::{Cursor, none_if_incomplete, put_leb};
+use super::cursor::{Cursor, none_if_incomplete, put_head, put_leb};
 
 /// Maximum length of `data` and `fin`. It is small, so that calls interleave.
 pub const MUX_CHUNK_BYTES_MAX: usize = 64 << 10;
@@ -70,9 +70,11 @@ pub struct MuxHead {
 
 /// Writes a head. The bytes must follow.
 pub fn encode_mux(head: &MuxHead, out: &mut BytesMut) {
-    put_leb(out, head.stream);
-    out.put_u8(head.kind as u8);
-    put_leb(out, head.len as u64);
+    put_head(out, |out| {
+        put_leb(out, head.stream);
+        out.put_u8(head.kind as u8);
+        put_leb(out, head.len as u64);
+    });
 }
 
 /// Writes a complete `window` frame.

@@ -4,7 +4,7 @@
 
 use bytes::{BufMut, BytesMut};
 
-use super::cursor::{Cursor, none_if_incomplete, put_leb, put_str};
+use super::cursor::{Cursor, none_if_incomplete, put_head, put_leb, put_str};
 use super::{BODY_BYTES_MAX, FrameError};
 use crate::error::{CallError, ErrorCode, MESSAGE_BYTES_MAX};
 use crate::span::CalleeStages;
@@ -48,20 +48,22 @@ pub struct ReplyHead {
 /// Writes the head. The result or the error must follow.
 pub fn encode_reply(reply: &ReplyHead, out: &mut BytesMut) {
     let flags = if reply.has_body { FLAG_BODY } else { 0 };
-    out.put_u8(reply.status as u8 | flags);
-    if let Some(stages) = &reply.stages {
-        for ns in [
-            stages.total,
-            stages.decode,
-            stages.wait,
-            stages.run,
-            stages.outgoing,
-            stages.encode,
-        ] {
-            put_leb(out, ns);
+    put_head(out, |out| {
+        out.put_u8(reply.status as u8 | flags);
+        if let Some(stages) = &reply.stages {
+            for ns in [
+                stages.total,
+                stages.decode,
+                stages.wait,
+                stages.run,
+                stages.outgoing,
+                stages.encode,
+            ] {
+                put_leb(out, ns);
+            }
         }
-    }
-    put_leb(out, reply.len as u64);
+        put_leb(out, reply.len as u64);
+    });
 }
 
 /// Reads a head and returns it with its length, or `None` while bytes are missing. `stages` is the flag of the call.
