@@ -101,7 +101,8 @@ pub(super) enum Sender {
 
 impl Sender {
     /// Writes a head and a body, and finishes the stream.
-    pub(super) async fn write(&mut self, head: BytesMut, body: Bytes) -> Result<(), FrameIoError> {
+    pub(super) async fn write(&mut self, mut head: BytesMut, mut body: Bytes) -> Result<(), FrameIoError> {
+        inline_small_body(&mut head, &mut body);
         match self {
             Self::Quic(send) => {
                 write_quic(send, head, body).await?;
@@ -114,7 +115,12 @@ impl Sender {
     }
 
     /// Writes a head and a body. More can follow.
-    pub(super) async fn write_part(&mut self, head: BytesMut, body: Bytes) -> Result<(), FrameIoError> {
+    pub(super) async fn write_part(
+        &mut self,
+        mut head: BytesMut,
+        mut body: Bytes,
+    ) -> Result<(), FrameIoError> {
+        inline_small_body(&mut head, &mut body);
         match self {
             Self::Quic(send) => write_quic(send, head, body).await,
             Self::Mux(send) => send.write_part(head, body).await,
@@ -149,9 +155,15 @@ impl Sender {
     }
 }
 
-async fn write_quic(send: &mut SendStream, mut head: BytesMut, body: Bytes) -> Result<(), FrameIoError> {
+/// Moves a small body behind its head, so that both are one chunk.
+fn inline_small_body(head: &mut BytesMut, body: &mut Bytes) {
     if body.len() <= INLINE_BYTES_MAX {
-        head.extend_from_slice(&body);
+        head.extend_from_slice(&std::mem::take(body));
+    }
+}
+
+async fn write_quic(send: &mut SendStream, head: BytesMut, body: Bytes) -> Result<(), FrameIoError> {
+    if body.is_empty() {
         send.write_chunk(head.freeze()).await?;
     } else {
         send.write_all_chunks(&mut [head.freeze(), body]).await?;

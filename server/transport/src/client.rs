@@ -6,6 +6,8 @@
 //!
 //! The client determines the transport. Every transport needs the peer's QUIC connection first. While many calls are in
 //! flight, `shared_stream` multiplexes the small ones over QUIC.
+//!
+//! Rare steps, such as connecting, are boxed, so that they do not enlarge the future of every call.
 
 use std::net::SocketAddr;
 use std::pin::{Pin, pin};
@@ -119,7 +121,6 @@ impl PeerClient {
                 self.wait(pin!(self.call_with_retry(&call, start)), began, call.deadline)
                     .await
             }
-            // Boxed, so that it does not enlarge the future of other calls.
             Some(body) => Box::pin(self.call_with_body(&call, body, start)).await,
         };
         answered.unwrap_or_else(|| Err(call.deadline_error()))
@@ -189,7 +190,12 @@ impl PeerClient {
         Ok(match answered {
             Ok(outcome) => outcome,
             Err(FrameIoError::ConnectionLost(lost)) => {
-                return connection_lost_error(connection, side_connection.as_deref(), &lost).await;
+                return Box::pin(connection_lost_error(
+                    connection,
+                    side_connection.as_deref(),
+                    &lost,
+                ))
+                .await;
             }
             Err(FrameIoError::Reset) => Err(CallError::new(
                 ErrorCode::Unreachable,
@@ -257,10 +263,8 @@ impl PeerClient {
                             matches!(lost, ConnectionLost::Quic(ConnectionError::ApplicationClosed(_)));
                     }
                     if has_reason || has_retried {
-                        return Err(peer_connection
-                            .call_error(&lost, side_connection.as_deref())
-                            .await
-                            .unsent());
+                        let error = peer_connection.call_error(&lost, side_connection.as_deref());
+                        return Err(Box::pin(error).await.unsent());
                     }
                     // The connection closed after the last call, so one more attempt is made.
                     has_retried = true;
@@ -299,11 +303,11 @@ impl PeerClient {
             edge: (!is_shared).then(edge),
         };
         let side_connection = loop {
-            let side_connection = self.quic.side_connection(peer_connection, &key).await?;
+            let side_connection = Box::pin(self.quic.side_connection(peer_connection, &key)).await?;
             if side_connection.try_begin_call() {
                 break side_connection;
             }
-            side_connection.connection.closed().await;
+            Box::pin(side_connection.connection.closed()).await;
         };
         if is_shared {
             self.side_connection.store(Some(Arc::new((
@@ -322,10 +326,8 @@ impl PeerClient {
         {
             return Ok(peer_connection);
         }
-        let peer_connection = self
-            .quic
-            .connect(&self.peer, (self.address, self.incarnation))
-            .await?;
+        let connecting = self.quic.connect(&self.peer, (self.address, self.incarnation));
+        let peer_connection = Box::pin(connecting).await?;
         self.connection.store(Some(Arc::clone(&peer_connection)));
         Ok(peer_connection)
     }

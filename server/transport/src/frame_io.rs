@@ -4,7 +4,7 @@
 //! length. A stream has exactly one call and one reply, each with its streamed body if it announces one. Any bytes
 //! after that are rejected.
 
-use bytes::{Bytes, BytesMut};
+use bytes::{Buf as _, Bytes, BytesMut};
 use protocol::frame::{Body, FrameError};
 
 use super::call_connection::{ConnectionLost, Receiver};
@@ -38,7 +38,8 @@ pub(super) async fn read_head<H>(
     let mut bytes = first;
     loop {
         if let Some((head, taken)) = decode(&bytes)? {
-            return Ok((head, bytes.split_off(taken)));
+            bytes.advance(taken);
+            return Ok((head, bytes));
         }
         let more = recv.read().await?.ok_or(FrameError::CutShort)?;
         bytes = concat(&bytes, more);

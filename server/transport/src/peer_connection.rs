@@ -245,7 +245,7 @@ impl PeerConnection {
         if let Ok(id) = self.imports.load().find(handler, function, type_hash) {
             return Ok(id);
         }
-        self.sync().await?;
+        Box::pin(self.sync()).await?;
         self.imports
             .load()
             .find(handler, function, type_hash)

@@ -232,7 +232,7 @@ impl Streams {
         }
         let chunk = match stream.incoming.pop_front() {
             Some(chunk) => chunk,
-            None if !stream.tail.is_empty() => stream.tail.split().freeze(),
+            None if !stream.tail.is_empty() => std::mem::take(&mut stream.tail).into(),
             None if stream.peer_end.is_some() => return Poll::Ready(Ok(None)),
             // The reply was complete before the end of the call.
             None if stream.is_finished => return Poll::Ready(Err(error.unwrap_or(StreamError::Reset))),
@@ -345,9 +345,10 @@ impl Streams {
             return Ok(());
         }
         if len <= COALESCED_BYTES_MAX {
-            stream.tail.extend_from_slice(&bytes.split_to(len));
+            stream.tail.extend_from_slice(&bytes[..len]);
+            bytes.advance(len);
         } else {
-            let before = stream.tail.split().freeze();
+            let before = Bytes::from(std::mem::take(&mut stream.tail));
             stream.incoming.extend((!before.is_empty()).then_some(before));
             stream.incoming.push_back(bytes.split_to(len).freeze());
         }
@@ -450,9 +451,10 @@ impl Streams {
         encode_mux(&head, out);
         let mut left = len;
         while let Some(chunk) = stream.outgoing.front_mut().filter(|_| left > 0) {
-            let part = chunk.split_to(chunk.len().min(left));
-            left -= part.len();
-            out.extend_from_slice(&part);
+            let part = chunk.len().min(left);
+            left -= part;
+            out.extend_from_slice(&chunk[..part]);
+            chunk.advance(part);
             if chunk.is_empty() {
                 stream.outgoing.pop_front();
             }

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::task::Waker;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use tokio::sync::OwnedSemaphorePermit;
 
 /// State of one stream.
@@ -13,7 +13,7 @@ pub(super) struct Stream {
     pub(super) id: u64,
     pub(super) incoming: VecDeque<Bytes>,
     /// Small chunks received after those in `incoming`, merged.
-    pub(super) tail: BytesMut,
+    pub(super) tail: Vec<u8>,
     pub(super) peer_end: Option<PeerEnd>,
     pub(super) receive_window: usize,
     pub(super) consumed_bytes: usize,
@@ -62,7 +62,7 @@ impl Stream {
         Self {
             id,
             incoming: VecDeque::new(),
-            tail: BytesMut::new(),
+            tail: Vec::new(),
             peer_end: None,
             receive_window: window,
             consumed_bytes: 0,
