@@ -214,6 +214,7 @@ impl Traces {
             clock,
             next_age_check_ns: 0,
             batches_since_measure: 0,
+            last_batch_spans: 0,
         };
         let token = tasks.token();
         tasks.spawn("traces", run_on_own_thread(file.to_owned(), || writer.run(token)));

@@ -227,7 +227,7 @@ impl Store {
         written.recorded = pending.spans;
         insert::blocks(connection, &pending.blocks)?;
         insert::links(connection, &pending.links)?;
-        update_traces(connection, strings, open, &changed).await?;
+        update_traces(connection, strings, open, &changed, first_new).await?;
         foreign::mark(connection, &origins)?;
         connection.commit()?;
         written.changed = changed_summaries(open, strings, &changed);
@@ -394,6 +394,7 @@ async fn update_traces(
     strings: &StringTable,
     open: &mut ActiveTraces,
     changed: &[TraceId],
+    first_new: i64,
 ) -> Result<(), sqlx::Error> {
     let mut parts = Vec::new();
     for trace_id in changed {
@@ -410,7 +411,7 @@ async fn update_traces(
         }
     }
     let rows = changed.iter().filter_map(|id| TraceRow::new(*id, open.get(*id)?));
-    insert::traces(connection, &rows.collect::<Vec<_>>())?;
+    insert::traces(connection, &rows.collect::<Vec<_>>(), first_new)?;
     insert::parts(connection, parts)
 }
 

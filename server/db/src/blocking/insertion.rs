@@ -1,4 +1,7 @@
 //! `Insertion`: an `INSERT` statement for any number of rows. A statement with many rows is faster than one for each row.
+//!
+//! Write `INSERT OR FAIL` or `INSERT OR IGNORE`. For a plain `INSERT` of several rows, SQLite first copies each page that
+//! it changes, so that it can undo the statement alone. A writer never needs that: it rolls back its whole transaction.
 
 use std::sync::OnceLock;
 

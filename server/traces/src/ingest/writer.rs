@@ -95,6 +95,8 @@ pub(crate) struct TraceWriter {
     pub(crate) next_age_check_ns: u64,
     /// Number of batches since the size of the store was measured.
     pub(crate) batches_since_measure: u32,
+    /// Number of spans in the last batch.
+    pub(crate) last_batch_spans: usize,
 }
 
 /// Event that woke the writer.
@@ -171,7 +173,10 @@ impl TraceWriter {
 
     /// Collects more spans for a short time, then writes the batch.
     async fn collect_and_write(&mut self, mut batch: Vec<Span>, cancelled: &CancellationToken) {
+        // Spans are large, and a batch that grows moves them all.
+        batch.reserve(self.last_batch_spans + self.last_batch_spans / 4);
         self.inputs.fill(&mut batch, cancelled, &self.stats).await;
+        self.last_batch_spans = batch.len().min(BATCH_SPANS);
         self.write(batch).await;
     }
 

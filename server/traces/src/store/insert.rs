@@ -9,7 +9,10 @@ use super::active::ActiveTrace;
 use super::row::{saturating_i64, trace_bytes};
 use crate::store::summary::Summary;
 
-static BLOCKS: Insertion<4> = Insertion::new("INSERT INTO blocks (id, spans, head, rest)", "(?, ?, ?, ?)");
+static BLOCKS: Insertion<4> = Insertion::new(
+    "INSERT OR FAIL INTO blocks (id, spans, head, rest)",
+    "(?, ?, ?, ?)",
+);
 
 static LINKS: Insertion<5> = Insertion::new(
     "INSERT OR IGNORE INTO links (link_trace, link_span, trace, span, start_at)",
@@ -18,15 +21,23 @@ static LINKS: Insertion<5> = Insertion::new(
 
 static PARTS: Insertion<2> = Insertion::new("INSERT OR IGNORE INTO parts (word, trace)", "(?, ?)");
 
-static TRACES: LazyLock<String> = LazyLock::new(|| {
+static NEW_TRACE: LazyLock<String> = LazyLock::new(|| {
+    let values = ["?"; TRACE_COLUMNS.len()].join(", ");
+    format!(
+        "INSERT INTO traces ({}) VALUES ({values})",
+        TRACE_COLUMNS.join(", ")
+    )
+});
+
+/// Slower than [`NEW_TRACE`] even without a conflict, because SQLite first copies each page that it changes.
+static KNOWN_TRACE: LazyLock<String> = LazyLock::new(|| {
     let updates: Vec<String> = TRACE_COLUMNS[2..]
         .iter()
         .map(|column| format!("{column} = excluded.{column}"))
         .collect();
     format!(
-        "INSERT INTO traces ({}) VALUES ({}) ON CONFLICT (id) DO UPDATE SET {}",
-        TRACE_COLUMNS.join(", "),
-        ["?"; TRACE_COLUMNS.len()].join(", "),
+        "{} ON CONFLICT (id) DO UPDATE SET {}",
+        *NEW_TRACE,
         updates.join(", ")
     )
 });
@@ -144,9 +155,17 @@ pub(super) fn links(connection: &mut BlockingConnection, rows: &[LinkRow]) -> Re
     connection.insert(&LINKS, &rows.collect::<Vec<_>>())
 }
 
-/// Inserts or updates traces.
-pub(super) fn traces(connection: &mut BlockingConnection, rows: &[TraceRow<'_>]) -> Result<(), sqlx::Error> {
-    connection.execute_each(TRACES.as_str(), rows.iter().map(TraceRow::values))
+/// Inserts or updates traces. Those from the id `first_new` on are not stored yet.
+pub(super) fn traces(
+    connection: &mut BlockingConnection,
+    rows: &[TraceRow<'_>],
+    first_new: i64,
+) -> Result<(), sqlx::Error> {
+    for (statement, is_new) in [(&KNOWN_TRACE, false), (&NEW_TRACE, true)] {
+        let rows = rows.iter().filter(|row| (row.trace.id >= first_new) == is_new);
+        connection.execute_each(statement.as_str(), rows.map(TraceRow::values))?;
+    }
+    Ok(())
 }
 
 /// Inserts the handlers and edges of traces. Existing rows are kept.
