@@ -6,6 +6,8 @@ use bytes::Bytes;
 use cleave_db::{self as db, Db};
 use protocol::HandlerName;
 use protocol::builtin::state::Entry;
+use sqlx::{Connection as _, SqliteConnection};
+use tokio::sync::Mutex;
 
 use super::cache::{Lookup, StateCache};
 use super::store;
@@ -16,6 +18,9 @@ use crate::transactions::EntryKey;
 pub struct StateReader {
     db: Db,
     cache: Arc<StateCache>,
+    /// Connection for single entries. The pool checks each connection that it gets back, which wakes as many threads as
+    /// the read itself.
+    kept: Mutex<Option<SqliteConnection>>,
 }
 
 impl StateReader {
@@ -24,6 +29,7 @@ impl StateReader {
         Self {
             db: db.with_own_readers(),
             cache,
+            kept: Mutex::default(),
         }
     }
 
@@ -34,13 +40,28 @@ impl StateReader {
             Lookup::Cached(cached) => return Ok(cached),
             Lookup::Unknown(changes) => changes,
         };
-        let read = async {
-            let mut reader = self.db.readers().acquire().await?;
-            store::get(&mut reader, handler, &entry.bucket, &entry.key).await
-        };
-        let stored = read.await.map_err(|error| self.db.error(error))?;
+        // Boxed, so that it does not enlarge the future of a cached entry.
+        let stored = Box::pin(self.read(handler, entry)).await;
+        let stored = stored.map_err(|error| self.db.error(error))?;
         self.cache.add_read(key, stored.clone(), changes);
         Ok(stored)
+    }
+
+    /// Reads an entry with the kept connection, or with one of the pool while that is in use.
+    async fn read(&self, handler: &HandlerName, entry: &EntryKey) -> Result<Option<Entry>, sqlx::Error> {
+        let Ok(mut kept) = self.kept.try_lock() else {
+            let mut pooled = self.db.readers().acquire().await?;
+            return store::get(&mut pooled, handler, &entry.bucket, &entry.key).await;
+        };
+        let connection = match &mut *kept {
+            Some(connection) => connection,
+            none => none.insert(self.db.readers().acquire().await?.detach()),
+        };
+        let stored = store::get(connection, handler, &entry.bucket, &entry.key).await;
+        if stored.is_err() {
+            close(kept.take()).await;
+        }
+        stored
     }
 
     /// Returns up to `limit` keys of a bucket behind `after`, in byte order.
@@ -75,5 +96,14 @@ impl StateReader {
     /// Closes the connections. Call it before the database is closed.
     pub async fn close(&self) {
         self.db.close().await;
+        close(self.kept.lock().await.take()).await;
+    }
+}
+
+async fn close(connection: Option<SqliteConnection>) {
+    if let Some(connection) = connection
+        && let Err(error) = connection.close().await
+    {
+        tracing::debug!(%error, "closing a reader of the state failed");
     }
 }

@@ -135,6 +135,24 @@ async fn values_are_durable_and_private_to_handler() {
 }
 
 #[tokio::test]
+async fn entries_beyond_the_cache_are_current_for_single_and_concurrent_reads() {
+    let harness = Harness::new().await;
+    for letter in ["a", "b", "c"] {
+        let value = letter.repeat(100_000);
+        harness.run("cart", set("anna", &value)).await.unwrap();
+        // A cancelled read must not keep its view of the database.
+        drop(futures_util::poll!(Box::pin(harness.value("cart", "anna"))));
+        let mut entries = vec![harness.value("cart", "anna").await];
+        let reads = (0..8).map(|_| harness.value("cart", "anna"));
+        entries.extend(futures_util::future::join_all(reads).await);
+        assert!(entries.into_iter().all(|entry| entry.unwrap().value == value));
+    }
+    // Only the last connection removes the log.
+    let dir = harness.close().await;
+    assert!(!dir.path().join("queue.db-wal").exists());
+}
+
+#[tokio::test]
 async fn swap_detects_concurrent_writes_across_restart() {
     let harness = Harness::new().await;
     let CasResult::Stored(first) = harness.swap("anna", None, "a").await else {
