@@ -245,6 +245,7 @@ impl Engine for SqliteEngine {
     }
 
     fn enqueue(&self, message: NewMessage) -> BoxFuture<'_, Result<MessageId>> {
+        let message = Box::new(message);
         boxed_in_place(|| async move {
             message.check()?;
             let queue = message.queue.clone();
@@ -371,7 +372,7 @@ impl Engine for SqliteEngine {
     fn create(&self, first: NewMessage) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
             let queue = first.queue.clone();
-            let outcome = self.submit(first, Op::Create).await?;
+            let outcome = self.submit(Box::new(first), Op::Create).await?;
             outcome.map_err(|reason| Error::Refused { queue, reason })
         })
     }
@@ -381,6 +382,7 @@ impl Engine for SqliteEngine {
     }
 
     fn publish(&self, message: NewMessage) -> BoxFuture<'_, Result<i64>> {
+        let message = Box::new(message);
         boxed_in_place(|| async move {
             message.check()?;
             let topic = message.queue.clone();

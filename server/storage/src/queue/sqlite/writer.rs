@@ -43,11 +43,11 @@ pub(in crate::queue) use commit::Commit;
 use queue_state::QueueState;
 pub(super) use retention::RETENTION_CHECK_INTERVAL;
 
-/// An operation on the queues.
+/// An operation on the queues. Messages are boxed, because an operation is moved about ten times.
 #[derive(Debug)]
 pub(super) enum Op {
-    Enqueue(Request<NewMessage, Result<MessageId, RejectReason>>),
-    Publish(Request<NewMessage, Result<i64, RejectReason>>),
+    Enqueue(Request<Box<NewMessage>, Result<MessageId, RejectReason>>),
+    Publish(Request<Box<NewMessage>, Result<i64, RejectReason>>),
     Lease(Request<LeaseRequest, Vec<Lease>>),
     Settle(Request<(Fence, Settlement), Settled>),
     /// Ends a successful attempt, and stores what its handler has written and sent.
@@ -56,7 +56,7 @@ pub(super) enum Op {
     /// Ends expired leases and delays, and applies retention.
     Sweep(Request<(), SweepResult>),
     /// Creates the queue of a message without storing that.
-    Create(Request<NewMessage, Result<(), RejectReason>>),
+    Create(Request<Box<NewMessage>, Result<(), RejectReason>>),
     Pause(Request<(QueueName, bool), bool>),
     /// Makes dead messages ready.
     Retry(Request<(QueueName, Vec<MessageId>), u64>),

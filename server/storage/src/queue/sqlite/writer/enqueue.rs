@@ -25,7 +25,7 @@ struct Accepted<'m> {
 impl Batch<'_> {
     pub(super) async fn enqueue(&mut self, ops: &mut [Op]) -> SqlResult {
         let messages = ops.iter().filter_map(|op| match op {
-            Op::Enqueue(request) => Some(&request.input),
+            Op::Enqueue(request) => Some(&*request.input),
             _ => None,
         });
         let messages: Vec<&NewMessage> = messages.collect();

@@ -1,9 +1,9 @@
 //! `MessageTypes`: all message types in memory, so that a message only needs the number of its type.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
 use protocol::FunctionPath;
+use rustc_hash::FxHashMap;
 use sqlx::sqlite::SqliteConnection;
 
 use crate::queue::sqlite::store::{self, MessageType};
@@ -18,8 +18,8 @@ pub(super) struct KnownType {
 
 #[derive(Debug, Default)]
 pub(super) struct MessageTypes {
-    ids: HashMap<MessageType, i64>,
-    types: HashMap<i64, KnownType>,
+    ids: FxHashMap<MessageType, i64>,
+    types: FxHashMap<i64, KnownType>,
 }
 
 impl MessageTypes {

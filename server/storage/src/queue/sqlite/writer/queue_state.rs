@@ -1,11 +1,12 @@
 //! `QueueState`: what the writer knows about the database without reading it. It is loaded again after a rollback.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use cleave_db::BlockingConnection;
 use messaging::{EngineOptions, MessageId, QueueOptions};
 use protocol::QueueName;
+use rustc_hash::FxHashMap;
 
 use super::leased::LeasedMessages;
 use super::message_types::MessageTypes;
@@ -91,8 +92,8 @@ impl Queue {
 #[derive(Debug)]
 pub(super) struct QueueState {
     pub last_id: MessageId,
-    queues: HashMap<i64, Queue>,
-    ids: HashMap<QueueName, i64>,
+    queues: FxHashMap<i64, Queue>,
+    ids: FxHashMap<QueueName, i64>,
     pub types: MessageTypes,
     pub leased: LeasedMessages,
     /// Messages that were leased in this transaction and are not marked in the database yet.
@@ -120,8 +121,8 @@ impl QueueState {
         }
         let mut state = Self {
             last_id: store::last_id(&rows),
-            queues: HashMap::new(),
-            ids: HashMap::new(),
+            queues: FxHashMap::default(),
+            ids: FxHashMap::default(),
             types: MessageTypes::load(connection).await?,
             leased,
             new_leases: NewLeases::default(),

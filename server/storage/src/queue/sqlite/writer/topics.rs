@@ -12,6 +12,7 @@ use std::ops::RangeInclusive;
 
 use messaging::{EngineOptions, NewMessage, RejectReason, TOPIC_HEADER, TopicOptions};
 use protocol::QueueName;
+use rustc_hash::FxHashMap;
 use sqlx::sqlite::SqliteConnection;
 
 use super::Op;
@@ -65,7 +66,7 @@ impl Topics {
     }
 
     /// Activates the subscriptions of the configuration.
-    pub(super) fn subscribe(&mut self, options: &EngineOptions, queues: &HashMap<QueueName, i64>) {
+    pub(super) fn subscribe(&mut self, options: &EngineOptions, queues: &FxHashMap<QueueName, i64>) {
         for (name, queue) in &options.queues {
             let Some(subscription) = &queue.subscription else {
                 continue;
@@ -99,7 +100,7 @@ impl Topics {
 impl Batch<'_> {
     pub(super) async fn publish(&mut self, ops: &mut [Op]) -> SqlResult {
         let messages = ops.iter().filter_map(|op| match op {
-            Op::Publish(request) => Some(&request.input),
+            Op::Publish(request) => Some(&*request.input),
             _ => None,
         });
         let messages: Vec<&NewMessage> = messages.collect();
