@@ -88,6 +88,8 @@ fn next_home_node_continues_with_state_handlers_and_placement() {
         .more_rules(&store(&server))
         .start();
     let mut standby = Home::with(&[]).more_rules(&store(&server)).stand_by();
+    // A node that loses the server during its start ends with an error.
+    standby.wait_logged("standing by");
     home.place_apart();
     add_item(&home);
 
