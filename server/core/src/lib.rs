@@ -28,5 +28,6 @@ pub mod shutdown;
 pub mod shutdown_signals;
 pub mod telemetry;
 pub mod text;
+pub mod wake_clock;
 pub mod wit_interface;
 pub mod wit_type;

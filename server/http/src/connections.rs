@@ -11,17 +11,17 @@ mod registry;
 mod shared_stream;
 #[cfg(test)]
 mod tests;
-mod wake_clock;
 mod write_timeout;
 
 use std::convert::Infallible;
 use std::os::fd::AsRawFd;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use cleave_core::open_files;
 use cleave_core::shutdown::Tasks;
+use cleave_core::wake_clock::WakeClock;
 use futures_util::future::join_all;
 use http::{Request, Response};
 use http_body::Body;
@@ -35,8 +35,6 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 pub(super) use client_protocol::{Https, OpenConnection, Peer, Protocol};
 use registry::{ConnectionGuard, ConnectionRegistry, CountedBody};
-pub(super) use wake_clock::Arrival;
-use wake_clock::WakeClock;
 use write_timeout::WriteTimeout;
 
 /// Maximum number of concurrent connections. At the limit, idle ones are closed.
@@ -60,6 +58,10 @@ const DRAIN_MAX: Duration = Duration::from_secs(8);
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// Minimum idle time before a connection can be closed. With less, a request may already be on the network.
 const IDLE_MIN: Duration = Duration::from_millis(50);
+
+/// The time at which a request arrived. It is an extension of the request.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Arrival(pub(crate) Instant);
 
 /// Kind of clients of a listener. It determines how many file descriptors stay reserved for others.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -196,7 +198,7 @@ async fn serve_with_limits<S, B>(
         let clock = Arc::new(WakeClock::default());
         let own_clock = Arc::clone(&clock);
         let counted = service_fn(move |mut request: Request<Incoming>| {
-            request.extensions_mut().insert(own_clock.arrival());
+            request.extensions_mut().insert(Arrival(own_clock.arrival()));
             let (request, counted) = (service.call(request), counter.begin_request());
             async move {
                 let response = request.await?;

@@ -2,8 +2,8 @@
 //!
 //! If all threads are busy, requests wait in the queue of the scheduler, where no other code can see them.
 //!
-//! hyper wakes its own task once for each request with a body. The scheduler would wake another thread for that, so such a
-//! wake is answered here with another poll.
+//! A connection often wakes its own task: hyper does so for each request with a body, and the multiplexer for each call.
+//! The scheduler would wake another thread for that, so such a wake is answered here with another poll.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -13,17 +13,14 @@ use std::time::Instant;
 use futures_util::task::AtomicWaker;
 use parking_lot::Mutex;
 
-/// The time at which a request arrived. It is an extension of the request.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Arrival(pub(crate) Instant);
-
-#[derive(Default)]
-pub(super) struct WakeClock {
+/// The waker of one task.
+#[derive(Debug, Default)]
+pub struct WakeClock {
     task: AtomicWaker,
     state: Mutex<State>,
 }
 
-#[derive(Clone, Copy)]
+#[derive(Debug, Clone, Copy)]
 enum State {
     /// With the first wake since the last poll.
     Waiting(Option<Instant>),
@@ -39,7 +36,7 @@ impl Default for State {
 
 impl WakeClock {
     /// Runs a future and records its wakes.
-    pub(super) async fn run<F: Future>(self: &Arc<Self>, mut future: Pin<&mut F>) -> F::Output {
+    pub async fn run<F: Future>(self: &Arc<Self>, mut future: Pin<&mut F>) -> F::Output {
         let waker = Waker::from(Arc::clone(self));
         std::future::poll_fn(|context| {
             self.task.register(context.waker());
@@ -59,9 +56,9 @@ impl WakeClock {
     }
 
     /// Returns the arrival of a request that is read now.
-    pub(super) fn arrival(&self) -> Arrival {
+    pub fn arrival(&self) -> Instant {
         let (State::Waiting(since) | State::Polling { since, .. }) = *self.state.lock();
-        Arrival(since.unwrap_or_else(Instant::now))
+        since.unwrap_or_else(Instant::now)
     }
 
     fn begin_poll(&self) {
@@ -118,7 +115,7 @@ mod tests {
         let before = Instant::now();
         send.send(()).unwrap();
         let after = Instant::now();
-        let Arrival(arrived) = running.now_or_never().unwrap();
+        let arrived = running.now_or_never().unwrap();
         assert!((before..=after).contains(&arrived));
     }
 }
