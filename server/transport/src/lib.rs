@@ -15,6 +15,7 @@ mod body_frames;
 mod byte_counters;
 mod call_body;
 mod call_connection;
+mod call_loop;
 mod cert_rotation;
 mod client;
 mod codec_loopback;

@@ -1,11 +1,10 @@
-//! The listener: accepts connections, and starts a task for each call on them.
+//! The listener: accepts connections. `call_loop` accepts the calls on them.
 //!
 //! Malformed frames close their connection, and are counted and logged; other connections are not affected.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use cleave_core::dispatch::boxed_in_place;
 use protocol::NodeName;
 use protocol::control::epoch_of;
 use protocol::frame::{Hello, MUX_ALPN, PROBE_ALPN, Version};
@@ -14,12 +13,11 @@ use rustls::pki_types::CertificateDer;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use super::call_connection::{CallConnection, Receiver};
+use super::call_connection::Receiver;
 use super::handshake_limits::{HandshakeGuard, TOO_MANY_HANDSHAKES};
-use super::incoming_call::IncomingCall;
 use super::peer::Peer;
 use super::peer_connection::{CloseReason, PeerConnection};
-use super::{CONTROL_QUEUE_MAX, PeerTransport, control, driver};
+use super::{CONTROL_QUEUE_MAX, PeerTransport, control};
 use crate::tls::identity::node_from_certificate;
 
 /// Timeout for the TLS handshake and the hello. They take milliseconds, or longer while a busy machine starts many
@@ -253,28 +251,6 @@ impl PeerTransport {
             return Err("it was started by an earlier or later home node".to_owned());
         }
         Ok(())
-    }
-
-    /// Serves the calls on a call connection until it closes.
-    pub(super) async fn serve_calls(
-        self: &Arc<Self>,
-        peer_connection: &Arc<PeerConnection>,
-        call_connection: &CallConnection,
-    ) {
-        while let (Ok((send, recv)), woken) = driver::catch(call_connection.accept()).await {
-            // quinn wakes the driver for each accepted stream. As a second task, it would wake a second thread.
-            woken.run_unless(peer_connection.incoming_calls.count() > 0);
-            // Each connection limits its streams. This limits the calls on all of them together.
-            let in_flight = peer_connection.incoming_calls.enter_below(self.streams_max).await;
-            let stream = IncomingCall {
-                quic: Arc::clone(self),
-                connection: Arc::clone(peer_connection),
-                call_connection: call_connection.clone(),
-                send,
-            };
-            let serving = boxed_in_place(|| stream.run(recv, in_flight));
-            self.tasks.spawn_boxed("quic call", serving);
-        }
     }
 
     /// Serves the calls on a peer connection until it closes.

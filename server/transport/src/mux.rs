@@ -296,6 +296,11 @@ impl Sender {
 pub struct Receiver(HalfStream);
 
 impl Receiver {
+    /// Inspects the bytes of a small stream that has arrived whole, and leaves them unread. `None` for other streams.
+    pub(crate) fn peek_whole<T>(&self, inspect: impl FnOnce(&[u8]) -> T) -> Option<T> {
+        self.0.mux.streams().whole(self.0.id).map(inspect)
+    }
+
     /// Returns the next bytes of the stream, or `None` at its end. Cancel-safe.
     pub async fn read(&self) -> Result<Option<Bytes>, FrameIoError> {
         let HalfStream { mux, id, .. } = &self.0;

@@ -8,6 +8,7 @@ mod cert_rotation;
 mod cluster;
 mod connection_lifecycle;
 mod malformed_peers;
+mod service_calls;
 mod shared_stream;
 mod sim;
 mod transports;
@@ -156,6 +157,7 @@ impl Dispatch for FakeHandler {
                 "taste" => Ok(bodies::taste(&call, &self.release_waits).await),
                 "read-on" => Ok(bodies::read_on(&call, &self.body_bytes).await),
                 http_call::FUNCTION => Ok(bodies::respond(&call)),
+                "task" => Ok(Reply::new(tokio::task::id().to_string().into())),
                 "panic" => panic!("on purpose"),
                 _ => Ok(Reply::new(call.args)),
             }

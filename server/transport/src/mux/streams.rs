@@ -217,6 +217,13 @@ impl Streams {
         }
     }
 
+    /// Returns the unread bytes of a stream, if they are few and no more follow.
+    pub(crate) fn whole(&self, id: u64) -> Option<&[u8]> {
+        let stream = self.streams.get(&id)?;
+        let is_small = stream.incoming.is_empty() && stream.tail.len() <= COALESCED_BYTES_MAX;
+        (is_small && stream.peer_end == Some(PeerEnd::Fin)).then_some(&stream.tail)
+    }
+
     /// Returns the next bytes of a stream, or `None` at its end.
     pub(crate) fn poll_read(
         &mut self,

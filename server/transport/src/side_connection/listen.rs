@@ -11,10 +11,13 @@ use std::net::{SocketAddr, TcpListener as StdTcpListener};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
 use std::os::unix::net::UnixListener as StdUnixListener;
 use std::path::{Path as FilePath, PathBuf};
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use cleave_core::wake_clock::WakeClock;
+use futures_util::future;
 use protocol::TransportChoice;
 use protocol::frame::{JOIN_ALPN, SOCKET_PATH_BYTES_MAX};
 use quinn::Connection;
@@ -329,7 +332,10 @@ impl PeerTransport {
         let mux = Mux::new(false, self.streams_max);
         let call_connection = CallConnection::Mux(Arc::clone(&mux));
         let running = Arc::clone(&self).run_mux(Arc::clone(&peer_connection), mux, io);
-        tokio::join!(running, self.serve_calls(&peer_connection, &call_connection));
+        let serving = self.serve_calls(&peer_connection, &call_connection);
+        // They wake each other, which must not move their task to another thread.
+        let both = pin!(future::join(running, serving));
+        Arc::new(WakeClock::default()).run(both).await;
     }
 
     /// Runs the streams of a side connection until it or its peer connection ends.

@@ -36,7 +36,7 @@ fn parse_transport(transport: &str) -> (TransportChoice, NetworkEmulation) {
     (config.between_nodes, config.emulation)
 }
 
-fn with_socket(harness: &Harness, node: &str) -> Node {
+pub(super) fn with_socket(harness: &Harness, node: &str) -> Node {
     Node::start(Config {
         socket_directory: Some(harness.dir.path().join("sockets")),
         ..harness.config(node)
