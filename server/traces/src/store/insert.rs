@@ -9,17 +9,15 @@ use super::active::ActiveTrace;
 use super::row::{saturating_i64, trace_bytes};
 use crate::store::summary::Summary;
 
-static BLOCKS: Insertion<4> = Insertion::new(
-    "INSERT OR FAIL INTO blocks (id, spans, head, rest)",
-    "(?, ?, ?, ?)",
-);
+static BLOCKS: Insertion<4> = Insertion::new("blocks (id, spans, head, rest)", "(?, ?, ?, ?)");
 
 static LINKS: Insertion<5> = Insertion::new(
-    "INSERT OR IGNORE INTO links (link_trace, link_span, trace, span, start_at)",
+    "links (link_trace, link_span, trace, span, start_at)",
     "(?, ?, ?, ?, ?)",
-);
+)
+.or_ignore();
 
-static PARTS: Insertion<2> = Insertion::new("INSERT OR IGNORE INTO parts (word, trace)", "(?, ?)");
+static PARTS: Insertion<2> = Insertion::new("parts (word, trace)", "(?, ?)").or_ignore();
 
 static NEW_TRACE: LazyLock<String> = LazyLock::new(|| {
     let values = ["?"; TRACE_COLUMNS.len()].join(", ");

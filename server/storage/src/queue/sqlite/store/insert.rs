@@ -56,19 +56,15 @@ pub(crate) struct NewPublication<'a> {
     pub content: Content<'a>,
 }
 
-static CONTENTS: Insertion<4> = Insertion::new(
-    "INSERT OR FAIL INTO contents (id, trace, headers, body)",
-    "(?, ?, ?, ?)",
-);
+static CONTENTS: Insertion<4> = Insertion::new("contents (id, trace, headers, body)", "(?, ?, ?, ?)");
 
 static MESSAGES: Insertion<10> = Insertion::new(
-    "INSERT OR FAIL INTO messages (id, queue, state, priority, due_at, enqueued_at, tries, type, order_key, in_lane, lease, \
-     attempt)",
+    "messages (id, queue, state, priority, due_at, enqueued_at, tries, type, order_key, in_lane, lease, attempt)",
     "(?, ?, ?, ?, ?, ?, ?, ?, ?, ?, 0, 0)",
 );
 
 static PUBLICATIONS: Insertion<9> = Insertion::new(
-    "INSERT OR FAIL INTO publications (id, published_at, due_at, priority, type, order_key, trace, headers, body)",
+    "publications (id, published_at, due_at, priority, type, order_key, trace, headers, body)",
     "(?, ?, ?, ?, ?, ?, ?, ?, ?)",
 );
 
