@@ -7,6 +7,7 @@
 
 pub mod backoff;
 pub mod characters;
+pub mod error_chain;
 pub mod lru;
 #[cfg(feature = "test-util")]
 pub mod polling;

@@ -27,6 +27,7 @@ use cleave_core::shutdown_signals::ShutdownSignals;
 use cleave_placement::children::{LocalStarter, NodeCommand, RestartPolicy};
 use cleave_transport::{self as transport, ExportEntry, PeerTransport};
 use common::backoff::Backoff;
+use common::error_chain;
 use futures_util::FutureExt as _;
 use futures_util::future::{LocalBoxFuture, join_all};
 use parking_lot::Mutex;
@@ -60,7 +61,7 @@ pub fn join(args: JoinArgs) -> LocalBoxFuture<'static, ExitCode> {
     Box::pin(run(args).map(|outcome| match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            console::print(&format!("cleave join: {error:#}"));
+            console::print(&format!("cleave join: {}", error_chain::describe(&*error)));
             ExitCode::FAILURE
         }
     }))
@@ -101,7 +102,10 @@ async fn serve(
         let renewed = join_cluster(&membership, true).await;
         // Another node may be home by now, and have handlers here. It renews the certificate too.
         if let Err(error) = renewed.and_then(|_| agent.use_certificate()) {
-            print_line(&format!("{error:#}; this machine keeps its certificate"));
+            print_line(&format!(
+                "{}; this machine keeps its certificate",
+                error_chain::describe(&*error)
+            ));
         }
     }
     std::future::pending().await

@@ -17,6 +17,7 @@ use cleave_placement::PlacementController;
 use cleave_router::edges::Edges;
 use cleave_runtime::load_component::check_size;
 use cleave_traces::Traces;
+use common::error_chain;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use protocol::api::canaries::Canary;
@@ -211,7 +212,10 @@ async fn store_handlers(cluster: Option<&ClusterHome>) -> Result<(), Rejection> 
     };
     let stored = cluster.files.store(&cluster.lease).await;
     stored.map_err(|error| {
-        let reason = format!("the handler runs, but the next home node would not have it yet: {error:#}");
+        let reason = format!(
+            "the handler runs, but the next home node would not have it yet: {}",
+            error_chain::describe(&*error)
+        );
         Rejection::new(reason, "check the database of [store] and try again")
     })
 }
@@ -346,7 +350,7 @@ impl HomeApi for ApiBackend {
         async move {
             let written = tokio::task::spawn_blocking(move || labs::set(&data, &name, is_deployed)).await;
             let written = written.unwrap_or_else(|error| Err(error.into()));
-            written.map_err(|error| Rejection::new(format!("{error:#}"), "then try again"))
+            written.map_err(|error| Rejection::new(error_chain::describe(&*error), "then try again"))
         }
         .boxed()
     }

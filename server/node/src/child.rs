@@ -20,6 +20,7 @@ use cleave_router::Router;
 use cleave_router::edges::Edges;
 use cleave_transport as transport;
 use cleave_transport::{CodecLoopback, Identity, PeerTransport};
+use common::error_chain;
 use parking_lot::Mutex;
 use protocol::NodeName;
 use protocol::control::{Control, NodeBootstrap, NodeMetrics, Routes, WithNames};
@@ -58,7 +59,7 @@ pub fn child() -> ExitCode {
     {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            tracing::error!("{error:#}");
+            tracing::error!("{}", error_chain::describe(&*error));
             ExitCode::FAILURE
         }
     }

@@ -33,6 +33,7 @@ use cleave_router::edges::Edges;
 use cleave_runtime::folder::Folder;
 use cleave_storage::queue::{ConsumerConfig, Consumers, QueueEdge, ScheduleRunner};
 use cleave_transport::CertificateAuthority;
+use common::error_chain;
 use futures_util::FutureExt as _;
 use futures_util::future::LocalBoxFuture;
 use protocol::NodeName;
@@ -74,7 +75,7 @@ pub fn up(args: UpArgs) -> LocalBoxFuture<'static, ExitCode> {
     Box::pin(run(args).map(|outcome| match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            console::print(&format!("cleave up: {error:#}"));
+            console::print(&format!("cleave up: {}", error_chain::describe(&*error)));
             ExitCode::FAILURE
         }
     }))

@@ -11,6 +11,7 @@ use clap::Args;
 use cleave_core::shutdown_signals::ShutdownSignals;
 use cleave_node::backup::{self, Destination, Manifest, Progress, RestoreOptions};
 use cleave_node::quoted;
+use common::error_chain;
 use protocol::NodeName;
 use protocol::api::endpoints;
 use protocol::format::{plural, size};
@@ -213,7 +214,7 @@ async fn run_until_interrupted<T: Send + 'static>(
         Error::Failed(if is_interrupted {
             "interrupted; nothing has changed".to_owned()
         } else {
-            format!("{error:#}")
+            error_chain::describe(&*error)
         })
     })
 }

@@ -7,6 +7,7 @@ use std::process::ExitCode;
 use cleave_core::console;
 use cleave_node::demo::{self, Content, DemoArgs, Exported, StartupSummary};
 use cleave_node::quoted;
+use common::error_chain;
 use rustix::process::{Signal, set_parent_process_death_signal};
 
 use super::output::list;
@@ -55,7 +56,7 @@ fn serve(args: &DemoArgs) -> ExitCode {
 }
 
 fn failed(error: &anyhow::Error) -> ExitCode {
-    console::print(&format!("cleave demo: {error:#}"));
+    console::print(&format!("cleave demo: {}", error_chain::describe(&**error)));
     ExitCode::FAILURE
 }
 

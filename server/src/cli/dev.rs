@@ -19,6 +19,7 @@ use std::process::ExitCode;
 use clap::Args;
 use cleave_node::NodeArgs;
 use cleave_node::dev::{self, DevNode};
+use common::error_chain;
 use protocol::HandlerName;
 
 use super::client;
@@ -189,6 +190,6 @@ async fn serve(args: &DevArgs, project: &Project) -> Result<Option<Project>, Err
     });
     let ended = Box::pin(running).await;
     ended
-        .map_err(|error| Error::Failed(format!("{error:#}")))?
+        .map_err(|error| Error::Failed(error_chain::describe(&*error)))?
         .transpose()
 }

@@ -18,6 +18,7 @@ use anyhow::{Context as _, Result};
 use cleave_core::atomic_file;
 use cleave_placement::cluster::{ClusterStore, Role, TokenRecord};
 use cleave_storage::queue::has_data;
+use common::error_chain;
 use messaging::postgres::home::{HomeFiles, HomeLease, StoredFile};
 use parking_lot::Mutex;
 
@@ -173,7 +174,9 @@ impl ClusterFiles {
         loop {
             tokio::time::sleep(CHECK_INTERVAL).await;
             let problem = self.store(lease).await.err();
-            let problem = problem.map(|error| format!("{error:#}")).unwrap_or_default();
+            let problem = problem
+                .map(|error| error_chain::describe(&*error))
+                .unwrap_or_default();
             if !problem.is_empty() && problem != logged {
                 tracing::warn!(
                     "the next home node does not have the newest handlers yet, trying again: {problem}"

@@ -13,6 +13,7 @@ use cleave_placement::cluster::{self, ClusterStore, Document, DocumentStorage};
 use cleave_runtime::inspect::inspect;
 use cleave_storage::queue::import_state;
 use cleave_transport::CertificateAuthority;
+use common::error_chain;
 use futures_util::future::BoxFuture;
 use messaging::postgres::home::{HomeFiles, HomeLease, HomeStore};
 
@@ -76,7 +77,10 @@ impl ClusterHome {
     /// Ends this home node, so that another one takes over at once. Call it after everything was stored.
     pub(crate) async fn end(&self) {
         if let Err(error) = self.files.store(&self.lease).await {
-            tracing::warn!("the next home node does not get the last changes of the handlers: {error:#}");
+            tracing::warn!(
+                "the next home node does not get the last changes of the handlers: {}",
+                error_chain::describe(&*error)
+            );
         }
         self.lease.release().await;
     }
