@@ -94,6 +94,11 @@ pub trait Engine: fmt::Debug + Send + Sync + 'static {
     /// take a few seconds.
     fn watch(&self) -> watch::Receiver<WatchedQueues>;
 
+    /// Returns true if [`Engine::watch`] has the queue. This is asked for each message.
+    fn has_queue(&self, queue: &QueueName) -> bool {
+        self.watch().borrow().contains_key(queue)
+    }
+
     /// Stores a message. If the queue still remembers its dedupe key, the message is dropped and the id of the first one
     /// is returned.
     fn enqueue(&self, message: NewMessage) -> BoxFuture<'_, Result<MessageId>>;

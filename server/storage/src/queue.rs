@@ -217,16 +217,23 @@ impl Queues {
     /// Returns true if the queue is declared, or had a message.
     pub fn contains(&self, queue: &QueueName) -> bool {
         self.is_declared(queue)
-            || self.engine(queue).watch().borrow().contains_key(queue)
+            || self.engine(queue).has_queue(queue)
             // The first copies may not have arrived yet.
             || self.shared.engines.routes().old_route(queue).is_some()
     }
 
     /// Stores a message, see [`Engine::enqueue`].
     pub async fn enqueue(&self, message: NewMessage) -> Result<MessageId> {
-        let queue = message.queue.clone();
-        self.check_first_message(&message).await?;
-        let id = self.shared.engines.routes().enqueue(message).await?;
+        self.enqueue_boxed(Box::new(message)).await
+    }
+
+    /// The future of each function on the way to the engine would otherwise have its own copies of the message.
+    async fn enqueue_boxed(&self, message: Box<NewMessage>) -> Result<MessageId> {
+        let (queue, routes) = (message.queue.clone(), self.shared.engines.routes());
+        if !routes.of_queue(&queue).engine.has_queue(&queue) {
+            Box::pin(self.check_first_message(&message)).await?;
+        }
+        let id = routes.enqueue(message).await?;
         self.update_stats(&queue, |stats, now_ms| stats.record_enqueued(now_ms));
         Ok(id)
     }

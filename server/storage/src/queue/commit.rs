@@ -26,21 +26,26 @@ impl Queues {
     ///
     /// If the handler does this during an attempt, the message is only accepted. It is stored when the attempt
     /// succeeds, and the returned id is a temporary one.
-    pub(super) async fn send_for(&self, call: &Call, is_topic: bool, message: NewMessage) -> Result<String> {
+    pub(super) async fn send_for(
+        &self,
+        call: &Call,
+        is_topic: bool,
+        message: Box<NewMessage>,
+    ) -> Result<String> {
         if let Some(transaction) = self.shared.transactions.of_call(call) {
             self.check(is_topic, &message)?;
             let queue = message.queue.clone();
             return transaction
-                .send(is_topic, message)
+                .send(is_topic, *message)
                 .map_err(|error| Error::Invalid {
                     queue,
                     reason: error.to_string(),
                 });
         }
         let id = if is_topic {
-            self.publish(message).await?
+            Box::pin(self.publish(*message)).await?
         } else {
-            self.enqueue(message).await?
+            self.enqueue_boxed(message).await?
         };
         Ok(id.to_string())
     }

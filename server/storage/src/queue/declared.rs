@@ -98,10 +98,7 @@ impl Queues {
     pub(super) async fn check_first_message(&self, message: &NewMessage) -> Result<()> {
         let queue = &message.queue;
         let connected = self.connected(queue);
-        let known = Arc::clone(&connected.engine.watch().borrow());
-        if known.contains_key(queue) {
-            return Ok(());
-        }
+        let known = connected.engine.watch().borrow().len();
         let refused = |reason| {
             let queue = queue.clone();
             Err(Error::Refused { queue, reason })
@@ -110,7 +107,7 @@ impl Queues {
             return refused(RejectReason::KindMismatch);
         }
         let declared = self.declared_names();
-        if !declared.contains(queue) && declared.len() + known.len() >= QUEUES_MAX {
+        if !declared.contains(queue) && declared.len() + known >= QUEUES_MAX {
             let status = connected.clean(connected.engine.status().await)?;
             let others = status
                 .iter()

@@ -19,6 +19,9 @@ use tokio::time::timeout_at;
 use super::Queues;
 use super::edge::call_error;
 
+/// The outer error fails the call, and the inner one is the result for the guest.
+type Outcome<T> = Result<Result<T, QueueFault>, CallError>;
+
 /// Dispatcher of the calls that guests make to `cleave:queue/queue`.
 #[derive(Debug)]
 pub struct QueueDispatch {
@@ -56,10 +59,19 @@ impl QueueDispatch {
                 grants.allows_queue(destination)
             }
         };
-        *caller == HandlerName::cli() || grants.is_some_and(allows)
+        grants.is_some_and(allows) || *caller == HandlerName::cli()
     }
 
     async fn serve(&self, call: &Call, serving: &ServerSpan) -> Result<(Bytes, bool), CallError> {
+        let reply = match self.accept(call, serving)? {
+            Ok((is_topic, message)) => self.send(call, is_topic, message).await?,
+            Err(fault) => Err(fault),
+        };
+        Ok((encode_reply(&reply), reply.is_err()))
+    }
+
+    /// Decodes and checks a call. Returns whether it is for a topic, and its message.
+    fn accept(&self, call: &Call, serving: &ServerSpan) -> Outcome<(bool, Box<NewMessage>)> {
         let Some(function) = Function::parse(&call.function.function) else {
             let message = format!("there is no function `{}`", call.function);
             return Err(CallError::new(ErrorCode::NotFound, message));
@@ -71,30 +83,22 @@ impl QueueDispatch {
             )
         })?;
         let is_topic = self.is_for_topic(function, &request.destination);
-        let reply = if self.is_granted(&call.caller, is_topic, &request.destination) {
-            match self.message(call, serving, request) {
-                Ok(message) => self.send(call, is_topic, message).await?,
-                Err(fault) => Err(fault),
-            }
-        } else {
+        if !self.is_granted(&call.caller, is_topic, &request.destination) {
             let (kind, key) = if is_topic { ("topic", "topics") } else { ("queue", "queues") };
             tracing::debug!(
                 handler = %call.caller,
                 "`{}` has no grant for {kind} `{}`; add it to `{key}` in the handler's section of cleave.toml",
                 call.caller, request.destination
             );
-            Err(QueueFault::NoSuchQueue(request.destination))
-        };
-        Ok((encode_reply(&reply), reply.is_err()))
+            return Ok(Err(QueueFault::NoSuchQueue(request.destination)));
+        }
+        Ok(self
+            .message(call, serving, request)
+            .map(|message| (is_topic, Box::new(message))))
     }
 
     /// Enqueues or publishes a message, and returns its id or offset.
-    async fn send(
-        &self,
-        call: &Call,
-        is_topic: bool,
-        message: NewMessage,
-    ) -> Result<Result<String, QueueFault>, CallError> {
+    async fn send(&self, call: &Call, is_topic: bool, message: Box<NewMessage>) -> Outcome<String> {
         let destination = message.queue.clone();
         match self.queues.send_for(call, is_topic, message).await {
             Ok(id) => Ok(Ok(id)),

@@ -115,7 +115,7 @@ impl QueueEdge {
                 options,
             )
         };
-        let sending = self.queues.send_for(call, false, message);
+        let sending = self.queues.send_for(call, false, Box::new(message));
         let enqueued = tokio::time::timeout_at(call.deadline.into(), sending).await;
         let id = enqueued.map_err(|_| call.deadline_error())?.map_err(call_error)?;
         if let Some(span) = serving.span_mut() {

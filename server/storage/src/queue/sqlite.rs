@@ -244,6 +244,10 @@ impl Engine for SqliteEngine {
         self.shared.watch()
     }
 
+    fn has_queue(&self, queue: &QueueName) -> bool {
+        self.shared.has_queue(queue)
+    }
+
     fn enqueue(&self, message: NewMessage) -> BoxFuture<'_, Result<MessageId>> {
         let message = Box::new(message);
         boxed_in_place(|| async move {

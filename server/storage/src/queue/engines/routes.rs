@@ -95,17 +95,17 @@ impl Routes {
     }
 
     /// Stores a message in the engine of its queue.
-    pub(in crate::queue) async fn enqueue(&self, message: NewMessage) -> Result<MessageId, Error> {
+    pub(in crate::queue) async fn enqueue(&self, message: Box<NewMessage>) -> Result<MessageId, Error> {
         if message.order_key.is_some()
             && let Some(old) = self.moving.get(&message.queue)
         {
             let takes_keys = old.takes_keys.read().await;
             if *takes_keys {
-                return old.engine.clean(old.engine.engine.enqueue(message).await);
+                return old.engine.clean(old.engine.engine.enqueue(*message).await);
             }
         }
         let connected = self.of_queue(&message.queue);
-        connected.clean(connected.engine.enqueue(message).await)
+        connected.clean(connected.engine.enqueue(*message).await)
     }
 
     /// Returns true if a queue or topic uses the engine, or an unfinished move.

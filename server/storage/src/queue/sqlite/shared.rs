@@ -57,6 +57,10 @@ impl Shared {
         self.queues.subscribe()
     }
 
+    pub(super) fn has_queue(&self, queue: &QueueName) -> bool {
+        self.queues.borrow().contains_key(queue)
+    }
+
     /// Publishes the settings of all queues.
     pub(super) fn publish_queues<'a>(&self, rows: impl Iterator<Item = &'a QueueRow>) {
         let queues = rows.map(|row| {
