@@ -25,6 +25,8 @@ use crate::mux::streams::{StreamError, Streams};
 
 /// Capacity of the read buffer.
 const READ_BYTES: usize = 64 << 10;
+/// Room in it behind the current frame, for the head of the next one.
+const READ_AHEAD_BYTES_MIN: usize = 1 << 10;
 /// With so many open streams, data that follows a write so soon lets the other tasks run before it is written. Otherwise
 /// each reply of a group would have its own write, because tokio runs a woken task next.
 const BATCHING_STREAMS_MIN: usize = 8;
@@ -199,10 +201,11 @@ impl Mux {
     async fn read_loop(&self, mut reader: impl AsyncRead + Unpin) -> MuxClosed {
         let mut bytes = BytesMut::with_capacity(READ_BYTES);
         loop {
-            if let Err(error) = self.handle_frames(&mut bytes) {
-                return error.into();
+            match self.handle_frames(&mut bytes) {
+                // Room for the whole frame, so that the buffer does not grow and move after most of it was read.
+                Ok(missing) => bytes.reserve(missing + READ_AHEAD_BYTES_MIN),
+                Err(error) => return error.into(),
             }
-            bytes.reserve(READ_BYTES / 4);
             match reader.read_buf(&mut bytes).await {
                 Ok(0) => return MuxClosed::Closed("the peer closed it".to_owned()),
                 Ok(_) => {}
@@ -211,12 +214,13 @@ impl Mux {
         }
     }
 
-    /// Handles every complete frame.
-    fn handle_frames(&self, bytes: &mut BytesMut) -> Result<(), FrameError> {
-        let mut has_fresh = false;
+    /// Handles every complete frame. Returns the number of bytes that the next one lacks, or 0 if its head is incomplete.
+    fn handle_frames(&self, bytes: &mut BytesMut) -> Result<usize, FrameError> {
+        let (mut has_fresh, mut missing) = (false, 0);
         let mut streams = self.streams();
         while let Some((head, taken)) = decode_mux(bytes)? {
-            if bytes.len() < taken + head.len {
+            missing = (taken + head.len).saturating_sub(bytes.len());
+            if missing > 0 {
                 break;
             }
             bytes.advance(taken);
@@ -227,7 +231,7 @@ impl Mux {
         if has_fresh {
             self.has_new_stream.notify_one();
         }
-        Ok(())
+        Ok(missing)
     }
 }
 

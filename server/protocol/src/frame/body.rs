@@ -2,7 +2,7 @@
 //!
 //! Memory grows with the received bytes, not with the announced length. A body that arrives in one piece is not copied.
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 
 use super::FrameError;
 
@@ -11,7 +11,7 @@ use super::FrameError;
 pub struct Body {
     len: usize,
     first: Bytes,
-    joined: BytesMut,
+    joined: Vec<u8>,
 }
 
 impl Body {
@@ -20,7 +20,7 @@ impl Body {
         Self {
             len,
             first: Bytes::new(),
-            joined: BytesMut::new(),
+            joined: Vec::new(),
         }
     }
 
@@ -32,6 +32,12 @@ impl Body {
         if self.received() == 0 {
             self.first = bytes;
         } else {
+            let needed = self.received() + bytes.len();
+            if needed > self.joined.capacity() {
+                // Doubles as a `Vec` does, but not beyond the end of the body.
+                self.joined
+                    .reserve_exact(self.len.min(2 * needed) - self.joined.len());
+            }
             if self.joined.is_empty() {
                 self.joined.extend_from_slice(&std::mem::take(&mut self.first));
             }
@@ -52,7 +58,25 @@ impl Body {
         } else if self.joined.is_empty() {
             Ok(self.first)
         } else {
-            Ok(self.joined.freeze())
+            Ok(self.joined.into())
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn memory_exceeds_neither_the_body_nor_twice_the_received_bytes() {
+        let sent: Vec<u8> = (0..=u8::MAX).cycle().take(70_000).collect();
+        for part_bytes in [1, 1_200, 64 << 10] {
+            let mut body = Body::new(sent.len());
+            for part in sent.chunks(part_bytes) {
+                body.push(Bytes::copy_from_slice(part)).unwrap();
+                assert!(body.joined.capacity() <= sent.len().min(2 * body.received()));
+            }
+            assert_eq!(body.finish().unwrap(), sent);
         }
     }
 }
