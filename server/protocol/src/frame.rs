@@ -21,6 +21,7 @@ mod body_frame;
 mod call;
 mod control;
 mod cursor;
+mod head;
 mod join;
 mod mux;
 mod reply;

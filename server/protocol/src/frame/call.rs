@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use bytes::{BufMut, BytesMut};
 
-use super::cursor::{Cursor, none_if_incomplete, put_head, put_leb};
+use super::cursor::{Cursor, none_if_incomplete, put_leb};
+use super::head::put_head;
 use super::{BODY_BYTES_MAX, FrameError};
 use crate::trace::TraceContext;
 

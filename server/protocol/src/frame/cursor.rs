@@ -3,8 +3,6 @@
 //! LEB128 integers are unsigned and must have their shortest form, so that a value has only one encoding. A text is a
 //! length and UTF-8.
 
-use bytes::BytesMut;
-
 use super::FrameError;
 use crate::value::{Reader, ValueError};
 pub(super) use crate::value::{put_leb, put_str};
@@ -83,18 +81,6 @@ impl<'a> Cursor<'a> {
         let text = self.reader.take(len).map_err(to_frame_error)?;
         std::str::from_utf8(text).map_err(|_| FrameError::Malformed(field))
     }
-}
-
-/// Appends a head with one copy. `BytesMut` calls `memcpy` for each single byte.
-#[inline]
-pub(super) fn put_head(out: &mut BytesMut, write: impl FnOnce(&mut &mut [u8])) {
-    // The longest head is that of a reply: a status and seven numbers.
-    const HEAD_BYTES_MAX: usize = 1 + 7 * 10;
-    let mut head = [0; HEAD_BYTES_MAX];
-    let mut unused = &mut head[..];
-    write(&mut unused);
-    let len = HEAD_BYTES_MAX - unused.len();
-    out.extend_from_slice(head.get(..len).unwrap_or_default());
 }
 
 fn to_frame_error(error: ValueError) -> FrameError {

@@ -15,7 +15,8 @@
 use bytes::{BufMut, BytesMut};
 
 use super::FrameError;
-use super::cursor::{Cursor, none_if_incomplete, put_head, put_leb};
+use super::cursor::{Cursor, none_if_incomplete, put_leb};
+use super::head::put_head;
 
 /// Maximum length of `data` and `fin`. It is small, so that calls interleave.
 pub const MUX_CHUNK_BYTES_MAX: usize = 64 << 10;

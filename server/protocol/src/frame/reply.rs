@@ -4,7 +4,8 @@
 
 use bytes::{BufMut, BytesMut};
 
-use super::cursor::{Cursor, none_if_incomplete, put_head, put_leb, put_str};
+use super::cursor::{Cursor, none_if_incomplete, put_leb, put_str};
+use super::head::put_head;
 use super::{BODY_BYTES_MAX, FrameError};
 use crate::error::{CallError, ErrorCode, MESSAGE_BYTES_MAX};
 use crate::span::CalleeStages;
