@@ -1,8 +1,8 @@
 //! Shutdown of a node: named tasks that share one cancellation, and a drain with a deadline.
 //!
 //! Every task of a node is started here. A panic in a task is logged with the task's name and does not stop the node.
-//! Loops must select on [`Tasks::cancelled`] first. Starting and ending a task takes no lock, because every incoming
-//! call is a task.
+//! Loops must select on [`Tasks::cancelled`] first. Starting and ending a task takes no lock, because most incoming
+//! calls are tasks.
 
 use std::future::Future;
 use std::panic::AssertUnwindSafe;

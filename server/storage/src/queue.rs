@@ -227,7 +227,7 @@ impl Queues {
         self.enqueue_boxed(Box::new(message)).await
     }
 
-    /// The future of each function on the way to the engine would otherwise have its own copies of the message.
+    /// Stores a message. Without the box, each future on the way to the engine would hold a copy of it.
     async fn enqueue_boxed(&self, message: Box<NewMessage>) -> Result<MessageId> {
         let (queue, routes) = (message.queue.clone(), self.shared.engines.routes());
         if !routes.of_queue(&queue).engine.has_queue(&queue) {

@@ -48,7 +48,7 @@ impl PeerTransport {
             };
             let serving = boxed_in_place(|| call.run(recv, in_flight));
             if stays {
-                // With one budget of tokio for all, most of many calls would be polled in vain, again and again.
+                // The calls share tokio's cooperative budget. Once it is used up, the others would be polled in vain.
                 service_calls.push(AssertUnwindSafe(unconstrained(serving)).catch_unwind());
             } else {
                 self.tasks.spawn_boxed("quic call", serving);
