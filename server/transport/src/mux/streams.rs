@@ -4,6 +4,7 @@
 //! that a large call does not block small ones. Buffered data is limited by the flow-control windows of each stream and
 //! of the connection. A peer that exceeds a window or the number of streams counts as malformed.
 
+mod output;
 mod parts;
 mod stream;
 
@@ -12,9 +13,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use bytes::{Buf, Bytes, BytesMut};
-use protocol::frame::{
-    FrameError, MUX_CHUNK_BYTES_MAX, MuxHead, MuxKind, decode_window, encode_mux, encode_window,
-};
+use protocol::frame::{FrameError, MuxHead, MuxKind, decode_window, encode_mux, encode_window};
 use rustc_hash::FxHashMap;
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -31,8 +30,6 @@ pub(crate) const CONNECTION_WINDOW_BYTES: usize = 1 << 30;
 const STREAM_WINDOW_PART: usize = 8;
 /// Number of queued bytes above which writers wait.
 const QUEUED_BYTES_MAX: usize = 64 << 20;
-/// Size at which a batch is written to the connection.
-const BATCH_BYTES: usize = 2 * MUX_CHUNK_BYTES_MAX;
 /// Received chunks up to this size are merged. Larger ones are passed on without a copy.
 const COALESCED_BYTES_MAX: usize = 4 << 10;
 
@@ -122,30 +119,10 @@ impl Streams {
         self.unaccepted.pop_front()
     }
 
-    /// Queues a head and a body, and the end of the stream.
-    pub(crate) fn send(&mut self, id: u64, chunks: [Bytes; 2]) -> Result<(), StreamError> {
-        self.send_part(id, chunks)?;
-        if let Some(stream) = self.streams.get_mut(&id) {
-            stream.is_complete = true;
-        }
-        self.schedule(id);
-        Ok(())
-    }
-
     fn stream_error(&self, id: u64) -> Option<StreamError> {
         let unsent = self.streams.get(&id).is_none_or(|stream| !stream.has_begun);
         let reason = self.close_reason.clone()?;
         Some(StreamError::ConnectionLost { reason, unsent })
-    }
-
-    fn schedule(&mut self, id: u64) {
-        if let Some(stream) = self.streams.get_mut(&id)
-            && stream.may_send()
-            && !stream.is_ready
-        {
-            stream.is_ready = true;
-            self.ready.push_back(id);
-        }
     }
 
     /// Resets a stream, unless it is finished.
@@ -408,78 +385,6 @@ impl Streams {
         if let Some(at) = self.unaccepted.iter().rposition(|fresh| *fresh == id) {
             self.unaccepted.remove(at);
             self.streams.remove(&id);
-        }
-    }
-
-    /// Appends the next batch of frames to `out`. Streams take turns.
-    pub(crate) fn write_batch(&mut self, out: &mut BytesMut) {
-        out.extend_from_slice(&self.control_frames);
-        self.control_frames.clear();
-        while out.len() < BATCH_BYTES {
-            let Some(id) = self.ready.pop_front() else { return };
-            if self.send_credit == 0
-                && self
-                    .streams
-                    .get(&id)
-                    .is_some_and(|stream| !stream.outgoing.is_empty())
-            {
-                self.ready.push_front(id);
-                return;
-            }
-            self.write_chunk(id, out);
-        }
-    }
-
-    fn write_chunk(&mut self, id: u64, out: &mut BytesMut) {
-        let Some(stream) = self.streams.get_mut(&id) else {
-            return;
-        };
-        stream.is_ready = false;
-        if !stream.may_send() {
-            return;
-        }
-        if stream.id == 0 {
-            self.last_wire_id += 1;
-            stream.id = self.last_wire_id;
-            self.keys_by_id.insert(stream.id, id);
-        }
-        let waiting: usize = stream.outgoing.iter().map(Bytes::len).sum();
-        let len = waiting
-            .min(MUX_CHUNK_BYTES_MAX)
-            .min(stream.send_credit)
-            .min(self.send_credit);
-        let is_last = len == waiting && stream.is_complete;
-        let kind = if is_last { MuxKind::Fin } else { MuxKind::Data };
-        let head = MuxHead {
-            stream: stream.id,
-            kind,
-            len,
-        };
-        encode_mux(&head, out);
-        let mut left = len;
-        while let Some(chunk) = stream.outgoing.front_mut().filter(|_| left > 0) {
-            let part = chunk.len().min(left);
-            left -= part;
-            out.extend_from_slice(&chunk[..part]);
-            chunk.advance(part);
-            if chunk.is_empty() {
-                stream.outgoing.pop_front();
-            }
-        }
-        if stream.outgoing.is_empty() {
-            stream.part_waker.take().into_iter().for_each(Waker::wake);
-        }
-        stream.has_begun = true;
-        stream.send_credit -= len;
-        self.send_credit -= len;
-        self.queued_bytes -= len;
-        if !is_last {
-            return self.schedule(id);
-        }
-        stream.is_complete = false;
-        if !self.is_dialer {
-            self.finish_stream(id);
-            self.remove_finished(id);
         }
     }
 

@@ -3,7 +3,7 @@
 use std::task::Waker;
 
 use proptest::prelude::*;
-use protocol::frame::decode_mux;
+use protocol::frame::{MUX_CHUNK_BYTES_MAX, decode_mux};
 use tokio::sync::Semaphore;
 
 use super::*;
