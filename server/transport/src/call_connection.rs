@@ -101,8 +101,7 @@ pub(super) enum Sender {
 
 impl Sender {
     /// Writes a head and a body, and finishes the stream.
-    pub(super) async fn write(&mut self, mut head: BytesMut, mut body: Bytes) -> Result<(), FrameIoError> {
-        inline_small_body(&mut head, &mut body);
+    pub(super) async fn write(&mut self, head: BytesMut, body: Bytes) -> Result<(), FrameIoError> {
         match self {
             Self::Quic(send) => {
                 write_quic(send, head, body).await?;
@@ -115,12 +114,7 @@ impl Sender {
     }
 
     /// Writes a head and a body. More can follow.
-    pub(super) async fn write_part(
-        &mut self,
-        mut head: BytesMut,
-        mut body: Bytes,
-    ) -> Result<(), FrameIoError> {
-        inline_small_body(&mut head, &mut body);
+    pub(super) async fn write_part(&mut self, head: BytesMut, body: Bytes) -> Result<(), FrameIoError> {
         match self {
             Self::Quic(send) => write_quic(send, head, body).await,
             Self::Mux(send) => send.write_part(head, body).await,
@@ -155,15 +149,10 @@ impl Sender {
     }
 }
 
-/// Moves a small body behind its head, so that both are one chunk.
-fn inline_small_body(head: &mut BytesMut, body: &mut Bytes) {
+/// Writes a head and a body. A small body is copied behind its head, so that both are one chunk.
+async fn write_quic(send: &mut SendStream, mut head: BytesMut, body: Bytes) -> Result<(), FrameIoError> {
     if body.len() <= INLINE_BYTES_MAX {
-        head.extend_from_slice(&std::mem::take(body));
-    }
-}
-
-async fn write_quic(send: &mut SendStream, head: BytesMut, body: Bytes) -> Result<(), FrameIoError> {
-    if body.is_empty() {
+        head.extend_from_slice(&body);
         send.write_chunk(head.freeze()).await?;
     } else {
         send.write_all_chunks(&mut [head.freeze(), body]).await?;

@@ -265,7 +265,7 @@ impl Sender {
             {
                 let mut streams = mux.streams();
                 if streams.has_queue_room() || streams.close_reason().is_some() {
-                    streams.send(*id, [head.freeze(), body])?;
+                    streams.send(*id, &head, body)?;
                     break;
                 }
             }

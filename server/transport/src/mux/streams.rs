@@ -42,19 +42,20 @@ pub(crate) struct Streams {
     /// opening.
     streams: FxHashMap<u64, Stream>,
     opened_count: u64,
-    /// Dialer only: local keys by wire id. The id is assigned when the first frame is sent, so that ids ascend on the
-    /// wire.
+    /// Dialer only: local keys by wire id. The id is assigned with the first frame, so that ids ascend on the wire.
     keys_by_id: FxHashMap<u64, u64>,
     /// Highest stream id on the wire so far.
     last_wire_id: u64,
+    /// The same without the frames that no batch has taken yet.
+    last_batched_id: u64,
     /// Number of streams that are not finished on the wire.
     open_streams: usize,
     /// Streams that the peer opened and this side has not accepted yet.
     unaccepted: VecDeque<u64>,
     /// Streams with data to send and send credit.
     ready: VecDeque<u64>,
-    /// Encoded resets and window updates.
-    control_frames: BytesMut,
+    /// Frames that precede the data of the ready streams: resets, window updates, and small calls and replies.
+    encoded_frames: BytesMut,
     queued_bytes: usize,
     /// Connection window: bytes that this side may send, bytes that the peer may send, and bytes read since the last
     /// update.
@@ -73,10 +74,11 @@ impl Streams {
             opened_count: 0,
             keys_by_id: FxHashMap::default(),
             last_wire_id: 0,
+            last_batched_id: 0,
             open_streams: 0,
             unaccepted: VecDeque::new(),
             ready: VecDeque::new(),
-            control_frames: BytesMut::new(),
+            encoded_frames: BytesMut::new(),
             queued_bytes: 0,
             send_credit: CONNECTION_WINDOW_BYTES,
             receive_window: CONNECTION_WINDOW_BYTES,
@@ -92,7 +94,7 @@ impl Streams {
 
     /// Returns true if data, a reset or a window update is waiting to be sent.
     pub(crate) fn has_output(&self) -> bool {
-        !self.control_frames.is_empty() || !self.ready.is_empty()
+        !self.encoded_frames.is_empty() || !self.ready.is_empty()
     }
 
     /// Returns the number of streams that are not finished on the wire.
@@ -120,8 +122,9 @@ impl Streams {
     }
 
     fn stream_error(&self, id: u64) -> Option<StreamError> {
-        let unsent = self.streams.get(&id).is_none_or(|stream| !stream.has_begun);
         let reason = self.close_reason.clone()?;
+        let is_unsent = |stream: &Stream| stream.id == 0 || stream.id > self.last_batched_id;
+        let unsent = self.streams.get(&id).is_none_or(is_unsent);
         Some(StreamError::ConnectionLost { reason, unsent })
     }
 
@@ -130,14 +133,13 @@ impl Streams {
         let Some(stream) = self.streams.get(&id).filter(|stream| !stream.is_finished) else {
             return;
         };
-        // The acceptor only has streams that have begun on the wire.
-        if stream.has_begun || !self.is_dialer {
+        if stream.id != 0 {
             let reset = MuxHead {
                 stream: stream.id,
                 kind: MuxKind::Reset,
                 len: 0,
             };
-            encode_mux(&reset, &mut self.control_frames);
+            encode_mux(&reset, &mut self.encoded_frames);
         }
         self.finish_stream(id);
     }
@@ -189,7 +191,7 @@ impl Streams {
             encode_window(
                 0,
                 std::mem::take(&mut self.consumed_bytes) as u64,
-                &mut self.control_frames,
+                &mut self.encoded_frames,
             );
         }
     }
@@ -232,7 +234,7 @@ impl Streams {
         if stream.peer_end.is_none() && stream.consumed_bytes >= STREAM_WINDOW_BYTES / STREAM_WINDOW_PART {
             stream.receive_window += stream.consumed_bytes;
             let more = std::mem::take(&mut stream.consumed_bytes) as u64;
-            encode_window(stream.id, more, &mut self.control_frames);
+            encode_window(stream.id, more, &mut self.encoded_frames);
         }
         self.return_credit(chunk.len());
         Poll::Ready(Ok(Some(chunk)))

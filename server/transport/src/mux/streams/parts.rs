@@ -56,7 +56,7 @@ impl Streams {
                 kind: MuxKind::Stop,
                 len: 0,
             };
-            encode_mux(&stop, &mut self.control_frames);
+            encode_mux(&stop, &mut self.encoded_frames);
         }
     }
 

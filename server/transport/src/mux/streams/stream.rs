@@ -9,7 +9,7 @@ use tokio::sync::OwnedSemaphorePermit;
 
 /// State of one stream.
 pub(super) struct Stream {
-    /// Id on the wire. 0 before the first frame is sent.
+    /// Id on the wire. 0 before its first frame.
     pub(super) id: u64,
     pub(super) incoming: VecDeque<Bytes>,
     /// Small chunks received after those in `incoming`, merged.
@@ -22,8 +22,6 @@ pub(super) struct Stream {
     /// True if nothing follows the data in `outgoing`.
     pub(super) is_complete: bool,
     pub(super) is_ready: bool,
-    /// True if the first frame was sent.
-    pub(super) has_begun: bool,
     pub(super) send_credit: usize,
     pub(super) stop_waker: Option<Waker>,
     /// Wakes the writer of a streamed body when `outgoing` is empty.
@@ -70,7 +68,6 @@ impl Stream {
             outgoing: VecDeque::new(),
             is_complete: false,
             is_ready: false,
-            has_begun: false,
             send_credit: window,
             stop_waker: None,
             part_waker: None,

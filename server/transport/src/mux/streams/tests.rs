@@ -82,12 +82,12 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
 
     #[test]
-    fn interleaved_streams_arrive_complete(lens in prop::collection::vec(0usize..400_000, 1..12)) {
+    fn interleaved_streams_arrive_complete(lens in prop::collection::vec(prop_oneof![0usize..5_000, 0usize..400_000], 1..12)) {
         let mut ends = Harness::new(16);
         let sent: Vec<(u64, Bytes)> = lens.iter().map(|len| {
             let id = ends.open();
             let body = body(*len, id);
-            ends.dialer.send(id, [Bytes::from_static(b"head"), body.clone()]).unwrap();
+            ends.dialer.send(id, b"head", body.clone()).unwrap();
             (id, body)
         }).collect();
         let mut received: FxHashMap<u64, (Vec<u8>, bool)> = FxHashMap::default();
@@ -101,7 +101,7 @@ proptest! {
                 if !*ended && drain_stream(&mut ends.acceptor, *id, bytes) {
                     *ended = true;
                     // Sends the data back and releases both halves at once.
-                    ends.acceptor.send(*id, [Bytes::copy_from_slice(bytes), Bytes::new()]).unwrap();
+                    ends.acceptor.send(*id, &[], Bytes::copy_from_slice(bytes)).unwrap();
                     ends.acceptor.release(*id);
                     ends.acceptor.release(*id);
                 }
@@ -140,7 +140,7 @@ fn delivers_streams_started_out_of_order() {
     // The second stream is reset before its first frame.
     ends.dialer.reset(keys[1]);
     for key in [keys[2], keys[0]] {
-        ends.dialer.send(key, [body(9, key), Bytes::new()]).unwrap();
+        ends.dialer.send(key, &[], body(9, key)).unwrap();
     }
     while ends.exchange() {}
     for key in [keys[2], keys[0]] {
@@ -148,7 +148,7 @@ fn delivers_streams_started_out_of_order() {
         let mut asked = Vec::new();
         assert!(drain_stream(&mut ends.acceptor, id, &mut asked));
         assert_eq!(asked, body(9, key));
-        ends.acceptor.send(id, [asked.into(), Bytes::new()]).unwrap();
+        ends.acceptor.send(id, &[], asked.into()).unwrap();
     }
     assert!(ends.acceptor.accept().is_none());
     while ends.exchange() {}
@@ -164,9 +164,7 @@ fn delivers_streams_started_out_of_order() {
 fn sends_small_call_as_one_frame() {
     let mut ends = Harness::new(4);
     let id = ends.open();
-    ends.dialer
-        .send(id, [Bytes::from_static(b"he"), Bytes::from_static(b"llo")])
-        .unwrap();
+    ends.dialer.send(id, b"he", Bytes::from_static(b"llo")).unwrap();
     let mut out = BytesMut::new();
     ends.dialer.write_batch(&mut out);
     assert_eq!(out.as_ref(), b"\x01\x01\x05hello");
@@ -177,12 +175,12 @@ fn sends_at_most_one_window_to_slow_reader() {
     let mut ends = Harness::new(4);
     let id = ends.open();
     let sent = body(3 * STREAM_WINDOW_BYTES, id);
-    ends.dialer.send(id, [sent.clone(), Bytes::new()]).unwrap();
+    ends.dialer.send(id, &[], sent.clone()).unwrap();
     while ends.exchange() {}
     assert_eq!(ends.acceptor.streams[&id].buffered_bytes(), STREAM_WINDOW_BYTES);
     // Another stream is not blocked.
     let other = ends.open();
-    ends.dialer.send(other, [body(10, other), Bytes::new()]).unwrap();
+    ends.dialer.send(other, &[], body(10, other)).unwrap();
     while ends.exchange() {}
     let (mut first, mut second) = (Vec::new(), Vec::new());
     assert!(drain_stream(&mut ends.acceptor, other, &mut second));
@@ -237,7 +235,7 @@ fn rejects_streams_beyond_limit() {
 fn reset_frees_both_halves() {
     let mut ends = Harness::new(4);
     let id = ends.open();
-    ends.dialer.send(id, [body(1 << 20, id), Bytes::new()]).unwrap();
+    ends.dialer.send(id, &[], body(1 << 20, id)).unwrap();
     ends.exchange();
     assert_eq!(ends.acceptor.accept(), Some(id));
     ends.dialer.reset(id);
@@ -248,7 +246,7 @@ fn reset_frees_both_halves() {
     assert_eq!(read(&mut ends.acceptor, id), Poll::Ready(Err(StreamError::Reset)));
     let cx = &mut Context::from_waker(Waker::noop());
     assert!(ends.acceptor.poll_stopped(id, cx).is_ready());
-    let late = ends.acceptor.send(id, [body(9, id), Bytes::new()]);
+    let late = ends.acceptor.send(id, &[], body(9, id));
     assert_eq!(late, Err(StreamError::Reset));
     ends.acceptor.release(id);
     ends.acceptor.release(id);
@@ -277,7 +275,7 @@ fn unread_call_still_gets_its_reply() {
     assert!(ends.dialer.poll_stopped(id, cx).is_ready());
     let more = ends.dialer.send_part(id, [body(9, id), Bytes::new()]);
     assert_eq!(more, Err(StreamError::Reset));
-    ends.acceptor.send(id, [body(9, id), Bytes::new()]).unwrap();
+    ends.acceptor.send(id, &[], body(9, id)).unwrap();
     ends.acceptor.release(id);
     while ends.exchange() {}
     let mut reply = Vec::new();
@@ -324,11 +322,9 @@ fn slow_reader_keeps_one_part_queued() {
 fn reports_whether_lost_stream_was_unsent() {
     let mut ends = Harness::new(4);
     let (begun, waiting) = (ends.open(), ends.open());
-    ends.dialer.send(begun, [body(9, begun), Bytes::new()]).unwrap();
+    ends.dialer.send(begun, &[], body(9, begun)).unwrap();
     ends.exchange();
-    ends.dialer
-        .send(waiting, [body(9, waiting), Bytes::new()])
-        .unwrap();
+    ends.dialer.send(waiting, &[], body(9, waiting)).unwrap();
     ends.dialer.close("cut");
     let unsent = |error| {
         matches!(
@@ -345,4 +341,48 @@ fn reports_whether_lost_stream_was_unsent() {
         ),
         "{error:?}"
     );
+}
+
+#[test]
+fn last_bytes_never_overtake_earlier_parts() {
+    let mut ends = Harness::new(4);
+    let id = ends.open();
+    ends.dialer.send_part(id, [body(9, 1), Bytes::new()]).unwrap();
+    ends.dialer.send(id, &[], body(9, 2)).unwrap();
+    while ends.exchange() {}
+    let (accepted, mut received) = (ends.acceptor.accept().unwrap(), Vec::new());
+    assert!(drain_stream(&mut ends.acceptor, accepted, &mut received));
+    assert_eq!(received, [body(9, 1), body(9, 2)].concat());
+}
+
+#[test]
+fn small_call_can_be_reset_before_its_batch() {
+    let mut ends = Harness::new(1);
+    let cancelled = ends.open();
+    ends.dialer.send(cancelled, &[], body(9, 1)).unwrap();
+    ends.dialer.reset(cancelled);
+    let next = ends.open();
+    ends.dialer.send(next, &[], body(9, 2)).unwrap();
+    while ends.exchange() {}
+    let (accepted, mut received) = (ends.acceptor.accept().unwrap(), Vec::new());
+    assert!(drain_stream(&mut ends.acceptor, accepted, &mut received));
+    assert_eq!(received, body(9, 2));
+    assert!(ends.acceptor.accept().is_none());
+}
+
+#[test]
+fn flood_of_small_calls_leaves_room_for_a_large_one() {
+    const SMALL_CALLS: usize = 1_000;
+    let mut ends = Harness::new(SMALL_CALLS + 1);
+    let large = ends.open();
+    ends.dialer.send(large, &[], body(1 << 20, large)).unwrap();
+    for _ in 0..SMALL_CALLS {
+        let id = ends.open();
+        ends.dialer.send(id, &[], body(1_000, id)).unwrap();
+    }
+    let batch_bytes = transfer(&mut ends.dialer, &mut ends.acceptor).unwrap();
+    assert!(batch_bytes < 3 * MUX_CHUNK_BYTES_MAX, "{batch_bytes}");
+    let mut received = Vec::new();
+    drain_stream(&mut ends.acceptor, ends.dialer.streams[&large].id, &mut received);
+    assert_eq!(received, body(MUX_CHUNK_BYTES_MAX, large));
 }
