@@ -43,6 +43,7 @@ mod peer_connection;
 mod permissions;
 mod probe;
 mod quic_config;
+mod readiness;
 mod rejections;
 mod side_connection;
 mod sockets;

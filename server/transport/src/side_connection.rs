@@ -15,6 +15,7 @@ pub(super) mod handshake;
 pub(super) mod listen;
 pub(super) mod shared_stream;
 mod socket;
+mod unix_socket;
 
 use std::collections::HashMap;
 use std::sync::Arc;

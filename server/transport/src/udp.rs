@@ -15,6 +15,8 @@ use quinn::{AsyncUdpSocket, UdpPoller};
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
+use super::readiness::watch;
+
 #[derive(Debug)]
 pub(super) struct UdpSocket {
     socket: AsyncFd<std::net::UdpSocket>,
@@ -98,7 +100,6 @@ impl UdpPoller for Poller {
     fn poll_writable(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         // If another connection takes the flag, the next datagram of this one sets it again.
         if self.waiting.is_none() && self.udp.is_full.swap(false, Ordering::Relaxed) {
-            // tokio cannot change the interest of a descriptor, so this needs a second one.
             let second = self.udp.socket.get_ref().try_clone();
             let Ok(waiting) = second.and_then(|second| watch(second, Interest::WRITABLE)) else {
                 // The process has no free descriptor, which must not end the connection.
@@ -113,12 +114,6 @@ impl UdpPoller for Poller {
         }
         Poll::Ready(Ok(()))
     }
-}
-
-#[expect(unsafe_code, reason = "tokio's own socket always has both interests")]
-fn watch(socket: std::net::UdpSocket, interest: Interest) -> io::Result<AsyncFd<std::net::UdpSocket>> {
-    // SAFETY: the socket owns its descriptor, and this module never replaces a registered socket.
-    Ok(unsafe { AsyncFd::register_with_interest(socket, interest) }?)
 }
 
 #[cfg(test)]

@@ -73,8 +73,9 @@ impl PeerTransport {
                     return Err("it has no Unix socket".to_owned());
                 }
                 let stream = UnixStream::connect(path).await;
-                let stream = stream.map_err(|error| format!("connect to `{path}`: {error}"))?;
-                let socket = SideSocket::unix(stream, &self.side_connection_bytes)
+                let socket = stream
+                    .and_then(|stream| SideSocket::unix(stream, &self.side_connection_bytes))
+                    .map_err(|error| format!("connect to `{path}`: {error}"))?
                     .with_emulation(emulation, self.emulation_seed());
                 self.connect_stream(peer_connection, key.transport, socket).await
             }

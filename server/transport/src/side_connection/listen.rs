@@ -273,8 +273,14 @@ impl PeerTransport {
                 self.reject_unauthenticated(None, "it belongs to another user");
                 continue;
             }
+            let mut socket = match SideSocket::unix(stream, &self.side_connection_bytes) {
+                Ok(socket) => socket,
+                Err(error) => {
+                    self.reject_unauthenticated(None, &error.to_string());
+                    continue;
+                }
+            };
             let quic = Arc::clone(&self);
-            let mut socket = SideSocket::unix(stream, &self.side_connection_bytes);
             self.tasks.spawn("side connection", async move {
                 let _permit = permit;
                 let accepted = timeout(

@@ -11,6 +11,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpStream, UnixStream};
 
 use super::super::emulation::stream::EmulatedStream;
+use super::unix_socket::UnixSocket;
 
 /// Bytes sent and received on all side connections since the start.
 #[derive(Debug, Default)]
@@ -42,7 +43,7 @@ struct CountedStream {
 
 enum RawStream {
     Tcp(TcpStream),
-    Unix(UnixStream),
+    Unix(UnixSocket),
 }
 
 impl SideSocket {
@@ -52,8 +53,8 @@ impl SideSocket {
         Self::new(RawStream::Tcp(stream), counter)
     }
 
-    pub(crate) fn unix(stream: UnixStream, counter: &Arc<ByteCounter>) -> Self {
-        Self::new(RawStream::Unix(stream), counter)
+    pub(crate) fn unix(stream: UnixStream, counter: &Arc<ByteCounter>) -> io::Result<Self> {
+        Ok(Self::new(RawStream::Unix(UnixSocket::new(stream)?), counter))
     }
 
     fn new(stream: RawStream, counter: &Arc<ByteCounter>) -> Self {
