@@ -50,6 +50,7 @@ use messaging::{
 };
 use parking_lot::Mutex;
 use protocol::{HandlerName, QueueName, TraceContext};
+use rustc_hash::FxHashMap;
 use tokio::sync::watch;
 
 use crate::state::StateStore;
@@ -94,7 +95,7 @@ struct Shared {
     clock: Clock,
     /// Start of this node, as [`steady_ms`].
     started_ms: i64,
-    stats: Mutex<HashMap<QueueName, QueueStats>>,
+    stats: Mutex<FxHashMap<QueueName, QueueStats>>,
     /// Queues whose handler cannot process messages, with the reason.
     handler_problems: watch::Sender<Arc<BTreeMap<QueueName, HandlerProblem>>>,
     /// Functions with which handlers receive messages. It does not contain [`Receiver::Consumer`].

@@ -4,11 +4,12 @@
 //! handler, function and type. Calls to a removed function fail with `NotFound`. If the function returns, it gets its
 //! old id, so that redeploying does not grow the table.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use protocol::frame::{ExportEntry, TABLE_ENTRIES_MAX};
 use protocol::{FunctionPath, HandlerName, TypeHash};
+use rustc_hash::FxHashMap;
 
 /// A function that this node exports, or has exported.
 #[derive(Debug, Clone)]
@@ -76,7 +77,7 @@ impl Exports {
 #[derive(Debug, Clone, Default)]
 pub(super) struct Imports {
     count: usize,
-    handlers: HashMap<HandlerName, HashMap<FunctionPath, Types>>,
+    handlers: FxHashMap<HandlerName, FxHashMap<FunctionPath, Types>>,
 }
 
 /// Reason for which a function has no id.
@@ -128,7 +129,7 @@ type Types = Vec<(TypeHash, u32)>;
 
 /// Returns the types that the function has in other versions of its interface with the same semver range.
 fn compatible_types<'a>(
-    functions: &'a HashMap<FunctionPath, Types>,
+    functions: &'a FxHashMap<FunctionPath, Types>,
     wanted: &'a FunctionPath,
 ) -> impl Iterator<Item = &'a (TypeHash, u32)> {
     let others = functions.iter().filter(move |(path, _)| {

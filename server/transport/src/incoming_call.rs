@@ -196,13 +196,8 @@ impl IncomingCall {
     ) -> Result<Result<Reply, CallError>, FrameIoError> {
         let function = Arc::clone(&call.function);
         let mut outcome = self.quic.local.dispatch(call);
-        // Watching for a reset takes the connection's lock and an allocation. A call that completes at once needs
-        // neither.
-        let mut answered = match poll!(&mut outcome) {
-            Poll::Ready(outcome) => Some(outcome),
-            Poll::Pending => None,
-        };
-        if let Some(call_body) = call_body.filter(|_| answered.is_none()) {
+        let mut answered = None;
+        if let Some(call_body) = call_body {
             answered = tokio::select! {
                 biased;
                 outcome = &mut outcome => Some(outcome),
@@ -215,6 +210,8 @@ impl IncomingCall {
         }
         let outcome = match answered {
             Some(outcome) => outcome,
+            // Biased, because watching for a reset takes a lock and an allocation. A call that completes at once needs
+            // neither.
             None => tokio::select! {
                 biased;
                 outcome = &mut outcome => outcome,

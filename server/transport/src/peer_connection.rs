@@ -4,7 +4,6 @@
 //! Everything that the peer must learn is stored here as state, not as messages. The writer compares the state with
 //! what it has sent, so nothing is sent twice, out of order or never.
 
-use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -15,6 +14,7 @@ use parking_lot::Mutex;
 use protocol::frame::{FrameError, Hello, TABLE_ENTRIES_MAX, TableFrame};
 use protocol::{CallError, ErrorCode, FunctionPath, HandlerName, TypeHash};
 use quinn::{Connection, VarInt};
+use rustc_hash::FxHashMap;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
@@ -115,7 +115,7 @@ pub(super) struct PeerAddresses {
 
 #[derive(Default)]
 struct AnnouncedCallers {
-    ids: HashMap<HandlerName, u32>,
+    ids: FxHashMap<HandlerName, u32>,
     names: Vec<HandlerName>,
 }
 

@@ -1,6 +1,6 @@
 //! `Shared`: state that the writer shares with the engine and the sweeper, and the signals for consumers.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
@@ -9,6 +9,7 @@ use cleave_core::clock::Clock;
 use messaging::{EngineOptions, WatchedQueue, WatchedQueues};
 use parking_lot::Mutex;
 use protocol::QueueName;
+use rustc_hash::FxHashMap;
 use tokio::sync::{Notify, watch};
 
 use super::store::QueueRow;
@@ -21,7 +22,7 @@ pub(super) struct Shared {
     pub clock: Clock,
     pub options: EngineOptions,
     queues: watch::Sender<WatchedQueues>,
-    signals: Mutex<HashMap<QueueName, Arc<QueueSignal>>>,
+    signals: Mutex<FxHashMap<QueueName, Arc<QueueSignal>>>,
     /// Time of the next sweep, in ms since the Unix epoch.
     next_due_ms: AtomicI64,
     due_changed: Notify,
