@@ -30,7 +30,9 @@ macro_rules! id {
     ($type:ident, $int:ty, $digits:literal, $kind:literal) => {
         impl fmt::Display for $type {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                write!(f, concat!("{:0", $digits, "x}"), self.0)
+                let mut digits = [0; $digits];
+                put_hex(&mut digits, &self.0.to_be_bytes());
+                f.write_str(str::from_utf8(&digits).expect("digits are ASCII"))
             }
         }
 
@@ -47,14 +49,8 @@ macro_rules! id {
                     kind: $kind,
                     digits: $digits,
                 };
-                let well_formed = text.len() == $digits
-                    && text
-                        .bytes()
-                        .all(|b| b.is_ascii_digit() || (b'a'..=b'f').contains(&b));
-                match <$int>::from_str_radix(text, 16) {
-                    Ok(value) if well_formed && value != 0 => Ok(Self(value)),
-                    _ => Err(error),
-                }
+                let value = parse_hex(text).map(<$int>::from_be_bytes);
+                value.filter(|value| *value != 0).map(Self).ok_or(error)
             }
         }
 
@@ -75,6 +71,29 @@ macro_rules! id {
 
 id!(TraceId, u128, 32, "trace id");
 id!(SpanId, u64, 16, "span id");
+
+/// Writes two lower-case hexadecimal digits for each byte. Each span, request and message has ids as text, and `format!`
+/// takes several times as long.
+fn put_hex(digits: &mut [u8], bytes: &[u8]) {
+    let digit = |value: u8| value + if value < 10 { b'0' } else { b'a' - 10 };
+    for (pair, byte) in digits.as_chunks_mut().0.iter_mut().zip(bytes) {
+        *pair = [digit(byte >> 4), digit(byte & 0xf)];
+    }
+}
+
+/// Reads exactly two lower-case hexadecimal digits for each byte.
+fn parse_hex<const BYTES: usize>(text: &str) -> Option<[u8; BYTES]> {
+    let value = |digit: u8| match digit {
+        b'0'..=b'9' => Some(digit - b'0'),
+        b'a'..=b'f' => Some(digit - b'a' + 10),
+        _ => None,
+    };
+    let mut bytes = [0; BYTES];
+    for (byte, [high, low]) in bytes.iter_mut().zip(text.as_bytes().as_chunks().0) {
+        *byte = value(*high)? << 4 | value(*low)?;
+    }
+    (text.len() == 2 * BYTES).then_some(bytes)
+}
 
 /// Position of a call in its trace. `span_id` is the parent of the next span.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -116,18 +135,11 @@ impl TraceContext {
 
     /// Returns the W3C `traceparent` header.
     pub fn to_header(&self) -> String {
-        // Each message has a header, and `format!` takes several times as long.
-        let bytes = self.to_bytes();
-        let mut header = String::with_capacity(2 * CONTEXT_BYTES + 3);
-        for (position, byte) in bytes.into_iter().enumerate() {
-            if matches!(position, 1 | 17 | 25) {
-                header.push('-');
-            }
-            for digit in [byte >> 4, byte & 0xf] {
-                header.push(char::from(b"0123456789abcdef"[usize::from(digit)]));
-            }
-        }
-        header
+        let mut header = *b"00-00000000000000000000000000000000-0000000000000000-00";
+        put_hex(&mut header[3..35], &self.trace_id.0.to_be_bytes());
+        put_hex(&mut header[36..52], &self.span_id.0.to_be_bytes());
+        put_hex(&mut header[53..], &[u8::from(self.sampled)]);
+        String::from_utf8(header.into()).expect("digits are ASCII")
     }
 
     /// Parses a W3C `traceparent` header. Returns `None` if it is malformed, as the standard requires.
@@ -165,6 +177,34 @@ mod tests {
         assert_eq!(CONTEXT.to_header(), header);
         assert_eq!(TraceContext::from_header(header), Some(CONTEXT));
         assert_eq!(TraceContext::from_bytes(&CONTEXT.to_bytes()), Some(CONTEXT));
+    }
+
+    #[test]
+    fn ids_are_written_and_read_as_by_the_standard_library() {
+        for shift in 0..128 {
+            for value in [
+                1 << shift,
+                u128::MAX >> shift,
+                CONTEXT.trace_id.0.rotate_left(shift),
+            ] {
+                let text = format!("{value:032x}");
+                assert_eq!(TraceId(value).to_string(), text);
+                assert_eq!(text.parse(), Ok(TraceId(value)));
+            }
+        }
+        for character in (0..=0x17f).filter_map(char::from_u32) {
+            let is_digit = character.is_ascii_hexdigit() && !character.is_ascii_uppercase();
+            for text in [
+                format!("{character}{:1<15}", ""),
+                format!("{:1<15}{character}", ""),
+            ] {
+                let expected = u64::from_str_radix(&text, 16).ok().filter(|_| is_digit);
+                assert_eq!(text.parse().ok(), expected.map(SpanId), "{text:?}");
+            }
+        }
+        for length in [0, 1, 15, 17, 18, 32] {
+            assert!("1".repeat(length).parse::<SpanId>().is_err(), "{length}");
+        }
     }
 
     #[test]
