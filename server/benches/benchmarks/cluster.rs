@@ -114,8 +114,8 @@ impl SimulatedCluster {
             let config = Config {
                 connections_max: 2 * NODES,
                 // Otherwise the packets that keep idle connections open would disturb the measurement.
-                keep_alive: Duration::from_secs(20),
-                idle_timeout: Duration::from_secs(120),
+                ping_interval: Duration::from_secs(20),
+                silence_max: Duration::from_secs(120),
                 ..Config::new(SocketAddr::from((ip, 0)), identity, 1)
             };
             let (control, messages) = mpsc::channel(NODES);

@@ -204,7 +204,7 @@ impl Agent {
         });
         let config = transport::Config {
             connections_max: CONNECTIONS_MAX,
-            idle_timeout: IDLE_TIMEOUT,
+            silence_max: IDLE_TIMEOUT,
             ..transport::Config::new(listen, identity, started)
         };
         // Home sends no control messages to agents.

@@ -226,8 +226,8 @@ impl ClusterConfig<'_> {
         Ok(transport::Config {
             connections_max: CONNECTIONS_MAX,
             // A silent connection ends before its machine counts as lost.
-            idle_timeout: lost_after / 2,
-            keep_alive: lost_after / 8,
+            silence_max: lost_after / 2,
+            ping_interval: lost_after / 8,
             ..config
         })
     }

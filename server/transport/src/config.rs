@@ -26,10 +26,10 @@ pub struct Config {
     pub connections_max: usize,
     /// Maximum number of calls in flight from one peer. Further calls wait.
     pub streams_max: u32,
-    /// Interval of keep-alive packets on an idle connection.
-    pub keep_alive: Duration,
+    /// Interval at which a silent peer is asked for an answer.
+    pub ping_interval: Duration,
     /// Silence after which a peer counts as lost.
-    pub idle_timeout: Duration,
+    pub silence_max: Duration,
     /// True if these two times apply only while this node waits for the peer. That suits nodes outside of a cluster,
     /// which learn the end of every peer through `peer_down`.
     pub pings_on_demand: bool,
@@ -49,8 +49,8 @@ impl Config {
             incarnation,
             connections_max: CONNECTIONS_MAX,
             streams_max: 1024,
-            keep_alive: Duration::from_millis(250),
-            idle_timeout: Duration::from_secs(1),
+            ping_interval: Duration::from_millis(250),
+            silence_max: Duration::from_secs(1),
             pings_on_demand: false,
             socket_directory: None,
             wire_version: wire_version::offered(),

@@ -24,8 +24,8 @@ pub(super) struct Liveness {
 impl Liveness {
     pub(super) fn new(config: &Config) -> Option<Self> {
         config.pings_on_demand.then_some(Self {
-            interval: config.keep_alive,
-            timeout: config.idle_timeout,
+            interval: config.ping_interval,
+            timeout: config.silence_max,
         })
     }
 

@@ -44,15 +44,15 @@ struct Paths {
 }
 
 impl Paths {
-    fn new(config: &Config, keep_alive: Duration) -> Self {
-        let mut local = transport_config(config, keep_alive);
+    fn new(config: &Config, ping_interval: Duration) -> Self {
+        let mut local = transport_config(config, ping_interval);
         // Probed by MTU discovery, so a loopback with smaller datagrams works too.
         let mut discovery = MtuDiscoveryConfig::default();
         discovery.upper_bound(LOCAL_DATAGRAM_BYTES_MAX);
         local.mtu_discovery_config(Some(discovery));
         Self {
             local: Arc::new(local),
-            remote: Arc::new(transport_config(config, keep_alive)),
+            remote: Arc::new(transport_config(config, ping_interval)),
         }
     }
 
@@ -66,10 +66,10 @@ impl QuicConfig {
         Self {
             ip: config.listen.ip(),
             connections_max: config.connections_max,
-            dialing: Paths::new(config, config.keep_alive),
+            dialing: Paths::new(config, config.ping_interval),
             // The keep-alive of the dialer and its acknowledgement serve both sides, so this one is needed only if
             // the dialer has longer timeouts.
-            accepting: Paths::new(config, config.keep_alive * 3 / 2),
+            accepting: Paths::new(config, config.ping_interval * 3 / 2),
         }
     }
 
@@ -124,15 +124,15 @@ pub(super) fn emulated_transport_config() -> TransportConfig {
 }
 
 /// Returns the parameters of every other connection, with datagrams of normal size.
-fn transport_config(config: &Config, keep_alive: Duration) -> TransportConfig {
+fn transport_config(config: &Config, ping_interval: Duration) -> TransportConfig {
     let factor = if config.pings_on_demand { ON_DEMAND_FACTOR } else { 1 };
     let mut transport = TransportConfig::default();
     transport
         .max_concurrent_bidi_streams(VarInt::from_u32(config.streams_max))
         // The control stream is the only unidirectional stream.
         .max_concurrent_uni_streams(VarInt::from_u32(1))
-        .keep_alive_interval(Some(keep_alive * factor))
-        .max_idle_timeout(IdleTimeout::try_from(config.idle_timeout * factor).ok())
+        .keep_alive_interval(Some(ping_interval * factor))
+        .max_idle_timeout(IdleTimeout::try_from(config.silence_max * factor).ok())
         .receive_window(RECEIVE_WINDOW.into())
         .stream_receive_window(STREAM_RECEIVE_WINDOW)
         .send_window(64 << 20)

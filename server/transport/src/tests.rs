@@ -239,7 +239,7 @@ impl Harness {
     /// Returns the config of a node, as incarnation 1. The long idle timeout prevents failures on a busy machine.
     fn config(&self, node: &str) -> Config {
         Config {
-            idle_timeout: 2 * WATCHDOG,
+            silence_max: 2 * WATCHDOG,
             ..Config::new(loopback(), self.identity(node), 1)
         }
     }
