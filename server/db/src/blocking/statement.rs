@@ -14,13 +14,13 @@ use std::ptr::{self, NonNull};
 use std::slice;
 
 use libsqlite3_sys::{
-    SQLITE_BLOB, SQLITE_DONE, SQLITE_INTEGER, SQLITE_NULL, SQLITE_OK, SQLITE_PREPARE_PERSISTENT, SQLITE_ROW,
-    SQLITE_STATIC, SQLITE_TEXT, SQLITE_UTF8, sqlite3, sqlite3_bind_blob64, sqlite3_bind_int64,
-    sqlite3_bind_null, sqlite3_bind_parameter_count, sqlite3_bind_text64, sqlite3_changes64,
-    sqlite3_clear_bindings, sqlite3_column_blob, sqlite3_column_bytes, sqlite3_column_int64,
-    sqlite3_column_type, sqlite3_db_handle, sqlite3_db_mutex, sqlite3_errmsg, sqlite3_extended_errcode,
-    sqlite3_finalize, sqlite3_mutex_enter, sqlite3_mutex_leave, sqlite3_prepare_v3, sqlite3_reset,
-    sqlite3_step, sqlite3_stmt,
+    SQLITE_BLOB, SQLITE_DBCONFIG_ENABLE_QPSG, SQLITE_DONE, SQLITE_INTEGER, SQLITE_NULL, SQLITE_OK,
+    SQLITE_PREPARE_PERSISTENT, SQLITE_ROW, SQLITE_STATIC, SQLITE_TEXT, SQLITE_UTF8, sqlite3,
+    sqlite3_bind_blob64, sqlite3_bind_int64, sqlite3_bind_parameter_count, sqlite3_bind_text64,
+    sqlite3_changes64, sqlite3_clear_bindings, sqlite3_column_blob, sqlite3_column_bytes,
+    sqlite3_column_int64, sqlite3_column_type, sqlite3_db_config, sqlite3_db_handle, sqlite3_db_mutex,
+    sqlite3_errmsg, sqlite3_extended_errcode, sqlite3_finalize, sqlite3_mutex_enter, sqlite3_mutex_leave,
+    sqlite3_prepare_v3, sqlite3_reset, sqlite3_step, sqlite3_stmt,
 };
 use sqlx::error::{DatabaseError, ErrorKind};
 use sqlx::sqlite::SqliteConnection;
@@ -42,6 +42,9 @@ unsafe impl Sync for Statement {}
 #[expect(unsafe_code, reason = "the C interface of SQLite")]
 impl Statement {
     /// Prepares the first statement for the database of a connection. `sql` is a single statement.
+    ///
+    /// It also makes all plans independent of the values of parameters. Otherwise SQLite compiles a statement with
+    /// `LIMIT ?` again for each run, which takes longer than the run.
     pub(super) async fn prepare(connection: &mut SqliteConnection, sql: &str) -> Result<Self, sqlx::Error> {
         let mut locked = connection.lock_handle().await?;
         let database = locked.as_raw_handle().as_ptr();
@@ -49,8 +52,14 @@ impl Statement {
         if unsafe { sqlite3_db_mutex(database) }.is_null() {
             return Err(sqlx::Error::Protocol("the connection is not serialized".into()));
         }
-        // SAFETY: the database is open and serialized.
-        unsafe { Self::prepare_for(database, sql) }
+        let (is_enabled, no_answer): (c_int, *mut c_int) = (1, ptr::null_mut());
+        // SAFETY: the database is open and serialized, and the setting has arguments of these types.
+        unsafe {
+            if sqlite3_db_config(database, SQLITE_DBCONFIG_ENABLE_QPSG, is_enabled, no_answer) != SQLITE_OK {
+                return Err(last_error(database));
+            }
+            Self::prepare_for(database, sql)
+        }
     }
 
     /// Prepares another statement for the same database. `sql` is a single statement.
@@ -129,7 +138,8 @@ impl Drop for Statement {
     }
 }
 
-/// A run of a statement. It borrows the parameters, because SQLite does not copy them.
+/// A run of a statement. It borrows the parameters, because SQLite does not copy them. It holds the lock of the database,
+/// which each call would otherwise have to take.
 struct Run<'a>(&'a mut Statement);
 
 #[expect(unsafe_code, reason = "the C interface of SQLite")]
@@ -141,6 +151,8 @@ impl<'a> Run<'a> {
             let message = format!("{} parameters instead of {expected}", parameters.len());
             return Err(sqlx::Error::Protocol(message));
         }
+        // SAFETY: the database is open and serialized. The run releases the lock, and never leaves this thread.
+        unsafe { sqlite3_mutex_enter(sqlite3_db_mutex(statement.database())) };
         // Exists before the parameters are set, so that they are cleared after an error.
         let run = Self(statement);
         for (number, parameter) in (1..).zip(parameters) {
@@ -156,7 +168,8 @@ impl<'a> Run<'a> {
         // SAFETY: the statement exists. The pointers are valid until the end of the run, which clears them.
         unsafe {
             match parameter {
-                Value::Null => sqlite3_bind_null(statement, number),
+                // The previous run has cleared it.
+                Value::Null => SQLITE_OK,
                 Value::Integer(value) => sqlite3_bind_int64(statement, number, value),
                 Value::Text(text) => sqlite3_bind_text64(
                     statement,
@@ -192,10 +205,12 @@ impl<'a> Run<'a> {
 impl Drop for Run<'_> {
     fn drop(&mut self) {
         let statement = self.0.pointer();
-        // SAFETY: the statement exists. The result of the reset is that of the last step, which is known.
+        // SAFETY: the statement exists, and this thread has the lock. The result of the reset is that of the last step,
+        // which is known.
         unsafe {
             sqlite3_reset(statement);
             sqlite3_clear_bindings(statement);
+            sqlite3_mutex_leave(sqlite3_db_mutex(self.0.database()));
         }
     }
 }
@@ -303,4 +318,43 @@ unsafe fn last_error(database: *mut sqlite3) -> sqlx::Error {
         failure
     };
     failure.into()
+}
+
+#[cfg(test)]
+mod tests {
+    use libsqlite3_sys::{SQLITE_STMTSTATUS_REPREPARE, sqlite3_stmt_status};
+    use sqlx::Connection as _;
+    use sqlx::sqlite::SqliteConnectOptions;
+
+    use super::*;
+
+    async fn prepare(sql: &str) -> (SqliteConnection, Statement) {
+        let options = SqliteConnectOptions::new().in_memory(true).serialized(true);
+        let mut connection = SqliteConnection::connect_with(&options).await.unwrap();
+        let statement = Statement::prepare(&mut connection, sql).await.unwrap();
+        (connection, statement)
+    }
+
+    #[tokio::test]
+    #[expect(unsafe_code, reason = "the C interface of SQLite")]
+    async fn statement_is_compiled_once_for_all_values() {
+        let (_connection, mut statement) = prepare("SELECT value FROM json_each('[7, 8, 9]') LIMIT ?").await;
+        for limit in 0..=3 {
+            let rows: Vec<i64> = statement.query(&[limit.into()], |row| row.get(0)).unwrap();
+            assert_eq!(rows, Vec::from_iter(7..7 + limit));
+        }
+        // SAFETY: the statement exists.
+        let repeated = unsafe { sqlite3_stmt_status(statement.pointer(), SQLITE_STMTSTATUS_REPREPARE, 0) };
+        assert_eq!(repeated, 0);
+    }
+
+    #[tokio::test]
+    async fn failed_run_leaves_neither_its_parameters_nor_the_lock() {
+        let (mut connection, mut statement) = prepare("SELECT json(?)").await;
+        assert!(statement.execute(&["not JSON".into()]).is_err());
+        let rows = statement.query(&[Value::Null], |row| row.get::<Option<i64>>(0));
+        assert_eq!(rows.unwrap(), [None]);
+        // This runs on the thread of the connection.
+        sqlx::query("SELECT 1").execute(&mut connection).await.unwrap();
+    }
 }
