@@ -3,17 +3,24 @@
 //! - No operation gets a reply before its transaction is committed.
 //! - Operations that wait at the same time share a commit. The next group forms while the current one is written, so no
 //!   timer is needed. A store can also let operations join that arrive before the commit ([`BatchWriter::JOINS_LATE`]).
+//! - Senders that all wait for one commit are split into two groups, which then take turns (`overlap`).
 //! - A commit waits for the disk only if one of its operations needs that.
 //! - A failed group is rolled back and its operations are retried one by one, so that one cannot fail the others. If
 //!   the database itself is at fault, they fail together.
 //! - While the database cannot be written, a test write runs every second.
 
+mod overlap;
+
 use std::future::Future;
+use std::time::Duration;
 
 use tokio::sync::{mpsc, oneshot};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::{BlockingConnection, Error, Synchronous, Writer, run_on_own_thread};
+
+use overlap::Overlap;
 
 /// Maximum number of operations in a group, so that the first ones do not wait long for the commit.
 pub const BATCH_OPS_MAX: usize = 512;
@@ -80,8 +87,9 @@ async fn process<J: BatchWriter>(
     mut waiting: mpsc::Receiver<J::Op>,
     cancelled: CancellationToken,
 ) {
-    let mut carried = None;
+    let (mut carried, mut overlap) = (None, Overlap::default());
     loop {
+        let idle_since = Instant::now();
         let first = match carried.take() {
             Some(op) => Some(op),
             None => tokio::select! {
@@ -98,9 +106,9 @@ async fn process<J: BatchWriter>(
             },
         };
         let Some(first) = first else { break };
-        let mut group = Group::<J>::new(first);
+        let mut group = Group::<J>::new(first, overlap.begin(idle_since.elapsed()));
         group.fill(&mut waiting, Synchronous::Full);
-        commit(&mut writer, &mut journal, &mut group, &mut waiting).await;
+        commit(&mut writer, &mut journal, &mut group, &mut waiting, &mut overlap).await;
         carried = group.next;
         writer.probe_if_due().await;
         if let Err(error) = writer.checkpoint_if_due().await {
@@ -116,16 +124,18 @@ async fn process<J: BatchWriter>(
 /// Operations that share a commit.
 struct Group<J: BatchWriter> {
     ops: Vec<J::Op>,
+    ops_max: usize,
     bytes: usize,
     /// Operation that could not join. It begins the next group.
     next: Option<J::Op>,
 }
 
 impl<J: BatchWriter> Group<J> {
-    fn new(first: J::Op) -> Self {
+    fn new(first: J::Op, ops_max: usize) -> Self {
         Self {
             bytes: J::bytes(&first),
             ops: vec![first],
+            ops_max,
             next: None,
         }
     }
@@ -137,7 +147,7 @@ impl<J: BatchWriter> Group<J> {
 
     /// Adds waiting operations up to the limits of a group, as long as they need at most this durability.
     fn fill(&mut self, waiting: &mut mpsc::Receiver<J::Op>, synchronous: Synchronous) {
-        while self.next.is_none() && self.ops.len() < BATCH_OPS_MAX {
+        while self.next.is_none() && self.ops.len() < self.ops_max {
             let Ok(op) = waiting.try_recv() else { return };
             self.bytes += J::bytes(&op);
             if self.bytes > BATCH_BYTES_MAX || J::synchronous(&op) > synchronous {
@@ -154,22 +164,26 @@ async fn commit<J: BatchWriter>(
     journal: &mut J,
     group: &mut Group<J>,
     waiting: &mut mpsc::Receiver<J::Op>,
+    overlap: &mut Overlap,
 ) {
     let late = J::JOINS_LATE.then_some(waiting);
     let committed = transact(writer, journal, group, late).await;
     let ops = std::mem::take(&mut group.ops);
     match committed {
-        Ok(()) => journal.committed(ops),
+        Ok(commit_time) => {
+            overlap.end(ops.len(), commit_time);
+            journal.committed(ops);
+        }
         Err(error) if ops.len() == 1 || Writer::is_database_fault(&error) => {
             fail(writer, journal, ops, &error)
         }
         Err(error) => {
             tracing::warn!(db.path = %writer.path().display(), %error, "group of writes failed, retrying one by one");
             for op in ops {
-                let mut single = Group::<J>::new(op);
+                let mut single = Group::<J>::new(op, 1);
                 let committed = transact(writer, journal, &mut single, None).await;
                 match committed {
-                    Ok(()) => journal.committed(single.ops),
+                    Ok(_) => journal.committed(single.ops),
                     Err(error) => fail(writer, journal, single.ops, &error),
                 }
             }
@@ -184,13 +198,13 @@ fn fail<J: BatchWriter>(writer: &Writer, journal: &mut J, ops: Vec<J::Op>, error
     }
 }
 
-/// Applies a group in one transaction. Operations from `late` join it.
+/// Applies a group in one transaction. Operations from `late` join it. Returns the time that the commit took.
 async fn transact<J: BatchWriter>(
     writer: &mut Writer,
     journal: &mut J,
     group: &mut Group<J>,
     mut late: Option<&mut mpsc::Receiver<J::Op>>,
-) -> Result<(), sqlx::Error> {
+) -> Result<Duration, sqlx::Error> {
     let outcome = async {
         let synchronous = group.synchronous();
         let connection = writer.begin_blocking(synchronous).await?;
@@ -203,7 +217,8 @@ async fn transact<J: BatchWriter>(
             }
         }
         journal.finish(connection)?;
-        connection.commit()
+        let began = Instant::now();
+        connection.commit().map(|()| began.elapsed())
     };
     let outcome = outcome.await;
     let outcome = writer.finish_write(outcome).await;
@@ -218,12 +233,15 @@ async fn transact<J: BatchWriter>(
 pub struct Request<In, Out> {
     pub input: In,
     outcome: Option<Out>,
-    reply_to: oneshot::Sender<Result<Out, Error>>,
+    reply_to: oneshot::Sender<Reply<In, Out>>,
 }
+
+/// The outcome of an operation, and its input. The sender frees that, because all senders wait for the writer.
+type Reply<In, Out> = (Result<Out, Error>, In);
 
 impl<In, Out> Request<In, Out> {
     /// Returns a request and the receiver of its reply.
-    pub fn new(input: In) -> (Self, oneshot::Receiver<Result<Out, Error>>) {
+    pub fn new(input: In) -> (Self, oneshot::Receiver<Reply<In, Out>>) {
         let (answer, receiver) = oneshot::channel();
         let request = Self {
             input,
@@ -241,12 +259,12 @@ impl<In, Out> Request<In, Out> {
     /// Sends the outcome. Does nothing if the caller no longer waits.
     pub fn send_outcome(self) {
         let outcome = self.outcome.ok_or_else(|| Error::RolledBack("no outcome".into()));
-        let _ = self.reply_to.send(outcome);
+        let _ = self.reply_to.send((outcome, self.input));
     }
 
     /// Replies with an error.
     pub fn fail(self, error: Error) {
-        let _ = self.reply_to.send(Err(error));
+        let _ = self.reply_to.send((Err(error), self.input));
     }
 }
 
@@ -261,104 +279,9 @@ pub async fn submit<Op, In, Out>(
     let (request, reply) = Request::new(input);
     writer.send(wrap(request)).await.map_err(|_| Error::Closed)?;
     sent();
-    reply.await.map_err(|_| Error::Closed)?
+    let (outcome, _input) = reply.await.map_err(|_| Error::Closed)?;
+    outcome
 }
 
 #[cfg(test)]
-mod tests {
-    use std::time::Duration;
-
-    use super::*;
-    use crate::{Db, Migration};
-    use cleave_core::shutdown::Tasks;
-
-    /// An operation that returns the durability of its transaction, and sends another one meanwhile.
-    struct Op {
-        needed: Synchronous,
-        request: Request<(), i64>,
-        follower: Option<Box<Op>>,
-    }
-
-    struct Journal(mpsc::Sender<Op>);
-
-    impl BatchWriter for Journal {
-        type Op = Op;
-        const JOINS_LATE: bool = true;
-
-        fn bytes(_: &Op) -> usize {
-            1
-        }
-
-        fn synchronous(op: &Op) -> Synchronous {
-            op.needed
-        }
-
-        async fn apply(
-            &mut self,
-            connection: &mut BlockingConnection,
-            ops: &mut [Op],
-        ) -> Result<(), sqlx::Error> {
-            for op in ops {
-                let mode: i64 = sqlx::query_scalar("PRAGMA synchronous")
-                    .fetch_one(&mut **connection)
-                    .await?;
-                op.request.set(mode);
-                if let Some(follower) = op.follower.take() {
-                    assert!(self.0.try_send(*follower).is_ok());
-                }
-            }
-            Ok(())
-        }
-
-        fn committed(&mut self, ops: Vec<Op>) {
-            ops.into_iter().for_each(|op| op.request.send_outcome());
-        }
-
-        fn rolled_back(&mut self) {}
-
-        fn failed(&mut self, op: Op, error: Error) {
-            op.request.fail(error);
-        }
-    }
-
-    #[tokio::test]
-    async fn commit_is_as_durable_as_its_operations_need() {
-        use Synchronous::{Full, Normal};
-        let dir = tempfile::tempdir().unwrap();
-        let migration = Migration {
-            version: 1,
-            sql: "CREATE TABLE notes (id INTEGER) STRICT;",
-        };
-        let (db, writer) = Db::open(&dir.path().join("notes.db"), &[migration], Full)
-            .await
-            .unwrap();
-        let (sender, waiting) = mpsc::channel(9);
-        let tasks = Tasks::new();
-        let journal = Journal(sender.clone());
-        tasks.spawn("writer", run(writer, journal, waiting, tasks.token()));
-        // A later operation that needs more begins the next transaction. One that needs less joins.
-        for (first, second, modes) in [
-            (Normal, Full, [1, 2]),
-            (Full, Normal, [2, 2]),
-            (Normal, Normal, [1, 1]),
-        ] {
-            let (request, second_reply) = Request::new(());
-            let follower = Op {
-                needed: second,
-                request,
-                follower: None,
-            };
-            let (request, first_reply) = Request::new(());
-            let op = Op {
-                needed: first,
-                request,
-                follower: Some(Box::new(follower)),
-            };
-            assert!(sender.send(op).await.is_ok());
-            let replies = [first_reply.await, second_reply.await];
-            assert_eq!(replies.map(|reply| reply.unwrap().unwrap()), modes);
-        }
-        db.close().await;
-        tasks.drain(Duration::from_secs(60)).await.unwrap();
-    }
-}
+mod tests;

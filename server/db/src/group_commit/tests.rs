@@ -1,0 +1,150 @@
+//! Tests of how operations form groups.
+
+use super::*;
+use crate::{Db, Migration};
+use cleave_core::shutdown::Tasks;
+
+async fn open(dir: &tempfile::TempDir) -> (Db, Writer) {
+    let migration = Migration {
+        version: 1,
+        sql: "CREATE TABLE notes (id INTEGER) STRICT;",
+    };
+    let opened = Db::open(&dir.path().join("notes.db"), &[migration], Synchronous::Full).await;
+    opened.unwrap()
+}
+
+/// An operation that returns the durability of its transaction, and sends another one meanwhile.
+struct Op {
+    needed: Synchronous,
+    request: Request<(), i64>,
+    follower: Option<Box<Op>>,
+}
+
+struct Journal(mpsc::Sender<Op>);
+
+impl BatchWriter for Journal {
+    type Op = Op;
+    const JOINS_LATE: bool = true;
+
+    fn bytes(_: &Op) -> usize {
+        1
+    }
+
+    fn synchronous(op: &Op) -> Synchronous {
+        op.needed
+    }
+
+    async fn apply(
+        &mut self,
+        connection: &mut BlockingConnection,
+        ops: &mut [Op],
+    ) -> Result<(), sqlx::Error> {
+        for op in ops {
+            let mode: i64 = sqlx::query_scalar("PRAGMA synchronous")
+                .fetch_one(&mut **connection)
+                .await?;
+            op.request.set(mode);
+            if let Some(follower) = op.follower.take() {
+                assert!(self.0.try_send(*follower).is_ok());
+            }
+        }
+        Ok(())
+    }
+
+    fn committed(&mut self, ops: Vec<Op>) {
+        ops.into_iter().for_each(|op| op.request.send_outcome());
+    }
+
+    fn rolled_back(&mut self) {}
+
+    fn failed(&mut self, op: Op, error: Error) {
+        op.request.fail(error);
+    }
+}
+
+#[tokio::test]
+async fn commit_is_as_durable_as_its_operations_need() {
+    use Synchronous::{Full, Normal};
+    let dir = tempfile::tempdir().unwrap();
+    let (db, writer) = open(&dir).await;
+    let (sender, waiting) = mpsc::channel(9);
+    let tasks = Tasks::new();
+    let journal = Journal(sender.clone());
+    tasks.spawn("writer", run(writer, journal, waiting, tasks.token()));
+    // A later operation that needs more begins the next transaction. One that needs less joins.
+    for (first, second, modes) in [
+        (Normal, Full, [1, 2]),
+        (Full, Normal, [2, 2]),
+        (Normal, Normal, [1, 1]),
+    ] {
+        let (request, second_reply) = Request::new(());
+        let follower = Op {
+            needed: second,
+            request,
+            follower: None,
+        };
+        let (request, first_reply) = Request::new(());
+        let op = Op {
+            needed: first,
+            request,
+            follower: Some(Box::new(follower)),
+        };
+        assert!(sender.send(op).await.is_ok());
+        let replies = [first_reply.await, second_reply.await];
+        assert_eq!(replies.map(|reply| reply.unwrap().0.unwrap()), modes);
+    }
+    db.close().await;
+    tasks.drain(Duration::from_secs(60)).await.unwrap();
+}
+
+/// Answers each operation with the size of its group.
+struct GroupSizes;
+
+impl BatchWriter for GroupSizes {
+    type Op = Request<(), usize>;
+
+    fn bytes(_: &Self::Op) -> usize {
+        1
+    }
+
+    async fn apply(&mut self, _: &mut BlockingConnection, ops: &mut [Self::Op]) -> Result<(), sqlx::Error> {
+        let size = ops.len();
+        ops.iter_mut().for_each(|op| op.set(size));
+        Ok(())
+    }
+
+    fn committed(&mut self, ops: Vec<Self::Op>) {
+        ops.into_iter().for_each(Request::send_outcome);
+    }
+
+    fn rolled_back(&mut self) {}
+
+    fn failed(&mut self, op: Self::Op, error: Error) {
+        op.fail(error);
+    }
+}
+
+#[tokio::test]
+async fn senders_form_two_groups_only_if_the_writer_waits_for_them() {
+    const SENDERS: usize = 64;
+    let dir = tempfile::tempdir().unwrap();
+    let (db, writer) = open(&dir).await;
+    let (sender, waiting) = mpsc::channel(SENDERS);
+    let tasks = Tasks::new();
+    tasks.spawn("writer", run(writer, GroupSizes, waiting, tasks.token()));
+    // A commit then takes no time, and the writer is idle for exactly the pause of the senders.
+    tokio::time::pause();
+    for (pause_ms, size) in [(0, SENDERS), (0, SENDERS), (1, SENDERS / 2), (0, SENDERS)] {
+        tokio::time::advance(Duration::from_millis(pause_ms)).await;
+        let (requests, replies): (Vec<_>, Vec<_>) = (0..SENDERS).map(|_| Request::new(())).unzip();
+        for request in requests {
+            sender.try_send(request).unwrap();
+        }
+        for reply in replies {
+            assert_eq!(reply.await.unwrap().0.unwrap(), size);
+        }
+    }
+    tokio::time::resume();
+    db.close().await;
+    tasks.drain(Duration::from_secs(60)).await.unwrap();
+}
