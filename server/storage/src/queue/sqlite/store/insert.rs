@@ -68,20 +68,25 @@ static PUBLICATIONS: Insertion<9> = Insertion::new(
     "(?, ?, ?, ?, ?, ?, ?, ?, ?)",
 );
 
-/// Inserts messages.
+/// Inserts messages. Their ids must ascend, and be higher than all stored ones.
 pub(crate) fn insert(connection: &mut BlockingConnection, rows: &[NewRow<'_>]) -> Result<()> {
-    let contents = rows.iter().map(|row| {
+    // Without an id, SQLite appends a row with the next one. With an id, it first searches the table for its place.
+    let ids = rows.iter().scan(None, |last, row| {
+        let is_next = last.replace(row.id) == Some(row.id - 1);
+        Some(Value::from((!is_next).then_some(row.id)))
+    });
+    let contents = rows.iter().zip(ids.clone()).map(|(row, id)| {
         [
-            Value::from(row.id),
+            id,
             row.content.trace.as_deref().into(),
             row.content.headers.as_deref().into(),
             row.content.body.into(),
         ]
     });
     connection.insert(&CONTENTS, &contents.collect::<Vec<_>>())?;
-    let messages = rows.iter().map(|row| {
+    let messages = rows.iter().zip(ids).map(|(row, id)| {
         [
-            Value::from(row.id),
+            id,
             row.queue.into(),
             (row.state as i64).into(),
             row.priority.into(),
