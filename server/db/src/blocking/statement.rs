@@ -44,7 +44,7 @@ impl Statement {
     /// Prepares the first statement for the database of a connection. `sql` is a single statement.
     ///
     /// It also makes all plans independent of the values of parameters. Otherwise SQLite compiles a statement with
-    /// `LIMIT ?` again for each run, which takes longer than the run.
+    /// `LIMIT ?` again for each run.
     pub(super) async fn prepare(connection: &mut SqliteConnection, sql: &str) -> Result<Self, sqlx::Error> {
         let mut locked = connection.lock_handle().await?;
         let database = locked.as_raw_handle().as_ptr();

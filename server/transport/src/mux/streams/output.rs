@@ -59,6 +59,10 @@ impl Streams {
 
     /// Appends the next batch of frames to `out`. Streams take turns.
     pub(crate) fn write_batch(&mut self, out: &mut BytesMut) {
+        // The callers of the remaining frames are told that these were not sent, and may repeat their calls.
+        if self.close_reason.is_some() {
+            return;
+        }
         out.extend_from_slice(&self.encoded_frames);
         self.encoded_frames.clear();
         while out.len() < BATCH_BYTES

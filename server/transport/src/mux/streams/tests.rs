@@ -333,6 +333,7 @@ fn reports_whether_lost_stream_was_unsent() {
         )
     };
     assert!(unsent(read(&mut ends.dialer, waiting)));
+    assert!(!ends.exchange(), "a call that counts as unsent is never sent");
     let error = read(&mut ends.dialer, begun);
     assert!(
         matches!(
