@@ -115,7 +115,9 @@ proptest! {
         }
         for (id, sent) in &sent {
             let expected = [b"head", sent.as_ref()].concat();
-            prop_assert!(received[id].1 && received[id].0 == expected);
+            // Small calls overtake large ones, so their wire ids are not in the order of opening.
+            let wire_id = &ends.dialer.streams[id].id;
+            prop_assert!(received[wire_id].1 && received[wire_id].0 == expected);
             prop_assert!(echoed[id].1 && echoed[id].0 == expected);
             ends.dialer.release(*id);
             ends.dialer.release(*id);
