@@ -8,11 +8,10 @@ use bytes::{Buf as _, Bytes, BytesMut};
 use protocol::frame::{MUX_CHUNK_BYTES_MAX, MuxHead, MuxKind, encode_mux};
 
 use super::{StreamError, Streams};
+use crate::frame_io::INLINE_BYTES_MAX;
 
 /// Size at which a batch is written to the connection.
 const BATCH_BYTES: usize = 2 * MUX_CHUNK_BYTES_MAX;
-/// Maximum size of a call or reply that becomes a frame at once.
-const SMALL_BYTES_MAX: usize = 4 << 10;
 /// Size of the encoded frames from which small calls wait too. So they leave room in each batch for other streams, and a
 /// peer that does not read cannot make them grow.
 const ENCODED_BYTES_MAX: usize = BATCH_BYTES / 2;
@@ -39,7 +38,7 @@ impl Streams {
 
     /// Returns true if the last bytes of a stream are few, and need not wait for earlier ones or for credit.
     fn can_encode_now(&self, id: u64, len: usize) -> bool {
-        len <= SMALL_BYTES_MAX.min(self.send_credit)
+        len <= INLINE_BYTES_MAX.min(self.send_credit)
             && self.encoded_frames.len() < ENCODED_BYTES_MAX
             && self.close_reason.is_none()
             && (self.streams.get(&id)).is_some_and(|stream| {
