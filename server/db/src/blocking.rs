@@ -6,9 +6,11 @@
 //!
 //! Rare statements use sqlx, because the connection dereferences to that of sqlx. They are part of the same transaction.
 
+mod frame_buffer;
 mod insertion;
 mod statement;
 mod value;
+mod wal;
 
 use std::collections::hash_map::Entry;
 use std::ops::{Deref, DerefMut};
@@ -19,6 +21,7 @@ use sqlx::sqlite::{SqliteConnectOptions, SqliteConnection};
 
 use super::Synchronous;
 
+use frame_buffer::FrameBuffer;
 pub use insertion::Insertion;
 use insertion::SIZES;
 use statement::{Row, Statement};
@@ -35,6 +38,9 @@ pub struct BlockingConnection {
     /// Durability of the next transaction, if it is known.
     synchronous: Option<Synchronous>,
     has_transaction: bool,
+    frames: FrameBuffer,
+    /// Pages in the write-ahead log after the last commit; 0 if that has written none.
+    wal_pages: Option<u32>,
 }
 
 impl BlockingConnection {
@@ -47,6 +53,8 @@ impl BlockingConnection {
             inner,
             synchronous: None,
             has_transaction: false,
+            frames: FrameBuffer::default(),
+            wal_pages: None,
         })
     }
 
@@ -126,7 +134,7 @@ impl BlockingConnection {
 
     /// Commits the transaction that was begun on the calling thread.
     pub fn commit(&mut self) -> Result<(), sqlx::Error> {
-        self.commit.execute(&[])?;
+        self.wal_pages = Some(wal::commit(&mut self.commit, &mut self.frames)?);
         self.has_transaction = false;
         Ok(())
     }
@@ -135,6 +143,11 @@ impl BlockingConnection {
     /// ended it by itself.
     pub(super) fn roll_back(&mut self) -> bool {
         !std::mem::take(&mut self.has_transaction) || self.execute("ROLLBACK", &[]).is_ok()
+    }
+
+    /// Returns the number of pages in the write-ahead log, if [`Self::commit`] has learned it since the last call.
+    pub(super) fn take_wal_pages(&mut self) -> Option<u32> {
+        self.wal_pages.take()
     }
 
     pub(super) async fn close(self) -> Result<(), sqlx::Error> {

@@ -48,10 +48,13 @@ const READERS_MAX: u32 = 2;
 const READER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Rows that a statement can be ahead of its reader. Each time it has to wait costs two thread switches.
 const ROW_BUFFER_SIZE: usize = 1_024;
-/// Size of the write-ahead log that triggers a checkpoint: some thousand messages.
-const WAL_BYTES_MAX: u64 = 4 << 20;
+/// Number of pages in the write-ahead log that triggers a checkpoint: 4 MiB, or some thousand messages.
+const WAL_PAGES_MAX: i64 = 1_024;
 /// Further growth of the log after which a checkpoint that was blocked by a reader is retried.
-const WAL_RETRY_BYTES: u64 = 1 << 20;
+const WAL_RETRY_PAGES: i64 = 256;
+/// Size to which the file of the log shrinks when the log restarts. It has room for the commit that triggers a
+/// checkpoint, because changing the length of a file is slower than overwriting it.
+const WAL_KEPT_BYTES: u64 = 6 << 20;
 /// Maximum size of a file that is checked for damage before it is used, which takes some hundredths of a second. Larger
 /// files are checked in the background ([`Db::check_integrity`]).
 const INTEGRITY_CHECK_ON_OPEN_BYTES_MAX: u64 = 64 << 20;
@@ -190,7 +193,7 @@ impl Db {
             .clone()
             // The writer makes checkpoints between batches, so that no commit waits for one.
             .pragma("wal_autocheckpoint", "0")
-            .pragma("journal_size_limit", WAL_BYTES_MAX.to_string());
+            .pragma("journal_size_limit", WAL_KEPT_BYTES.to_string());
         let mut connection = BlockingConnection::connect(&writing)
             .await
             .map_err(|source| classify(path, source))?;
@@ -297,12 +300,6 @@ impl fmt::Debug for Db {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Db").field(&self.path).finish()
     }
-}
-
-fn wal_path(path: &Path) -> PathBuf {
-    let mut wal = path.as_os_str().to_owned();
-    wal.push("-wal");
-    PathBuf::from(wal)
 }
 
 fn file_len(path: &Path) -> u64 {

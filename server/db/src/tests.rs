@@ -1,6 +1,7 @@
 //! Tests for opening, migrating and refusing files, and for failed writes.
 
 mod faults;
+mod wal;
 
 use super::*;
 
@@ -15,6 +16,12 @@ const SECOND: Migration = Migration {
 
 async fn open(path: &Path, migrations: &[Migration]) -> Result<(Db, Writer), Error> {
     Db::open(path, migrations, Synchronous::Full).await
+}
+
+fn wal_path(path: &Path) -> PathBuf {
+    let mut wal = path.as_os_str().to_owned();
+    wal.push("-wal");
+    PathBuf::from(wal)
 }
 
 #[tokio::test]
@@ -214,29 +221,6 @@ async fn readers_are_read_only_and_writer_has_its_settings() {
         .await
         .unwrap();
     assert_eq!(mode, "wal");
-    db.close().await;
-    writer.close().await.unwrap();
-}
-
-#[tokio::test]
-async fn large_wal_is_checkpointed() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = dir.path().join("notes.db");
-    let (db, mut writer) = open(&path, &[FIRST]).await.unwrap();
-    let text = "x".repeat(64 << 10);
-    for _ in 0..200 {
-        let mut transaction = writer.begin().await.unwrap();
-        sqlx::query("INSERT INTO notes (text) VALUES (?)")
-            .bind(&text)
-            .execute(&mut *transaction)
-            .await
-            .unwrap();
-        transaction.commit().await.unwrap();
-        writer.checkpoint_if_due().await.unwrap();
-    }
-    // 12.5 MiB were written with a log of at most 4 MiB plus the pages of one commit.
-    assert!(file_len(&wal_path(&path)) < WAL_BYTES_MAX + (1 << 20));
-    assert!(file_len(&path) > 8 << 20);
     db.close().await;
     writer.close().await.unwrap();
 }

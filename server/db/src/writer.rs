@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use super::blocking::BlockingConnection;
 use super::health::{DatabaseFault, Health};
-use super::{Error, Synchronous, WAL_BYTES_MAX, WAL_RETRY_BYTES, file_len, user_version, wal_path};
+use super::{Error, Synchronous, WAL_PAGES_MAX, WAL_RETRY_PAGES, user_version};
 
 /// Interval of test writes while the database cannot be written.
 const PROBE_EVERY: Duration = Duration::from_secs(1);
@@ -26,7 +26,6 @@ const FREE_SPACE_MIN_BYTES: usize = 256 << 10;
 #[derive(Debug)]
 pub struct Writer {
     path: PathBuf,
-    wal: PathBuf,
     options: SqliteConnectOptions,
     /// Durability with which the file was opened.
     synchronous: Synchronous,
@@ -38,7 +37,8 @@ pub struct Writer {
     health: Health,
     /// Time of the next test write. `None` while writes succeed.
     probe_at: Option<Instant>,
-    checkpoint_bytes: u64,
+    /// Number of pages in the write-ahead log above which a checkpoint is due.
+    checkpoint_pages: i64,
 }
 
 impl Writer {
@@ -53,7 +53,6 @@ impl Writer {
     ) -> Self {
         Self {
             path: path.to_owned(),
-            wal: wal_path(path),
             options,
             synchronous,
             schema,
@@ -61,7 +60,7 @@ impl Writer {
             is_broken: false,
             health,
             probe_at: None,
-            checkpoint_bytes: WAL_BYTES_MAX,
+            checkpoint_pages: WAL_PAGES_MAX,
         }
     }
 
@@ -214,22 +213,29 @@ impl Writer {
         Error::from_statement(&self.path, source)
     }
 
-    /// Makes a checkpoint if the write-ahead log is large enough. Call it between batches. The file length is a valid
-    /// measure because `journal_size_limit` truncates the log when it restarts.
+    /// Makes a checkpoint if the write-ahead log is large enough. Call it between batches.
     pub async fn checkpoint_if_due(&mut self) -> Result<(), sqlx::Error> {
-        if file_len(&self.wal) <= self.checkpoint_bytes {
+        // Not the length of the file: after each `stat`, Linux gives the next write a new time, which changes the inode.
+        let pages = match self.connection.take_wal_pages() {
+            Some(pages) => pages.into(),
+            None => self.checkpoint("PRAGMA wal_checkpoint(NOOP)").await?.0,
+        };
+        if pages <= self.checkpoint_pages {
             return Ok(());
         }
         // Used until a checkpoint succeeds, also if this one fails.
-        self.checkpoint_bytes = file_len(&self.wal) + WAL_RETRY_BYTES;
-        let row = sqlx::query("PRAGMA wal_checkpoint(PASSIVE)")
-            .fetch_one(self.connection())
-            .await?;
-        let (pages, moved): (i64, i64) = (row.try_get(1)?, row.try_get(2)?);
+        self.checkpoint_pages = pages + WAL_RETRY_PAGES;
+        let (pages, moved) = self.checkpoint("PRAGMA wal_checkpoint(PASSIVE)").await?;
         if moved >= pages {
-            self.checkpoint_bytes = WAL_BYTES_MAX;
+            self.checkpoint_pages = WAL_PAGES_MAX;
         }
         Ok(())
+    }
+
+    /// Runs a statement `wal_checkpoint`. Returns how many pages the log has, and how many of them are in the database.
+    async fn checkpoint(&mut self, statement: &'static str) -> Result<(i64, i64), sqlx::Error> {
+        let row = sqlx::query(statement).fetch_one(self.connection()).await?;
+        Ok((row.try_get(1)?, row.try_get(2)?))
     }
 
     /// Closes the connection. The last connection of a file moves the write-ahead log into it.

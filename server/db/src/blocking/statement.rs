@@ -1,4 +1,4 @@
-//! `Statement`: a prepared statement that runs on the calling thread. Only this file calls the C interface of SQLite.
+//! `Statement`: a prepared statement that runs on the calling thread. It uses the C interface of SQLite.
 //!
 //! Why this is sound:
 //!
@@ -119,7 +119,7 @@ impl Statement {
         self.0.as_ptr()
     }
 
-    fn database(&self) -> *mut sqlite3 {
+    pub(super) fn database(&self) -> *mut sqlite3 {
         // SAFETY: the statement exists.
         unsafe { sqlite3_db_handle(self.pointer()) }
     }
