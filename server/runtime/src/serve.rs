@@ -2,8 +2,8 @@
 //!
 //! The future of a guest call has about two kilobytes and is copied when it is created. An unsampled call that finds a
 //! warm instance is therefore prepared synchronously, and its future contains only the guest call. Rare cases are
-//! boxed. HTTP requests are handled in `exchange`. A [`BoundFunction`] caches the function's position for repeated
-//! calls.
+//! boxed. HTTP requests are handled in `exchange`. A [`BoundFunction`] caches the function's position and name for
+//! repeated calls.
 
 mod exchange;
 
@@ -53,6 +53,7 @@ impl Dispatch for Runtime {
             .filter(|function| function.call_obstacle.is_none())?;
         Some(Arc::new(BoundFunction {
             hash: exported.hash,
+            span_name: deployed.span_name_for(function),
             deployed: Arc::downgrade(&deployed),
             index,
             runtime: self,
@@ -61,11 +62,12 @@ impl Dispatch for Runtime {
 }
 
 /// A dispatcher for one function of the version that was deployed when it was bound.
-struct BoundFunction {
+pub(super) struct BoundFunction {
     runtime: Arc<Runtime>,
     deployed: Weak<Deployed>,
     index: FunctionIndex,
     hash: TypeHash,
+    span_name: Arc<str>,
 }
 
 impl BoundFunction {
@@ -80,7 +82,7 @@ impl BoundFunction {
 impl Dispatch for BoundFunction {
     fn dispatch(&self, call: Call) -> ReplyFuture<'_> {
         match self.deployed(&call) {
-            Some(deployed) => self.runtime.serve(deployed, Some(self.index), call),
+            Some(deployed) => self.runtime.serve(deployed, Some(self), call),
             None => self.runtime.dispatch(call),
         }
     }
@@ -96,6 +98,19 @@ impl Dispatch for BoundFunction {
             }
             None => Err(call),
         }
+    }
+}
+
+/// Resolves a call, unless that was done when its function was bound.
+fn find_invocation(
+    deployed: &Deployed,
+    bound: Option<&BoundFunction>,
+    call: &Call,
+    span: Option<&mut OpenSpan>,
+) -> Result<Invocation, CallError> {
+    match bound {
+        Some(bound) => Ok(Invocation::Function(bound.index)),
+        None => Invocation::resolve(deployed, call, span),
     }
 }
 
@@ -170,20 +185,16 @@ impl Runtime {
         })
     }
 
-    pub(super) fn serve(
-        &self,
+    pub(super) fn serve<'a>(
+        &'a self,
         deployed: Arc<Deployed>,
-        index: Option<FunctionIndex>,
+        bound: Option<&'a BoundFunction>,
         mut call: Call,
-    ) -> ReplyFuture<'_> {
+    ) -> ReplyFuture<'a> {
         if call.trace.sampled {
-            return boxed_in_place(|| self.serve_traced(deployed, call));
+            return boxed_in_place(|| self.serve_traced(deployed, bound, call));
         }
-        let invocation = match index {
-            Some(index) => Ok(Invocation::Function(index)),
-            None => Invocation::resolve(&deployed, &call, None),
-        };
-        match invocation {
+        match find_invocation(&deployed, bound, &call, None) {
             Ok(Invocation::Http(request)) => {
                 let exchange = HttpExchange {
                     deployed,
@@ -216,14 +227,19 @@ impl Runtime {
         Ok(completed.into_reply().0)
     }
 
-    async fn serve_traced(&self, deployed: Arc<Deployed>, mut call: Call) -> Result<Reply, CallError> {
+    async fn serve_traced(
+        &self,
+        deployed: Arc<Deployed>,
+        bound: Option<&BoundFunction>,
+        mut call: Call,
+    ) -> Result<Reply, CallError> {
         let arrived = Instant::now();
-        let mut span = self.open_span(&deployed, &call);
+        let mut span = self.open_span(&deployed, bound, &call);
         if let Some(span) = &span {
             call.trace = span.context();
         }
         let stats = Arc::clone(deployed.stats());
-        let outcome = match Invocation::resolve(&deployed, &call, span.as_mut()) {
+        let outcome = match find_invocation(&deployed, bound, &call, span.as_mut()) {
             Ok(Invocation::Http(request)) => {
                 let exchange = HttpExchange {
                     deployed,
@@ -265,14 +281,17 @@ impl Runtime {
         }
     }
 
-    fn open_span(&self, deployed: &Deployed, call: &Call) -> Option<OpenSpan> {
-        let name = deployed.span_name_for(&call.function);
+    fn open_span(&self, deployed: &Deployed, bound: Option<&BoundFunction>, call: &Call) -> Option<OpenSpan> {
+        let name = match bound {
+            Some(bound) => &bound.span_name,
+            None => &deployed.span_name_for(&call.function),
+        };
         let mut span = OpenSpan::begin(
             &self.recorder,
             &call.trace,
             SpanKind::Server,
             &deployed.name,
-            &name,
+            name,
         )?;
         span.span_mut().peer = Some(call.caller.clone());
         deployed.name_version(span.span_mut());

@@ -1,6 +1,7 @@
 //! Tests of calls through a complete runtime, with guests from WebAssembly text and a fake router.
 
 mod blobs;
+mod bound_functions;
 pub(crate) mod guests;
 mod http_exchanges;
 mod keyvalue;
