@@ -18,6 +18,13 @@ pub const UNOPTIMIZED: [&str; 2] = ["--config", ".cargo/unoptimized.toml"];
 /// Profile of the binary in packages. Cargo gives its folder in the target directory the same name.
 const COMPACT: &str = "compact";
 
+/// Flags that put the code of a profile on few pages of memory. The compiler moves the parts that never ran out of their
+/// functions, and the linker keeps them apart.
+const HOT_CODE_TOGETHER: [&str; 2] = [
+    "-Cllvm-args=-enable-split-machine-functions",
+    "-Clink-arg=-Wl,-z,keep-text-section-prefix",
+];
+
 /// Returns a `cargo build` with the features of `cargo test --workspace`. Cargo enables the union of the features that
 /// the selected packages need. With only one package, wasmtime and 60 other crates would be compiled a second time.
 pub fn cargo_build(project: &Project) -> Command {
@@ -57,6 +64,7 @@ pub fn build_compact(project: &Project, options: &CompactOptions) -> Result<Path
     };
     // The command line was trained without optimization, so its own counts do not fit. Calls do not run its code.
     last_flags.push("-Cllvm-args=-no-pgo-warn-mismatch".to_owned());
+    last_flags.extend(HOT_CODE_TOGETHER.map(str::to_owned));
     compile_compact(
         project,
         &format!("-Cprofile-use={}", profile.display()),
