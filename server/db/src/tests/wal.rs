@@ -150,3 +150,26 @@ async fn transactions_of_sqlx_are_checkpointed_too() {
         assert_eq!(file_len(&path) > 1 << 20, is_due);
     }
 }
+
+#[tokio::test]
+async fn large_wal_is_checkpointed() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("notes.db");
+    let (db, mut writer) = open(&path, &[FIRST]).await.unwrap();
+    let text = "x".repeat(64 << 10);
+    for _ in 0..200 {
+        let mut transaction = writer.begin().await.unwrap();
+        sqlx::query("INSERT INTO notes (text) VALUES (?)")
+            .bind(&text)
+            .execute(&mut *transaction)
+            .await
+            .unwrap();
+        transaction.commit().await.unwrap();
+        writer.checkpoint_if_due().await.unwrap();
+    }
+    // 12.5 MiB were written with a log of at most 4 MiB plus the pages of one commit.
+    assert!(file_len(&wal_path(&path)) < 5 << 20);
+    assert!(file_len(&path) > 8 << 20);
+    db.close().await;
+    writer.close().await.unwrap();
+}
