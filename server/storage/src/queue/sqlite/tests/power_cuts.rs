@@ -26,6 +26,8 @@ const CUTS: u64 = 300;
 /// Number of power cuts that a file outlives before the next one is tested.
 const CUTS_PER_FILE: u64 = 10;
 /// Maximum number of changes on the disk between two power cuts. Most commits make two.
+///
+/// With far more, the queue gets so long that published messages wait in their topic, where the check does not look.
 const CHANGES_MAX: u32 = 120;
 const KEYS: u32 = 4;
 const START_MS: u64 = 1_000_000;
