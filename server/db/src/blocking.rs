@@ -6,11 +6,11 @@
 //!
 //! Rare statements use sqlx, because the connection dereferences to that of sqlx. They are part of the same transaction.
 
-mod frame_buffer;
 mod insertion;
 mod statement;
 mod value;
 mod wal;
+mod wal_buffer;
 
 use std::collections::hash_map::Entry;
 use std::ops::{Deref, DerefMut};
@@ -21,11 +21,11 @@ use sqlx::sqlite::{SqliteConnectOptions, SqliteConnection};
 
 use super::Synchronous;
 
-use frame_buffer::FrameBuffer;
 pub use insertion::Insertion;
 use insertion::SIZES;
 use statement::{Row, Statement};
 pub use value::Value;
+use wal_buffer::WalBuffer;
 
 /// A connection whose statements can run on the calling thread.
 #[derive(Debug)]
@@ -38,7 +38,7 @@ pub struct BlockingConnection {
     /// Durability of the next transaction, if it is known.
     synchronous: Option<Synchronous>,
     has_transaction: bool,
-    frames: FrameBuffer,
+    frames: WalBuffer,
     /// Pages in the write-ahead log after the last commit; 0 if that has written none.
     wal_pages: Option<u32>,
 }
@@ -53,7 +53,7 @@ impl BlockingConnection {
             inner,
             synchronous: None,
             has_transaction: false,
-            frames: FrameBuffer::default(),
+            frames: WalBuffer::default(),
             wal_pages: None,
         })
     }

@@ -215,7 +215,7 @@ impl Writer {
 
     /// Makes a checkpoint if the write-ahead log is large enough. Call it between batches.
     pub async fn checkpoint_if_due(&mut self) -> Result<(), sqlx::Error> {
-        // Not the length of the file: after each `stat`, Linux gives the next write a new time, which changes the inode.
+        // The length of the file would need `stat`, after which Linux updates the inode's timestamp on the next write.
         let pages = match self.connection.take_wal_pages() {
             Some(pages) => pages.into(),
             None => self.checkpoint("PRAGMA wal_checkpoint(NOOP)").await?.0,

@@ -1,7 +1,7 @@
 //! Commits a transaction with few writes to the write-ahead log.
 //!
-//! During a commit, the open file of the log has other functions, which pass its writes through a [`FrameBuffer`]. A VFS
-//! could do the same, but would not know when a commit has failed.
+//! During a commit, the I/O methods of the log's file are replaced, so that its writes pass through a
+//! [`WalBuffer`]. A VFS could do the same, but would not know when a commit has failed.
 
 #![expect(unsafe_code, reason = "the C interface of SQLite")]
 
@@ -13,8 +13,8 @@ use libsqlite3_sys::{
     sqlite3_io_methods, sqlite3_mutex_enter, sqlite3_mutex_leave, sqlite3_wal_hook,
 };
 
-use super::frame_buffer::FrameBuffer;
 use super::statement::Statement;
+use super::wal_buffer::WalBuffer;
 
 /// Invariant of the functions of a file that are called here.
 const REQUIRED: &str = "every file of SQLite has this function";
@@ -23,7 +23,7 @@ const REQUIRED: &str = "every file of SQLite has this function";
 type Written = Result<(), c_int>;
 
 /// Runs the statement `COMMIT`. Returns the number of pages in the log, or 0 if the transaction has changed nothing.
-pub(super) fn commit(statement: &mut Statement, frames: &mut FrameBuffer) -> Result<u32, sqlx::Error> {
+pub(super) fn commit(statement: &mut Statement, frames: &mut WalBuffer) -> Result<u32, sqlx::Error> {
     let database = statement.database();
     let mut file: *mut sqlite3_file = ptr::null_mut();
     let mut pages = 0_u32;
@@ -36,14 +36,14 @@ pub(super) fn commit(statement: &mut Statement, frames: &mut FrameBuffer) -> Res
         let answer = (&raw mut file).cast();
         sqlite3_file_control(database, c"main".as_ptr(), SQLITE_FCNTL_JOURNAL_POINTER, answer);
         let committed = match file.as_ref().and_then(|file| file.pMethods.as_ref()) {
-            Some(own) => {
-                let log = BufferedLog::new(own, frames);
+            Some(original) => {
+                let log = BufferedLog::new(original, frames);
                 let buffered = (&raw const log).cast();
                 (*file).pMethods = buffered;
                 let committed = statement.execute(&[]);
                 // Otherwise it was a rollback journal, which a commit closes.
                 if (*file).pMethods == buffered {
-                    (*file).pMethods = own;
+                    (*file).pMethods = original;
                 }
                 committed
             }
@@ -72,22 +72,26 @@ unsafe extern "C" fn report_pages(
 struct BufferedLog<'a> {
     methods: sqlite3_io_methods,
     /// The functions that the file has otherwise.
-    own: &'a sqlite3_io_methods,
-    frames: *mut FrameBuffer,
+    original: &'a sqlite3_io_methods,
+    frames: *mut WalBuffer,
 }
 
 impl<'a> BufferedLog<'a> {
-    fn new(own: &'a sqlite3_io_methods, frames: &'a mut FrameBuffer) -> Self {
+    fn new(original: &'a sqlite3_io_methods, frames: &'a mut WalBuffer) -> Self {
         let methods = sqlite3_io_methods {
             xRead: Some(Self::read),
             xWrite: Some(Self::write),
             xSync: Some(Self::sync),
-            ..*own
+            ..*original
         };
-        Self { methods, own, frames }
+        Self {
+            methods,
+            original,
+            frames,
+        }
     }
 
-    /// Returns the own functions of a file, its buffer, and what writes to the file itself.
+    /// Returns the original functions of a file, its buffer, and what writes to the file itself.
     ///
     /// # Safety
     ///
@@ -96,12 +100,12 @@ impl<'a> BufferedLog<'a> {
         file: *mut sqlite3_file,
     ) -> (
         &'a sqlite3_io_methods,
-        &'a mut FrameBuffer,
+        &'a mut WalBuffer,
         impl FnMut(&[u8], i64) -> Written,
     ) {
         // SAFETY: SQLite has found the function through this pointer.
         let log = unsafe { &*(*file).pMethods.cast::<Self>() };
-        let write = log.own.xWrite.expect(REQUIRED);
+        let write = log.original.xWrite.expect(REQUIRED);
         let write = move |bytes: &[u8], offset| {
             // SAFETY: the function belongs to the open file, and gets the address and the length of the bytes.
             match unsafe { write(file, bytes.as_ptr().cast(), bytes.len() as c_int, offset) } {
@@ -110,7 +114,7 @@ impl<'a> BufferedLog<'a> {
             }
         };
         // SAFETY: the structure borrows the buffer, and SQLite calls one function at a time.
-        (log.own, unsafe { &mut *log.frames }, write)
+        (log.original, unsafe { &mut *log.frames }, write)
     }
 
     unsafe extern "C" fn write(
@@ -133,20 +137,20 @@ impl<'a> BufferedLog<'a> {
         length: c_int,
         offset: i64,
     ) -> c_int {
-        // SAFETY: the file's own function gets the arguments of SQLite.
+        // SAFETY: the file's original function gets the arguments of SQLite.
         unsafe {
-            let (own, frames, write) = Self::parts(file);
+            let (original, frames, write) = Self::parts(file);
             let failure = frames.flush(write).err();
-            failure.unwrap_or_else(|| own.xRead.expect(REQUIRED)(file, data, length, offset))
+            failure.unwrap_or_else(|| original.xRead.expect(REQUIRED)(file, data, length, offset))
         }
     }
 
     unsafe extern "C" fn sync(file: *mut sqlite3_file, flags: c_int) -> c_int {
         // SAFETY: as in `read`.
         unsafe {
-            let (own, frames, write) = Self::parts(file);
+            let (original, frames, write) = Self::parts(file);
             let failure = frames.flush(write).err();
-            failure.unwrap_or_else(|| own.xSync.expect(REQUIRED)(file, flags))
+            failure.unwrap_or_else(|| original.xSync.expect(REQUIRED)(file, flags))
         }
     }
 }

@@ -1,4 +1,4 @@
-//! `FrameBuffer`: joins the writes of one commit to the write-ahead log. Pure.
+//! `WalBuffer`: joins the writes of one commit to the write-ahead log. Pure.
 //!
 //! SQLite writes each page as a frame, with one system call for its header and one for the page. Readers and recovery
 //! ignore all frames that no commit frame follows. So frames can wait in memory for the commit frame, but not longer: after
@@ -11,7 +11,7 @@ const WRITE_BYTES_MAX: usize = 120 << 10;
 
 /// Consecutive frames that are not in the file yet.
 #[derive(Debug, Default)]
-pub(super) struct FrameBuffer {
+pub(super) struct WalBuffer {
     bytes: Vec<u8>,
     /// Position of the bytes in the file.
     offset: i64,
@@ -29,7 +29,7 @@ enum Expected {
     Corrections,
 }
 
-impl FrameBuffer {
+impl WalBuffer {
     /// Begins a commit. Frames of a failed one are never written, because others may have taken their place.
     pub(super) fn begin(&mut self) {
         self.bytes.clear();
