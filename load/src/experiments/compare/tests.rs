@@ -73,7 +73,15 @@ fn no_progress() -> Sink {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn finds_known_difference_and_restores_placement() {
-    let fake = TestServer::start(slower_apart()).await;
+    // A verdict needs response times, and a difference between them, that are longer than the pauses of a busy machine.
+    let fake = TestServer::start(Behaviour {
+        together: MS(40),
+        apart: MS(140),
+        ..Behaviour::default()
+    })
+    .await;
+    let mut compare = compare(&fake);
+    compare.options.users = 40;
     let (_handle, stop) = stop::channel();
     let phases = Arc::new(Mutex::new(Vec::new()));
     let recorded_phases = Arc::clone(&phases);
@@ -82,26 +90,18 @@ async fn finds_known_difference_and_restores_placement() {
             recorded_phases.lock().push(text.clone());
         }
     });
-    let report = run_with(&compare(&fake), &stop, &sink).await.unwrap();
+    let report = run_with(&compare, &stop, &sink).await.unwrap();
 
     let [together, apart] = report.placements.as_slice() else {
         panic!("two placements: {report:#?}")
     };
-    assert_eq!(
-        (together.name.as_str(), apart.name.as_str()),
-        ("together", "apart")
-    );
-    assert_eq!(
-        (together.errors, apart.errors),
-        (0, 0),
-        "{:?} {:?}",
-        together.errors_by_kind,
-        apart.errors_by_kind
-    );
-    // 8 users and 40 ms per response give at most 200 requests/s, plus one request per user that was in flight when the
-    // 300 ms began.
+    assert_eq!([&together.name, &apart.name], ["together", "apart"]);
+    for placement in [together, apart] {
+        assert_eq!(placement.errors, 0, "{:?}", placement.errors_by_kind);
+    }
+    // Each user gets at most one response in 140 ms, plus the one that was in flight when the 300 ms began.
     let capacity = apart.capacity_per_s.unwrap();
-    let most = 200.0 + 8.0 / 0.3;
+    let most = 40.0 / 0.14 + 40.0 / 0.3;
     assert!(
         capacity <= most && together.capacity_per_s.unwrap() > capacity,
         "{capacity}"
@@ -114,7 +114,7 @@ async fn finds_known_difference_and_restores_placement() {
     for (share, expected) in shares.iter().zip([0.25, 0.5, 0.75]) {
         assert!((share / expected - 1.0).abs() < 0.06, "{shares:?}");
     }
-    let lowest = &report.levels[0];
+    let lowest = report.levels.iter().find(|level| !level.limited).unwrap();
     assert_eq!((report.levels.len(), report.rate_per_s), (3, lowest.rate_per_s));
     assert_eq!(report.comparisons, lowest.comparisons);
     assert_eq!(report.rounds, 6);
