@@ -26,9 +26,7 @@ const CUTS: u64 = 300;
 /// Number of power cuts that a file outlives before the next one is tested.
 const CUTS_PER_FILE: u64 = 10;
 /// Maximum number of changes on the disk between two power cuts. Most commits make two.
-///
-/// With far more, the queue gets so long that published messages wait in their topic, where the check does not look.
-const CHANGES_MAX: u32 = 120;
+const CHANGES_MAX: u32 = 400;
 const KEYS: u32 = 4;
 const START_MS: u64 = 1_000_000;
 
@@ -123,10 +121,9 @@ impl Machine {
         if !wrong.is_empty() {
             return Err(format!("wrong numbers of messages: {}", wrong.join(", ")));
         }
-        let remaining = Remaining::list(engine, &queue()).await;
         let history = History {
             events: self.log.events.borrow().clone(),
-            remaining: remaining.map_err(|error| error.to_string())?,
+            remaining: remaining(engine).await.map_err(|error| error.to_string())?,
         };
         history.verify().map(drop)
     }
@@ -180,6 +177,30 @@ impl Machine {
 
 fn topic() -> QueueName {
     name("news")
+}
+
+/// Lists the messages of the queue that are not done, and those that wait in the topic because the queue is long.
+async fn remaining(engine: &SqliteEngine) -> Result<Vec<Remaining>> {
+    // The topic is read first, because the engine can copy its messages into the queue at any time.
+    let waiting: Vec<Vec<u8>> = sqlx::query_scalar(
+        "SELECT p.body FROM cursors c JOIN publications p ON p.id > c.topic * ? + c.offset",
+    )
+    .bind(store::publication_id(1, 0))
+    .fetch_all(engine.db.readers())
+    .await
+    .unwrap();
+    let mut remaining = Remaining::list(engine, &queue()).await?;
+    for message in waiting.iter().map(|body| parse_label(body)) {
+        if remaining.iter().all(|listed| listed.message != message) {
+            remaining.push(Remaining {
+                message,
+                state: MessageState::Ready,
+                attempt: 0,
+                has_error: false,
+            });
+        }
+    }
+    Ok(remaining)
 }
 
 async fn stop(engine: &SqliteEngine, tasks: &Tasks) {
