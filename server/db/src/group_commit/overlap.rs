@@ -56,7 +56,7 @@ impl Overlap {
         // A little more than half, so that the same senders do not fill every group.
         let ops_max = self.sizes[0].max(self.sizes[1]) * 9 / 16;
         if self.idle_time > self.commit_time && ops_max >= GROUP_OPS_MIN && self.groups_to_skip == 0 {
-            self.split.get_or_insert(Split {
+            self.split.get_or_insert_with(|| Split {
                 ops_max,
                 // Half of the senders are back in about half of the time, unless they wait for something else.
                 long_wait: (self.idle_time * 3 / 4).min(self.commit_time * LONG_WAIT_COMMITS),
