@@ -122,8 +122,8 @@ impl Machine {
             return Err(format!("wrong numbers of messages: {}", wrong.join(", ")));
         }
         let history = History {
-            events: self.log.events.borrow().clone(),
             remaining: remaining(engine).await.map_err(|error| error.to_string())?,
+            events: self.log.events.borrow().clone(),
         };
         history.verify().map(drop)
     }
