@@ -135,8 +135,14 @@ mod tests {
 
     #[test]
     fn limits_a_group_only_if_the_idle_time_pays_for_a_commit() {
-        assert_eq!(commits(&mut after(&[64, 64]), 64, 2 * COMMIT), 2);
-        assert_eq!(commits(&mut after(&[64, 64]), 64, COMMIT), 1);
+        assert_eq!(after(&[64, 64]).begin(2 * COMMIT), 36);
+        assert_eq!(after(&[64, 64]).begin(COMMIT), BATCH_OPS_MAX);
+    }
+
+    #[test]
+    fn evens_out_a_large_and_a_small_group() {
+        assert_eq!(after(&[59, 5]).begin(2 * COMMIT), 33);
+        assert_eq!(after(&[48, 16]).begin(2 * COMMIT), 27);
     }
 
     #[test]
@@ -184,7 +190,8 @@ mod tests {
             let distances = distances.iter().cycle().take(1_000);
             let all = distances.map(|distance| commits(&mut overlap, 64, *distance * COMMIT));
             let all: u32 = all.sum();
-            assert!(all <= 1_070, "{all}");
+            // Three bursts in fifty need a second commit.
+            assert_eq!(all, 1_060);
         }
     }
 }
