@@ -5,8 +5,8 @@
 //! That needs a second commit, so it pays only if the writer was idle for longer than a commit takes. The limit then
 //! stays for many groups, because any delay would merge the two again.
 //!
-//! It never pays for bursts that do not follow their replies, or for one sender that waits for all its operations. The
-//! writer is then idle as long as before, and the next groups get no limit.
+//! A limit never pays for bursts that do not follow their replies, or for one sender that waits for all its operations.
+//! The writer is then idle as long as before, and the next groups get no limit.
 
 use std::mem::take;
 use std::time::Duration;
@@ -15,15 +15,15 @@ use super::BATCH_OPS_MAX;
 
 /// Smallest limit, and smallest group that ends an idle time. Fewer senders have too little work to overlap.
 const GROUP_OPS_MIN: usize = 12;
-/// Number of groups after which a split ends, because senders or disk may have changed.
-const SPLIT_GROUPS_MAX: u32 = 128;
-/// Number of full groups in a row that end a split: more operations wait than two groups hold.
+/// Number of groups after which a limit ends, because senders or disk may have changed.
+const LIMITED_GROUPS_MAX: u32 = 128;
+/// Number of full groups in a row that end a limit: more operations wait than two groups hold.
 const FULL_GROUPS_MAX: u32 = 3;
-/// Number of long waits from which a split can be in vain. Fewer happen by chance.
+/// Number of long waits from which a limit can count as ineffective. Fewer happen by chance.
 const LONG_WAITS_MIN: u32 = 3;
 /// Number of commit times from which every wait is long. Overlap can save only a small part of it.
 const LONG_WAIT_COMMITS: u32 = 8;
-/// Number of groups without a limit after a split that was in vain.
+/// Number of groups without a limit after an ineffective one.
 const SKIPPED_GROUPS: u32 = 48;
 
 /// What the writer knows about its last groups of at least [`GROUP_OPS_MIN`] operations.
@@ -34,13 +34,13 @@ pub(super) struct Overlap {
     commit_time: Duration,
     /// Idle time since the last one.
     idle_time: Duration,
-    split: Option<Split>,
+    limit: Option<GroupLimit>,
     groups_to_skip: u32,
 }
 
 /// A limit, and how it has worked so far.
 #[derive(Debug, Default)]
-struct Split {
+struct GroupLimit {
     ops_max: usize,
     /// Idle time above which the limit has not helped a group.
     long_wait: Duration,
@@ -56,14 +56,14 @@ impl Overlap {
         // A little more than half, so that the same senders do not fill every group.
         let ops_max = self.sizes[0].max(self.sizes[1]) * 9 / 16;
         if self.idle_time > self.commit_time && ops_max >= GROUP_OPS_MIN && self.groups_to_skip == 0 {
-            self.split.get_or_insert_with(|| Split {
+            self.limit.get_or_insert_with(|| GroupLimit {
                 ops_max,
                 // Half of the senders are back in about half of the time, unless they wait for something else.
                 long_wait: (self.idle_time * 3 / 4).min(self.commit_time * LONG_WAIT_COMMITS),
-                ..Split::default()
+                ..GroupLimit::default()
             });
         }
-        self.split.as_ref().map_or(BATCH_OPS_MAX, |split| split.ops_max)
+        self.limit.as_ref().map_or(BATCH_OPS_MAX, |limit| limit.ops_max)
     }
 
     /// Ends the group with its size and the time that its commit took.
@@ -77,18 +77,18 @@ impl Overlap {
         self.sizes = [self.sizes[1], ops];
         self.commit_time = commit_time;
         self.groups_to_skip = self.groups_to_skip.saturating_sub(1);
-        let Some(split) = &mut self.split else { return };
-        split.record(ops, idle_time);
-        if split.is_in_vain() {
+        let Some(limit) = &mut self.limit else { return };
+        limit.record(ops, idle_time);
+        if limit.is_ineffective() {
             self.groups_to_skip = SKIPPED_GROUPS;
         }
-        if split.is_in_vain() || split.is_outdated() {
-            self.split = None;
+        if limit.is_ineffective() || limit.is_outdated() {
+            self.limit = None;
         }
     }
 }
 
-impl Split {
+impl GroupLimit {
     fn record(&mut self, ops: usize, idle_time: Duration) {
         self.groups += 1;
         self.long_waits += u32::from(idle_time > self.long_wait);
@@ -96,12 +96,12 @@ impl Split {
     }
 
     /// Returns true if the writer still waits long. With bursts, it does so before every second group.
-    fn is_in_vain(&self) -> bool {
+    fn is_ineffective(&self) -> bool {
         self.long_waits >= LONG_WAITS_MIN && self.long_waits * 3 > self.groups
     }
 
     fn is_outdated(&self) -> bool {
-        self.groups >= SPLIT_GROUPS_MAX || self.full_groups_in_row >= FULL_GROUPS_MAX
+        self.groups >= LIMITED_GROUPS_MAX || self.full_groups_in_row >= FULL_GROUPS_MAX
     }
 }
 
@@ -162,7 +162,7 @@ mod tests {
     #[test]
     fn limit_outlasts_a_delay_but_not_its_number_of_groups() {
         let mut overlap = after(&[64]);
-        for round in 0..SPLIT_GROUPS_MAX / 2 {
+        for round in 0..LIMITED_GROUPS_MAX / 2 {
             let idle_time = if round % 10 == 0 { 4 * COMMIT } else { Duration::ZERO };
             assert_eq!(commits(&mut overlap, 64, idle_time), 2, "round {round}");
         }
