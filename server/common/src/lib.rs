@@ -14,4 +14,5 @@ pub mod polling;
 pub mod procfs;
 pub mod secrets;
 pub mod splitmix64;
+pub mod statistics;
 pub mod toml_document;

@@ -1,0 +1,177 @@
+//! `Estimate`: a measured value with its standard error. Pure.
+
+use super::student::{self, FREEDOM_MAX};
+
+/// Smallest number of rounds or parts that has a standard error. With fewer, their variation is itself too uncertain.
+pub const OBSERVATIONS_MIN: usize = 6;
+
+/// A measured value with its standard error.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub struct Estimate {
+    pub value: f64,
+    variance: f64,
+    /// Degrees of freedom of the variance.
+    freedom: usize,
+}
+
+impl Estimate {
+    /// Estimates the mean without the lowest and the highest fifth, with the error of Tukey and McLaughlin. So one
+    /// disturbed round changes neither the value nor its interval much.
+    pub fn trimmed_mean(mut values: Vec<f64>) -> Option<Self> {
+        if values.len() < OBSERVATIONS_MIN {
+            return None;
+        }
+        values.sort_by(f64::total_cmp);
+        let kept = trimmed(&values);
+        let (lowest, highest) = (*kept.first()?, *kept.last()?);
+        let winsorized: Vec<f64> = values
+            .iter()
+            .map(|value| value.max(lowest).min(highest))
+            .collect();
+        Some(Self {
+            value: mean(kept),
+            variance: squares(&winsorized, mean(&winsorized)) / (kept.len() * (kept.len() - 1)) as f64,
+            freedom: kept.len() - 1,
+        })
+    }
+
+    /// Estimates a statistic that changes smoothly if a round is left out. Its argument is the index of that round.
+    pub fn jackknife(rounds: usize, statistic: impl Fn(Option<usize>) -> f64) -> Option<Self> {
+        (rounds >= OBSERVATIONS_MIN).then(|| {
+            let values: Vec<f64> = (0..rounds).map(|omitted| statistic(Some(omitted))).collect();
+            Self {
+                value: statistic(None),
+                variance: squares(&values, mean(&values)) * (rounds - 1) as f64 / rounds as f64,
+                freedom: rounds - 1,
+            }
+        })
+    }
+
+    /// Estimates a statistic of a whole run from the same statistic of its consecutive parts (sectioning).
+    pub fn of_parts(value: f64, parts: &[f64]) -> Option<Self> {
+        (parts.len() >= OBSERVATIONS_MIN).then(|| Self {
+            value,
+            variance: squares(parts, value) / (parts.len() * (parts.len() - 1)) as f64,
+            freedom: parts.len() - 1,
+        })
+    }
+
+    /// Estimates the share of failures. Its error is that of Agresti and Caffo, which is above 0 without any failure.
+    pub fn share(failures: u64, count: u64) -> Self {
+        let adjusted = (failures as f64 + 1.0) / (count as f64 + 2.0);
+        Self {
+            value: failures as f64 / count.max(1) as f64,
+            variance: adjusted * (1.0 - adjusted) / (count as f64 + 2.0),
+            freedom: FREEDOM_MAX,
+        }
+    }
+
+    /// Estimates the value of one more run from those of earlier runs.
+    pub fn of_next(runs: &[f64]) -> Option<Self> {
+        Some(Self {
+            value: mean(runs),
+            variance: standard_deviation(runs)?.powi(2) * (1.0 + 1.0 / runs.len() as f64),
+            freedom: runs.len() - 1,
+        })
+    }
+
+    /// Subtracts an independent estimate, by Welch and Satterthwaite.
+    #[must_use]
+    pub fn minus(self, other: Self) -> Self {
+        let variance = self.variance + other.variance;
+        let weight = |of: Self| of.variance.powi(2) / of.freedom as f64;
+        Self {
+            value: self.value - other.value,
+            variance,
+            freedom: ((variance.powi(2) / (weight(self) + weight(other))) as usize).max(1),
+        }
+    }
+
+    /// Returns half the width of an interval that is wrong with probability `risk`.
+    pub fn half_width(self, risk: f64) -> f64 {
+        student::quantile(1.0 - risk / 2.0, self.freedom) * self.variance.sqrt()
+    }
+
+    /// Returns the ends of an interval that is wrong with probability `risk`.
+    pub fn interval(self, risk: f64) -> (f64, f64) {
+        let half = self.half_width(risk);
+        (self.value - half, self.value + half)
+    }
+}
+
+/// Returns sorted observations without the first and the last fifth.
+pub(super) fn trimmed<T>(sorted: &[T]) -> &[T] {
+    let cut = sorted.len() / 5;
+    &sorted[cut..sorted.len() - cut]
+}
+
+/// Returns the mean, or 0 without values.
+pub fn mean(values: &[f64]) -> f64 {
+    values.iter().sum::<f64>() / values.len().max(1) as f64
+}
+
+/// Returns the standard deviation of a sample, or `None` for fewer than two values.
+pub fn standard_deviation(values: &[f64]) -> Option<f64> {
+    (values.len() >= 2).then(|| (squares(values, mean(values)) / (values.len() - 1) as f64).sqrt())
+}
+
+fn squares(values: &[f64], centre: f64) -> f64 {
+    values.iter().map(|value| (value - centre).powi(2)).sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn assert_near(found: f64, expected: f64) {
+        assert!((found - expected).abs() < 0.005, "{found} instead of {expected}");
+    }
+
+    #[test]
+    fn error_of_a_mean_is_the_usual_one() {
+        // The mean is 4 and the variance 6.4. Student's quantile for 5 degrees of freedom is 2.571.
+        let values = [1.0, 5.0, 2.0, 8.0, 3.0, 5.0];
+        let without = |omitted: Option<usize>| {
+            let kept = (0..6).filter(|index| Some(*index) != omitted);
+            mean(&kept.map(|index| values[index]).collect::<Vec<_>>())
+        };
+        for found in [Estimate::jackknife(6, without), Estimate::of_parts(4.0, &values)] {
+            assert_near(found.unwrap().value, 4.0);
+            assert_near(found.unwrap().half_width(0.05), 2.571 * (6.4f64 / 6.0).sqrt());
+        }
+        assert_eq!(Estimate::jackknife(5, without), None);
+        assert_eq!(Estimate::of_parts(4.0, &values[..5]), None);
+        let next = Estimate::of_next(&values).unwrap();
+        assert_near(next.half_width(0.05), 2.571 * (6.4f64 * 7.0 / 6.0).sqrt());
+    }
+
+    #[test]
+    fn trimmed_mean_ignores_how_far_an_outlier_lies() {
+        // Winsorized, the values are 2, 2, 3, 4, 5 and 5. Their squares around 3.5 add up to 9.5.
+        for outlier in [6.0, 6e9] {
+            let found = Estimate::trimmed_mean(vec![outlier, 1.0, 2.0, 3.0, 4.0, 5.0]).unwrap();
+            assert_near(found.value, 3.5);
+            assert_near(found.half_width(0.05), 3.182 * (9.5f64 / 12.0).sqrt());
+        }
+    }
+
+    #[test]
+    fn difference_has_the_interval_of_welch() {
+        // The variances are 14 and 3.5, and Welch has 7.35 degrees of freedom.
+        let earlier = Estimate::of_parts(21.0, &[16.0, 18.0, 20.0, 22.0, 24.0, 26.0]).unwrap();
+        let later = Estimate::of_parts(25.5, &[23.0, 24.0, 25.0, 26.0, 27.0, 28.0]).unwrap();
+        let (low, high) = later.minus(earlier).interval(0.05);
+        let half = 2.365 * (17.5f64 / 6.0).sqrt();
+        assert_near(low, 4.5 - half);
+        assert_near(high, 4.5 + half);
+    }
+
+    #[test]
+    fn few_failures_are_no_proof() {
+        let is_worse = |now, before| {
+            let more = Estimate::share(now, 1_000).minus(Estimate::share(before, 1_000));
+            more.interval(0.05).0 > 0.0
+        };
+        assert!(!is_worse(2, 0) && is_worse(20, 0) && !is_worse(20, 18));
+    }
+}
