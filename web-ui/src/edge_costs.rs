@@ -279,6 +279,7 @@ pub(crate) mod tests {
                 calls: 100,
                 requests: 50,
                 calls_per_request: 2.0,
+                awaited_per_request: 2.0,
                 duration_p50_ns: 1_000,
                 duration_p99_ns: 2_000,
                 p50: CallerStages::default(),

@@ -82,6 +82,14 @@ pub struct CallerStages {
     pub callee: CalleeStages,
 }
 
+impl CallerStages {
+    /// Returns the overhead of the call: its latency without the wait for an instance, the run and the callee's own calls.
+    pub fn overhead(&self) -> u64 {
+        let callee_work = self.callee.wait + self.callee.run + self.callee.outgoing;
+        self.lift + self.send + self.travel + self.lower + self.callee.total.saturating_sub(callee_work)
+    }
+}
+
 /// Stages of a span, by the side that recorded it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]

@@ -17,7 +17,7 @@ use crate::format;
 pub struct Forecast {
     before: Places,
     after: Places,
-    /// Edges that change, busiest first.
+    /// Edges that change, the busiest of those that requests wait for first.
     effects: Vec<Effect>,
     /// True if the moved handler has called or was called.
     is_used: bool,
@@ -28,6 +28,8 @@ pub struct Forecast {
 struct Effect {
     edge: EdgeId,
     rate_per_s: f64,
+    /// False if the stored calls show that no request waits for them.
+    is_awaited: bool,
     /// Overhead per call before the move, in ns.
     before_ns: Option<u64>,
     predicted: TransportCost,
@@ -59,9 +61,11 @@ impl Forecast {
         let changing = costs.iter().filter(|edge| forecast.changes(edge));
         let effects = changing.filter_map(|edge| forecast.effect(edge, options));
         forecast.effects = effects.collect();
-        forecast
-            .effects
-            .sort_by(|a, b| b.rate_per_s.total_cmp(&a.rate_per_s));
+        forecast.effects.sort_by(|a, b| {
+            b.is_awaited
+                .cmp(&a.is_awaited)
+                .then(b.rate_per_s.total_cmp(&a.rate_per_s))
+        });
         forecast
     }
 
@@ -85,6 +89,10 @@ impl Forecast {
         Some(Effect {
             edge: edge.into(),
             rate_per_s: edge.rate_per_s,
+            is_awaited: edge
+                .sample
+                .as_ref()
+                .is_none_or(|sample| sample.awaited_per_request > 0.0),
             before_ns: sample_in(edge, &self.before).map(|sample| sample.overhead_p50_ns),
             predicted: costs.find(|cost| cost.transport == transport)?.clone(),
         })
@@ -115,8 +123,9 @@ impl Forecast {
                 format::plural(more, "more edge", "more edges")
             ),
         };
+        let free = if busiest.is_awaited { "" } else { " No request waits for these calls." };
         format!(
-            "Prediction: {} → {} would use {}, with {what} per call ({}).{unknown}{more}",
+            "Prediction: {} → {} would use {}, with {what} per call ({}).{free}{unknown}{more}",
             busiest.edge.caller,
             busiest.edge.callee,
             busiest.predicted.transport.as_str(),
@@ -202,6 +211,17 @@ mod tests {
         assert!(split_cart(&queued, None).sentence().starts_with("No call"));
         let statements = vec![edge("cart", "db:carts", Transport::External, 0)];
         assert_eq!(split_cart(&statements, None).outcomes(&costs(statements)), []);
+    }
+
+    #[test]
+    fn calls_that_no_request_waits_for_come_last() {
+        let mut delivered = edge("queue", "cart", Transport::Direct, 2_000);
+        delivered.rate_per_s *= 10.0;
+        delivered.sample.as_mut().unwrap().awaited_per_request = 0.0;
+        let edges = [delivered, edge("frontend", "cart", Transport::Direct, 2_000)];
+        let [both, alone] = [&edges[..], &edges[..1]].map(|edges| split_cart(edges, None).sentence());
+        assert!(both.starts_with("Prediction: frontend → cart"), "{both}");
+        assert!(alone.ends_with("No request waits for these calls."), "{alone}");
     }
 
     #[test]

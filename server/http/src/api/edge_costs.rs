@@ -115,6 +115,7 @@ fn stored(requests: Vec<RequestSample>) -> Vec<costs::Request> {
         duration_ns: request.duration_ns,
         is_continuation: request.is_continuation,
         calls: request.calls,
+        awaited: request.awaited,
     };
     requests.into_iter().map(convert).collect()
 }

@@ -99,6 +99,9 @@ pub struct CostSample {
     pub requests: u32,
     /// Average number of calls in these requests.
     pub calls_per_request: f64,
+    /// Average number of those on the critical path. No request waits for the calls of a queue's consumer.
+    #[serde(default)]
+    pub awaited_per_request: f64,
     /// Median duration of a call.
     #[serde(default)]
     pub duration_p50_ns: u64,
@@ -115,12 +118,12 @@ pub struct CostSample {
     /// 99th percentile of the overhead.
     #[serde(rename = "carried_p99_ns")]
     pub overhead_p99_ns: u64,
-    /// Average overhead of these calls in one request with such calls. Concurrent calls count once.
+    /// Average overhead that one request with such calls waits for.
     #[serde(default)]
     pub request_overhead_ns: u64,
-    /// Share of the requests' time during which a call along this edge was running, 0 to 1.
+    /// Share of the requests' time in which they waited for a call along this edge, 0 to 1.
     pub share: f64,
-    /// Share of the requests' time that was overhead of these calls, 0 to 1.
+    /// Share of the requests' time in which they waited for the overhead of these calls, 0 to 1.
     #[serde(rename = "carried_share")]
     pub overhead_share: f64,
 }

@@ -1,8 +1,8 @@
 //! Cost report: breaks down the latency of each edge's calls and estimates it for other transports. Pure.
 //!
 //! Promises: a sample contains only calls of the current placement, and states their number. A call belongs to one edge
-//! only. Concurrent calls count once in a share. An estimate states its source: calls of the edge itself, calls of other
-//! edges, or the benchmark. The caller chooses the stored requests.
+//! only. Only calls on the critical path of a request count in a share or a change of its time. An estimate states its
+//! source: calls of the edge itself, calls of other edges, or the benchmark. The caller chooses the stored requests.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -14,7 +14,7 @@ use protocol::api::edge_costs::{
 use protocol::api::edges::Edge;
 use protocol::span::Stages;
 use protocol::{
-    CallerStages, HandlerName, Span, SpanKind, SpanStatus, Transport, TransportChoice, edge_name,
+    CallerStages, HandlerName, Span, SpanId, SpanKind, SpanStatus, Transport, TransportChoice, edge_name,
 };
 
 /// Minimum number of an edge's own calls for an estimate; fewer are not representative.
@@ -40,6 +40,8 @@ pub struct Request {
     pub is_continuation: bool,
     /// Client spans.
     pub calls: Vec<Span>,
+    /// Spans on its critical path. The delivery of a message has none.
+    pub awaited: BTreeSet<SpanId>,
 }
 
 /// A stored call along an edge.
@@ -48,6 +50,7 @@ struct StoredCall<'a> {
     request: usize,
     span: &'a Span,
     stages: CallerStages,
+    is_awaited: bool,
 }
 
 /// Calls of one edge by transport.
@@ -104,6 +107,7 @@ fn calls_by_edge<'a>(edges: &[Edge], requests: &'a [Request]) -> Vec<CallsByTran
                     request,
                     span,
                     stages,
+                    is_awaited: stored.awaited.contains(&span.span_id),
                 });
             }
         }
@@ -225,13 +229,20 @@ fn sample(calls: &[StoredCall<'_>], durations: &[u64]) -> CostSample {
     let (mut total_ns, mut busy_ns, mut overhead_ns) = (0.0, 0.0, 0.0);
     for (request, calls) in &by_request {
         let duration = durations.get(*request).copied().unwrap_or_default();
-        let (busy, total) = busy_and_total_time(calls);
-        // The time covered by concurrent calls is divided among them in proportion to their durations.
-        let overhead_sum: u64 = calls.iter().map(|call| overhead(&call.stages)).sum();
+        let awaited = calls.iter().filter(|call| call.is_awaited);
         total_ns += duration as f64;
-        busy_ns += busy.min(duration) as f64;
-        overhead_ns += (overhead_sum as f64 * busy as f64 / total.max(1) as f64).min(duration as f64);
+        // Calls of one edge can be nested in each other.
+        busy_ns += awaited
+            .clone()
+            .map(|call| call.span.duration_ns)
+            .sum::<u64>()
+            .min(duration) as f64;
+        overhead_ns += awaited
+            .map(|call| call.stages.overhead())
+            .sum::<u64>()
+            .min(duration) as f64;
     }
+    let per_request = |sum: f64| sum / by_request.len().max(1) as f64;
     let share = |ns: f64| if total_ns > 0.0 { ns / total_ns } else { 0.0 };
     let stages = calls.iter().map(|call| &call.stages);
     let mut lengths: Vec<u64> = calls.iter().map(|call| call.span.duration_ns).collect();
@@ -240,34 +251,16 @@ fn sample(calls: &[StoredCall<'_>], durations: &[u64]) -> CostSample {
         duration_p99_ns: percentile(&mut lengths, 990),
         calls: count(calls.len()),
         requests: count(by_request.len()),
-        calls_per_request: calls.len() as f64 / by_request.len().max(1) as f64,
+        calls_per_request: per_request(calls.len() as f64),
+        awaited_per_request: per_request(calls.iter().filter(|call| call.is_awaited).count() as f64),
         p50: stage_percentiles(stages.clone(), 500),
         p99: stage_percentiles(stages, 990),
         overhead_p50_ns: overhead_percentile(calls, 500),
         overhead_p99_ns: overhead_percentile(calls, 990),
-        request_overhead_ns: (overhead_ns / by_request.len().max(1) as f64) as u64,
+        request_overhead_ns: per_request(overhead_ns) as u64,
         share: share(busy_ns),
         overhead_share: share(overhead_ns),
     }
-}
-
-/// Returns the time during which at least one call was running, and the sum of all durations.
-fn busy_and_total_time(calls: &[&StoredCall<'_>]) -> (u64, u64) {
-    let mut spans: Vec<(u64, u64)> = calls
-        .iter()
-        .map(|call| {
-            let start = call.span.start_unix_ns;
-            (start, start.saturating_add(call.span.duration_ns))
-        })
-        .collect();
-    spans.sort_unstable();
-    let (mut busy, mut busy_until) = (0, 0);
-    for (start, end) in &spans {
-        let new_from = (*start).max(busy_until);
-        busy += end.saturating_sub(new_from);
-        busy_until = busy_until.max(*end);
-    }
-    (busy, spans.iter().map(|(start, end)| end - start).sum())
 }
 
 fn transport_cost(
@@ -288,7 +281,7 @@ fn transport_cost(
     };
     let request_ns = sample.map_or(0, |sample| {
         let difference = overhead_ns as f64 - sample.overhead_p50_ns as f64;
-        (difference * sample.calls_per_request).round() as i64
+        (difference * sample.awaited_per_request).round() as i64
     });
     TransportCost {
         transport: choice,
@@ -323,16 +316,9 @@ fn benchmark_estimate(choice: TransportChoice, sample: Option<&CostSample>) -> u
     benchmark.map_or(0, |(_, ns)| *ns) + codec_ns
 }
 
-/// Returns the overhead of a call: its latency without the wait for an instance, the run and the callee's own calls.
-fn overhead(stages: &CallerStages) -> u64 {
-    let callee = &stages.callee;
-    let callee_work = callee.wait + callee.run + callee.outgoing;
-    stages.lift + stages.send + stages.travel + stages.lower + callee.total.saturating_sub(callee_work)
-}
-
 /// Returns a percentile of the overhead, given in thousandths.
 fn overhead_percentile(calls: &[StoredCall<'_>], permille: usize) -> u64 {
-    let mut overheads: Vec<u64> = calls.iter().map(|call| overhead(&call.stages)).collect();
+    let mut overheads: Vec<u64> = calls.iter().map(|call| call.stages.overhead()).collect();
     percentile(&mut overheads, permille)
 }
 

@@ -343,10 +343,11 @@ fn duration(edge: &EdgeCost, part: fn(&CostSample) -> u64) -> String {
 }
 
 fn request_share(edge: &EdgeCost) -> String {
-    overhead_sample(edge).map_or_else(
-        || "–".to_owned(),
-        |sample| format::percent(sample.overhead_share, 1.0),
-    )
+    match overhead_sample(edge) {
+        None => "–".to_owned(),
+        Some(sample) if sample.awaited_per_request == 0.0 => "not awaited".to_owned(),
+        Some(sample) => format::percent(sample.overhead_share, 1.0),
+    }
 }
 
 /// Returns a stacked bar of the call steps. Its length is the square root of the total, so that short calls stay

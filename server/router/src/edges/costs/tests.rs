@@ -44,8 +44,13 @@ fn call(edge: &str, transport: Transport, (start, run, overhead): (u64, u64, u64
     }
 }
 
-fn request(duration_ns: u64, calls: Vec<Span>) -> Request {
+/// Creates a request that waits for all its calls. Their ids count from 0.
+fn request(duration_ns: u64, mut calls: Vec<Span>) -> Request {
+    for (call, id) in calls.iter_mut().zip(0..) {
+        call.span_id = SpanId(id);
+    }
     Request {
+        awaited: calls.iter().map(|call| call.span_id).collect(),
         start_unix_ns: calls.first().map_or(0, |call| call.start_unix_ns),
         duration_ns,
         is_continuation: false,
@@ -77,27 +82,39 @@ const CART: &str = "frontend -> shop:cart/cart";
 const CATALOG: &str = "frontend -> shop:catalog/catalog";
 
 #[test]
-fn concurrent_calls_count_once_in_share() {
+fn only_calls_on_the_critical_path_are_a_cost() {
     let spans = vec![
         call(CART, Transport::Direct, (1_000, 60, 40)),
         call(CART, Transport::Direct, (1_050, 60, 40)),
         call(CART, Transport::Direct, (1_400, 60, 40)),
     ];
-    let report = cost_report(
-        edges_with_calls(&[("cart", Transport::Direct)]),
-        &[request(1_000, spans)],
-        0,
-    );
+    let mut request = request(1_000, spans);
+    request.awaited.remove(&SpanId(0));
+    let costs = |request: &Request| {
+        let edges = edges_with_calls(&[("cart", Transport::Direct)]);
+        cost_report(edges, std::slice::from_ref(request), 0)
+    };
+    let report = costs(&request);
     assert_eq!((report.requests, report.calls), (1, 3));
     let edge = &report.edges[0];
     assert_eq!((edge.call_bytes, edge.reply_bytes), (30, 70));
     let sample = edge.sample.as_ref().unwrap();
     assert_eq!((sample.calls, sample.requests), (3, 1));
-    // The first two calls cover 150 ns and the third 100 ns, of 1,000 ns. Of 3 × 40 ns overhead, 250/300 count.
-    assert!((sample.share - 0.25).abs() < 1e-9, "{sample:?}");
-    assert!((sample.overhead_share - 0.1).abs() < 1e-9, "{sample:?}");
+    // The request waits for two calls of 100 ns, each with 40 ns of overhead.
+    assert_eq!((sample.share, sample.overhead_share), (0.2, 0.08));
     assert_eq!((sample.overhead_p50_ns, sample.p50.callee.run), (40, 60));
-    assert_eq!(sample.request_overhead_ns, 100);
+    assert_eq!(
+        (sample.awaited_per_request, sample.request_overhead_ns),
+        (2.0, 80)
+    );
+    let quic = edge.transport_costs.last().unwrap();
+    assert_eq!(quic.request_ns, 2 * (quic.overhead_ns as i64 - 40));
+
+    request.awaited.clear();
+    let edge = &costs(&request).edges[0];
+    let sample = edge.sample.as_ref().unwrap();
+    assert_eq!((sample.overhead_p50_ns, sample.overhead_share), (40, 0.0));
+    assert!(edge.transport_costs.iter().all(|cost| cost.request_ns == 0));
 }
 
 #[test]

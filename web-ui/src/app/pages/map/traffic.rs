@@ -1,4 +1,4 @@
-//! Offer to measure a placement change in the same way as `cleave load --split`, and the result.
+//! Offer to measure a placement change in the same way as `cleave load --split`. Its end opens the report.
 //!
 //! The offer outlives the page. It stays until the user closes it or the placement changes again.
 
@@ -13,8 +13,8 @@ use protocol::api::placement::Placement;
 use crate::app::api;
 use crate::app::components::prose;
 use crate::app::live::Live;
+use crate::app::navigation::navigation;
 use crate::app::pages::load::progress::{self, CurrentTest, is_running};
-use crate::app::pages::load::summary;
 use crate::first_steps::{is_shop, is_traffic, scenario_for};
 use crate::route::Route;
 
@@ -191,6 +191,7 @@ impl Traffic {
 
     /// Notices the end of the traffic and of the measurement.
     fn follow_test(self) {
+        let navigation = navigation();
         Effect::new(move |_| {
             let has_ended = self.test.with(|test| test.is_some() && !is_running(test));
             if has_ended && self.change.measurement.get() == Measurement::Waiting {
@@ -213,6 +214,9 @@ impl Traffic {
                     }
                 }
             });
+            if let Some(Measurement::Finished(run)) = next {
+                navigation.go(&Route::Load(Some(run)));
+            }
             if let Some(next) = next {
                 self.change.measurement.set(next);
             }
@@ -250,7 +254,8 @@ impl Traffic {
             Measurement::Finished(run) => {
                 let link =
                     view! { <a class="btn small" href=Route::Load(Some(run)).path()>"Open the report"</a> };
-                (summary::of_run(run), link.into_any())
+                let text = view! { <p class="small">{format!("{names} were compared.")}</p> };
+                (text.into_any(), link.into_any())
             }
             Measurement::Failed(error) => {
                 let text =
