@@ -30,22 +30,23 @@ impl Order {
 }
 
 /// Returns the verdict of a path, as a label and a CSS class.
-pub fn verdict(path: &DiffPath) -> (&'static str, &'static str) {
-    match (&path.a, &path.b, path.length) {
-        (Some(_), None, _) => ("only in A", "only-a"),
-        (None, Some(_), _) => ("only in B", "only-b"),
-        (_, _, Some(shift)) => verdict_label(shift.verdict),
-        _ => ("", "none"),
+pub fn verdict(path: &DiffPath) -> (String, &'static str) {
+    match (&path.a, &path.b, &path.length) {
+        (Some(_), None, _) => ("only in A".to_owned(), "only-a"),
+        (None, Some(_), _) => ("only in B".to_owned(), "only-b"),
+        (_, _, Some(shift)) => verdict_label(shift),
+        _ => (String::new(), "none"),
     }
 }
 
 /// Returns the label and the CSS class of a verdict.
-pub fn verdict_label(verdict: Verdict) -> (&'static str, &'static str) {
-    match verdict {
-        Verdict::ABetter => ("A better", "a-better"),
-        Verdict::BBetter => ("B better", "b-better"),
-        Verdict::Equivalent => ("equivalent", "equivalent"),
-        Verdict::Inconclusive => ("inconclusive", "inconclusive"),
+pub fn verdict_label(shift: &Shift) -> (String, &'static str) {
+    let label = shift.verdict.describe(shift.resolution);
+    match shift.verdict {
+        Verdict::Longer => (format!("B {label}"), "a-better"),
+        Verdict::Shorter => (format!("B {label}"), "b-better"),
+        Verdict::Same => (label, "equivalent"),
+        Verdict::Undecided => (label, "inconclusive"),
     }
 }
 
@@ -70,10 +71,10 @@ pub fn interval(shift: &Shift) -> String {
 pub fn sentence(diff: &Diff) -> String {
     let whole = diff.whole;
     let mut text = match whole.verdict {
-        Verdict::ABetter => format!("A is faster by {}", format::duration(whole.by_ns.unsigned_abs())),
-        Verdict::BBetter => format!("B is faster by {}", format::duration(whole.by_ns.unsigned_abs())),
-        Verdict::Equivalent => "No difference between A and B".to_owned(),
-        Verdict::Inconclusive if compares_single_traces(diff) => match whole.by_ns {
+        Verdict::Longer => format!("A is faster by {}", format::duration(whole.by_ns.unsigned_abs())),
+        Verdict::Shorter => format!("B is faster by {}", format::duration(whole.by_ns.unsigned_abs())),
+        Verdict::Same => format!("A and B are {}", whole.verdict.describe(whole.resolution)),
+        Verdict::Undecided if compares_single_traces(diff) => match whole.by_ns {
             0 => "A and B took the same time".to_owned(),
             ns => {
                 let slower = if ns > 0 { "B" } else { "A" };
@@ -83,8 +84,8 @@ pub fn sentence(diff: &Diff) -> String {
                 )
             }
         },
-        Verdict::Inconclusive => format!(
-            "No significant difference ({} vs {})",
+        Verdict::Undecided => format!(
+            "Not decided with {} and {}",
             diff.a.traces,
             format::plural(diff.b.traces.into(), "trace", "traces")
         ),
@@ -187,6 +188,7 @@ mod tests {
             interval_ns: Some((by_ns - 10, by_ns + 10)),
             samples: (30, 30),
             verdict,
+            resolution: None,
         }
     }
 
@@ -212,8 +214,8 @@ mod tests {
             label: "call".to_owned(),
             a: side(a),
             b: side(b),
-            length: both.then(|| shift(b as i64 - a as i64, Verdict::ABetter)),
-            own: both.then(|| shift(own, Verdict::ABetter)),
+            length: both.then(|| shift(b as i64 - a as i64, Verdict::Longer)),
+            own: both.then(|| shift(own, Verdict::Longer)),
         }
     }
 
@@ -242,35 +244,32 @@ mod tests {
 
     #[test]
     fn sentence_names_the_faster_side_or_none() {
-        let text = sentence(&diff(30, shift(1_200_000, Verdict::ABetter)));
+        let text = sentence(&diff(30, shift(1_200_000, Verdict::Longer)));
         assert_eq!(
             text,
             "A is faster by 1.20 ms; 0 calls are only in A, 1 is only in B."
         );
-        let text = sentence(&diff(30, shift(5, Verdict::Inconclusive)));
-        assert!(
-            text.starts_with("No significant difference (30 vs 30 traces)"),
-            "{text}"
-        );
-        let text = sentence(&diff(1, shift(-2_000, Verdict::Inconclusive)));
+        let text = sentence(&diff(30, shift(5, Verdict::Undecided)));
+        assert!(text.starts_with("Not decided with 30 and 30 traces"), "{text}");
+        let text = sentence(&diff(1, shift(-2_000, Verdict::Undecided)));
         assert!(
             text.starts_with("A took 2.00 µs longer; one trace each is not significant"),
             "{text}"
         );
-        let text = main_contributor(&diff(30, shift(5, Verdict::ABetter))).unwrap();
+        let text = main_contributor(&diff(30, shift(5, Verdict::Longer))).unwrap();
         assert_eq!(
             text,
             "Biggest contributor: payment call, +500 ns per call (excluding nested calls)."
         );
         assert_eq!(
-            describe_side(&diff(30, shift(5, Verdict::ABetter)).a),
+            describe_side(&diff(30, shift(5, Verdict::Longer)).a),
             "GET /cart, apart: 30 traces, 1,470 spans (most recent)"
         );
     }
 
     #[test]
     fn orders_rows() {
-        let diff = diff(30, shift(5, Verdict::ABetter));
+        let diff = diff(30, shift(5, Verdict::Longer));
         let names = |order| -> Vec<&str> {
             ordered(&diff, order)
                 .iter()
@@ -295,6 +294,6 @@ mod tests {
             [1_200_000, -58_000, 0].map(signed),
             ["+1.20 ms", "−58.0 µs", "±0"]
         );
-        assert_eq!(interval(&shift(1_000, Verdict::ABetter)), "+990 ns to +1.01 µs");
+        assert_eq!(interval(&shift(1_000, Verdict::Longer)), "+990 ns to +1.01 µs");
     }
 }

@@ -106,33 +106,63 @@ pub struct PathSide {
     pub slowest: (TraceId, SpanId),
 }
 
-/// Interpretation of a difference.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
+/// How the other side differs from the baseline.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Verdict {
-    /// The baseline is faster.
-    ABetter,
-    /// The other side is faster.
-    BBetter,
+    /// The other side takes longer.
+    #[serde(rename = "a-better")]
+    Longer,
+    /// The other side takes less time.
+    #[serde(rename = "b-better")]
+    Shorter,
     /// The difference is too small to matter.
-    Equivalent,
+    #[serde(rename = "equivalent")]
+    Same,
     /// There are too few samples, or they vary too much.
-    Inconclusive,
+    #[default]
+    #[serde(rename = "inconclusive")]
+    Undecided,
 }
 
-/// Difference between the durations of b and a, with a 95 % confidence interval.
+impl Verdict {
+    /// Returns true if one side is clearly faster.
+    pub fn has_winner(self) -> bool {
+        matches!(self, Self::Longer | Self::Shorter)
+    }
+
+    /// Describes the verdict in a few words. `resolution` is the share within which the sides are the same, or the
+    /// smallest change that could be detected.
+    pub fn describe(self, resolution: Option<f64>) -> String {
+        // Rounded up, so that the words stay true.
+        let percent = resolution.map(|share| (share * 100.0 - 1e-9).ceil().max(1.0));
+        match (self, percent) {
+            (Self::Longer, _) => "longer".to_owned(),
+            (Self::Shorter, _) => "shorter".to_owned(),
+            (Self::Same, Some(percent)) => format!("the same within {percent} %"),
+            (Self::Same, None) => "the same".to_owned(),
+            (Self::Undecided, Some(percent @ ..1_000.0)) => format!("not decided, could detect {percent} %"),
+            (Self::Undecided, _) => "not decided".to_owned(),
+        }
+    }
+}
+
+/// Difference between the median durations of b and a, with a 95 % confidence interval.
 ///
-/// The estimate is that of Hodges and Lehmann. The interval belongs to the Mann-Whitney test in normal approximation.
-/// Samples are traces, or calls if each side is a single trace.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+/// Samples are traces, or calls if each side is a single trace. Neighbouring samples resemble each other, so the interval
+/// comes from the variation between consecutive parts of each side.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct Shift {
-    /// Estimated difference.
+    /// Median of b minus median of a.
     pub by_ns: i64,
     /// Confidence interval, absent if there are too few samples.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub interval_ns: Option<(i64, i64)>,
     /// Number of samples of a and b.
     pub samples: (u32, u32),
-    /// Interpretation. A difference below 5 % of the baseline does not matter.
+    /// Interpretation. A difference below 5 % of the baseline does not matter, and more paths need more evidence.
     pub verdict: Verdict,
+    /// With `equivalent`, the share within which the sides are the same. With `inconclusive`, the smallest change that
+    /// the samples could show.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub resolution: Option<f64>,
 }

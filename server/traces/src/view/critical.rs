@@ -20,9 +20,11 @@ pub(crate) struct PathSegment {
 
 /// Returns the critical path, sorted by time.
 pub(crate) fn path(tree: &Tree) -> Vec<PathSegment> {
-    let Some(root) = tree.root else {
-        return Vec::new();
-    };
+    tree.root.map(|root| path_below(tree, root)).unwrap_or_default()
+}
+
+/// Returns the critical path of any span, sorted by time.
+pub(crate) fn path_below(tree: &Tree, root: usize) -> Vec<PathSegment> {
     let mut parts = Vec::new();
     let mut children = Vec::new();
     let mut waiting = vec![(root as u32, tree.offset_ns[root], tree.end_ns(root))];

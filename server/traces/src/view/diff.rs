@@ -6,17 +6,18 @@
 //! - A time difference is reported with its confidence interval, or not at all.
 //! - Comparing some hundred thousand spans per side takes a fraction of a second.
 
+mod shift;
 mod sides;
-mod stats;
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
 use cleave_core::telemetry::percentiles::median;
+use common::statistics::Test;
 use protocol::api::diff::{Diff, DiffPath, DiffSide, PATHS_MAX, PathSide};
 use protocol::{SpanId, TraceId, Transport};
 
-use self::stats::shift;
+use self::shift::{median_of, shift};
 use super::rows::{TraceLayout, short_name};
 use crate::store::span_columns::NONE;
 
@@ -87,7 +88,7 @@ pub(crate) fn diff(a: &Side, b: &Side) -> Diff {
     let traces = [a.traces.len(), b.traces.len()];
     let (diff_paths, left_out) = paths.diff_paths(traces);
     Diff {
-        whole: shift(&mut lengths(a), &mut lengths(b)),
+        whole: shift(&lengths(a), &lengths(b), Test::new(1)),
         a: summarize_side(a),
         b: summarize_side(b),
         paths: diff_paths,
@@ -236,18 +237,19 @@ impl Paths {
             (0..saturating_u32(self.paths.len())).filter(|path| self.paths[*path as usize].parent == NONE);
         let mut waiting: Vec<u32> = roots.collect();
         waiting.reverse();
-        let mut paths = Vec::with_capacity(by_time.len().min(PATHS_MAX));
+        let shown = by_time.len().min(PATHS_MAX);
+        let mut paths = Vec::with_capacity(shown);
         while let Some(path) = waiting.pop() {
             waiting.extend(self.paths[path as usize].children.iter().rev());
             if is_included[path as usize] {
-                paths.push(self.diff_path(path, traces));
+                paths.push(self.diff_path(path, traces, Test::new(shown)));
             }
         }
         let left_out = self.paths.len() - paths.len();
         (paths, left_out as u64)
     }
 
-    fn diff_path(&mut self, path: u32, traces: [usize; 2]) -> DiffPath {
+    fn diff_path(&mut self, path: u32, traces: [usize; 2], test: Test) -> DiffPath {
         let text = |index: u32| self.strings[index as usize].as_ref().to_owned();
         let path = &self.paths[path as usize];
         let caller = self
@@ -264,8 +266,8 @@ impl Paths {
             caller: caller.unwrap_or_default(),
             handler: text(path.handler),
             label: text(path.label),
-            length: is_in_both.then(|| shift(&mut a.durations_ns, &mut b.durations_ns)),
-            own: is_in_both.then(|| shift(&mut a.self_times_ns, &mut b.self_times_ns)),
+            length: is_in_both.then(|| shift(&a.durations_ns, &b.durations_ns, test)),
+            own: is_in_both.then(|| shift(&a.self_times_ns, &b.self_times_ns, test)),
             a: side_a,
             b: side_b,
         }
@@ -280,8 +282,8 @@ fn to_path_side(calls: &mut Calls, traces: usize) -> Option<PathSide> {
         calls: calls.count,
         calls_per_trace: calls.count as f64 / traces.max(1) as f64,
         failed: calls.failed,
-        median_ns: median(&mut calls.durations_ns),
-        own_median_ns: median(&mut calls.self_times_ns),
+        median_ns: median_of(&calls.durations_ns),
+        own_median_ns: median_of(&calls.self_times_ns),
         between_median_ns: median(&mut calls.overheads_ns),
         ways: calls.transports.clone(),
         slowest: (trace, span),

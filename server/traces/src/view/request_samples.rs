@@ -9,8 +9,10 @@
 use std::collections::BTreeSet;
 
 use protocol::api::traces::TraceDetail;
-use protocol::{HandlerName, Span, SpanKind};
+use protocol::{HandlerName, Span, SpanId, SpanKind};
 
+use super::critical;
+use super::rows::TraceLayout;
 use crate::store::read;
 use crate::store::read::Filter;
 use crate::{Error, Traces};
@@ -37,6 +39,8 @@ pub struct RequestSample {
     pub is_continuation: bool,
     /// Client spans that have stages or an external callee.
     pub calls: Vec<Span>,
+    /// Spans on its critical path. The delivery of a message has none, because no request waits for it.
+    pub awaited: BTreeSet<SpanId>,
 }
 
 impl Traces {
@@ -107,10 +111,11 @@ impl Traces {
                 }
                 spans_read += spans;
                 // The trace was deleted in the meantime.
-                let Some(detail) = self.get(stored.summary.trace_id).await? else {
+                let id = stored.summary.trace_id;
+                let Some((detail, (_, layout))) = self.get(id).await?.zip(self.layout(id).await?) else {
                     continue;
                 };
-                requests.extend(samples(detail));
+                requests.extend(samples(detail, &layout));
             }
         }
         Ok(requests)
@@ -118,12 +123,23 @@ impl Traces {
 }
 
 /// Returns a sample for each HTTP request in a trace, and one for the calls outside of them, if there are any.
-fn samples(trace: TraceDetail) -> Vec<RequestSample> {
+fn samples(trace: TraceDetail, layout: &TraceLayout) -> Vec<RequestSample> {
+    let awaited_by = |span: &Span| -> BTreeSet<SpanId> {
+        let index = layout
+            .span_index(span.span_id.0)
+            .filter(|_| span.kind != SpanKind::Consumer);
+        let path = index
+            .into_iter()
+            .flat_map(|index| critical::path_below(&layout.tree, index));
+        path.map(|part| SpanId(layout.columns.id[part.span as usize]))
+            .collect()
+    };
     let mut others = RequestSample {
         start_unix_ns: trace.summary.start_unix_ns,
         duration_ns: trace.summary.duration_ns,
         is_continuation: false,
         calls: Vec::new(),
+        awaited: BTreeSet::new(),
     };
     let mut samples = Vec::new();
     // Depth of the request that the current row belongs to. Rows follow their parents.
@@ -138,7 +154,10 @@ fn samples(trace: TraceDetail) -> Vec<RequestSample> {
                 duration_ns: span.duration_ns,
                 is_continuation: false,
                 calls: Vec::new(),
+                awaited: awaited_by(&span),
             });
+        } else if row.depth == 0 {
+            others.awaited.extend(awaited_by(&span));
         }
         others.is_continuation |= span.kind == SpanKind::Consumer && span.link.is_some();
         if span.kind == SpanKind::Client && (span.stages.is_some() || span.is_external()) {

@@ -68,7 +68,7 @@ fn body(diff: Arc<Diff>, (a, b): (String, String), chosen: RwSignal<Option<Order
     let title = sentence(&diff);
     shell::set_title(&title);
     let whole = diff.whole;
-    let (label, class) = verdict_label(whole.verdict);
+    let (label, class) = verdict_label(&whole);
     let swap = Route::Compare(b.clone(), a.clone()).path();
     let rows = {
         let diff = diff.clone();

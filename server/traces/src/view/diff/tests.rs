@@ -90,11 +90,7 @@ fn same_request_aligns_together_and_apart() {
         assert_eq!((a.calls, b.calls), (1, 1));
         assert_eq!((a.between_median_ns, b.between_median_ns), (0, 40));
         assert_eq!(b.ways, [Transport::Quic]);
-        assert_eq!(
-            path.length.unwrap().verdict,
-            Verdict::Inconclusive,
-            "one call each"
-        );
+        assert_eq!(path.length.unwrap().verdict, Verdict::Undecided, "one call each");
     }
     assert_eq!(diff.paths[2].caller, "checkout");
 }
@@ -146,10 +142,10 @@ fn finds_shift_only_in_slower_call() {
     );
     let by = |name: &str| found.paths.iter().find(|path| path.handler == name).unwrap();
     let payment = by("payment").length.unwrap();
-    assert_eq!((payment.by_ns, payment.verdict), (150, Verdict::ABetter));
+    assert_eq!((payment.by_ns, payment.verdict), (150, Verdict::Longer));
     assert_eq!(payment.samples, (30, 30));
-    assert_eq!(by("cart").length.unwrap().verdict, Verdict::Equivalent);
-    assert_eq!(found.whole.verdict, Verdict::Equivalent);
+    assert_eq!(by("cart").length.unwrap().verdict, Verdict::Same);
+    assert_eq!(found.whole.verdict, Verdict::Same);
     assert_eq!((found.a.traces, found.a.name.as_str()), (30, "GET /cart"));
 }
 
