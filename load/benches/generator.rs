@@ -185,6 +185,7 @@ fn send(scenario: &str, url: &str, rate: f64) -> anyhow::Result<()> {
         scenario: Scenario::parse(scenario)?,
         arrivals: Arrivals::Poisson,
         users: USERS,
+        adds_users: false,
         seed: 7,
         thresholds: Vec::new(),
     };

@@ -1,6 +1,7 @@
 //! Formats numbers for people, identically in text, HTML and progress output.
 
 pub use protocol::format::{count, duration, duration_f64, noun, plural, significant, size, size_f64};
+use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 
 /// Formats a duration in ns, or a dash if it was not measured.
 pub fn measured_duration(ns: Option<u64>) -> String {
@@ -17,11 +18,32 @@ pub fn round_number(value: f64) -> String {
     ((value * 100.0).round() / 100.0).to_string()
 }
 
+/// Shortens a text to so many columns of a terminal.
+pub fn truncated(text: &str, width: usize) -> String {
+    if text.width() <= width {
+        return text.to_owned();
+    }
+    let mut columns = 0;
+    let fits = |char: &char| {
+        columns += char.width().unwrap_or(1);
+        columns < width
+    };
+    text.chars().take_while(fits).chain(['…']).collect()
+}
+
 /// Begins a text with a capital letter.
 pub fn capitalized(text: &str) -> String {
     let mut chars = text.chars();
     let first = chars.next().into_iter().flat_map(char::to_uppercase);
     first.chain(chars).collect()
+}
+
+/// Turns remarks into sentences.
+pub fn sentences<'r>(remarks: impl IntoIterator<Item = &'r String>) -> Vec<String> {
+    remarks
+        .into_iter()
+        .map(|remark| capitalized(remark) + ".")
+        .collect()
 }
 
 /// Joins the ends of a range, and writes a common unit once: `2.1 to 2.6 ms`.
@@ -33,6 +55,11 @@ pub fn range(low: &str, high: &str) -> String {
         (Some((number, unit)), Some((_, same))) if unit == same => format!("{number} to {high}"),
         _ => format!("{low} to {high}"),
     }
+}
+
+/// Formats a difference of durations in ns with its sign: `+1.20 ms`.
+pub fn signed_duration(ns: f64) -> String {
+    format!("{}{}", if ns < 0.0 { "" } else { "+" }, duration_f64(ns))
 }
 
 /// Formats a ratio. A small one keeps two digits, so that it never reads as 0.

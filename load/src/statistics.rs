@@ -1,12 +1,12 @@
-//! Turns recorded latencies into totals, intervals and verdicts. Nothing here does I/O.
+//! Turns recorded latencies into totals and rounds. Nothing here does I/O.
+//!
+//! Not here: intervals and verdicts, which `common::statistics` calculates.
 
 pub(crate) mod bottleneck;
-pub(crate) mod jackknife;
+pub(crate) mod distribution;
 pub mod knee;
 pub mod rounds;
 pub mod statements;
-pub(crate) mod student;
-pub(crate) mod tail;
 pub(crate) mod timeline;
 pub(crate) mod totals;
-pub mod verdict;
+pub mod traced_calls;

@@ -16,9 +16,12 @@ use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use protocol::api::START_ID_HEADER;
 use protocol::api::placement::{Mode, Placement};
+use protocol::{TraceId, Transport};
 use serde_json::json;
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::task::JoinSet;
+
+use crate::statistics::traced_calls::tests::{call, trace};
 
 /// Behaviour of the fake server.
 #[derive(Debug, Clone, Default)]
@@ -41,6 +44,8 @@ pub(crate) struct Behaviour {
     pub is_behind_proxy: bool,
     /// True if the placement never settles.
     pub never_settles: bool,
+    /// True if the API has a trace of each request.
+    pub has_traces: bool,
     /// Names of the deployed handlers.
     pub handlers: Vec<&'static str>,
 }
@@ -90,8 +95,8 @@ pub(crate) struct State {
     pub(crate) in_flight_max: AtomicUsize,
     quic_bytes: AtomicU64,
     started: Instant,
-    /// Time of each placement change in ms after the start, and the new mode.
-    changes: Mutex<Vec<(u64, Mode)>>,
+    /// Start of each shop request on the server's clock, and the mode then. The index is the id of its trace, minus 1.
+    traces: Mutex<Vec<(u64, Mode)>>,
 }
 
 /// Time of the start on the fake server's clock.
@@ -121,7 +126,7 @@ impl TestServer {
             in_flight_max: AtomicUsize::new(0),
             quic_bytes: AtomicU64::new(0),
             started: Instant::now(),
-            changes: Mutex::new(vec![(0, Mode::Together)]),
+            traces: Mutex::default(),
         });
         let mut tasks = JoinSet::new();
         tasks.spawn(accept(listener, Arc::clone(&state)));
@@ -171,9 +176,12 @@ impl State {
     async fn respond(&self, request: Request<Incoming>) -> Option<Response<Full<Bytes>>> {
         let (method, path) = (request.method().clone(), request.uri().path().to_owned());
         if path.starts_with("/api/") {
-            if path == "/api/v1/edges/bill" {
-                let costs = self.edge_costs(request.uri().query().unwrap_or_default());
-                return Some(text(StatusCode::OK, costs.to_string()));
+            if let Some(id) = path
+                .strip_prefix("/api/v1/traces")
+                .filter(|_| self.behaviour.has_traces)
+            {
+                let traces = self.traces(id, request.uri().query().unwrap_or_default());
+                return Some(text(StatusCode::OK, traces.to_string()));
             }
             let body = request.into_body().collect().await.unwrap().to_bytes();
             return Some(self.api(&method, &path, &body));
@@ -182,6 +190,11 @@ impl State {
             return Some(self.redirect_to_trace());
         }
         let number = self.requests.fetch_add(1, Ordering::SeqCst) + 1;
+        let trace_id = {
+            let mut traces = self.traces.lock();
+            traces.push((self.now_unix_ms(), self.mode()));
+            TraceId(traces.len() as u128)
+        };
         let now = self.in_flight.fetch_add(1, Ordering::SeqCst) + 1;
         self.in_flight_max.fetch_max(now, Ordering::SeqCst);
         self.wait(number).await;
@@ -193,13 +206,19 @@ impl State {
         if is_nth(self.behaviour.fail_every) {
             return Some(text(StatusCode::INTERNAL_SERVER_ERROR, "broken"));
         }
-        Some(match (&method, path.as_str()) {
+        let mut response = match (&method, path.as_str()) {
             (&Method::GET, "/") => text(StatusCode::OK, r#"<a data-product="lamp"><a data-product="mug">"#),
             (&Method::GET, "/product/lamp" | "/product/mug" | "/cart") => text(StatusCode::OK, "here"),
             (&Method::POST, "/currency" | "/cart") => text(StatusCode::SEE_OTHER, ""),
             (&Method::POST, "/cart/checkout") => text(StatusCode::OK, "ordered"),
             _ => text(StatusCode::NOT_FOUND, "no such page"),
-        })
+        };
+        if self.behaviour.has_traces {
+            response
+                .headers_mut()
+                .insert("x-trace-id", trace_id.to_string().parse().unwrap());
+        }
+        Some(response)
     }
 
     async fn wait(&self, number: u64) {
@@ -263,6 +282,9 @@ impl State {
                     "spans": { "finished": 0, "recorded": 0, "dropped": 0, "stored_bytes": 0 },
                 })
             }
+            (&Method::GET, "/api/v1/edges/bill") => {
+                json!({ "now_unix_ms": self.now_unix_ms(), "requests": 0, "calls": 0, "edges": [] })
+            }
             (&Method::GET, "/api/v1/handlers") => json!({ "items": [] }),
             // One message for each request that waits for its response.
             (&Method::GET, "/api/v1/queues") => json!({ "items": [{
@@ -292,7 +314,6 @@ impl State {
                 let placement: Placement = serde_json::from_slice(body).unwrap();
                 self.puts.lock().push(placement.mode);
                 let mut current = self.placement.lock();
-                self.changes.lock().push((self.elapsed_ms(), placement.mode));
                 *current = (current.0 + 1, placement);
                 json!({ "generation": current.0 })
             }
@@ -301,37 +322,41 @@ impl State {
         text(StatusCode::OK, response.to_string())
     }
 
-    fn elapsed_ms(&self) -> u64 {
-        self.started.elapsed().as_millis() as u64
+    fn now_unix_ms(&self) -> u64 {
+        STARTED_UNIX_MS + self.started.elapsed().as_millis() as u64
     }
 
-    /// Returns one call per request. Its overhead is 1 µs in `together` and 900 µs otherwise.
-    fn edge_costs(&self, query: &str) -> serde_json::Value {
-        let now_unix_ms = STARTED_UNIX_MS + self.elapsed_ms();
-        let since = query.split('&').find_map(|part| part.strip_prefix("since="));
-        let since: u64 = since.and_then(|since| since.parse().ok()).unwrap_or_default();
-        let Some(since) = since.checked_sub(STARTED_UNIX_MS) else {
-            return json!({ "now_unix_ms": now_unix_ms, "requests": 0, "calls": 0, "edges": [] });
+    /// Returns one trace, or lists those of a period. Each has one call, whose overhead is 1 µs in `together` and 900 µs
+    /// otherwise.
+    fn traces(&self, id: &str, query: &str) -> serde_json::Value {
+        let traces = self.traces.lock();
+        let detail = |index: usize| {
+            let (transport, overhead_ns) = match traces[index].1 {
+                Mode::Together => (Transport::Direct, 1_000),
+                _ => (Transport::Quic, 900_000),
+            };
+            let mut detail = trace(vec![call("frontend", "catalog", transport, overhead_ns)]);
+            detail.summary.trace_id = TraceId(index as u128 + 1);
+            detail
         };
-        let changes = self.changes.lock();
-        let mode = changes
-            .iter()
+        if let Some(id) = id.strip_prefix('/') {
+            return json!(detail(id.parse::<TraceId>().unwrap().0 as usize - 1));
+        }
+        let number = |name: &str| -> u64 {
+            let mut parts = query.split('&');
+            parts
+                .find_map(|part| part.strip_prefix(name))
+                .unwrap()
+                .parse()
+                .unwrap()
+        };
+        let found = (0..traces.len())
             .rev()
-            .find(|change| change.0 <= since)
-            .map(|change| change.1);
-        let overhead = if mode == Some(Mode::Together) { 1_000 } else { 900_000 };
-        let stages = protocol::CallerStages::default();
-        let sample = json!({
-            "calls": 10, "requests": 10, "calls_per_request": 1.0, "p50": stages, "p99": stages,
-            "carried_p50_ns": overhead, "carried_p99_ns": overhead, "request_overhead_ns": overhead,
-            "share": 0.5, "carried_share": 0.1,
-        });
-        let edge = json!({
-            "caller": "frontend", "callee": "catalog", "interface": "shop:catalog/catalog@0.1.0",
-            "transport": "quic", "calls": 10, "errors": 0, "rate_per_s": 1.0, "call_bytes": 1, "reply_bytes": 1,
-            "p50_ns": overhead, "p99_ns": overhead, "sample": sample,
-        });
-        json!({ "now_unix_ms": now_unix_ms, "requests": 10, "calls": 10, "edges": [edge] })
+            .filter(|index| (number("from=")..number("to=")).contains(&traces[*index].0));
+        let found = found
+            .take(number("limit=") as usize)
+            .map(|index| detail(index).summary);
+        json!({ "items": found.collect::<Vec<_>>() })
     }
 
     fn home(&self) -> serde_json::Value {

@@ -110,6 +110,14 @@ const QUERIES: SoakTest = SoakTest {
     count: 3,
 };
 
+const VERDICTS: SoakTest = SoakTest {
+    name: "verdicts",
+    binary: INTEGRATION,
+    test: "split::equal_placements",
+    variable: "CLEAVE_COMPARISONS",
+    count: 20,
+};
+
 const WEBSOCKETS: SoakTest = SoakTest {
     name: "websockets",
     binary: INTEGRATION,
@@ -134,7 +142,7 @@ const LABS: SoakTest = SoakTest {
     count: 1,
 };
 
-const TESTS: [&SoakTest; 12] = [
+const TESTS: [&SoakTest; 13] = [
     &POWER_CUTS,
     &KILLS,
     &SERVERS,
@@ -144,6 +152,7 @@ const TESTS: [&SoakTest; 12] = [
     &BACKUPS,
     &UPGRADE,
     &QUERIES,
+    &VERDICTS,
     &WEBSOCKETS,
     &STORMS,
     &LABS,
@@ -172,6 +181,7 @@ Names (default: all):
   upgrade     2 upgrades of a cluster, machine by machine, with the home node first and last.
               Builds the previous release once, below target/soak, unless --previous is set
   queries     3 comparisons of two placements, whose numbers of queries must be exact
+  verdicts    20 comparisons of equal placements, of which at most 2 may have a winner (seven minutes)
   websockets  4,000 idle WebSocket connections in 20 placement changes, 5 restarts and 5 new
               versions, beside busy ones. Prints their memory
   storms      1 round of examples/retry-storm, without and with policies (about a minute)

@@ -2,44 +2,46 @@
 //!
 //! First measures the capacity of each side twice (closed loop). Then runs open-loop blocks in ABBA order, each at
 //! several shares of the smallest capacity, or at given rates. A block starts after the API reports that the placement is
-//! applied, plus a warm-up whose requests are answered. The original placement is always restored at the end, also
-//! after an error.
+//! applied, plus a warm-up whose requests are answered. The comparison ends when its answer is precise, or at its time
+//! limit. The original placement is always restored at the end, also after an error.
 
 mod bare_round_trip;
 mod capacities;
 mod caveats;
 mod knee_search;
+mod report;
 
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 
-use crate::experiments::run::{Options, Prepared, check_thresholds, prepare};
+use crate::experiments::run::{Options, Prepared, prepare};
 use crate::generator::open_loop::{self, OpenLoopPlan};
 use crate::generator::progress::{Event, Sink};
-use crate::generator::recorder::nanos;
 use crate::generator::worker_thread;
 use crate::node::api::Api;
-use crate::node::edges;
 use crate::node::placement::{PlacementSwitch, Side, with_restore_error};
 use crate::node::policies::FallbackCounter;
 use crate::node::query_counter::{QueryCounter, QueryCounts};
 use crate::node::server_stats::StatsReader;
 use crate::reports::focus::Focus;
-use crate::reports::plan::{ComparisonPlan, Load, Measurement, RunPlan};
-use crate::reports::report::levels::{self, Level};
-use crate::reports::report::{Comparison, PlacementResult, Report, SCHEMA};
+use crate::reports::plan::{ComparisonPlan, Load};
+use crate::reports::report::Report;
+use crate::reports::report::levels;
 use crate::reports::threshold::Threshold;
-use crate::statistics::bottleneck::Generator;
-use crate::statistics::knee::Slo;
+use crate::statistics::knee::{self, Slo};
 use crate::statistics::rounds::{self, Block, ComparisonTiming, RoundPlan};
 use crate::statistics::totals::PlacementTotals;
 use crate::stop::Stop;
-use caveats::caveats;
 
 /// Time reserved for the last responses, the restore and the report.
-const RESERVE: Duration = Duration::from_secs(3);
+const RESERVE: Duration = Duration::from_secs(4);
+/// Usual time of a placement change, until one is measured.
+const SWITCH_USUAL: Duration = Duration::from_millis(300);
+/// Usual number of probes in the search for a knee.
+const PROBES_USUAL: u32 = 8;
+/// Number of rounds in which statements are counted. Each reading waits for a report of every node.
+const COUNTED_ROUNDS: usize = 2;
 /// Time after a block in which late operations are still sent, so that an overloaded placement does not use up the time
 /// of the others.
 const DRAIN_MAX: Duration = Duration::from_secs(2);
@@ -65,6 +67,35 @@ pub struct Compare {
 }
 
 impl Compare {
+    /// Says how long the comparison takes. `has_focus` is true if it will measure at one rate.
+    pub fn describe_length(&self, has_focus: bool) -> String {
+        let (timing, sides) = (self.timing, self.sides.len());
+        let capacities = (SWITCH_USUAL + timing.capacity_warmup + timing.capacity) * 2 * sides as u32;
+        let (search, loads) = match (self.rates_per_s.len(), &self.slo) {
+            (0, Some(_)) => (
+                capacities + timing.probe * PROBES_USUAL * sides as u32,
+                knee::SHARES.len(),
+            ),
+            (0, None) if !has_focus => (capacities, levels::SHARES.len()),
+            (rates, _) => (Duration::ZERO, rates.max(1)),
+        };
+        let least = timing.layout(Duration::ZERO, SWITCH_USUAL, sides, &vec![0.0; loads]);
+        let blocks = least.block * (least.rounds * sides * loads) as u32;
+        let shortest = search + blocks + timing.overhead(least.rounds, SWITCH_USUAL, sides, loads) + RESERVE;
+        if shortest > self.budget {
+            format!(
+                "this takes about {} s, because an interval needs {} rounds",
+                shortest.as_secs(),
+                least.rounds
+            )
+        } else {
+            format!(
+                "this takes at most {} s, and less if the answer is clear sooner",
+                self.budget.as_secs()
+            )
+        }
+    }
+
     /// Makes the comparison spend its time on the operations that use the moved handlers. Unless rates or a latency
     /// limit are given, it measures at one low rate.
     pub async fn focus_on_moved_handlers(&mut self, stop: &Stop, sink: &Sink) -> anyhow::Result<()> {
@@ -107,7 +138,8 @@ pub async fn run(compare: &Compare, stop: &Stop, sink: &Sink) -> anyhow::Result<
         threads: worker_thread::thread_count(),
         loads: Vec::new(),
         held: vec![f64::INFINITY; compare.sides.len()],
-        generator_limits: vec![false; compare.sides.len()],
+        ceilings: vec![f64::INFINITY; compare.sides.len()],
+        generator_limits: vec![None; compare.sides.len()],
         capacities: compare
             .sides
             .iter()
@@ -155,8 +187,10 @@ struct Run<'c> {
     loads: Vec<Load>,
     /// Highest rate that each side held in the search for its knee, else infinite.
     held: Vec<f64>,
-    /// True for each side whose knee may be higher, because the load generator was the bottleneck.
-    generator_limits: Vec<bool>,
+    /// Lowest rate that each side failed in the search for its knee, else its capacity or infinite.
+    ceilings: Vec<f64>,
+    /// For each side whose knee may be higher, the reason why the load generator was the bottleneck.
+    generator_limits: Vec<Option<String>>,
     /// Totals of each side with only its capacity.
     capacities: Vec<PlacementTotals>,
     /// Totals of each side at each load.
@@ -188,23 +222,41 @@ impl Run<'_> {
             .map(|load| crate::format::significant(load.rate_per_s))
             .collect();
         (self.sink)(&Event::Phase(format!(
-            "{} requests/s, {} rounds of {sides} placements, {:.1} s per load",
+            "{} requests/s, up to {} rounds of {sides} placements, {:.1} s per load",
             rates.join(", "),
             layout.rounds,
             layout.block.as_secs_f64()
         )));
+        self.run_rounds(layout, began).await
+    }
+
+    /// Runs rounds until the answer is precise or the time is over. Returns the plan with the rounds that ran.
+    async fn run_rounds(&mut self, layout: RoundPlan, began: Instant) -> anyhow::Result<RoundPlan> {
+        let sides = self.compare.sides.len();
         let mut counter = QueryCounter::start(self.meter.api()).await;
-        for block in rounds::order(
+        let blocks = rounds::order(
             layout.rounds,
             sides,
             self.compare.options.seed,
             self.placements.active(),
-        ) {
-            let goes_on = self.run_block(block, layout).await?;
-            let api = self.meter.api().expect("a comparison has an API");
-            counter.add_to(api, &mut self.queries[block.side]).await;
-            if !goes_on {
-                break;
+        );
+        for (round, blocks) in blocks.chunks(sides).enumerate() {
+            let round_began = Instant::now();
+            for block in blocks {
+                let goes_on = self.run_block(*block, layout).await?;
+                if round < COUNTED_ROUNDS {
+                    let api = self.meter.api().expect("a comparison has an API");
+                    counter.add_to(api, &mut self.queries[block.side]).await;
+                }
+                if !goes_on {
+                    return Ok(layout);
+                }
+            }
+            let rounds = round + 1;
+            let is_late = began.elapsed() + round_began.elapsed() + RESERVE > self.compare.budget;
+            let may_end = self.compare.repeated.is_none() && rounds >= self.compare.timing.look_rounds;
+            if may_end && (is_late || (layout.is_look(rounds) && self.is_precise(layout))) {
+                return Ok(RoundPlan { rounds, ..layout });
             }
         }
         Ok(layout)
@@ -215,9 +267,11 @@ impl Run<'_> {
         self.loads.clone_from(&plan.loads);
         let limits = plan.rate_limits.iter();
         self.held = limits.map(|limit| limit.unwrap_or(f64::INFINITY)).collect();
+        self.ceilings.clone_from(&self.held);
         self.totals = vec![self.capacities.clone(); self.loads.len()];
         RoundPlan {
             rounds: plan.rounds,
+            looks: 1,
             block: Duration::from_nanos(plan.block_ns),
         }
     }
@@ -229,22 +283,25 @@ impl Run<'_> {
             ([], Some(slo)) => self.bracket_knees(slo).await?,
             (rates, _) => levels::for_rates(rates),
         };
-        if self.placements.longest_switch().is_zero() {
+        if self.placements.usual_switch().is_zero() {
             self.apply_each_side().await?;
         }
         self.totals = vec![self.capacities.clone(); self.loads.len()];
         let api = self.meter.api().expect("a comparison has an API");
-        let switch_time = self.placements.longest_switch() + QueryCounter::reading_time(api).await;
+        let readings = (COUNTED_ROUNDS * self.compare.sides.len() + 1) as u32;
+        let counting = QueryCounter::reading_time(api).await * readings;
+        let switch_time = self.placements.usual_switch();
         let left = self
             .compare
             .budget
-            .saturating_sub(began.elapsed() + switch_time + RESERVE);
+            .saturating_sub(began.elapsed() + counting + RESERVE);
+        let rates = Vec::from_iter(self.loads.iter().map(|load| load.rate_per_s));
         let mut timing = self.compare.timing;
         if self.compare.slo.is_some() {
             // More time makes each measurement longer, because a knee needs a precise tail at every load.
-            timing.rounds_max = timing.rounds_min;
+            timing.looks_max = 1;
         }
-        Ok(timing.layout(left, switch_time, self.compare.sides.len(), self.loads.len()))
+        Ok(timing.layout(left, switch_time, self.compare.sides.len(), &rates))
     }
 
     /// Applies every side once, because the number of rounds depends on the time that this takes.
@@ -273,24 +330,22 @@ impl Run<'_> {
         let measured: Vec<usize> = measured.collect();
         for (position, load) in measured.into_iter().enumerate() {
             let rate_per_s = self.loads[load].rate_per_s;
+            let label = format!(
+                "{}, round {} of {}, {}/s",
+                self.compare.sides[block.side].name,
+                block.round + 1,
+                layout.rounds,
+                crate::format::significant(rate_per_s)
+            );
             let plan = OpenLoopPlan {
-                work: Arc::clone(&self.prepared.work),
                 seed: rounds::schedule_seed(options.seed, block.round, load),
-                arrivals: options.arrivals,
-                rate_per_s,
-                warmup: timing.block_warmup,
-                duration: layout.block,
-                peak: None,
                 drain_max: Some(DRAIN_MAX),
-                users_max: options.users,
-                threads: self.threads,
-                label: format!(
-                    "{}, round {} of {}, {}/s",
-                    self.compare.sides[block.side].name,
-                    block.round + 1,
-                    layout.rounds,
-                    crate::format::significant(rate_per_s)
-                ),
+                ..options.open_loop(
+                    &self.prepared.work,
+                    &label,
+                    rate_per_s,
+                    (timing.block_warmup, layout.block),
+                )
             };
             if is_switch && position == 0 {
                 let length = timing.switch_warmup.saturating_sub(timing.block_warmup);
@@ -309,118 +364,6 @@ impl Run<'_> {
     async fn apply_side(&mut self, side: usize) -> anyhow::Result<bool> {
         let api = self.meter.api().expect("a comparison has an API");
         self.placements.apply(side, api, self.stop).await
-    }
-
-    /// Describes the comparison, so that it can be repeated.
-    fn plan(&self, layout: RoundPlan) -> RunPlan {
-        let rate_limit = |held: &f64| held.is_finite().then_some(*held);
-        let comparison = ComparisonPlan {
-            sides: self.compare.sides.clone(),
-            focus: self.compare.focus.clone(),
-            loads: self.loads.clone(),
-            rate_limits: self.held.iter().map(rate_limit).collect(),
-            slo: self.compare.slo.as_ref().map(ToString::to_string),
-            rounds: layout.rounds,
-            block_ns: nanos(layout.block),
-            switch_warmup_ns: nanos(self.compare.timing.switch_warmup),
-            block_warmup_ns: nanos(self.compare.timing.block_warmup),
-        };
-        RunPlan::new(&self.compare.options, Measurement::Comparison(comparison))
-    }
-
-    /// Returns the loads at which all sides were measured. They are the lowest ones.
-    fn shared_loads(&self) -> &[Load] {
-        let slowest = self.held.iter().copied().fold(f64::INFINITY, f64::min);
-        let is_shared = |load: &&Load| levels::is_measured(load, slowest);
-        &self.loads[..self.loads.iter().take_while(is_shared).count()]
-    }
-
-    /// Returns the index of the load that the report describes in detail.
-    fn detailed_load(&self) -> usize {
-        let shared = &self.totals[..self.shared_loads().len()];
-        levels::detailed(shared.iter().map(Vec::as_slice))
-    }
-
-    /// Reads the calls between handlers at the load that the report describes in detail. Restoring the placement took
-    /// some time, in which the last traces were stored.
-    async fn read_calls(&mut self) {
-        let load = self.detailed_load();
-        let api = self.meter.api().expect("a comparison has an API");
-        for (totals, queries) in self.totals[load].iter_mut().zip(&mut self.queries) {
-            totals.queries = std::mem::take(queries);
-        }
-        for totals in &mut self.totals[load] {
-            match edges::read(api, &totals.periods, &mut totals.statements).await {
-                Ok(calls) => totals.calls = Some(calls),
-                Err(error) => {
-                    self.notes
-                        .push(format!("the calls between handlers could not be read: {error:#}"));
-                    return;
-                }
-            }
-        }
-    }
-
-    fn report(self, layout: RoundPlan, sampling: String) -> Report {
-        let options = &self.compare.options;
-        let plan = self.plan(layout);
-        let operations = &self.prepared.operations;
-        let loads = self.shared_loads();
-        // Operations are compared at one load.
-        let questions = loads.len() * Comparison::METRICS + operations.len();
-        let levels = loads.iter().zip(&self.totals);
-        let mut levels: Vec<Level> = levels
-            .map(|(load, totals)| Level::new(*load, totals, questions))
-            .collect();
-        let knee = self.compare.slo.as_ref().map(|slo| self.knees(slo));
-        let detailed = self.detailed_load();
-        let totals = &self.totals[detailed];
-        let level = &mut levels[detailed];
-        let focus = self.compare.focus.as_ref();
-        for (comparison, other) in level.comparisons.iter_mut().zip(&totals[1..]) {
-            // The answer of a focus is about its operations only. It is also given if the run is spoiled, with a warning.
-            if !level.limited || focus.is_some() {
-                let questions = focus.map_or(questions, |focus| focus.operations.len().max(1));
-                comparison.compare_operations(&totals[0], other, operations, questions);
-            }
-        }
-        let complete = totals
-            .iter()
-            .map(|totals| totals.blocks.len())
-            .min()
-            .unwrap_or_default();
-        let mut report = Report {
-            schema: SCHEMA,
-            run: None,
-            scenario: options.scenario.name.clone(),
-            target: options.target.clone(),
-            rate_per_s: levels[detailed].rate_per_s,
-            arrivals: options.arrivals,
-            seed: options.seed,
-            rounds: complete,
-            block_seconds: layout.block.as_secs_f64(),
-            placements: totals
-                .iter()
-                .map(|totals| PlacementResult::new(totals, operations))
-                .collect(),
-            comparisons: levels[detailed].comparisons.clone(),
-            levels,
-            knee,
-            peak: None,
-            generator: Generator::assess(totals, self.threads, options.users),
-            sampling,
-            machine: self.prepared.machine,
-            bare_round_trip_ns: None,
-            thresholds: Vec::new(),
-            interrupted: self.stop.is_stopped(),
-            notes: self.notes,
-            plan: Some(plan),
-            operation_calls: Vec::new(),
-            baseline: None,
-        };
-        report.notes.extend(caveats(&report));
-        check_thresholds(&mut report, &options.thresholds);
-        report
     }
 }
 

@@ -28,7 +28,7 @@ use crate::node::query_counter::QueryCounter;
 use crate::node::server_stats::ServerStats;
 use crate::reports::peak::{PeakReport, PeakSide};
 use crate::reports::plan::{Measurement, PeakPlan, RunPlan};
-use crate::reports::report::{PlacementResult, Report, SCHEMA};
+use crate::reports::report::{PlacementResult, Report};
 use crate::statistics::bottleneck::Generator;
 use crate::statistics::totals::PlacementTotals;
 use crate::stop::Stop;
@@ -124,7 +124,7 @@ impl Run<'_> {
         let mut queries = QueryCounter::start(self.server.meter.api()).await;
         let mut queues = self.open_queues();
         let fallbacks = FallbackCounter::start_if(self.server.meter.api()).await;
-        let outcome = self.send(&name, scenario, queues.as_mut()).await?;
+        let outcome = self.send(&name, scenario.clone(), queues.as_mut()).await?;
         if let Some(queues) = &mut queues {
             (self.sink)(&Event::Phase(format!("{name} · waiting for empty queues")));
             queues.read_until_empty(self.stop).await;
@@ -132,7 +132,7 @@ impl Run<'_> {
         let mut totals = PlacementTotals::new(&name, operations.len());
         totals.add_block(&outcome, 0);
         if let Some(api) = self.server.meter.api() {
-            totals.calls = edges::read(api, &totals.periods, &mut totals.statements)
+            totals.calls = edges::read(api, &scenario, &totals.periods, &mut totals.statements)
                 .await
                 .ok();
             queries.add_to(api, &mut totals.queries).await;
@@ -178,18 +178,15 @@ impl Run<'_> {
             scenario: Arc::new(scenario),
             ..(*self.prepared.work).clone()
         };
+        let times = (
+            Duration::from_nanos(self.plan.warmup_ns),
+            Duration::from_nanos(self.plan.duration_ns()),
+        );
         let plan = OpenLoopPlan {
-            work: Arc::new(work),
-            seed: self.options.seed,
-            arrivals: self.options.arrivals,
-            rate_per_s: self.plan.rate_per_s,
-            warmup: Duration::from_nanos(self.plan.warmup_ns),
-            duration: Duration::from_nanos(self.plan.duration_ns()),
             peak: Some(self.plan.peak()),
-            drain_max: None,
-            users_max: self.options.users,
-            threads: self.threads,
-            label: name.to_owned(),
+            ..self
+                .options
+                .open_loop(&Arc::new(work), name, self.plan.rate_per_s, times)
         };
         let mut sending = pin!(open_loop::run(
             &plan,
@@ -215,14 +212,9 @@ impl Run<'_> {
     fn report(self) -> Report {
         let peak = self.plan.peak();
         let seconds = |ns: u64| Duration::from_nanos(ns).as_secs_f64();
-        let plan = Measurement::Peak(self.plan.clone());
+        let plan = RunPlan::new(self.options, Measurement::Peak(self.plan.clone()));
         let mut report = Report {
-            schema: SCHEMA,
-            scenario: self.options.scenario.name.clone(),
-            target: self.options.target.clone(),
             rate_per_s: self.plan.rate_per_s,
-            arrivals: self.options.arrivals,
-            seed: self.options.seed,
             block_seconds: self
                 .totals
                 .iter()
@@ -237,11 +229,9 @@ impl Run<'_> {
             }),
             generator: Generator::assess(&self.totals, self.threads, self.options.users),
             sampling: self.server.sampling,
-            machine: self.prepared.machine,
             interrupted: self.stop.is_stopped(),
             notes: self.notes,
-            plan: Some(RunPlan::new(self.options, plan)),
-            ..Report::default()
+            ..Report::new(self.options, plan, self.prepared.machine)
         };
         check_thresholds(&mut report, &self.options.thresholds);
         report

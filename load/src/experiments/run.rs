@@ -41,12 +41,56 @@ pub struct Options {
     pub scenario: Scenario,
     /// Distribution of the arrivals.
     pub arrivals: Arrivals,
-    /// Limit of virtual users, and so of connections and requests in flight.
+    /// Number of virtual users. Each has a connection and at most one request in flight.
     pub users: usize,
+    /// True if an open loop adds users when all are busy.
+    pub adds_users: bool,
     /// Seed of the schedule, the block order and the resampling.
     pub seed: u64,
     /// Thresholds to check.
     pub thresholds: Vec<Threshold>,
+}
+
+impl Options {
+    /// Returns an open loop that records `duration` after a `warmup`.
+    pub(crate) fn open_loop(
+        &self,
+        work: &Arc<Workload>,
+        label: &str,
+        rate_per_s: f64,
+        (warmup, duration): (Duration, Duration),
+    ) -> OpenLoopPlan {
+        OpenLoopPlan {
+            work: Arc::clone(work),
+            seed: self.seed,
+            arrivals: self.arrivals,
+            rate_per_s,
+            warmup,
+            duration,
+            peak: None,
+            drain_max: None,
+            users: self.users,
+            adds_users: self.adds_users,
+            threads: worker_thread::thread_count(),
+            label: label.to_owned(),
+        }
+    }
+}
+
+impl Report {
+    /// Returns a report of a run with the given options, without results.
+    pub(crate) fn new(options: &Options, plan: RunPlan, machine: Machine) -> Self {
+        Self {
+            schema: SCHEMA,
+            scenario: options.scenario.name.clone(),
+            target: options.target.clone(),
+            arrivals: options.arrivals,
+            seed: options.seed,
+            machine,
+            plan: Some(plan),
+            ..Self::default()
+        }
+    }
 }
 
 impl RunPlan {
@@ -71,6 +115,7 @@ impl RunPlan {
             secrets: redacted.names,
             arrivals: options.arrivals,
             users: options.users,
+            adds_users: options.adds_users,
             seed: options.seed,
             schedule_hash: schedule_hash(&options.scenario, options.arrivals, options.seed, &measurement),
             measurement,
@@ -105,20 +150,8 @@ pub async fn run(
         humantime::format_duration(duration)
     );
     sink(&Event::Phase(text));
-    let threads = worker_thread::thread_count();
-    let plan = OpenLoopPlan {
-        work: Arc::clone(&prepared.work),
-        seed: options.seed,
-        arrivals: options.arrivals,
-        rate_per_s,
-        warmup,
-        duration,
-        peak: None,
-        drain_max: None,
-        users_max: options.users,
-        threads,
-        label: name.clone(),
-    };
+    let plan = options.open_loop(&prepared.work, &name, rate_per_s, (warmup, duration));
+    let threads = plan.threads;
     // The statements of the setup are not those of the mix.
     plan.work
         .set_up_threads(options.users, threads, stop, sink)
@@ -130,7 +163,7 @@ pub async fn run(
     totals.add_block(&outcome, 0);
     if let Some(api) = meter.api() {
         // Without traces, the report leaves out the calls between handlers.
-        totals.calls = edges::read(api, &totals.periods, &mut totals.statements)
+        totals.calls = edges::read(api, &options.scenario, &totals.periods, &mut totals.statements)
             .await
             .ok();
         queries.add_to(api, &mut totals.queries).await;
@@ -138,23 +171,16 @@ pub async fn run(
     }
     let placement = PlacementResult::new(&totals, &prepared.operations);
     let generator = Generator::assess(std::slice::from_ref(&totals), threads, options.users);
-    notes.extend(placement.overload_note(&generator));
+    let plan = RunPlan::single(options, rate_per_s, warmup, duration);
     let mut report = Report {
-        schema: SCHEMA,
-        scenario: options.scenario.name.clone(),
-        target: options.target.clone(),
         rate_per_s,
-        arrivals: options.arrivals,
-        seed: options.seed,
         block_seconds: outcome.seconds,
         placements: vec![placement],
         generator,
         sampling,
-        machine: prepared.machine,
         interrupted: outcome.interrupted,
         notes,
-        plan: Some(RunPlan::single(options, rate_per_s, warmup, duration)),
-        ..Report::default()
+        ..Report::new(options, plan, prepared.machine)
     };
     check_thresholds(&mut report, &options.thresholds);
     Ok(report)
@@ -174,7 +200,16 @@ pub(crate) async fn prepare(options: &Options) -> anyhow::Result<Prepared> {
         .context("find the target")?;
     let machine = Machine::detect(target.is_loopback());
     Workload::bind_by_reflection(&options.scenario, &target).await?;
-    let values = VariableValues::load(&options.scenario, &target).await?;
+    let values = match VariableValues::load(&options.scenario, &target).await {
+        Ok(values) => values,
+        Err(error) => match active_faults(options).await.as_slice() {
+            [] => return Err(error),
+            faults => bail!(
+                "{error:#}. Injected faults are active: {}. Start the load before the fault, or end it",
+                faults.join("; ")
+            ),
+        },
+    };
     let operations = options
         .scenario
         .operations
@@ -192,6 +227,19 @@ pub(crate) async fn prepare(options: &Options) -> anyhow::Result<Prepared> {
         operations,
         machine,
     })
+}
+
+/// Describes the injected faults of the target. There are none if it is no Cleave with the given API.
+pub async fn active_faults(options: &Options) -> Vec<String> {
+    let api = Api::new(&options.server);
+    let faults = async {
+        api.check_target(&options.target).await?;
+        api.faults().await
+    };
+    let faults = faults.await.unwrap_or_default().into_iter();
+    faults
+        .map(|active| format!("{}: {}", active.handler, active.fault))
+        .collect()
 }
 
 /// Access to the server behind a target. Without an API, its stats are unknown.
@@ -241,7 +289,8 @@ async fn open_api(server: &Client, target: &Target) -> anyhow::Result<(Api, Stri
     Ok((api, placement, status.sampling))
 }
 
-/// Checks the thresholds. A threshold for a placement that did not run is missed.
+/// Checks the thresholds. A threshold for a placement that did not run is missed, and so is each one of a run that was
+/// cut short.
 pub(crate) fn check_thresholds(report: &mut Report, thresholds: &[Threshold]) {
     for threshold in thresholds {
         let checked = threshold.check(&report.placements);
@@ -249,6 +298,14 @@ pub(crate) fn check_thresholds(report: &mut Report, thresholds: &[Threshold]) {
             report.thresholds.push(threshold.not_evaluated());
         }
         report.thresholds.extend(checked);
+    }
+    for checked in report
+        .thresholds
+        .iter_mut()
+        .filter(|checked| checked.held && report.interrupted)
+    {
+        checked.held = false;
+        checked.found.push_str(", but the run was cut short");
     }
 }
 

@@ -205,7 +205,7 @@ impl Run<'_> {
             );
         } else if visits < VISITS_MIN {
             notes.push(format!(
-                "state in instances needs at least {VISITS_MIN} visits to be found; set --visits"
+                "state in instances needs at least {VISITS_MIN} visits to be found"
             ));
         }
         let untraced = analysis::count_untraced(&self.observations);

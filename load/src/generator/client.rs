@@ -15,6 +15,7 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use http::header::HeaderValue;
 use http::uri::{Authority, Uri};
+use rustix::io::Errno;
 use tokio::net::TcpStream;
 
 pub use connection::Connection;
@@ -127,9 +128,13 @@ impl Target {
             } else {
                 Ok(connecting.await)
             };
-            if let Ok(Ok(stream)) = connected {
-                self.preferred_address.store(index, Ordering::Relaxed);
-                return Ok(stream);
+            match connected.map(|opened| opened.map_err(|error| Errno::from_io_error(&error))) {
+                Ok(Ok(stream)) => {
+                    self.preferred_address.store(index, Ordering::Relaxed);
+                    return Ok(stream);
+                }
+                Ok(Err(Some(Errno::MFILE | Errno::NFILE))) => return Err(Failure::OpenFiles),
+                _ => {}
             }
         }
         Err(Failure::Connect)
@@ -141,6 +146,8 @@ impl Target {
 pub enum Failure {
     /// No connection could be opened.
     Connect,
+    /// The load generator could not open another file for a connection.
+    OpenFiles,
     /// The connection broke before the response was complete.
     Broken,
     /// No response within the timeout.
@@ -173,6 +180,7 @@ impl Failure {
     pub fn kind(&self) -> &str {
         match self {
             Self::Connect => "connect",
+            Self::OpenFiles => "open files",
             Self::Broken => "broken",
             Self::Timeout => "timeout",
             Self::Status(_) => "status",
@@ -188,6 +196,7 @@ impl fmt::Display for Failure {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Connect => out.write_str("no connection"),
+            Self::OpenFiles => out.write_str("the load generator has too many open files"),
             Self::Broken => out.write_str("the connection broke"),
             Self::Timeout => out.write_str("no response in time"),
             Self::Status(status) => out.write_str(&describe_status(*status)),

@@ -1,17 +1,19 @@
 //! Open-loop run: sends requests on schedule without waiting for responses.
 //!
-//! Every arrival has an intended time. If all users are busy, it waits for one, is sent late and is counted as queued.
-//! Its response time still counts from the intended time. No arrival is dropped, and no memory grows: the schedule
-//! itself is the queue. Warm-up arrivals are sent but not recorded. If the plan limits the time after its end, operations
-//! that are still waiting then are recorded as unsent.
+//! Every arrival has an intended time. If all users are busy and none may be added, it waits for one, is sent late and
+//! is counted as queued. Its response time still counts from the intended time. No arrival is dropped, and no memory
+//! grows: the schedule itself is the queue. Warm-up arrivals are sent but not recorded. If the plan limits the time after
+//! its end, operations that are still waiting then are recorded as unsent.
 
 mod users;
 
+use std::iter::StepBy;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
+use cleave_core::open_files;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::MissedTickBehavior;
@@ -35,6 +37,14 @@ const START_DELAY: Duration = Duration::from_millis(20);
 const TIMER: &str = "use the timer";
 /// Salt that makes the warm-up's seed differ from the run's.
 const WARMUP: u64 = 0x5741_524D;
+/// Largest number of users.
+pub const USERS_MAX: usize = 10_000;
+/// Open files that added users leave to the rest of the process.
+const FILES_RESERVED: u64 = 64;
+/// Number of equal parts of the recorded time. Their variation shows how precise the figures of one block are.
+pub const PARTS: u32 = 8;
+/// Shortest part at whose end the meter is read. Readings cost the target some CPU time.
+const PART_MIN: Duration = Duration::from_millis(500);
 
 /// One open-loop run.
 #[derive(Debug, Clone)]
@@ -55,8 +65,10 @@ pub struct OpenLoopPlan {
     pub peak: Option<Peak>,
     /// Time after the end in which late operations are still sent. `None` means until all are sent.
     pub drain_max: Option<Duration>,
-    /// Limit of virtual users, and so of connections and requests in flight.
-    pub users_max: usize,
+    /// Number of virtual users at the start. Each has a connection and at most one request in flight.
+    pub users: usize,
+    /// True if users are added when all are busy, up to [`USERS_MAX`] and the limit of open files.
+    pub adds_users: bool,
     /// Number of generator threads.
     pub threads: usize,
     /// Label in progress output.
@@ -70,6 +82,8 @@ pub struct OpenLoopOutcome<R> {
     pub recorder: Recorder,
     /// Reading of the meter at the end of the warm-up.
     pub before: R,
+    /// Readings of the meter between the [`PARTS`], unless these are short.
+    pub during: Vec<R>,
     /// Reading of the meter after the last response.
     pub after: R,
     /// Time from the end of the warm-up to the last response.
@@ -101,7 +115,7 @@ pub async fn run<M: Meter>(
     sink: &Sink,
 ) -> anyhow::Result<OpenLoopOutcome<M::Reading>> {
     plan.work
-        .set_up_threads(plan.users_max, plan.threads, stop, sink)
+        .set_up_threads(plan.users, plan.threads, stop, sink)
         .await?;
     let progress = Window::default();
     let start_line = Arc::new(StartLine::new(plan.threads + 1, START_DELAY));
@@ -118,17 +132,19 @@ pub async fn run<M: Meter>(
         }
     };
     let measured = start + plan.warmup;
-    let mut before = None;
+    let part = plan.duration / PARTS;
+    let (mut readings, wanted) = (Vec::new(), if part >= PART_MIN { PARTS as usize } else { 1 });
     let mut recorder = Recorder::new(plan.work.scenario.operations.len());
     let mut ticks = tokio::time::interval_at((start + Duration::from_secs(1)).into(), Duration::from_secs(1));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
     loop {
+        let next_reading = measured + part * readings.len() as u32;
         tokio::select! {
             worker = workers.join_next() => match worker {
                 Some(worker) => recorder.merge_thread(&worker.context("join a load thread")??),
                 None => break,
             },
-            _ = tokio::time::sleep_until(measured.into()), if before.is_none() => before = Some(meter.read().await),
+            _ = tokio::time::sleep_until(next_reading.into()), if readings.len() < wanted => readings.push(meter.read().await),
             _ = ticks.tick() => {
                 let now = Instant::now();
                 sink(&Event::Second(progress.take(&plan.label, now.saturating_duration_since(start), now < measured)));
@@ -139,10 +155,19 @@ pub async fn run<M: Meter>(
     let ended = Instant::now();
     let elapsed = ended.saturating_duration_since(measured);
     let recorded = if interrupted { elapsed.min(plan.duration) } else { plan.duration };
+    let length = ended.saturating_duration_since(start);
+    // A short block has no whole second to report.
+    if length < Duration::from_secs(1) && !plan.duration.is_zero() {
+        sink(&Event::Second(
+            progress.take(&plan.label, length, false).per_second(),
+        ));
+    }
     let after = meter.read_at_end().await;
+    let mut readings = readings.into_iter();
     Ok(OpenLoopOutcome {
         recorder,
-        before: before.unwrap_or_else(|| after.clone()),
+        before: readings.next().unwrap_or_else(|| after.clone()),
+        during: readings.collect(),
         after,
         // A stop during the warm-up comes before the measured time.
         period: measured.min(ended)..ended,
@@ -178,7 +203,7 @@ async fn run_thread(
     stop: Stop,
     progress: Window,
 ) -> anyhow::Result<Recorder> {
-    let sessions = plan.work.connect(user_numbers(&plan, index), &stop).await;
+    let sessions = plan.work.connect(user_numbers(&plan, index).0, &stop).await;
     let recorder = Recorder::new(plan.work.scenario.operations.len());
     let start = start_line.wait().await;
     let window = start + plan.warmup..start + plan.warmup + plan.duration;
@@ -239,11 +264,13 @@ fn due(plan: &OpenLoopPlan, length: Duration) -> Due {
         })
 }
 
-/// Returns the numbers of the users of one thread.
-fn user_numbers(plan: &OpenLoopPlan, index: usize) -> impl ExactSizeIterator<Item = u64> + use<> {
-    let threads = plan.threads;
-    let count = worker_thread::users_per_thread(plan.users_max, threads);
-    (0..count).map(move |user| (user * threads + index) as u64)
+/// Returns the numbers of the first users of one thread, and of those that it may add.
+fn user_numbers(plan: &OpenLoopPlan, index: usize) -> (StepBy<Range<u64>>, StepBy<Range<u64>>) {
+    let initial = (worker_thread::users_per_thread(plan.users, plan.threads) * plan.threads) as u64;
+    let files = open_files::limit().saturating_sub(FILES_RESERVED);
+    let most = if plan.adds_users { files.min(USERS_MAX as u64) } else { 0 };
+    let own = |from: u64, to: u64| (from + index as u64..to).step_by(plan.threads);
+    (own(0, initial), own(initial, most))
 }
 
 /// Sends every `threads`-th arrival; one per thread.
@@ -272,7 +299,12 @@ impl Sender {
     /// Sends all operations and waits for their responses.
     async fn send_all(&mut self, sessions: Vec<Session>) -> anyhow::Result<()> {
         let mut pacer = Pacer::open().context(TIMER)?;
-        let mut users = Users::start(sessions, &self.plan.work, &self.records);
+        let mut users = Users::start(
+            sessions,
+            user_numbers(&self.plan, self.index).1,
+            &self.plan.work,
+            &self.records,
+        );
         let mut ready_since = self.start;
         let window = self.records.window.clone();
         for (arrival, due, is_recorded) in arrivals(&self.plan, self.start, self.index) {
@@ -286,6 +318,7 @@ impl Sender {
                 arrival,
                 due,
                 is_recorded,
+                is_unloaded: users.are_mostly_idle(),
             };
             if is_recorded && !self.is_over() {
                 let late = Instant::now().saturating_duration_since(due.max(ready_since));
@@ -325,8 +358,8 @@ impl Sender {
         self.last_send().is_some_and(|last| Instant::now() >= last)
     }
 
-    /// Returns the user that has been idle longest, or else the next one that becomes idle. Returns `None` if nothing may
-    /// be sent any more.
+    /// Returns the user that has been idle longest, or else a new one or the next one that becomes idle. Returns `None`
+    /// if nothing may be sent any more.
     async fn wait_for_user(
         &self,
         users: &mut Users,
@@ -335,8 +368,12 @@ impl Sender {
         if self.is_over() {
             return Ok(None);
         }
-        if let Some(user) = users.take_idle() {
-            return Ok(Some(user));
+        let idle = users.take_idle().or_else(|| {
+            users.add();
+            users.take_idle()
+        });
+        if idle.is_some() {
+            return Ok(idle);
         }
         let user = tokio::select! {
             user = users.next_idle() => user?,
@@ -357,6 +394,7 @@ impl Sender {
             end: now,
             retries: 0,
             outcome: Err(Failure::Unsent),
+            trace_id: None,
         };
         if operation.is_recorded {
             let mut recorder = self.records.recorder.lock();

@@ -38,6 +38,19 @@ pub struct Second {
     pub p99_ns: Option<u64>,
 }
 
+impl Second {
+    /// Converts the counts of a whole block that was shorter than a second.
+    #[must_use]
+    pub fn per_second(self) -> Self {
+        let rate = |count: u64| (count as f64 / self.elapsed.as_secs_f64()).round() as u64;
+        Self {
+            requests: rate(self.requests),
+            errors: rate(self.errors),
+            ..self
+        }
+    }
+}
+
 impl fmt::Display for Event {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

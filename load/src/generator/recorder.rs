@@ -5,11 +5,12 @@
 //! server that hangs would look fast. A request that was never sent is a timeout without service time. Other failures
 //! are only counted, because a fast error page is not a fast response.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
+use protocol::TraceId;
 
 use crate::generator::client::Failure;
 use crate::generator::timeline::Timeline;
@@ -17,6 +18,8 @@ use crate::generator::timeline::Timeline;
 /// Longest recorded duration: one hour. Longer ones are recorded as this.
 const NANOS_MAX: u64 = 3_600_000_000_000;
 const DIGITS: u8 = 3;
+/// Largest number of requests whose trace ids are kept, the newest ones.
+const TRACE_IDS_MAX: usize = 20_000;
 /// Largest share of shed requests with which the times of the others are compared.
 pub const SHED_SHARE_MAX: f64 = 0.01;
 
@@ -43,6 +46,15 @@ pub struct Sample {
     pub retries: u32,
     /// Success, or the reason of the failure, of the last attempt.
     pub outcome: Result<(), Failure>,
+    /// Trace of a successful request to a Cleave. The server may not have stored it.
+    pub trace_id: Option<TraceId>,
+}
+
+/// The step of an operation that a request belongs to, by their indexes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct StepIndex {
+    pub operation: usize,
+    pub step: usize,
 }
 
 /// Stats of the requests of one operation.
@@ -99,6 +111,12 @@ pub struct Recorder {
     pub response: Histogram<u64>,
     /// End − sent, in ns.
     pub service: Histogram<u64>,
+    /// End − sent, in ns, of requests that began while most users were idle, also in the warm-up.
+    pub unloaded_service: Histogram<u64>,
+    /// Largest number of users of a block. Only an open loop counts them.
+    pub users: usize,
+    /// Traces of the newest successful requests of a block.
+    pub trace_ids: VecDeque<(TraceId, StepIndex)>,
     /// Sent − intended, in ns, of first requests only.
     pub queue_delay: Histogram<u64>,
     /// Lateness caused by the generator itself, in ns, without the wait for a free user.
@@ -117,8 +135,9 @@ impl Recorder {
     /// unexpected status counts as a refusal, because an application can report a shed call with any.
     pub fn served(&self) -> u64 {
         let failures = self.failures.iter();
-        let unserved =
-            failures.filter(|(failure, _)| matches!(failure, Failure::Unsent | Failure::Status(_)));
+        let unserved = failures.filter(|(failure, _)| {
+            matches!(failure, Failure::Unsent | Failure::OpenFiles | Failure::Status(_))
+        });
         self.requests - unserved.map(|(_, count)| count).sum::<u64>()
     }
 
@@ -159,6 +178,9 @@ impl Recorder {
             queued: 0,
             response: histogram(),
             service: histogram(),
+            unloaded_service: histogram(),
+            users: 0,
+            trace_ids: VecDeque::new(),
             queue_delay: histogram(),
             schedule_error: histogram(),
             busy: None,
@@ -176,8 +198,14 @@ impl Recorder {
 
     /// Records the requests of one operation.
     pub fn record_operation(&mut self, samples: &[Sample]) {
-        for sample in samples {
+        for (step, sample) in samples.iter().enumerate() {
             self.record(sample);
+            let operation = sample.operation;
+            self.trace_ids
+                .extend(sample.trace_id.map(|id| (id, StepIndex { operation, step })));
+            if self.trace_ids.len() > TRACE_IDS_MAX {
+                self.trace_ids.pop_front();
+            }
         }
         if let (Some(first), Some(last)) = (samples.first(), samples.last())
             && is_timed(&last.outcome)
@@ -224,7 +252,7 @@ impl Recorder {
         self.schedule_error.saturating_record(nanos(late));
     }
 
-    /// Adds the records of another recorder of the same scenario, without its timeline and its use of a CPU.
+    /// Adds the records of another recorder of the same scenario, without its timeline, its traces and its use of a CPU.
     pub fn merge(&mut self, other: &Self) {
         self.requests += other.requests;
         self.errors += other.errors;
@@ -237,6 +265,8 @@ impl Recorder {
         }
         add(&mut self.response, &other.response);
         add(&mut self.service, &other.service);
+        add(&mut self.unloaded_service, &other.unloaded_service);
+        self.users = self.users.max(other.users);
         add(&mut self.queue_delay, &other.queue_delay);
         add(&mut self.schedule_error, &other.schedule_error);
         for (mine, theirs) in self.operations.iter_mut().zip(&other.operations) {
@@ -249,7 +279,10 @@ impl Recorder {
 
     /// Adds the records of another thread of the same block.
     pub fn merge_thread(&mut self, other: &Self) {
+        let users = self.users + other.users;
         self.merge(other);
+        self.users = users;
+        self.trace_ids.extend(&other.trace_ids);
         self.busy = self.busy.into_iter().chain(other.busy).reduce(f64::max);
         if let Some(theirs) = &other.timeline {
             match &mut self.timeline {
@@ -294,6 +327,7 @@ mod tests {
             end: at(end_ms),
             retries: 0,
             outcome,
+            trace_id: None,
         }
     }
 

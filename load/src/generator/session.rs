@@ -24,6 +24,8 @@ pub struct Session {
     /// Body of the last response, kept to reuse its memory.
     pub body: Vec<u8>,
     pub state: UserState,
+    /// True from the first request on.
+    pub has_begun: bool,
     /// Where the state is kept when the session ends.
     kept: Option<Arc<Mutex<UserState>>>,
 }
@@ -38,6 +40,7 @@ impl Session {
             timeout: RequestTimeout::default(),
             body: Vec::new(),
             state: UserState::default(),
+            has_begun: false,
             kept: None,
         }
     }

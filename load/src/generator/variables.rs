@@ -5,7 +5,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 
 use crate::generator::client::Target;
 use crate::generator::session::Session;
@@ -15,6 +15,8 @@ use crate::model::schedule::splitmix64;
 
 /// Limit of values read from one page.
 const DISCOVERED_MAX: usize = 10_000;
+/// Number of times that a page is requested while it fails. A target may fail only some of its requests.
+const TRIES: usize = 10;
 
 /// Selects the values of variables.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -109,10 +111,18 @@ async fn discover(work: &Workload, discovery: &Discovery) -> anyhow::Result<Vec<
         work.set_up_first_user().await?;
     }
     let mut session = Session::new(0);
-    let status = match work.exchange(&mut session, step, 0).await {
-        Ok(response) => response.status,
-        Err(failure) => bail!("`{url}`: {failure}; is the target running? --target names another one"),
+    let mut tries = 1..TRIES;
+    let status = loop {
+        match work.exchange(&mut session, step, 0).await {
+            Ok(response) if response.status.is_server_error() && tries.next().is_some() => {}
+            Ok(response) => break response.status,
+            Err(failure) => bail!("`{url}`: {failure}; is the target running? --target names another one"),
+        }
     };
+    ensure!(
+        !status.is_server_error(),
+        "`{url}` answers {status}, but the scenario needs values from this page"
+    );
     let values = attribute_values(&String::from_utf8_lossy(&session.body), attribute);
     let reason = match (status.is_success(), values.is_empty()) {
         (true, false) => return Ok(values.into_iter().map(Value::text).collect()),

@@ -17,6 +17,8 @@ use crate::generator::variables::{Draw, VariableValues};
 use crate::model::scenario::{Scenario, Step, Template, Value};
 use crate::model::schedule::Arrival;
 
+pub use setup::CONCURRENT_USERS;
+
 /// The scenario and its target, shared by all threads of a run.
 #[derive(Debug, Clone)]
 pub struct Workload {
@@ -59,7 +61,8 @@ impl Workload {
                 sent,
                 end,
                 retries,
-                outcome,
+                trace_id: outcome.as_ref().ok().and_then(Response::trace_id),
+                outcome: outcome.map(drop),
             });
             if has_failed {
                 return;
@@ -69,14 +72,14 @@ impl Workload {
     }
 
     /// Sends the request of a step, and checks its response.
-    async fn request(&self, session: &mut Session, step: &Step, draw: Draw) -> Result<(), Failure> {
+    async fn request(&self, session: &mut Session, step: &Step, draw: Draw) -> Result<Response, Failure> {
         let response = self.send(session, step, draw, step.reads_body()).await?;
         if !step.expect.allows(response.code()) {
             return Err(Failure::Status(response.code()));
         }
         match &step.expect.contains {
             Some(text) if !contains(&session.body, text.as_bytes()) => Err(Failure::Body),
-            _ => self.inspect(step, &response, session),
+            _ => self.inspect(step, &response, session).map(|()| response),
         }
     }
 
@@ -98,7 +101,7 @@ impl Workload {
         needs_body: bool,
     ) -> Result<Response, Failure> {
         let variables = &self.scenario.variables;
-        if session.state.values.is_empty() {
+        if !std::mem::replace(&mut session.has_begun, true) {
             if draw != Draw::Setup {
                 session.resume(&self.scenario.users);
             }

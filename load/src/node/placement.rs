@@ -77,7 +77,8 @@ pub struct PlacementSwitch {
     active: Option<usize>,
     /// True if handlers may run in child processes now.
     has_children: bool,
-    longest: Duration,
+    /// Total time and number of the placement changes so far.
+    switches: (Duration, u32),
 }
 
 impl PlacementSwitch {
@@ -90,7 +91,7 @@ impl PlacementSwitch {
                 .collect(),
             active: None,
             has_children: has_children(&found),
-            longest: Duration::ZERO,
+            switches: (Duration::ZERO, 0),
             found,
         }
     }
@@ -100,9 +101,9 @@ impl PlacementSwitch {
         self.active
     }
 
-    /// Returns the longest time of a placement change so far.
-    pub fn longest_switch(&self) -> Duration {
-        self.longest
+    /// Returns the average time of a placement change so far.
+    pub fn usual_switch(&self) -> Duration {
+        self.switches.0 / self.switches.1.max(1)
     }
 
     /// Returns true if a side has network emulation on any edge.
@@ -157,7 +158,7 @@ impl PlacementSwitch {
         let is_placed = is_placed.with_context(|| format!("apply the placement `{name}`"))?;
         if is_placed {
             self.has_children = has_children(placement);
-            self.longest = self.longest.max(began.elapsed());
+            self.switches = (self.switches.0 + began.elapsed(), self.switches.1 + 1);
         }
         Ok(is_placed)
     }

@@ -2,6 +2,7 @@
 
 mod description;
 
+use common::statistics::Verdict;
 use serde::{Deserialize, Serialize};
 
 /// Comparison of a run with a baseline.
@@ -12,6 +13,9 @@ pub struct RunDiff {
     pub baseline: String,
     /// Number of runs in the baseline.
     pub runs: usize,
+    /// Largest slowdown that is no regression, as a share. Absent in reports that do not name it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tolerance: Option<f64>,
     /// Compared metrics of each placement.
     pub placements: Vec<PlacementDiff>,
     /// Edges with another number of calls per operation.
@@ -43,8 +47,17 @@ pub struct MetricDiff {
     pub baseline: f64,
     /// Value of this run.
     pub run: f64,
-    /// Ends of the interval of run − baseline. All intervals of a comparison together hold with 95 % probability.
-    pub interval: (f64, f64),
+    /// Ends of the 95 % interval of run − baseline, from the variation within the runs. `None` if they are too short.
+    pub interval: Option<(f64, f64)>,
+    /// Standard deviation between the runs of the baseline, as a share of their mean. Absent if they are too few.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub between_runs: Option<f64>,
+    /// The same as `change`, but it also tells "the same" from "not decided".
+    pub verdict: Verdict,
+    /// With `equivalent`, the share within which the runs are the same. With `inconclusive`, the smallest change that
+    /// they could detect.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub resolution: Option<f64>,
     /// Meaning of the difference.
     pub change: Change,
 }

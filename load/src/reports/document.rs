@@ -1,13 +1,17 @@
 //! A report as headings, paragraphs, tables and charts, independent of its format.
 //!
-//! `text` writes it for a terminal, `html` as a single page and `markdown` for a pull request. All text is plain text;
-//! each format escapes it. Charts and figures are only in HTML, so sentences and tables must have the same facts.
+//! `text` writes all of it for a terminal, and `screen` what fits on one screen. `html` writes a single page, and
+//! `markdown` a comment for a pull request. All text is plain text; each format escapes it. Charts are only in HTML, so
+//! sentences and tables must have the same facts.
 
+mod bars;
 mod chart;
 mod html;
 mod markdown;
+mod screen;
 mod text;
 
+pub use bars::{Bar, BarGroup, BarPart};
 pub use chart::{Axis, Chart, Series, Style};
 
 /// A report.
@@ -17,27 +21,16 @@ pub struct Document {
     pub title: String,
     /// What a reader must know before trusting the title.
     pub warnings: Vec<String>,
-    /// The parts of the answer, as a list.
-    pub answers: Vec<String>,
-    /// The rest of the answer, in a few sentences.
+    /// Options of the command that would help. Only a terminal shows them.
+    pub options: Vec<&'static str>,
+    /// The picture of the answer, the most important group first.
+    pub bars: Vec<BarGroup>,
+    /// The rest of the answer, the most important sentence first.
     pub summary: Vec<String>,
     /// How the result was measured, in one line.
     pub details: String,
-    /// The most important numbers, which only HTML shows.
-    pub figures: Vec<Figure>,
     /// The parts of the report, the most important first.
     pub sections: Vec<Section>,
-}
-
-/// A number that readers see first.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Figure {
-    /// What it is.
-    pub label: String,
-    /// The number with its unit.
-    pub value: String,
-    /// Further numbers behind it.
-    pub note: String,
 }
 
 /// One part of a report.
@@ -49,7 +42,7 @@ pub struct Section {
     /// Its chart, which only HTML shows.
     pub chart: Option<Chart>,
     pub table: Option<Table>,
-    /// True for a part that few readers need. Text leaves it out and Markdown folds it.
+    /// True for a part that few readers need. One screen leaves it out, and HTML and Markdown fold it.
     pub is_detail: bool,
 }
 
@@ -75,8 +68,6 @@ pub struct Cell {
     pub text: String,
     /// Its meaning, which HTML shows as a colour. The text must express it too.
     pub tone: Tone,
-    /// Length of a bar behind the text, in percent of the cell. Only HTML shows it.
-    pub bar_percent: u8,
 }
 
 /// Meaning of a cell.
@@ -96,7 +87,12 @@ pub enum Tone {
 }
 
 impl Document {
-    /// Renders the document for a terminal with 100 columns.
+    /// Renders the most important parts for a terminal with 24 lines and 80 columns.
+    pub fn to_screen(&self) -> String {
+        screen::render(self)
+    }
+
+    /// Renders the whole document for a terminal with 100 columns.
     pub fn to_text(&self) -> String {
         text::render(self)
     }
@@ -118,6 +114,15 @@ impl Section {
             heading: heading.to_owned(),
             table: Some(table),
             ..Self::default()
+        }
+    }
+
+    /// Makes this a part that few readers need.
+    #[must_use]
+    pub fn into_detail(self) -> Self {
+        Self {
+            is_detail: true,
+            ..self
         }
     }
 
@@ -163,15 +168,7 @@ impl Cell {
         Self {
             text: text.into(),
             tone,
-            bar_percent: 0,
         }
-    }
-
-    /// Adds a bar of this length, from 0 to 1.
-    #[must_use]
-    pub fn with_bar(mut self, share: f64) -> Self {
-        self.bar_percent = (share.clamp(0.0, 1.0) * 100.0).round() as u8;
-        self
     }
 }
 

@@ -32,8 +32,11 @@ pub struct RunPlan {
     pub secrets: Vec<String>,
     /// Distribution of the arrivals.
     pub arrivals: Arrivals,
-    /// Limit of virtual users, and so of connections and requests in flight.
+    /// Number of virtual users. Each has a connection and at most one request in flight.
     pub users: usize,
+    /// True if an open loop adds users when all are busy.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub adds_users: bool,
     /// Seed of the schedule and the block order.
     pub seed: u64,
     /// What was measured.

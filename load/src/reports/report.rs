@@ -20,7 +20,6 @@ mod quality;
 mod queries;
 mod shed;
 mod summary;
-mod terms;
 pub(crate) mod warnings;
 
 use std::collections::BTreeMap;
@@ -30,8 +29,8 @@ use protocol::api::load_tests::LoadSummary;
 use serde::{Deserialize, Serialize};
 
 use crate::format;
+use crate::generator::recorder::OperationRecord;
 use crate::model::schedule::Arrivals;
-use crate::node::edges::TracedCalls;
 use crate::node::machine::Machine;
 use crate::reports::calls::OperationCalls;
 use crate::reports::diff::RunDiff;
@@ -39,11 +38,12 @@ use crate::reports::focus::Focus;
 use crate::reports::peak::PeakReport;
 use crate::reports::plan::{Measurement, RunPlan};
 use crate::reports::report::levels::Level;
-use crate::statistics::bottleneck::{Generator, is_overloaded};
-use crate::statistics::jackknife::Distribution;
+use crate::statistics::bottleneck::Generator;
+use crate::statistics::distribution::Distribution;
 use crate::statistics::knee::KneeReport;
 use crate::statistics::timeline::{self, TimeSlice};
-use crate::statistics::totals::{BlockTotals, PlacementTotals};
+use crate::statistics::totals::{BlockTotals, Parts, PlacementTotals};
+use crate::statistics::traced_calls::{AwaitedCalls, TracedCalls};
 
 pub use comparison::{ComparedMetric, ComparedOperation, Comparison};
 pub use cores::Cores;
@@ -106,6 +106,9 @@ pub struct Report {
     pub thresholds: Vec<ThresholdResult>,
     /// True if the run was stopped early.
     pub interrupted: bool,
+    /// Injected faults that were active at the start or the end of the run. Absent if there were none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub faults: Vec<String>,
     /// Remarks that limit the validity of the numbers.
     pub notes: Vec<String>,
     /// Everything that is needed to repeat the run.
@@ -169,7 +172,7 @@ pub struct PlacementResult {
     pub overloaded: bool,
     /// Highest throughput of the closed loop, in requests per second.
     pub capacity_per_s: Option<f64>,
-    /// True if the load generator was the bottleneck of the closed loop, so that the target may be faster.
+    /// True if the load generator or its number of users limited the closed loop, so that the target may be faster.
     pub capacity_is_lower_bound: bool,
     /// Latency from the intended send time. Includes timeouts, but no other errors.
     pub latency_ns: Option<Latency>,
@@ -180,7 +183,7 @@ pub struct PlacementResult {
     /// CPU time of the home node and its children on all machines, without the load generator. Refused requests do not
     /// count as requests here.
     pub cpu_seconds_per_request: Option<f64>,
-    /// Bytes sent between nodes, in both directions.
+    /// Arguments and results of the calls between nodes. Without sampling, all bytes between them.
     pub bytes_per_request: Option<f64>,
     /// Number of instances that a request had to wait for.
     pub cold_starts: Option<u64>,
@@ -197,7 +200,7 @@ pub struct PlacementResult {
     pub cores: Cores,
     /// Stats per operation.
     pub operations: Vec<OperationStats>,
-    /// Pairs of quantile and response time in ns, for a percentile chart.
+    /// Pairs of quantile and response time in ns, the median first.
     pub curve: Vec<(f64, u64)>,
     /// Histogram of the response times: upper ends of its bars in ns, and numbers of requests.
     pub histogram: Vec<(u64, u64)>,
@@ -208,6 +211,9 @@ pub struct PlacementResult {
     /// SQL statements. Absent if no handler has a database.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub queries: Option<Queries>,
+    /// Variation within a run that is a single block.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub parts: Option<Parts>,
     /// Blocks of a comparison.
     pub blocks: Vec<BlockStats>,
 }
@@ -239,6 +245,9 @@ pub struct OperationStats {
     pub latency_ns: Option<Latency>,
     /// Time from its intended start to its last response. Failed operations have none, except after timeouts.
     pub duration_ns: Option<Latency>,
+    /// Calls that it waits for. Absent without traces.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub critical_path: Option<Vec<AwaitedCalls>>,
 }
 
 /// Stats of one block.
@@ -290,6 +299,7 @@ impl PlacementResult {
             };
             errors_by_kind.insert(kind, *count);
         }
+        let calls = totals.calls.as_ref().filter(|calls| calls.requests > 0);
         Self {
             name: totals.name.clone(),
             requests: recorder.requests,
@@ -299,32 +309,40 @@ impl PlacementResult {
             errors_by_kind,
             offered_per_s: totals.per_second(totals.due.requests),
             answered_per_s: totals.per_second(recorder.window.answered),
-            overloaded: is_overloaded(totals.due, recorder.window, totals.in_flight),
+            overloaded: totals.is_overloaded(),
             capacity_per_s: totals.capacity.map(|capacity| capacity.per_s),
-            capacity_is_lower_bound: totals.capacity.is_some_and(|capacity| capacity.is_lower_bound),
+            capacity_is_lower_bound: totals.is_capacity_lower_bound(),
             latency_ns: Latency::from_histogram(&recorder.response),
             service_ns: Latency::from_histogram(&recorder.service),
             lag_ns: Latency::from_histogram(&recorder.queue_delay),
             cpu_seconds_per_request: each(totals.cpu_seconds),
-            bytes_per_request: each(totals.bytes.map(|bytes| bytes as f64)),
+            // Without a trace, the nodes have sent no spans.
+            bytes_per_request: (calls.map(|calls| calls.bytes_per_request))
+                .or_else(|| each(totals.bytes.map(|bytes| bytes as f64))),
             cold_starts: totals.cold_starts,
             start_p50_ns: totals.start_p50_us.map(|us| us.saturating_mul(1_000)),
             memory_bytes: totals.memory_bytes,
             processes: totals.processes,
             other_machines: Some(totals.other_machines).filter(|count| *count > 0),
             cores: Cores::from_totals(totals),
-            operations: operations
-                .iter()
-                .zip(&recorder.operations)
-                .map(OperationStats::from_record)
+            operations: (operations.iter().zip(&recorder.operations).enumerate())
+                .map(|(index, (name, record))| {
+                    let path = calls.and_then(|calls| calls.critical_paths.get(&index));
+                    OperationStats::new(name, record, path.cloned())
+                })
                 .collect(),
             curve: distribution::curve(&recorder.response),
             histogram: distribution::bars(&recorder.response),
             timeline: timeline::join(&totals.timelines),
-            calls: totals.calls.clone().filter(|calls| calls.requests > 0),
+            calls: calls.cloned(),
             queries: Queries::new(totals),
+            parts: (totals.periods.len() == 1).then(|| totals.parts.clone()),
             blocks: totals.blocks.iter().map(BlockStats::from_totals).collect(),
         }
+    }
+
+    fn operation(&self, name: &str) -> Option<&OperationStats> {
+        self.operations.iter().find(|operation| operation.name == name)
     }
 
     /// Lists the failures by kind: `status 500 × 3, timeout × 1`.
@@ -366,22 +384,23 @@ impl Latency {
         })
     }
 
-    /// Formats p50, p90, p99, p99.9 and the maximum for a table, as dashes if nothing was measured.
-    fn cells(latency: Option<Self>) -> [String; 5] {
-        let values: [fn(Self) -> u64; 5] = [|l| l.p50, |l| l.p90, |l| l.p99, |l| l.p99_9, |l| l.max];
+    /// Formats p50, p90, p99 and the maximum for a table, as dashes if nothing was measured.
+    fn cells(latency: Option<Self>) -> [String; 4] {
+        let values: [fn(Self) -> u64; 4] = [|l| l.p50, |l| l.p90, |l| l.p99, |l| l.max];
         values.map(|value| format::measured_duration(latency.map(value)))
     }
 }
 
 impl OperationStats {
-    fn from_record((name, record): (&String, &crate::generator::recorder::OperationRecord)) -> Self {
+    fn new(name: &str, record: &OperationRecord, critical_path: Option<Vec<AwaitedCalls>>) -> Self {
         Self {
-            name: name.clone(),
+            name: name.to_owned(),
             requests: record.requests,
             errors: record.errors,
             completed: record.duration.len(),
             latency_ns: Latency::from_histogram(&record.response),
             duration_ns: Latency::from_histogram(&record.duration),
+            critical_path,
         }
     }
 }
@@ -439,7 +458,7 @@ impl Report {
         let of_levels = report.levels.iter_mut().flat_map(|level| &mut level.comparisons);
         of_levels
             .chain(&mut report.comparisons)
-            .for_each(Comparison::correct_intervals);
+            .for_each(Comparison::read_verdicts);
         match report.schema {
             SCHEMA if !report.placements.is_empty() => Ok(report),
             0 | SCHEMA => Err("not a report of `cleave load`".to_owned()),
@@ -455,7 +474,8 @@ impl Report {
     }
 
     /// Returns the exit code: 0 success, 1 all requests failed, 3 threshold missed, 4 limited by the generator, 5
-    /// worse than the baseline. 4 takes precedence over 3 and 5, because such a measurement says nothing about them.
+    /// worse than the baseline. 4 takes precedence over 3 and 5, because such a measurement says nothing about them. A
+    /// run that was cut short has not passed its baseline, and gets 1.
     pub fn exit_code(&self) -> u8 {
         let is_dead = self
             .placements
@@ -470,7 +490,7 @@ impl Report {
         } else if self.baseline.as_ref().is_some_and(RunDiff::has_regression) {
             5
         } else {
-            0
+            u8::from(self.interrupted && self.baseline.is_some())
         }
     }
 }

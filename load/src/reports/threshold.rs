@@ -197,6 +197,11 @@ impl Threshold {
         self.metric == Metric::Capacity
     }
 
+    /// Returns true if this is about the failed requests.
+    pub fn is_of_errors(&self) -> bool {
+        matches!(self.metric, Metric::Errors | Metric::ErrorShare)
+    }
+
     /// Returns quantile and ns if this is an upper limit of a percentile, for every placement.
     pub fn latency_limit(&self) -> Option<(f64, f64)> {
         let quantile = self.metric.quantile().filter(|_| self.metric != Metric::Max)?;

@@ -1,13 +1,14 @@
 //! Decides from counts and times if the target or the load generator itself was too slow.
 
+use cleave_core::open_files;
 use hdrhistogram::Histogram;
 use serde::{Deserialize, Serialize};
 
 use crate::format;
-use crate::generator::open_loop::Due;
-use crate::generator::recorder::WindowCounts;
+use crate::generator::client::Failure;
+use crate::generator::recorder::Recorder;
 use crate::generator::worker_thread::BUSY_SHARE;
-use crate::statistics::jackknife::Distribution;
+use crate::statistics::distribution::Distribution;
 use crate::statistics::totals::{BlockTotals, PlacementTotals};
 
 /// Allowed lateness: name and quantile of a percentile, a limit in ns, and a limit as a share of the response time. The
@@ -17,6 +18,12 @@ const LATENESS_MAX: [(&str, f64, u64, f64); 2] = [("p50", 0.5, 100_000, 0.25), (
 const RESPONSES_MIN: u64 = 100;
 /// Largest growth of the backlog that is ignored, as a share of the operations.
 const BACKLOG_SHARE: f64 = 0.02;
+/// Ratio of two times from which on the longer one has clearly grown.
+const GROWN: f64 = 1.5;
+/// Growth of the response time, as a share of the time that passes, from which on a target falls behind.
+const FALLING_BEHIND: f64 = 0.05;
+/// Ratio of the response time to the time from the actual send from which on the wait for a user matters.
+const WAIT_MATTERS: f64 = 1.1;
 
 /// Stats of the load generator.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -34,8 +41,11 @@ pub struct Generator {
     pub cores: Option<f64>,
     /// Number of threads that sent requests.
     pub threads: usize,
-    /// Limit of users, and so of connections and requests in flight.
+    /// Number of users including added ones, and so the limit of connections and requests in flight.
     pub users: usize,
+    /// True if operations waited noticeably for a free user. Absent otherwise.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub ran_out_of_users: bool,
     /// Operations that were sent late because all users waited for responses.
     pub queued: u64,
 }
@@ -80,34 +90,91 @@ impl Generator {
                 .reduce(f64::max),
             cores: cpu.filter(|_| seconds > 0.0).map(|cpu| cpu / seconds),
             threads,
-            users,
+            users: placements
+                .iter()
+                .map(|totals| totals.recorder.users)
+                .fold(users, usize::max),
+            ran_out_of_users: placements.iter().any(|totals| ran_out_of_users(&totals.recorder)),
             queued: placements.iter().map(|totals| totals.recorder.queued).sum(),
         }
     }
 }
 
-/// Returns true if the backlog of a target grew during the recorded time. `in_flight` is the average number of
-/// operations in progress, added up over the blocks.
-///
-/// The schedule says what was due, so a schedule with few arrivals is no overload. The number of operations in progress
-/// differs at random between start and end, by the square root of twice its average.
-pub fn is_overloaded(due: Due, window: WindowCounts, in_flight: f64) -> bool {
-    let due = due.operations as f64;
-    let growth = due - window.operations as f64;
-    growth > BACKLOG_SHARE * due + 4.0 * (2.0 * in_flight).sqrt() + 1.0
+impl PlacementTotals {
+    /// Returns true if the target completed clearly fewer operations than were due, and their responses came later and
+    /// later.
+    ///
+    /// The schedule says what was due, so a schedule with few arrivals is no overload. The number of operations in
+    /// progress differs at random between start and end, by the square root of twice its average. A target that is only
+    /// slower than the warm-up completes fewer too, but its response time stays.
+    pub fn is_overloaded(&self) -> bool {
+        let due = self.due.operations as f64;
+        let growth = due - self.recorder.window.operations as f64;
+        growth > BACKLOG_SHARE * due + 4.0 * (2.0 * self.in_flight).sqrt() + 1.0
+            && self
+                .early_and_late_ns()
+                .is_none_or(|(early, late)| late > (1.0 + FALLING_BEHIND) * early)
+    }
+
+    /// Returns true if a backlog began to grow. This shows in shorter blocks than an overload does.
+    pub fn falls_behind(&self) -> bool {
+        let passed_ns = self.seconds * 1e9 * 2.0 / 3.0;
+        self.is_overloaded()
+            || (self.early_and_late_ns()).is_some_and(|(early, late)| {
+                late > GROWN * early && late - early > FALLING_BEHIND * passed_ns
+            })
+    }
+
+    /// Returns true if the load generator limited the closed loop. Its users did if they were answered about as quickly
+    /// as those of the open loop.
+    pub fn is_capacity_lower_bound(&self) -> bool {
+        self.capacity.is_some_and(|capacity| {
+            let service_ns = capacity.users as f64 / capacity.per_s * 1e9;
+            capacity.is_lower_bound || service_ns <= GROWN * self.recorder.unloaded_service.mean()
+        })
+    }
+
+    /// Returns the median response time in the first and in the last third of a block, added up over the blocks.
+    fn early_and_late_ns(&self) -> Option<(f64, f64)> {
+        let thirds = self.timelines.iter().filter_map(|block| {
+            let [early, late] = [0.0, 2.0].map(|third| block.part(third / 3.0, (third + 1.0) / 3.0));
+            Some((early.p50_ns? as f64, late.p50_ns? as f64))
+        });
+        thirds.reduce(|sum, block| (sum.0 + block.0, sum.1 + block.1))
+    }
 }
 
 fn limit(totals: &PlacementTotals) -> Option<String> {
     let recorder = &totals.recorder;
-    // Without a response, the target was the problem.
-    if recorder.response.is_empty() {
+    let reason = if recorder.failures.contains_key(&Failure::OpenFiles) {
+        format!(
+            "it ran out of open files at {}; raise `ulimit -n`",
+            open_files::limit()
+        )
+    } else if recorder.response.is_empty() {
+        // Without a response, the target was the problem.
         return None;
-    }
-    recorder
-        .busy
-        .and_then(busy)
-        .or_else(|| lateness(&recorder.schedule_error, &recorder.response, &totals.blocks))
-        .map(|reason| format!("{}: {reason}", totals.name))
+    } else {
+        (recorder.busy.and_then(busy))
+            .or_else(|| too_few_users(recorder))
+            .or_else(|| lateness(&recorder.schedule_error, &recorder.response, &totals.blocks))?
+    };
+    Some(format!("{}: {reason}", totals.name))
+}
+
+fn ran_out_of_users(recorder: &Recorder) -> bool {
+    recorder.queued * 100 > recorder.queue_delay.len()
+        && recorder.response.mean() > WAIT_MATTERS * recorder.service.mean()
+}
+
+/// Checks if the users ran out although the target answered about as quickly as with few of them. A stall of the target
+/// makes them run out too, but raises the mean.
+fn too_few_users(recorder: &Recorder) -> Option<String> {
+    let is_flat = recorder.service.mean() <= GROWN * recorder.unloaded_service.mean();
+    (is_flat && ran_out_of_users(recorder)).then(|| {
+        let users = format::plural(recorder.users as u64, "user", "users");
+        format!("it needs more than {users}, and the target did not become slower")
+    })
 }
 
 /// Checks the generator's lateness against the response times. They count from the intended time, so every percentile
@@ -153,8 +220,8 @@ mod tests {
     use std::time::Instant;
 
     use super::*;
-    use crate::generator::open_loop::OpenLoopOutcome;
-    use crate::generator::recorder::{Recorder, histogram};
+    use crate::generator::open_loop::{Due, OpenLoopOutcome};
+    use crate::generator::recorder::histogram;
     use crate::node::server_stats::ServerStats;
 
     fn histogram_of(values: &[(u64, u64)]) -> Histogram<u64> {
@@ -218,6 +285,7 @@ mod tests {
             let outcome = OpenLoopOutcome {
                 recorder,
                 before: ServerStats::default(),
+                during: Vec::new(),
                 after: ServerStats::default(),
                 period: now..now,
                 seconds: 0.5,

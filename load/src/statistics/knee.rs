@@ -3,33 +3,32 @@
 //! A `Bracket` finds a rate near the knee with short steps. The knee itself comes from several longer measurements below
 //! it. Near saturation, 1/latency falls nearly linearly with the rate. So a line through them meets the limit at the
 //! knee. Stopping at the first rate that misses the limit would be biased, because short steps often miss the tail.
+//!
+//! The line is trusted only between measurements. If it points to a rate that was not measured, that failed or that is
+//! above the capacity, the knee is the highest rate that held.
 
 use std::fmt;
 
+use common::statistics::{Difference, Estimate, Test};
 use serde::{Deserialize, Serialize};
 
 use crate::format;
-use crate::generator::recorder::{SHED_SHARE_MAX, quantile_of_timed};
-use crate::statistics::bottleneck::is_overloaded;
-use crate::statistics::jackknife::{self, Distribution};
-use crate::statistics::student;
+use crate::generator::recorder::quantile_of_timed;
+use crate::statistics::distribution::Distribution;
 use crate::statistics::totals::PlacementTotals;
-use crate::statistics::verdict::Difference;
 
 /// Loads to measure, as shares of the rate that the bracket found.
 pub const SHARES: [f64; 4] = [0.6, 0.75, 0.9, 1.0];
 /// Ratio of two rates of a bracket that ends the search.
 const PRECISION: f64 = 1.1;
+/// First rate to try, as a share of the capacity.
+const START: f64 = 0.25;
 const GROWTH: f64 = 1.5;
 const STEPS_MAX: usize = 20;
 /// Lowest rate that is tried, in requests per second.
 const RATE_MIN: f64 = 1.0;
-/// Largest knee, as a multiple of the highest measured rate. Beyond it, the line says little.
-const EXTRAPOLATION_MAX: f64 = 1.25;
 /// Largest share of failed requests at a rate that holds. Failed requests have no latency.
 const ERRORS_MAX: f64 = 0.01;
-/// Assumed standard deviation of a knee between runs, as a share.
-const RUN_SPREAD: f64 = 0.03;
 
 /// A latency limit: `p99<50ms`. It is parsed as a threshold.
 #[derive(Debug, Clone, PartialEq)]
@@ -46,10 +45,7 @@ impl Slo {
         let is_fast = quantile_of_timed(self.quantile, recorder.shed_share())
             .is_some_and(|quantile| recorder.response.value_at_quantile(quantile) as f64 <= self.limit_ns);
         let has_answers = recorder.errors as f64 <= ERRORS_MAX * recorder.requests as f64;
-        !recorder.response.is_empty()
-            && is_fast
-            && has_answers
-            && !is_overloaded(totals.due, recorder.window, totals.in_flight)
+        !recorder.response.is_empty() && is_fast && has_answers && !totals.falls_behind()
     }
 }
 
@@ -65,14 +61,16 @@ pub struct Bracket {
     next: f64,
     held: Option<f64>,
     missed: Option<f64>,
+    capacity: f64,
     steps: usize,
 }
 
 impl Bracket {
-    /// Starts at a rate.
-    pub fn new(start: f64) -> Self {
+    /// Starts well below a measured capacity, in requests per second. No higher rate is tried.
+    pub fn new(capacity: f64) -> Self {
         Self {
-            next: start.max(RATE_MIN),
+            next: (capacity * START).max(RATE_MIN),
+            capacity,
             held: None,
             missed: None,
             steps: 0,
@@ -84,7 +82,8 @@ impl Bracket {
         let is_narrow =
             matches!((self.held, self.missed), (Some(low), Some(high)) if high / low <= PRECISION);
         let is_lowest = self.missed.is_some_and(|rate| rate <= RATE_MIN);
-        (!is_narrow && !is_lowest && self.steps < STEPS_MAX).then_some(self.next)
+        let is_highest = self.held.is_some_and(|rate| rate >= self.capacity);
+        (!is_narrow && !is_lowest && !is_highest && self.steps < STEPS_MAX).then_some(self.next)
     }
 
     /// Stores the result of the last rate.
@@ -93,7 +92,7 @@ impl Bracket {
         self.steps += 1;
         self.next = match (self.held, self.missed) {
             (Some(low), Some(high)) => (low * high).sqrt(),
-            (Some(low), None) => low * GROWTH,
+            (Some(low), None) => (low * GROWTH).min(self.capacity),
             (None, high) => (high.unwrap_or(RATE_MIN) / GROWTH).max(RATE_MIN),
         };
     }
@@ -101,6 +100,11 @@ impl Bracket {
     /// Returns the highest rate that held.
     pub fn held(&self) -> Option<f64> {
         self.held
+    }
+
+    /// Returns the rate that no knee may exceed: the lowest one that failed, or else the capacity.
+    pub fn ceiling(&self) -> f64 {
+        self.missed.unwrap_or(self.capacity)
     }
 }
 
@@ -122,9 +126,9 @@ pub struct Knee {
     pub placement: String,
     /// Highest rate that meets the limit, in requests per second.
     pub rate_per_s: f64,
-    /// Ends of its 95 % interval. `None` if there are too few rounds.
+    /// Ends of its 95 % interval. `None` if there are too few rounds, and with `at_least`.
     pub interval: Option<(f64, f64)>,
-    /// True if the knee may be higher, because the measurements did not reach it.
+    /// True if this is only the highest measured rate that held, so that the knee may be higher.
     pub at_least: bool,
     /// Rate at which its latency crosses that of the base. `None` if there is no clear crossing.
     pub crossing_per_s: Option<f64>,
@@ -145,16 +149,10 @@ impl KneeReport {
                 let [low, high] = [low, high].map(format::significant);
                 text.push_str(&format!(" (95 % interval {low} – {high})"));
             }
-            match (knee.crossing_per_s.map(format::significant), base) {
-                (Some(rate), Some(base)) => {
-                    text.push_str(&format!(
-                        "; its latency crosses that of {base} at {rate} requests/s"
-                    ));
-                }
-                (None, Some(base)) if base != knee.placement => {
-                    text.push_str(&format!("; no clear crossing with {base}"));
-                }
-                _ => {}
+            if let Some((rate, base)) = knee.crossing_per_s.map(format::significant).zip(base) {
+                text.push_str(&format!(
+                    ", and its latency crosses that of {base} at {rate} requests/s"
+                ));
             }
             text
         };
@@ -163,9 +161,9 @@ impl KneeReport {
 }
 
 impl Knee {
-    /// Computes the knee from the totals of one placement at several rates, in ascending order. Returns `None` without a
-    /// round that is complete at all rates.
-    pub fn solve(slo: &Slo, loads: &[(f64, &PlacementTotals)]) -> Option<Self> {
+    /// Computes the knee from the totals of one placement at several rates, in ascending order. It is not above
+    /// `ceiling`. Returns `None` without a round that is complete at all rates.
+    pub fn solve(slo: &Slo, loads: &[(f64, &PlacementTotals)], ceiling: f64) -> Option<Self> {
         let (highest, last) = loads.last()?;
         let is_complete = |round: usize| {
             loads
@@ -189,31 +187,24 @@ impl Knee {
             });
             meet(&points.collect::<Vec<_>>(), slo.limit_ns)
         };
-        let solved = knee(None);
-        let limit = highest * EXTRAPOLATION_MAX;
-        // Shedding keeps the latency low, so the line does not show that the target is at its limit.
-        let shares = loads
-            .iter()
-            .map(|(rate, totals)| (rate, totals.recorder.shed_share()));
-        let shedding = shares.filter(|(_, share)| *share > SHED_SHARE_MAX);
-        let served = shedding
-            .map(|(rate, share)| rate * (1.0 - share))
-            .reduce(f64::min);
-        let rate = |omitted| {
-            knee(omitted)
-                .unwrap_or(*highest)
-                .clamp(0.0, served.unwrap_or(limit))
-        };
-        let interval = jackknife::estimate(rounds.len(), rate).map(|estimate| {
-            let error = student::combine_errors(estimate.standard_error, RUN_SPREAD * estimate.value);
-            let half = student::quantile(0.975, estimate.rounds - 1) * error;
-            ((estimate.value - half).max(0.0), estimate.value + half)
-        });
+        let holding = loads.iter().take_while(|(_, totals)| slo.is_met(totals)).count();
+        let held = holding.checked_sub(1).map_or(0.0, |index| loads[index].0);
+        let ceiling = loads
+            .get(holding)
+            .map_or(*highest, |(failed, _)| *failed)
+            .min(ceiling);
+        let solved = knee(None).filter(|rate| (0.0..ceiling).contains(rate));
+        let estimate = Estimate::jackknife(rounds.len(), |omitted| knee(omitted).unwrap_or(f64::INFINITY));
+        let rate_per_s = solved.unwrap_or_else(|| held.min(ceiling));
+        // A rate that held only by chance is no lower limit.
+        let interval = estimate.map(|rate| rate.interval(Test::new(1).risk()));
+        let interval = interval.filter(|(low, high)| (*low..*high).contains(&rate_per_s));
+        let capacity = last.capacity.map_or(f64::INFINITY, |capacity| capacity.per_s);
         Some(Self {
             placement: last.name.clone(),
-            rate_per_s: rate(None),
-            interval,
-            at_least: served.is_none() && solved.is_none_or(|rate| rate >= limit),
+            rate_per_s,
+            interval: interval.map(|(low, high)| (low.max(0.0), high.min(capacity))),
+            at_least: solved.is_none() && interval.is_none(),
             crossing_per_s: None,
         })
     }

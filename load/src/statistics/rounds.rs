@@ -1,12 +1,27 @@
-//! Order and length of the blocks of a comparison. Pure.
+//! The rounds of a comparison: the order and length of their blocks, and their pairing. Pure.
 //!
 //! A round runs every side once with the same schedule. Rounds alternate in direction (ABBA). Slow drift, such as a
 //! machine that warms up, then affects both sides equally.
+//!
+//! A comparison looks at its result after each third of the longest plan, and ends if that is precise enough. Its
+//! intervals allow for these looks.
 
 use std::time::Duration;
 
+use common::statistics::{Difference, LOOKS_MAX, OBSERVATIONS_MIN, Test};
+
 use crate::model::schedule::splitmix64;
-use crate::statistics::jackknife::ROUNDS_MIN;
+use crate::statistics::distribution::{Distribution, has_quantile};
+use crate::statistics::totals::BlockTotals;
+
+/// Share of the time limit for measuring the capacities.
+const CAPACITY_SHARE: f64 = 0.2;
+/// Smallest number of requests for which a block is worth its placement change.
+const BLOCK_REQUESTS_MIN: f64 = 15.0;
+/// Time to start the threads of a block, and to read the usage of the server.
+const BLOCK_START: Duration = Duration::from_millis(60);
+/// Shortest time in which a capacity is measured, or a rate is tried.
+const MEASUREMENT_MIN: Duration = Duration::from_secs(1);
 
 /// One block: the run of one side in one round.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -56,12 +71,53 @@ pub fn load_order(loads: usize, seed: u64, round: usize) -> Vec<usize> {
     order
 }
 
+/// Returns all rounds except the one to leave out.
+pub fn without<T: Copy>(rounds: &[T], omitted: Option<usize>) -> Vec<T> {
+    let rounds = rounds.iter().enumerate();
+    let kept = rounds.filter(|(index, _)| Some(*index) != omitted);
+    kept.map(|(_, round)| *round).collect()
+}
+
+/// Compares a quantile of some `times` of two sides, round by round. If the rounds are too few or too short to have that
+/// quantile, returns the values of all requests without an interval.
+pub(crate) fn compare_quantile(
+    rounds: &[(&BlockTotals, &BlockTotals)],
+    times: impl Fn(&BlockTotals) -> &Distribution,
+    quantile: f64,
+    test: Test,
+) -> Difference {
+    let values = rounds.iter().filter_map(|(base, other)| {
+        times(base)
+            .quantile(quantile)
+            .zip(times(other).quantile(quantile))
+    });
+    let values: Vec<(f64, f64)> = values.collect();
+    let requests: u64 = rounds.iter().map(|(base, _)| times(base).count()).sum();
+    if values.len() >= OBSERVATIONS_MIN && has_quantile(requests / values.len() as u64, quantile) {
+        return Difference::of_rounds(&values, test);
+    }
+    Difference::undecided((
+        Distribution::pooled_quantile(rounds.iter().map(|(base, _)| times(base)), quantile),
+        Distribution::pooled_quantile(rounds.iter().map(|(_, other)| times(other)), quantile),
+    ))
+}
+
 /// Number of rounds and length of a block.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RoundPlan {
+    /// Largest number of rounds.
     pub rounds: usize,
+    /// Number of evenly spaced times at which the comparison may end. The last is after all rounds.
+    pub looks: usize,
     /// Recorded time of a block at each load, without its warm-up.
     pub block: Duration,
+}
+
+impl RoundPlan {
+    /// Returns true if the comparison may end because of its result after so many rounds.
+    pub fn is_look(self, rounds: usize) -> bool {
+        rounds.is_multiple_of(self.rounds / self.looks)
+    }
 }
 
 /// Time settings of a comparison.
@@ -71,16 +127,18 @@ pub struct ComparisonTiming {
     pub capacity_warmup: Duration,
     /// Measured time of each of the two closed loops of a side.
     pub capacity: Duration,
+    /// Measured time of a rate that the search for a knee tries.
+    pub probe: Duration,
     /// Warm-up of a block that follows a placement change.
     pub switch_warmup: Duration,
     /// Warm-up after a change of the load.
     pub block_warmup: Duration,
     /// Shortest measured time that is worth a placement change.
     pub block_min: Duration,
-    /// Smallest number of rounds that has a confidence interval.
-    pub rounds_min: usize,
-    /// Largest number of rounds that is worth the placement changes.
-    pub rounds_max: usize,
+    /// Number of rounds before each look.
+    pub look_rounds: usize,
+    /// Largest number of looks.
+    pub looks_max: usize,
 }
 
 impl Default for ComparisonTiming {
@@ -88,35 +146,60 @@ impl Default for ComparisonTiming {
         Self {
             capacity_warmup: Duration::from_secs(1),
             capacity: Duration::from_secs(4),
-            switch_warmup: Duration::from_millis(1500),
-            block_warmup: Duration::from_millis(300),
-            block_min: Duration::from_secs(3),
-            rounds_min: ROUNDS_MIN,
-            rounds_max: 12,
+            probe: Duration::from_secs(2),
+            switch_warmup: Duration::from_millis(300),
+            block_warmup: Duration::from_millis(100),
+            block_min: Duration::from_millis(600),
+            look_rounds: OBSERVATIONS_MIN,
+            looks_max: LOOKS_MAX,
         }
     }
 }
 
 impl ComparisonTiming {
-    /// Returns the largest number of rounds with at least [`Self::block_min`] per block in the time `left`. If that is
-    /// too short, returns the smallest number of rounds, with shorter blocks. `switch` is the duration of a placement
-    /// change. Each block may need two, because it starts with new child processes.
-    pub fn layout(&self, left: Duration, switch: Duration, sides: usize, loads: usize) -> RoundPlan {
-        let block_of = |rounds: usize| {
-            let repeated = rounds - 1;
-            let blocks = (rounds * sides) as u32;
-            let warmup = self.switch_warmup + self.block_warmup * (loads as u32 - 1);
-            let overhead = switch * (blocks + repeated as u32) + warmup * blocks;
-            left.saturating_sub(overhead) / blocks
+    /// Returns the default, with shorter closed loops and probes if they would use up a time limit.
+    pub fn within(limit: Duration, sides: usize) -> Self {
+        let usual = Self::default();
+        let each = limit.mul_f64(CAPACITY_SHARE / (2 * sides) as f64);
+        let capacity = each.clamp(MEASUREMENT_MIN, usual.capacity);
+        Self {
+            capacity_warmup: capacity / 4,
+            capacity,
+            probe: (capacity / 2).max(MEASUREMENT_MIN),
+            ..usual
+        }
+    }
+
+    /// Returns the time of some rounds without their recorded parts. `switch` is the duration of a placement change. A
+    /// round may need one more than it has blocks, because each block starts with new child processes.
+    pub fn overhead(&self, rounds: usize, switch: Duration, sides: usize, loads: usize) -> Duration {
+        let warmup = self.switch_warmup.max(self.block_warmup)
+            + self.block_warmup * (loads as u32 - 1)
+            + BLOCK_START * loads as u32;
+        ((switch + warmup) * sides as u32 + switch / 2) * rounds as u32
+    }
+
+    /// Returns the plan with the most looks whose blocks in the time `left` have [`Self::block_min`], and enough requests
+    /// at each rate. If the time is too short for one look, the plan needs more.
+    pub fn layout(&self, left: Duration, switch: Duration, sides: usize, rates_per_s: &[f64]) -> RoundPlan {
+        let loads = rates_per_s.len();
+        let is_enough = |block: Duration| {
+            block >= self.block_min
+                && rates_per_s
+                    .iter()
+                    .all(|rate| rate * block.as_secs_f64() >= BLOCK_REQUESTS_MIN)
         };
-        let rounds = (self.rounds_min..=self.rounds_max)
-            .rev()
-            .find(|rounds| block_of(*rounds) >= self.block_min);
-        let rounds = rounds.unwrap_or(self.rounds_min);
-        // A block needs some length to measure anything. If it is too short, its wide interval shows that.
+        let block_of = |looks: usize| {
+            let rounds = looks * self.look_rounds;
+            left.saturating_sub(self.overhead(rounds, switch, sides, loads)) / (rounds * sides * loads) as u32
+        };
+        let mut looks = (1..=self.looks_max).rev();
+        let looks = looks.find(|looks| is_enough(block_of(*looks)));
+        let looks = looks.unwrap_or(1);
         RoundPlan {
-            rounds,
-            block: (block_of(rounds) / loads as u32).max(self.block_min / 4),
+            rounds: looks * self.look_rounds,
+            looks,
+            block: block_of(looks).max(self.block_min),
         }
     }
 }
@@ -174,26 +257,23 @@ mod tests {
     }
 
     #[test]
-    fn layout_fits_the_time_budget() {
-        let timing = ComparisonTiming::default();
-        let (left, switch) = (Duration::from_secs(83), Duration::from_millis(1500));
-        let layout = timing.layout(left, switch, 2, 1);
-        assert!(
-            layout.rounds >= 6 && layout.block >= timing.block_min,
-            "{layout:?}"
-        );
-        let rounds = layout.rounds as u32;
-        let spent = (layout.block + timing.switch_warmup) * 2 * rounds + switch * (3 * rounds - 1);
-        assert!(spent <= left, "{spent:?}");
-        let several = timing.layout(left, switch, 2, 3);
-        assert!(
-            several.rounds >= 6 && several.block * 3 < layout.block,
-            "{several:?}"
-        );
-        let short = timing.layout(Duration::from_secs(5), switch, 2, 1);
+    fn layout_fits_the_time_limit() {
+        let (timing, switch) = (ComparisonTiming::default(), Duration::from_millis(500));
+        let layout =
+            |seconds, loads| timing.layout(Duration::from_secs(seconds), switch, 2, &vec![50.0; loads]);
+        for (seconds, loads, rounds) in [(20, 1, 6), (42, 1, 12), (83, 1, 18), (83, 3, 12), (900, 1, 18)] {
+            let found = layout(seconds, loads);
+            assert_eq!((found.rounds, found.looks), (rounds, rounds / 6), "{seconds} s");
+            let recorded = found.block * (2 * rounds * loads) as u32;
+            let spent = recorded + timing.overhead(rounds, switch, 2, loads);
+            assert!((seconds as f64 - spent.as_secs_f64()).abs() < 0.001, "{spent:?}");
+        }
+        let looks = (1..=18).filter(|rounds| layout(83, 1).is_look(*rounds));
+        assert_eq!(looks.collect::<Vec<_>>(), [6, 12, 18]);
+        assert_eq!((layout(5, 1).rounds, layout(5, 1).block), (6, timing.block_min));
         assert_eq!(
-            (short.rounds, short.block),
-            (timing.rounds_min, timing.block_min / 4)
+            timing.layout(Duration::from_secs(83), switch, 2, &[5.0]).rounds,
+            6
         );
     }
 }

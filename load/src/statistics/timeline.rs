@@ -5,7 +5,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::generator::timeline::{SLICES_MAX, Slice, Timeline};
-use crate::statistics::jackknife::Distribution;
+use crate::statistics::distribution::Distribution;
 
 /// Average number of requests that a slice of a report should have.
 const SLICE_REQUESTS: u64 = 100;

@@ -1,19 +1,21 @@
 //! Totals of one placement, and the stats of its blocks for the paired comparison.
 
-use std::ops::Range;
-use std::time::Instant;
+use std::ops::Add;
+
+use serde::{Deserialize, Serialize};
 
 use crate::generator::capacity::CapacityOutcome;
-use crate::generator::open_loop::{Due, OpenLoopOutcome};
+use crate::generator::open_loop::{Due, OpenLoopOutcome, PARTS};
 use crate::generator::recorder::Recorder;
 use crate::generator::worker_thread::BUSY_SHARE;
-use crate::node::edges::TracedCalls;
+use crate::node::edges::TracedPeriod;
 use crate::node::process::MachineTime;
 use crate::node::query_counter::QueryCounts;
 use crate::node::server_stats::ServerStats;
-use crate::statistics::jackknife::Distribution;
+use crate::statistics::distribution::Distribution;
 use crate::statistics::statements::TracedStatements;
 use crate::statistics::timeline::BlockTimeline;
+use crate::statistics::traced_calls::TracedCalls;
 
 /// Totals of one placement.
 #[derive(Debug, Clone)]
@@ -35,7 +37,7 @@ pub struct PlacementTotals {
     pub cpu_seconds: Option<f64>,
     /// CPU time of the server on the machine of the home node. `None` if it is unknown for any block.
     pub local_cpu_seconds: Option<f64>,
-    /// Bytes sent between nodes. `None` if they are unknown for any block.
+    /// Bytes sent between nodes, including their spans. `None` if they are unknown for any block.
     pub bytes: Option<u64>,
     /// Number of instances that a request had to wait for. `None` if it is unknown for any block.
     pub cold_starts: Option<u64>,
@@ -55,14 +57,43 @@ pub struct PlacementTotals {
     pub blocks: Vec<BlockTotals>,
     /// Latency over time of all blocks, also of one that was stopped early.
     pub timelines: Vec<BlockTimeline>,
-    /// Recorded time of each block.
-    pub periods: Vec<Range<Instant>>,
+    /// Variation within the last block.
+    pub parts: Parts,
+    /// Recorded time of each block, with its requests.
+    pub periods: Vec<TracedPeriod>,
     /// Calls between handlers in these periods, if their traces were read.
     pub calls: Option<TracedCalls>,
     /// Statements in the traces of these periods.
     pub statements: TracedStatements,
     /// Numbers of statements and requests, at all loads and in warm-ups.
     pub queries: QueryCounts,
+}
+
+/// Metrics of consecutive parts of a run. Parts without a value are missing.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Parts {
+    pub p50_ns: Vec<u64>,
+    pub p99_ns: Vec<u64>,
+    pub cpu_seconds_per_request: Vec<f64>,
+}
+
+impl Parts {
+    fn new(timeline: &BlockTimeline, outcome: &OpenLoopOutcome<ServerStats>) -> Self {
+        let share = |part: u32| f64::from(part) / f64::from(PARTS);
+        let slices = Vec::from_iter((0..PARTS).map(|part| timeline.part(share(part), share(part + 1))));
+        let ends = outcome.during.iter().chain([&outcome.after]);
+        let readings = [&outcome.before].into_iter().chain(&outcome.during).zip(ends);
+        let cpu = readings.zip(&slices).filter_map(|((start, end), slice)| {
+            let served = Some(slice.requests - slice.errors).filter(|served| *served > 0)?;
+            Some(end.cpu_seconds_since(start)? / served as f64)
+        });
+        Self {
+            p50_ns: slices.iter().filter_map(|slice| slice.p50_ns).collect(),
+            p99_ns: slices.iter().filter_map(|slice| slice.p99_ns).collect(),
+            cpu_seconds_per_request: cpu.filter(|_| !outcome.during.is_empty()).collect(),
+        }
+    }
 }
 
 /// Result of the closed loop.
@@ -120,6 +151,7 @@ impl PlacementTotals {
             other_machines: 0,
             blocks: Vec::new(),
             timelines: Vec::new(),
+            parts: Parts::default(),
             periods: Vec::new(),
             calls: None,
             statements: TracedStatements::default(),
@@ -171,20 +203,14 @@ impl PlacementTotals {
             let in_flight = requests_per_s * recorder.service.mean() / 1e9;
             self.in_flight += in_flight.min(outcome.due.requests as f64);
         }
-        self.cpu_seconds = self.cpu_seconds.zip(cpu).map(|(sum, block)| sum + block);
-        self.local_cpu_seconds = self
-            .local_cpu_seconds
-            .zip(local_cpu)
-            .map(|(sum, block)| sum + block);
+        add(&mut self.cpu_seconds, cpu);
+        add(&mut self.local_cpu_seconds, local_cpu);
         self.other_machines = self.other_machines.max(outcome.after.other_machines());
-        self.bytes = self.bytes.zip(bytes).map(|(sum, block)| sum + block);
+        add(&mut self.bytes, bytes);
         let cold = outcome.after.cold_starts_since(&outcome.before);
-        self.cold_starts = self.cold_starts.zip(cold).map(|(sum, block)| sum + block);
+        add(&mut self.cold_starts, cold);
         self.start_p50_us = self.start_p50_us.max(outcome.after.cold_starts.map(|(_, us)| us));
-        self.generator_cpu_seconds = self
-            .generator_cpu_seconds
-            .zip(generator)
-            .map(|(sum, block)| sum + block);
+        add(&mut self.generator_cpu_seconds, generator);
         self.other_processes
             .extend(outcome.after.other_processes_since(&outcome.before));
         if let Some(memory) = outcome.after.memory {
@@ -199,26 +225,42 @@ impl PlacementTotals {
             }
             (mean, block) => mean.or(block),
         };
-        self.periods.push(outcome.period.clone());
-        self.timelines
-            .extend(recorder.timeline.as_ref().map(BlockTimeline::new));
+        self.periods.push(TracedPeriod {
+            times: outcome.period.clone(),
+            steps: recorder.trace_ids.iter().copied().collect(),
+        });
+        if let Some(timeline) = recorder.timeline.as_ref().map(BlockTimeline::new) {
+            self.parts = Parts::new(&timeline, outcome);
+            self.timelines.push(timeline);
+        }
         if !outcome.interrupted && !recorder.response.is_empty() {
-            self.blocks.push(BlockTotals {
-                round,
-                requests: recorder.requests,
-                served: recorder.served(),
-                errors: recorder.errors,
-                latencies: Distribution::new(&recorder.response),
-                operations: recorder
-                    .operations
-                    .iter()
-                    .map(|operation| Distribution::new(&operation.duration))
-                    .collect(),
-                schedule_errors: Distribution::new(&recorder.schedule_error),
-                cpu_seconds: cpu,
-            });
+            self.blocks.push(BlockTotals::new(round, recorder, cpu));
         }
     }
+}
+
+impl BlockTotals {
+    /// Copies the stats of a block in which the server used so much CPU time.
+    pub fn new(round: usize, recorder: &Recorder, cpu_seconds: Option<f64>) -> Self {
+        let operations = recorder.operations.iter();
+        Self {
+            round,
+            requests: recorder.requests,
+            served: recorder.served(),
+            errors: recorder.errors,
+            latencies: Distribution::new(&recorder.response),
+            operations: operations
+                .map(|operation| Distribution::new(&operation.duration))
+                .collect(),
+            schedule_errors: Distribution::new(&recorder.schedule_error),
+            cpu_seconds,
+        }
+    }
+}
+
+/// Adds the value of a block to a sum, which is unknown if any value is.
+fn add<T: Add<Output = T> + Copy>(sum: &mut Option<T>, block: Option<T>) {
+    *sum = sum.zip(block).map(|(sum, block)| sum + block);
 }
 
 /// Returns the blocks of the rounds that both placements completed, as pairs of (base, other).

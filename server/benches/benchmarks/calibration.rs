@@ -9,13 +9,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use load::experiments::run::{Options, USERS};
-use load::experiments::runs::diff::RUN_SPREAD;
+use load::experiments::runs::diff::TOLERANCE;
 use load::generator::progress::Sink;
 use load::model::scenario::Scenario;
 use load::model::schedule::Arrivals;
 use load::node::placement::Side;
 use load::reports::plan::{ComparisonPlan, Load};
-use load::reports::report::{ComparedMetric, Comparison, PlacementResult, Report};
+use load::reports::report::{Comparison, PlacementResult, Report};
 use load::statistics::rounds::ComparisonTiming;
 use load::stop;
 use protocol::format::{duration_f64, significant};
@@ -118,6 +118,7 @@ fn compare(executor: &Runtime, shop: &Process, block: Duration, seed: u64) -> Re
         scenario: Scenario::shop(),
         arrivals: Arrivals::Poisson,
         users: USERS,
+        adds_users: false,
         seed,
         thresholds: Vec::new(),
     };
@@ -247,7 +248,7 @@ impl Metric {
         Row::at_most(
             self.spread,
             deviation / mean,
-            (RUN_SPREAD, RUN_SPREAD),
+            (TOLERANCE, TOLERANCE),
             &format!(
                 "standard deviation of {} runs of `together`, as a share of their mean of {}",
                 values.len(),
@@ -263,7 +264,7 @@ fn false_winners(reports: &[Report]) -> Row {
         let comparison = comparison(report, AGAIN);
         let operations = comparison.operations.iter().map(|operation| &operation.metric);
         let mut metrics = comparison.differences.iter().chain(operations);
-        metrics.any(ComparedMetric::has_winner)
+        metrics.any(|metric| metric.verdict.has_winner())
     };
     let (wrong, count) = (reports.iter().filter(has_winner).count(), reports.len());
     Row::at_most(

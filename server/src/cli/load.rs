@@ -29,8 +29,9 @@ use std::time::Duration;
 
 use clap::{Arg, Args, Subcommand};
 use cleave_core::clock::Clock;
-use load::experiments::run::Options;
+use load::experiments::run::{Options, USERS};
 use load::experiments::runs::diff::Baseline;
+use load::generator::open_loop::USERS_MAX;
 use load::generator::progress::Sink;
 use load::model::scenario::Scenario;
 use load::model::schedule::Arrivals;
@@ -86,7 +87,7 @@ EXAMPLES:
   cleave load --verify together,apart                        find code that breaks when it is split
   cleave load --faults                                       see which pages fail when a handler does
   cleave load --peak 3                                       see how the target stands three times the load
-  cleave load --peak 3 --users 1000 --compare-policies       see what shedding and the other policies change
+  cleave load --peak 3 --compare-policies                    see what shedding and the other policies change
   cleave load scenario --from session.har -o scenario.toml   write the requests of your own application
   cleave load repeat last                                    send the identical requests again
   cleave load --baseline main.json --junit load.xml          fail if the target became slower
@@ -123,12 +124,12 @@ pub struct LoadArgs {
     #[arg(long, value_name = "R,…", value_delimiter = ',', value_parser = rate)]
     rate: Vec<f64>,
 
-    /// Time to measure [default: 30s]; with --peak, length of the peak [default: 30s]; in a comparison, total time limit
-    /// [default: 112s; with --split, 60s; with --find-knee, 300s]
+    /// Time to measure [default: 30s]; with --peak, length of the peak [default: 30s]; in a comparison, time limit of
+    /// the whole run, unless six rounds need longer [default: 112s; with --split, 45s; with --find-knee, 300s]
     #[arg(long, value_name = "D", value_parser = measured_time)]
     duration: Option<Duration>,
 
-    /// Warm-up time, not measured [default: 3s]; in a comparison, after each change of placement [default: 1500ms]
+    /// Warm-up time, not measured [default: 3s]; in a comparison, after each change of placement [default: 300ms]
     #[arg(long, value_name = "D", value_parser = time)]
     warmup: Option<Duration>,
 
@@ -136,9 +137,10 @@ pub struct LoadArgs {
     #[arg(long, value_enum, default_value_t = Spacing::Poisson)]
     arrivals: Spacing,
 
-    /// Virtual users: maximum number of connections and of requests in flight
-    #[arg(long, value_name = "N", default_value_t = load::experiments::run::USERS as u32, value_parser = clap::value_parser!(u32).range(1..=10_000))]
-    users: u32,
+    /// Virtual users: maximum number of connections and of requests in flight [default: 64, and more if the rate needs
+    /// them]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=USERS_MAX as i64))]
+    users: Option<u32>,
 
     /// Random seed for the schedule and the order of blocks; always part of the report [default: random]
     #[arg(long, value_name = "N")]
@@ -178,9 +180,24 @@ pub struct LoadArgs {
     #[arg(long)]
     compare_policies: bool,
 
+    #[command(flatten)]
+    results: ResultArgs,
+
+    /// Run to repeat.
+    #[arg(skip)]
+    repeated: Option<RunPlan>,
+}
+
+/// What happens with the results of a run, also of a repeated one.
+#[derive(Debug, Args)]
+struct ResultArgs {
     /// Exit with an error unless this holds, e.g. `p99<50ms` or `apart.errors<1%`; can be repeated
     #[arg(long, value_name = "EXPR")]
     threshold: Vec<Threshold>,
+
+    /// Print the whole report, instead of one screen
+    #[arg(long)]
+    details: bool,
 
     /// Print the report as JSON, or write it to a file
     #[arg(long, value_name = "FILE", num_args = 0..=1, default_missing_value = "-")]
@@ -198,10 +215,6 @@ pub struct LoadArgs {
 
     #[command(flatten)]
     saving: SavingArgs,
-
-    /// Run to repeat.
-    #[arg(skip)]
-    repeated: Option<RunPlan>,
 }
 
 #[derive(Debug, Subcommand)]
@@ -229,8 +242,8 @@ fn with_heading(arg: Arg) -> Arg {
         "focus" | "find-knee" | "slo" | "visits" | "fault-handlers" | "operations" | "compare-policies" => {
             arg.help_heading("Settings of experiments")
         }
-        "threshold" | "baseline" | "json" | "html" | "junit" | "markdown" | "progress" | "name"
-        | "no-save" | "runs-dir" => arg.help_heading("Results"),
+        "threshold" | "baseline" | "tolerance" | "details" | "json" | "html" | "junit" | "markdown"
+        | "progress" | "name" | "no-save" | "runs-dir" => arg.help_heading("Results"),
         _ => arg,
     }
 }
@@ -302,14 +315,14 @@ async fn send(args: &LoadArgs, scenario: Scenario, baseline: Option<Baseline>) -
     };
     let compared = baseline.map(|baseline| RunDiff::new(&baseline, &report));
     let compared = compared.transpose().map(|diff| report.baseline = diff);
-    let saved = args.saving.save(&mut report);
+    let saved = args.results.saving.save(&mut report);
     if let Err(error) = write(args, &report) {
         return fail(FAILED, &format!("{error:#}"));
     }
     let is_saved = describe_saving(args, &report, saved);
     // The traces of a demo shop end with it.
     let has_traces = report.has_traces() && !args.shop.demo;
-    if !args.is_json_shown() && !args.progress.is_json() && has_traces {
+    if args.results.details && !args.is_json_shown() && !args.results.progress.is_json() && has_traces {
         let [from, to] = [began, Clock::system().unix_ms()].map(output::time);
         let server = if args.server == client::default_server() {
             String::new()
@@ -335,14 +348,14 @@ fn describe_saving(args: &LoadArgs, report: &Report, saved: Result<Option<u32>, 
     let needs_file = report.plan.as_ref().is_some_and(|plan| !plan.secrets.is_empty());
     let option = if needs_file { " --scenario FILE" } else { "" };
     match saved {
-        Ok(Some(id)) if args.progress.report_stored(id) => {}
+        Ok(Some(id)) if args.results.progress.report_stored(id) => {}
         Ok(Some(id)) if !args.is_json_shown() => eprint_line(&format!(
             "stored as run {id}; `cleave load repeat {id}{option}` repeats it"
         )),
         Ok(_) => {}
         Err(error) => {
             eprint_line(&format!("cleave load: the run is not stored: {error}"));
-            return !args.saving.is_requested();
+            return !args.results.saving.is_requested();
         }
     }
     true
@@ -350,7 +363,7 @@ fn describe_saving(args: &LoadArgs, report: &Report, saved: Result<Option<u32>, 
 
 impl LoadArgs {
     fn is_json_shown(&self) -> bool {
-        self.json.as_deref() == Some(Path::new("-"))
+        self.results.json.as_deref() == Some(Path::new("-"))
     }
 
     fn is_comparison(&self) -> bool {
@@ -399,7 +412,7 @@ impl LoadArgs {
             Some(Measurement::Comparison(plan)) => &plan.sides,
             _ => &self.compare,
         };
-        for threshold in &self.threshold {
+        for threshold in &self.results.threshold {
             if compared.is_empty() && !self.is_comparison() && threshold.is_of_capacity() {
                 return Err(format!(
                     "only a comparison measures the capacity for --threshold '{threshold}'; add --compare, or use `rate`"
@@ -445,9 +458,10 @@ fn options(args: &LoadArgs, scenario: Scenario) -> Options {
             Spacing::Poisson => Arrivals::Poisson,
             Spacing::Constant => Arrivals::Constant,
         },
-        users: args.users as usize,
+        users: args.users.map_or(USERS, |users| users as usize),
+        adds_users: args.users.is_none(),
         seed: u64::from(args.seed.unwrap_or_else(rand::random)),
-        thresholds: args.threshold.clone(),
+        thresholds: args.results.threshold.clone(),
     }
 }
 
@@ -458,7 +472,7 @@ pub(super) fn progress_sink(is_quiet: bool) -> Sink {
 }
 
 fn write(args: &LoadArgs, report: &Report) -> anyhow::Result<()> {
-    args.checks.write_junit(report)?;
+    args.results.checks.write_junit(report)?;
     write_document(args, &report.to_document(), &report.to_json())
 }
 

@@ -295,6 +295,7 @@ fn prediction(args: &PredictArgs, deployment: &Deployment) -> Result<Predict, Er
             scenario,
             arrivals: Arrivals::Poisson,
             users: USERS,
+            adds_users: true,
             seed: u64::from(args.seed.unwrap_or_else(rand::random)),
             thresholds: Vec::new(),
         },

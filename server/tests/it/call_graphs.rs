@@ -225,7 +225,7 @@ fn assert_map_has(home: &Home, calls: &Calls) {
 
 #[test]
 fn report_and_prediction_have_exactly_the_calls_and_the_delay() {
-    const DELAY_NS: i64 = 10_000_000;
+    const DELAY_NS: i64 = 25_000_000;
     let home = start();
     // An operation with all kinds of edges, whose request crosses the split only by calls that it waits for.
     let is_suitable = |operation: &Operation| {
@@ -273,7 +273,7 @@ fn report_and_prediction_have_exactly_the_calls_and_the_delay() {
         "{prediction}"
     );
 
-    home.place(&json!({ "mode": "together", "delay": "10ms" }));
+    home.place(&json!({ "mode": "together", "delay": "25ms" }));
     let report = run("load --split beta --rate 15 --duration 1s --warmup 300ms --no-save --json -");
     let placements = report["placements"].as_object().expect("placements");
     assert_eq!(placements.len(), 2, "{report}");
@@ -282,15 +282,20 @@ fn report_and_prediction_have_exactly_the_calls_and_the_delay() {
         assert_eq!(found, operation.calls_by_pair(), "{name}: {operation:?}");
     }
     let summary: LoadSummary = serde_json::from_value(report["summary"].clone()).expect("it has a summary");
-    let (low, high) = summary.answers[0].added_ns.expect("there is an interval");
-    // Each call adds the delay in both directions, and its own cost, which the prediction has measured.
+    let answer = &summary.answers[0];
+    let added_ns = (answer.other_ns.expect("it ran") - answer.base_ns.expect("it ran")) as i64;
+    // Each call adds the delay in both directions. One call more or less would be outside of these bounds.
     let delay_ns = 2 * DELAY_NS * crossings(&operation);
-    assert!(delay_ns <= high, "{delay_ns}: {summary:#?}");
-    let is_spoiled = summary.warnings.iter().any(|warning| warning.spoils);
     assert!(
-        is_spoiled || low < delay_ns + 2 * DELAY_NS,
-        "one call more than {delay_ns}: {summary:#?}"
+        (added_ns - delay_ns).abs() < 2 * DELAY_NS,
+        "{delay_ns}: {summary:#?}"
     );
+    let path = report["placements"][&answer.placement]["operations"][0]["critical_path"].as_array();
+    let remote = path
+        .expect("it has traces")
+        .iter()
+        .filter_map(|calls| calls["remote_calls"].as_f64());
+    assert_eq!(remote.sum::<f64>().round() as i64, crossings(&operation));
 }
 
 /// Returns the number of calls to and from `beta` that a request waits for.

@@ -7,9 +7,10 @@ use serde_json::json;
 
 use crate::support::{Home, Req, cleave_in, wait_for};
 
-/// Scenario: a user moves `payment`, which only a checkout calls, and asks what that costs over a slow network.
+/// Scenario: a user moves `payment`, which only a checkout calls, and `email`, which gets its messages from a queue. They
+/// ask what that costs over a slow network.
 #[test]
-fn known_delay_lies_in_the_interval_of_the_one_operation_that_has_it() {
+fn known_delay_is_put_on_the_call_that_a_request_waits_for() {
     let home = Home::shop().start();
     let folder = tempfile::tempdir().expect("a temporary directory can be created");
     let (server, target) = (home.url(), format!("http://{}", home.ingress.address()));
@@ -19,10 +20,10 @@ fn known_delay_lies_in_the_interval_of_the_one_operation_that_has_it() {
     };
     let ran = run("place --split paymant").failed(2);
     assert!(ran.stderr.contains("did you mean `payment`?"), "{}", ran.stderr);
-    let placed = run("place --split payment --delay 50ms --json").ok().json();
-    assert_eq!(placed["actual"]["groups"], json!([["payment"]]));
+    let placed = run("place --split payment,email --delay 50ms --json").ok().json();
+    assert_eq!(placed["actual"]["groups"], json!([["payment"], ["email"]]));
 
-    let load = format!("load --split payment --target {target} --no-save");
+    let load = format!("load --split payment,email --target {target} --no-save");
     let report = run(&format!("{load} --rate 30 --duration 1s --warmup 300ms --json -")).json();
     let summary: LoadSummary = serde_json::from_value(report["summary"].clone()).expect("it has a summary");
     let [answer] = summary.answers.as_slice() else {
@@ -30,19 +31,35 @@ fn known_delay_lies_in_the_interval_of_the_one_operation_that_has_it() {
     };
     assert_eq!(
         (answer.operation.as_str(), answer.placement.as_str()),
-        ("check out", "payment-apart-50ms")
+        ("check out", "payment-and-email-apart-50ms")
     );
     assert!(
-        summary.title.starts_with("With payment in its own process"),
+        summary
+            .title
+            .starts_with("With email and payment in processes of their own"),
         "{summary:#?}"
     );
-    // One call has the delay in both directions. A busy machine adds its own, and the run says so.
-    let (low, high) = answer.added_ns.expect("there is an interval");
-    let is_spoiled = summary.warnings.iter().any(|warning| warning.spoils);
-    assert!(high >= 100_000_000, "{summary:#?}");
+    // One call has the delay in both directions.
+    let added_ns = answer.other_ns.expect("it ran") - answer.base_ns.expect("it ran");
+    assert_eq!(answer.change, OperationChange::Longer, "{summary:#?}");
+    assert!((75_000_000..150_000_000).contains(&added_ns), "{summary:#?}");
+    let apart = &report["placements"][&answer.placement];
+    let path = apart["operations"][5]["critical_path"]
+        .as_array()
+        .expect("it has traces");
+    let remote = path.iter().filter(|calls| calls["remote_calls"] != 0.0);
+    let remote = Vec::from_iter(
+        remote.map(|calls| (&calls["callee"], calls["remote_calls"].as_f64().map(f64::round))),
+    );
+    assert_eq!(remote, [(&json!("payment"), Some(1.0))]);
     assert!(
-        is_spoiled || (low <= 100_000_000 && answer.change == OperationChange::Longer),
-        "{summary:#?}"
+        apart["calls"]["delivery_ns"]["email"].as_u64() > Some(100_000_000),
+        "{apart}"
+    );
+    // The arguments and results of a payment and of an email have some hundred bytes, and their spans thousands.
+    assert!(
+        (20.0..300.0).contains(&apart["bytes_per_request"].as_f64().expect("bytes")),
+        "{apart}"
     );
 
     let measured = &report["placements"]["together-50ms"];
@@ -56,6 +73,61 @@ fn known_delay_lies_in_the_interval_of_the_one_operation_that_has_it() {
         "{operations:?}"
     );
     assert_eq!(json!(home.placement().desired), placed["desired"]);
+}
+
+/// Scenario: a user wants to watch the effect of a fault.
+#[test]
+fn injected_faults_are_named() {
+    let home = Home::shop().start();
+    let folder = tempfile::tempdir().expect("a temporary directory can be created");
+    let run = |line: &str| {
+        let line = format!("{line} --server {}", home.url());
+        cleave_in(folder.path(), &line.split(' ').collect::<Vec<_>>())
+    };
+    let load = "load --rate 10 --duration 1s --warmup 100ms --no-save";
+    run("fault set ad --delay 10ms").ok();
+    let screen = run(load).stdout;
+    assert!(
+        screen.contains("Warning: Injected faults were active: ad: delay 10ms."),
+        "{screen}"
+    );
+    assert!(screen.lines().count() < 24, "{screen}");
+    run("fault set catalog --errors 100%").ok();
+    let error = run(load).failed(1).stderr;
+    assert!(
+        error.contains("catalog: errors 100%") && !error.contains("another application"),
+        "{error}"
+    );
+}
+
+#[test]
+#[ignore = "soak: it takes seven minutes"]
+fn equal_placements_seldom_have_a_winner() {
+    let comparisons =
+        std::env::var("CLEAVE_COMPARISONS").map_or(20, |count| count.parse().expect("a number"));
+    let home = Home::shop().start();
+    let folder = tempfile::tempdir().expect("a temporary directory can be created");
+    for file in ["a.toml", "b.toml"] {
+        let placement = "mode = \"groups\"\ngroups = [[\"checkout\"]]\n";
+        std::fs::write(folder.path().join(file), placement).expect("the folder is writable");
+    }
+    let line = format!(
+        "load --compare a.toml,b.toml --rate 100 --duration 20s --no-save --json - --server {}",
+        home.url()
+    );
+    let has_winner = |_: &usize| {
+        let report = cleave_in(folder.path(), &line.split(' ').collect::<Vec<_>>()).json();
+        let comparison = &report["comparisons"][0];
+        let rows =
+            ["differences", "operations"].map(|rows| comparison[rows].as_array().expect("it has rows"));
+        let mut answers = rows.into_iter().flatten().map(|row| &row["answer"]);
+        answers.any(|answer| answer == "a better" || answer == "b better")
+    };
+    let winners = (0..comparisons).filter(has_winner).count();
+    assert!(
+        10 * winners <= comparisons,
+        "{winners} of {comparisons} comparisons have a winner"
+    );
 }
 
 /// Scenario: the button of the map, for an application with a scenario of its own.
@@ -88,7 +160,7 @@ fn load_tests_of_the_api_use_the_scenario_beside_the_configuration() {
 #[test]
 fn the_api_has_every_option_of_load_that_names_no_file_or_host() {
     let own_fields = "compare duration focus name scenario split threshold verify";
-    let terminal_only = "demo html json junit markdown progress runs-dir server target";
+    let terminal_only = "demo details html json junit markdown progress runs-dir server target";
     let help = crate::support::cleave(&["load", "--help"]).ok().stdout;
     let options = help.lines().filter_map(|line| line.strip_prefix("      --"));
     let names: Vec<&str> = options.filter_map(|line| line.split([' ', '[']).next()).collect();

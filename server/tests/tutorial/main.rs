@@ -23,7 +23,7 @@ const EXAMPLE: &str = "../examples/notes";
 /// The address in the tutorial's commands.
 const INGRESS: &str = "http://127.0.0.1:8080";
 /// The tutorial delays each direction by 50 ms, and writing a note has one call to `render`.
-const ROUND_TRIP_NS: i64 = 100_000_000;
+const ROUND_TRIP_NS: u64 = 100_000_000;
 /// Maximum time until a response has the documented content, which can depend on a queue.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -175,15 +175,13 @@ fn check_verdict(reader: &Reader) {
         panic!("one operation uses `render`: {summary:#?}");
     };
     assert_eq!(answer.operation, "write a note");
-    // Other programs can widen the interval until it includes zero. Then the report must say that it is not reliable.
-    let is_spoiled = summary.warnings.iter().any(|warning| warning.spoils);
-    let is_unclear = answer.change == OperationChange::NoClearDifference;
+    assert_eq!(answer.change, OperationChange::Longer, "{summary:#?}");
+    // The call itself adds a few milliseconds.
+    let added_ns = answer.other_ns.expect("it ran") - answer.base_ns.expect("it ran");
     assert!(
-        answer.change == OperationChange::Longer || (is_spoiled && is_unclear),
+        (90..120).contains(&(added_ns * 100 / ROUND_TRIP_NS)),
         "{summary:#?}"
     );
-    let (low, high) = answer.added_ns.expect("a verdict has an interval");
-    assert!((low..=high).contains(&ROUND_TRIP_NS), "{summary:#?}");
     let placements = report["placements"]
         .as_object()
         .expect("placements were compared");
@@ -192,7 +190,7 @@ fn check_verdict(reader: &Reader) {
     }
     // It would leave out the delay, which any program pays.
     assert!(report["bare_round_trip_ns"].is_null());
-    let printed = format!("\"{}\": ", answer.operation);
+    let printed = format!("\"{}\" waits for 1 remote call", answer.operation);
     assert!(reader.output.iter().any(|output| output.contains(&printed)));
 }
 

@@ -1,9 +1,10 @@
-//! Remarks that limit the validity of a comparison.
+//! Remarks that limit the validity of a comparison, beside its warnings.
+
+use common::statistics::OBSERVATIONS_MIN;
 
 use crate::format;
 use crate::generator::recorder::SHED_SHARE_MAX;
-use crate::reports::report::{PlacementResult, Report};
-use crate::statistics::jackknife::ROUNDS_MIN;
+use crate::reports::report::Report;
 
 /// Returns the reasons to distrust the result.
 pub(super) fn caveats(report: &Report) -> Vec<String> {
@@ -33,27 +34,16 @@ pub(super) fn caveats(report: &Report) -> Vec<String> {
             focus.untraced.join(", ")
         ));
     }
-    if report.rounds < ROUNDS_MIN {
+    if report.rounds < OBSERVATIONS_MIN {
         caveats.push(format!(
             "{} too few for an interval",
             format::plural(report.rounds as u64, "complete round is", "complete rounds are")
         ));
     }
-    let share = |placement: &PlacementResult| placement.errors as f64 / (placement.requests.max(1)) as f64;
     for placement in &report.placements {
-        if let Some(note) = placement.overload_note(&report.generator) {
-            caveats.push(format!("{}: {note}", placement.name));
-        }
         if placement.capacity_is_lower_bound {
             caveats.push(format!(
-                "{} may have a higher capacity: the load generator was the bottleneck of the closed loop",
-                placement.name
-            ));
-        }
-        if share(placement) > 0.01 {
-            let percent = format::percent(share(placement));
-            caveats.push(format!(
-                "{percent} of the requests to {} failed; only timeouts and unsent requests have a latency",
+                "{} may have a higher capacity: the load generator or its number of users limited the closed loop",
                 placement.name
             ));
         }

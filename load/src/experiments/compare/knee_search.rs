@@ -1,9 +1,9 @@
 //! Searches the highest rate at which each side of a comparison meets a latency limit.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::bail;
+use common::statistics::Test;
 
 use super::{DRAIN_MAX, Run};
 use crate::generator::open_loop::{self, OpenLoopPlan};
@@ -11,14 +11,9 @@ use crate::generator::progress::Event;
 use crate::reports::plan::Load;
 use crate::reports::report::levels;
 use crate::statistics::bottleneck::Generator;
-use crate::statistics::jackknife::Distribution;
 use crate::statistics::knee::{self, Bracket, Knee, KneeReport, Slo};
 use crate::statistics::rounds;
 use crate::statistics::totals::{PlacementTotals, pairs};
-use crate::statistics::verdict::Difference;
-
-/// First rate to try, as a share of the capacity.
-const START: f64 = 0.25;
 
 impl Run<'_> {
     /// Finds a rate near the knee of each side, and returns the loads to measure.
@@ -33,7 +28,7 @@ impl Run<'_> {
             let name = &self.compare.sides[side].name;
             (self.sink)(&Event::Phase(format!("{name}: highest rate with {slo}")));
             let capacity = self.capacities[side].capacity;
-            let mut bracket = Bracket::new(capacity.map_or(0.0, |capacity| capacity.per_s) * START);
+            let mut bracket = Bracket::new(capacity.map_or(0.0, |capacity| capacity.per_s));
             // The processes have just started.
             let mut warmup = self.compare.timing.switch_warmup;
             while let Some(rate_per_s) = bracket.next() {
@@ -48,12 +43,14 @@ impl Run<'_> {
                 bail!("`{name}` does not meet {slo} at any rate; use a higher limit");
             };
             found.push(held);
+            self.ceilings[side] = bracket.ceiling();
         }
         self.held = found;
         Ok(levels::for_knees(&self.held))
     }
 
-    /// Returns true if the active side meets the limit at a rate, in one short measurement.
+    /// Returns true if the active side meets the limit at a rate, in a short measurement. A failed rate limits the knee, so
+    /// it is measured twice as long.
     async fn holds(
         &mut self,
         side: usize,
@@ -63,25 +60,22 @@ impl Run<'_> {
     ) -> anyhow::Result<bool> {
         let (options, timing) = (&self.compare.options, self.compare.timing);
         let name = &self.compare.sides[side].name;
-        let plan = OpenLoopPlan {
-            work: Arc::clone(&self.prepared.work),
-            seed: rounds::round_seed(options.seed, rate_per_s as usize),
-            arrivals: options.arrivals,
-            rate_per_s,
-            warmup,
-            duration: timing.block_min * 2 / 3,
-            peak: None,
-            drain_max: Some(DRAIN_MAX),
-            users_max: options.users,
-            threads: self.threads,
-            label: format!("{name}, {slo} at {}/s", crate::format::significant(rate_per_s)),
-        };
-        let outcome = open_loop::run(&plan, &mut self.meter, self.stop, self.sink).await?;
+        let label = format!("{name}, {slo} at {}/s", crate::format::significant(rate_per_s));
         let mut totals = PlacementTotals::new(name, options.scenario.operations.len());
-        totals.add_block(&outcome, 0);
-        let holds = slo.is_met(&totals);
-        self.generator_limits[side] |= !holds && Generator::is_limit(std::slice::from_ref(&totals));
-        Ok(holds)
+        for (round, warmup) in [warmup, timing.block_warmup].into_iter().enumerate() {
+            let plan = OpenLoopPlan {
+                seed: rounds::schedule_seed(options.seed, round, rate_per_s as usize),
+                drain_max: Some(DRAIN_MAX),
+                ..options.open_loop(&self.prepared.work, &label, rate_per_s, (warmup, timing.probe))
+            };
+            let outcome = open_loop::run(&plan, &mut self.meter, self.stop, self.sink).await?;
+            totals.add_block(&outcome, round);
+            if slo.is_met(&totals) {
+                return Ok(true);
+            }
+        }
+        self.generator_limits[side] = Generator::assess(&[totals], self.threads, options.users).reason;
+        Ok(false)
     }
 
     /// Computes the knee of each side from the measured loads.
@@ -94,8 +88,8 @@ impl Run<'_> {
                 .filter(|(load, _)| load.rate_per_s >= lowest && levels::is_measured(load, held))
                 .map(|(load, totals)| (load.rate_per_s, &totals[side]))
                 .collect();
-            let mut knee = Knee::solve(slo, &loads)?;
-            knee.at_least |= self.generator_limits[side];
+            let mut knee = Knee::solve(slo, &loads, self.ceilings[side])?;
+            knee.at_least |= self.generator_limits[side].is_some();
             knee.crossing_per_s = self.crossing(side, slo);
             Some(knee)
         };
@@ -110,14 +104,9 @@ impl Run<'_> {
         let loads = self.loads.iter().zip(&self.totals);
         let differences = loads.filter_map(|(load, totals)| {
             let pairs = pairs(&totals[0], &totals[side]);
-            let latencies: Vec<(&Distribution, &Distribution)> = pairs
-                .iter()
-                .map(|(base, other)| (&base.latencies, &other.latencies))
-                .collect();
-            (!latencies.is_empty()).then(|| {
-                let difference = Difference::of_quantile(&latencies, slo.quantile, 1);
-                (load.rate_per_s, difference)
-            })
+            let difference =
+                rounds::compare_quantile(&pairs, |block| &block.latencies, slo.quantile, Test::new(1));
+            (!pairs.is_empty()).then_some((load.rate_per_s, difference))
         });
         knee::crossing(&differences.collect::<Vec<_>>())
     }

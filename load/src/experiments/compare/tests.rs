@@ -1,11 +1,14 @@
 //! Full comparisons against a fake shop and a fake API.
 
+use std::sync::Arc;
+
 use common::polling::eventually;
 
 use super::*;
 use crate::experiments::run::USERS;
 use crate::model::scenario::Scenario;
 use crate::model::schedule::Arrivals;
+use crate::reports::plan::Measurement;
 use crate::stop;
 use crate::test_server::{Behaviour, ClosedPort, TestServer};
 use parking_lot::Mutex;
@@ -22,6 +25,7 @@ fn compare(fake: &TestServer) -> Compare {
             scenario: Scenario::shop(),
             arrivals: Arrivals::Poisson,
             users: 8,
+            adds_users: false,
             seed: 7,
             thresholds: Vec::new(),
         },
@@ -34,9 +38,10 @@ fn compare(fake: &TestServer) -> Compare {
             capacity: MS(300),
             switch_warmup: MS(150),
             block_warmup: MS(50),
-            block_min: MS(1200),
-            rounds_min: 6,
-            rounds_max: 6,
+            probe: MS(400),
+            block_min: MS(300),
+            look_rounds: 6,
+            looks_max: 3,
         },
         focus: None,
         repeated: None,
@@ -77,6 +82,7 @@ async fn finds_known_difference_and_restores_placement() {
     let fake = TestServer::start(Behaviour {
         together: MS(40),
         apart: MS(140),
+        has_traces: true,
         ..Behaviour::default()
     })
     .await;
@@ -124,25 +130,33 @@ async fn finds_known_difference_and_restores_placement() {
     );
 
     let p50 = report.comparisons[0].metric("p50").unwrap();
-    let columns = [together, apart].map(|placement| placement.latency_ns.unwrap().p50 as f64);
-    assert_eq!([p50.base, p50.other], columns, "one p50 per placement");
-    assert_eq!(p50.ratio.unwrap().0, columns[1] / columns[0]);
+    let added = p50.difference.unwrap();
+    assert_eq!(
+        (added, p50.ratio.unwrap().0),
+        (p50.other - p50.base, p50.other / p50.base)
+    );
+    assert!((0.8e8..1.2e8).contains(&added), "{p50:?}");
     assert_eq!(p50.answer, "together better", "{p50:?}");
     assert!(together.cpu_seconds_per_request.is_some());
     assert_eq!(together.bytes_per_request, Some(0.0));
-    // 500 bytes per request, plus those of the last warm-up that are still in flight when a block starts.
-    let bytes = apart.bytes_per_request.unwrap();
-    assert!((400.0..=700.0).contains(&bytes), "{bytes}");
+    // The nodes have sent 500 bytes per request, of which 100 are arguments and results.
+    assert_eq!(apart.bytes_per_request, Some(100.0));
     assert_eq!(report.sampling, "100/s");
 
     // Traces belong to the placement that was active when their requests started.
     let calls = [together, apart].map(|placement| placement.calls.as_ref().unwrap().edges[0].overhead_ns);
     assert_eq!(calls, [1_000, 900_000]);
-    let document = report.to_document();
-    assert!(
-        document.summary[0].contains("from frontend to catalog"),
-        "{document:#?}"
-    );
+    for operation in apart
+        .operations
+        .iter()
+        .filter(|operation| operation.name == "check out" && operation.completed > 0)
+    {
+        let path = operation.critical_path.as_ref().unwrap();
+        assert!(
+            (path[0].remote_calls - 2.0).abs() < 1e-9,
+            "one in each step: {path:?}"
+        );
+    }
     assert!(together.timeline.len() <= 120 && !together.timeline.is_empty());
 
     let puts = fake.puts();
@@ -155,12 +169,37 @@ async fn finds_known_difference_and_restores_placement() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn precise_answer_ends_the_comparison_at_its_first_look() {
+    let fake = TestServer::start(Behaviour {
+        apart: MS(500),
+        ..Behaviour::default()
+    })
+    .await;
+    let (_handle, stop) = stop::channel();
+    let mut compare = compare(&fake);
+    compare.options.scenario =
+        Scenario::parse("[[operations]]\nname = \"cart\"\nsteps = [{ path = \"/cart\" }]").unwrap();
+    (compare.options.users, compare.rates_per_s) = (USERS, vec![40.0]);
+    compare.budget = Duration::from_secs(45);
+    let labels = Arc::new(Mutex::new(String::new()));
+    let recorded = Arc::clone(&labels);
+    let sink: Sink = Arc::new(move |event| recorded.lock().push_str(&event.to_string()));
+    let report = run_with(&compare, &stop, &sink).await.unwrap();
+    assert!(labels.lock().contains("up to 18 rounds"), "{labels:?}");
+    assert_eq!(report.rounds, 6, "{:?}", report.comparisons);
+    let Measurement::Comparison(plan) = report.plan.unwrap().measurement else {
+        panic!("not a comparison");
+    };
+    assert_eq!(plan.rounds, 6, "a repetition sends the same requests");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn fixed_rate_skips_capacity_phase() {
     let fake = TestServer::start(slower_apart()).await;
     let (_handle, stop) = stop::channel();
     let mut compare = compare(&fake);
     compare.rates_per_s = vec![60.0];
-    compare.timing.block_min = MS(200);
+    compare.timing.block_min = MS(50);
     compare.options.users = USERS;
     let report = run_with(&compare, &stop, &no_progress()).await.unwrap();
     assert!((report.rate_per_s - 60.0).abs() < 1e-9);
@@ -178,7 +217,7 @@ async fn threshold_of_the_capacity_is_checked_at_a_fixed_rate() {
     let (_handle, stop) = stop::channel();
     let mut compare = compare(&fake);
     compare.rates_per_s = vec![60.0];
-    compare.timing.block_min = MS(200);
+    compare.timing.block_min = MS(50);
     compare.options.thresholds = vec!["capacity>1".parse().unwrap()];
     let report = run_with(&compare, &stop, &no_progress()).await.unwrap();
     let held: Vec<bool> = report.thresholds.iter().map(|checked| checked.held).collect();
@@ -192,8 +231,7 @@ async fn overloaded_placement_answers_less_than_the_other() {
     let (_handle, stop) = stop::channel();
     let mut compare = compare(&fake);
     compare.rates_per_s = vec![400.0];
-    compare.timing.rounds_min = 1;
-    compare.timing.rounds_max = 1;
+    compare.timing.look_rounds = 1;
     let report = run_with(&compare, &stop, &no_progress()).await.unwrap();
     let [together, apart] = report.placements.as_slice() else {
         panic!("two placements: {report:#?}")
@@ -208,7 +246,7 @@ async fn repeated_comparison_sends_the_same_requests() {
     let (_handle, stop) = stop::channel();
     let mut compare = compare(&fake);
     compare.rates_per_s = vec![60.0];
-    compare.timing.block_min = MS(200);
+    compare.timing.block_min = MS(50);
     let first = run_with(&compare, &stop, &no_progress()).await.unwrap();
     let read = Report::from_json(first.to_json().as_bytes()).unwrap();
     let plan = read.plan.expect("every report has a plan");
@@ -263,15 +301,16 @@ async fn knee_is_found_for_each_placement() {
     let (_handle, stop) = stop::channel();
     let mut compare = compare(&fake);
     compare.slo = Some("p90<200ms".parse().unwrap());
-    compare.timing.block_min = MS(600);
+    compare.timing.block_min = MS(150);
     let report = run_with(&compare, &stop, &no_progress()).await.unwrap();
     let knees = &report.knee.as_ref().unwrap().knees;
     let names: Vec<&str> = knees.iter().map(|knee| knee.placement.as_str()).collect();
     assert_eq!(names, ["together", "apart"]);
-    for knee in knees {
+    for (knee, placement) in knees.iter().zip(&report.placements) {
         // Simulated searches check the accuracy. Here a busy machine changes what the target can serve.
         assert!(knee.rate_per_s > 0.0, "{knee:?}");
-        assert!(knee.interval.is_some(), "{knee:?}");
+        assert!(knee.interval.is_some() || knee.at_least, "{knee:?}");
+        assert!(knee.rate_per_s <= placement.capacity_per_s.unwrap(), "{knee:?}");
     }
     assert!(!report.levels.is_empty());
     assert_eq!(fake.state.puts.lock().last(), Some(&Mode::Together));

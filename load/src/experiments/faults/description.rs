@@ -32,10 +32,7 @@ pub(super) fn describe(report: &FaultReport) -> Document {
         .into_iter()
         .filter(|kind| report.impacts.iter().any(|impact| impact.fault == *kind))
         .collect();
-    let mut sections: Vec<Section> = kinds.iter().map(|kind| section(report, *kind)).collect();
-    if !report.notes.is_empty() {
-        sections.push(Section::with_paragraphs("Remarks", report.notes.clone()));
-    }
+    let sections: Vec<Section> = kinds.iter().map(|kind| section(report, *kind)).collect();
     let sentences = kinds.iter().flat_map(|kind| {
         let sides = sides(report).into_iter();
         sides.map(move |side| sentence(*kind, side, &impacts(report, *kind, side)))
@@ -44,7 +41,10 @@ pub(super) fn describe(report: &FaultReport) -> Document {
         title: headline(title(report, &kinds), &report.warnings),
         warnings: texts(&report.warnings),
         details: details(report),
-        summary: sentences.flatten().collect(),
+        summary: format::sentences(&report.notes)
+            .into_iter()
+            .chain(sentences.flatten())
+            .collect(),
         sections,
         ..Document::default()
     }

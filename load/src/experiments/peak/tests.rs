@@ -33,6 +33,7 @@ fn options(server: &TestServer, scenario: &str) -> Options {
         scenario: Scenario::parse(scenario).unwrap(),
         arrivals: Arrivals::Constant,
         users: 1,
+        adds_users: false,
         seed: 7,
         thresholds: Vec::new(),
     }
@@ -118,6 +119,7 @@ async fn peak_fills_the_queues_until_they_are_worked_off() {
         scenario: Scenario::parse(TWO_PAGES).unwrap(),
         arrivals: Arrivals::Constant,
         users: 500,
+        adds_users: false,
         seed: 7,
         thresholds: vec!["cart.errors<=0".parse().unwrap()],
     };

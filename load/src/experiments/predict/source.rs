@@ -1,7 +1,6 @@
 //! Requests behind a prediction: stored ones, or own ones that are sent now. Also measures the predicted placement.
 
 use std::ops::Range;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
@@ -16,9 +15,8 @@ use super::request::{Call, Request};
 use super::traces::{self, REQUESTS_MAX, Stored};
 use super::{Load, Predict};
 use crate::experiments::run::prepare;
-use crate::generator::open_loop::{self, OpenLoopPlan};
+use crate::generator::open_loop::{self};
 use crate::generator::progress::{Event, Sink};
-use crate::generator::worker_thread;
 use crate::node::api::Api;
 use crate::node::placement::{PlacementSwitch, Side, with_restore_error};
 use crate::node::process;
@@ -89,22 +87,15 @@ impl<'p> Source<'p> {
     pub(super) async fn send(&mut self, load: Load, label: &str) -> anyhow::Result<(Stored, Option<Usage>)> {
         let options = &self.predict.options;
         let prepared = prepare(options).await?;
-        let plan = OpenLoopPlan {
-            work: Arc::clone(&prepared.work),
-            seed: options.seed,
-            arrivals: options.arrivals,
-            rate_per_s: load.rate_per_s,
-            warmup: load.warmup,
-            duration: load.duration,
-            peak: None,
-            drain_max: None,
-            users_max: options.users,
-            threads: worker_thread::thread_count(),
-            label: label.to_owned(),
-        };
+        let plan = options.open_loop(
+            &prepared.work,
+            label,
+            load.rate_per_s,
+            (load.warmup, load.duration),
+        );
         prepared
             .work
-            .set_up_threads(plan.users_max, plan.threads, self.stop, self.sink)
+            .set_up_threads(plan.users, plan.threads, self.stop, self.sink)
             .await?;
         let meter = UsageMeter::start(&self.api);
         let start = (self.predict.now_ms)() + load.warmup.as_millis() as u64;

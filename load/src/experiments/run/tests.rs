@@ -11,6 +11,7 @@ fn options(fake: &TestServer, server: &str) -> Options {
         scenario: Scenario::shop(),
         arrivals: Arrivals::Poisson,
         users: 16,
+        adds_users: false,
         seed: 7,
         thresholds: Vec::new(),
     }
@@ -103,6 +104,15 @@ async fn reports_missed_thresholds() {
     assert_eq!(held, [true, false, false]);
 }
 
+#[test]
+fn run_that_was_cut_short_meets_no_threshold() {
+    let mut report = crate::reports::report::tests::comparison();
+    (report.thresholds, report.interrupted) = (Vec::new(), true);
+    check_thresholds(&mut report, &["p99<1h".parse().unwrap()]);
+    assert_eq!(report.thresholds[0].found, "2.00 ms, but the run was cut short");
+    assert_eq!(report.exit_code(), 3);
+}
+
 #[tokio::test]
 async fn names_unreachable_target() {
     let fake = TestServer::start(Behaviour::default()).await;
@@ -125,6 +135,7 @@ fn options_of_one_page(target: &str) -> Options {
         scenario: Scenario::parse(one_page).unwrap(),
         arrivals: Arrivals::Poisson,
         users: 64,
+        adds_users: false,
         seed: 7,
         thresholds: Vec::new(),
     }
@@ -156,10 +167,12 @@ async fn overload_reports_capacity_not_schedule() {
     assert!(placement.overloaded);
     let held: Vec<bool> = report.thresholds.iter().map(|checked| checked.held).collect();
     assert_eq!(held, [false, true]);
+    let warnings = report.warnings();
     assert!(
-        report.notes[0].contains("offered requests/s were answered"),
-        "{:?}",
-        report.notes
+        warnings
+            .iter()
+            .any(|warning| warning.text.contains("the target is overloaded")),
+        "{warnings:?}"
     );
 }
 

@@ -1,30 +1,30 @@
 //! Compares a run with one or several earlier ones.
 //!
-//! A difference is a regression only if it is relevant and its interval excludes zero. The interval covers the usual
-//! spread between runs, so that equal software seldom fails a check. Calls between handlers are exact, so one additional
-//! call is a regression.
+//! A slowdown is a regression if it is above the tolerance, and clearly larger than the variation within the runs. With
+//! several earlier runs, it must also be larger than the variation between them. Calls between handlers are exact, so one
+//! additional call is a regression.
 
+use common::statistics::{
+    Difference, Estimate, OBSERVATIONS_MIN, Series, Test, Verdict, mean, standard_deviation,
+};
 use protocol::HandlerName;
 
-use super::welch::{self, Measured};
 use crate::format;
+use crate::generator::open_loop::PARTS;
 use crate::reports::calls::OperationCalls;
 use crate::reports::diff::{CallsDiff, Change, Metric, MetricDiff, PlacementDiff, RunDiff};
 use crate::reports::report::{PlacementResult, Report};
+use crate::statistics::distribution::has_quantile;
 use crate::statistics::timeline::TimeSlice;
-use crate::statistics::verdict::MARGIN;
 
-/// Probability that a comparison of equal runs reports any difference.
-const FALSE_DIFFERENCES: f64 = 0.05;
-/// Assumed standard deviation between runs of the same software, as a share of the value. Equal runs on a shared machine
-/// differed by up to 13 %. The rounds of a run cannot show that, because they share the state of the machine.
-pub const RUN_SPREAD: f64 = 0.13;
+/// Default of [`Baseline::tolerance`].
+pub const TOLERANCE: f64 = 0.1;
+/// Smallest number of earlier runs whose variation counts. That of fewer runs is itself too uncertain.
+const RUNS_MIN: usize = 5;
 /// Largest increase of the share of failures that does not matter.
 const ERRORS_MARGIN: f64 = 0.001;
 /// Ratio of two rates that count as the same load.
 const SAME_RATE: f64 = 1.05;
-/// Maximum number of parts into which the time of a plain run is divided.
-const TIME_PARTS_MAX: usize = 12;
 
 /// Earlier runs to compare with.
 #[derive(Debug, Clone, PartialEq)]
@@ -33,44 +33,50 @@ pub struct Baseline {
     pub name: String,
     /// The runs, the newest first. Never empty.
     pub runs: Vec<Report>,
+    /// Largest slowdown that is no regression, as a share.
+    pub tolerance: f64,
 }
 
 impl Metric {
     const LATENCIES_AND_CPU: [Self; 3] = [Self::P50, Self::P99, Self::CpuPerRequest];
 
-    /// Reads the metric of a whole run, and of its parts: the blocks of a comparison, or the time of a plain run, which
-    /// is a single block.
-    fn read(self, of: &PlacementResult) -> Option<Measured> {
+    /// Reads the metric of a whole run, and of its parts: those of a plain run, or the blocks of a comparison.
+    fn read(self, of: &PlacementResult) -> Option<Series> {
         let value = match self {
             Self::P50 => of.latency_ns?.p50 as f64,
             Self::P99 => of.latency_ns?.p99 as f64,
             Self::CpuPerRequest => of.cpu_seconds_per_request?,
             Self::Errors => return None,
         };
-        let blocks = of.blocks.iter().filter_map(|block| match self {
-            Self::P50 => Some(block.p50_ns as f64),
-            Self::P99 => Some(block.p99_ns as f64),
-            _ => block.cpu_seconds_per_request,
-        });
-        let blocks: Vec<f64> = blocks.collect();
-        let parts = match blocks.len() {
-            0..welch::PARTS_MIN => self.over_time(&of.timeline),
-            _ => blocks,
+        let times = |times: &[u64]| times.iter().map(|ns| *ns as f64).collect();
+        let blocks = of.blocks.iter();
+        let mut parts: Vec<f64> = match (self, &of.parts) {
+            (Self::P50, Some(parts)) => times(&parts.p50_ns),
+            (Self::P99, Some(parts)) => times(&parts.p99_ns),
+            (_, Some(parts)) => parts.cpu_seconds_per_request.clone(),
+            (Self::P50 | Self::P99, None) if of.blocks.len() < OBSERVATIONS_MIN => {
+                self.over_time(&of.timeline)
+            }
+            (Self::P50, None) => blocks.map(|block| block.p50_ns as f64).collect(),
+            (Self::P99, None) => blocks.map(|block| block.p99_ns as f64).collect(),
+            (_, None) => blocks.filter_map(|block| block.cpu_seconds_per_request).collect(),
         };
-        Some(Measured::new(value, &parts))
+        if self == Self::P99 && !has_quantile(of.requests / parts.len().max(1) as u64, 0.99) {
+            parts.clear();
+        }
+        Some(Series { value, parts })
     }
 
-    /// Returns the metric in consecutive parts of a run. Only latency is known over time. Neighbouring slices resemble
+    /// Returns the latency in consecutive parts of a stored run that has only its timeline. Neighbouring slices resemble
     /// each other, so many short parts would show less variation than there is.
     fn over_time(self, timeline: &[TimeSlice]) -> Vec<f64> {
-        let slices = timeline.iter().filter_map(|slice| match self {
-            Self::P50 => slice.p50_ns,
-            Self::P99 => slice.p99_ns,
-            Self::CpuPerRequest | Self::Errors => None,
-        });
+        let slices = timeline.iter();
+        let slices = slices.filter_map(|slice| if self == Self::P50 { slice.p50_ns } else { slice.p99_ns });
         let slices: Vec<f64> = slices.map(|ns| ns as f64).collect();
-        let part_slices = slices.len().div_ceil(TIME_PARTS_MAX).max(1);
-        slices.chunks(part_slices).map(welch::mean).collect()
+        slices
+            .chunks((slices.len() / PARTS as usize).max(1))
+            .map(mean)
+            .collect()
     }
 }
 
@@ -118,16 +124,19 @@ impl RunDiff {
                 names(run)
             ));
         }
-        let questions = pairs.len() * (Metric::LATENCIES_AND_CPU.len() + 1);
-        let error = FALSE_DIFFERENCES / questions as f64;
+        let test = Test {
+            margin: baseline.tolerance,
+            ..Test::new(pairs.len() * (Metric::LATENCIES_AND_CPU.len() + 1))
+        };
         let placements = pairs.iter().map(|(placement, earlier)| PlacementDiff {
             name: placement.name.clone(),
-            metrics: metrics(placement, earlier, error),
+            metrics: metrics(placement, earlier, test),
         });
         let (calls, compared_operations) = calls(&baseline.newest().operation_calls, &run.operation_calls);
         Ok(Self {
             baseline: baseline.name.clone(),
             runs: baseline.runs.len(),
+            tolerance: Some(baseline.tolerance),
             placements: placements.collect(),
             calls,
             compared_operations,
@@ -162,44 +171,84 @@ fn pairs<'r>(
     run.placements.iter().filter_map(pair).collect()
 }
 
-fn metrics(run: &PlacementResult, earlier: &[&PlacementResult], error: f64) -> Vec<MetricDiff> {
+fn metrics(run: &PlacementResult, earlier: &[&PlacementResult], test: Test) -> Vec<MetricDiff> {
     let compared = Metric::LATENCIES_AND_CPU.iter().filter_map(|metric| {
-        let measured = metric.read(run)?;
-        let earlier: Vec<Measured> = earlier
-            .iter()
-            .filter_map(|earlier| metric.read(earlier))
-            .collect();
-        let difference = welch::compare(measured, &earlier, RUN_SPREAD, error)?;
-        let margin = difference.base * MARGIN;
-        let mut diff = MetricDiff::new(*metric, measured.value, difference, margin);
-        if run.is_shedding() && diff.change == Change::Improvement {
-            diff.change = Change::None;
+        let earlier = Vec::from_iter(earlier.iter().filter_map(|earlier| metric.read(earlier)));
+        let mut diff = MetricDiff::of_series(*metric, &metric.read(run)?, &earlier, test)?;
+        if run.is_shedding() && diff.verdict == Verdict::Shorter {
+            (diff.change, diff.verdict) = (Change::None, Verdict::Undecided);
         }
         Some(diff)
     });
-    let mut metrics: Vec<MetricDiff> = compared.collect();
-    let counts = |of: &PlacementResult| (of.errors, of.requests);
-    let sum = earlier.iter().map(|earlier| counts(earlier));
-    let sum = sum.fold((0, 0), |sum, one| (sum.0 + one.0, sum.1 + one.1));
-    let difference = welch::compare_shares(counts(run), sum, error);
-    let share = run.errors as f64 / run.requests.max(1) as f64;
-    metrics.push(MetricDiff::new(Metric::Errors, share, difference, ERRORS_MARGIN));
-    metrics
+    compared
+        .chain([MetricDiff::of_errors(run, earlier, test)])
+        .collect()
 }
 
 impl MetricDiff {
-    fn new(metric: Metric, run: f64, difference: welch::Difference, margin: f64) -> Self {
-        let change = match run - difference.base {
-            more if more > margin && difference.interval.0 > 0.0 => Change::Regression,
-            less if less < -margin && difference.interval.1 < 0.0 => Change::Improvement,
-            _ => Change::None,
+    /// Returns `None` without earlier runs.
+    fn of_series(metric: Metric, run: &Series, earlier: &[Series], test: Test) -> Option<Self> {
+        let values = Vec::from_iter(earlier.iter().map(|earlier| earlier.value));
+        let (newest, value) = (earlier.first()?, mean(&values));
+        // The newest run shows the variation within a run.
+        let parts = newest
+            .parts
+            .iter()
+            .map(|part| part - newest.value + value)
+            .collect();
+        let Difference {
+            interval,
+            mut verdict,
+            mut resolution,
+            ..
+        } = Difference::of_series(&Series { value, parts }, run, test);
+        let next = Estimate::of_next(&values).filter(|_| values.len() >= RUNS_MIN && value > 0.0);
+        let usual = next.map(|next| next.half_width(test.verdict_risk()) / value);
+        if verdict.has_winner() && usual.is_some_and(|usual| (run.value / value - 1.0).abs() <= usual) {
+            (verdict, resolution) = (Verdict::Undecided, usual);
+        }
+        Some(Self {
+            metric,
+            baseline: value,
+            run: run.value,
+            interval,
+            between_runs: next
+                .and(standard_deviation(&values))
+                .map(|deviation| deviation / value),
+            verdict,
+            resolution,
+            change: verdict.into(),
+        })
+    }
+
+    fn of_errors(run: &PlacementResult, earlier: &[&PlacementResult], test: Test) -> Self {
+        let sum = |count: fn(&PlacementResult) -> u64| earlier.iter().copied().map(count).sum();
+        let before = Estimate::share(sum(|of| of.errors), sum(|of| of.requests));
+        let now = Estimate::share(run.errors, run.requests);
+        let more = now.minus(before);
+        let verdict = match more.half_width(test.verdict_risk()).max(ERRORS_MARGIN) {
+            chance if more.value > chance => Verdict::Longer,
+            chance if more.value < -chance => Verdict::Shorter,
+            _ => Verdict::Undecided,
         };
         Self {
-            metric,
-            baseline: difference.base,
-            run,
-            interval: difference.interval,
-            change,
+            metric: Metric::Errors,
+            baseline: before.value,
+            run: now.value,
+            interval: Some(more.interval(test.risk())),
+            verdict,
+            change: verdict.into(),
+            ..Self::default()
+        }
+    }
+}
+
+impl From<Verdict> for Change {
+    fn from(verdict: Verdict) -> Self {
+        match verdict {
+            Verdict::Longer => Self::Regression,
+            Verdict::Shorter => Self::Improvement,
+            Verdict::Same | Verdict::Undecided => Self::None,
         }
     }
 }
@@ -261,12 +310,13 @@ fn notes(baseline: &Baseline, run: &Report) -> Vec<String> {
     if let (Some(before), Some(now)) = (&earlier.plan, &run.plan)
         && before.schedule_hash != now.schedule_hash
     {
-        notes.push(
-            "the runs have different schedules; `cleave load repeat` sends the identical one".to_owned(),
-        );
+        notes.push("the runs have different schedules; a repetition sends the identical one".to_owned());
     }
     if earlier.focus() != run.focus() {
-        notes.push("the runs weight the operations differently, because of --split or --focus".to_owned());
+        notes.push("the runs weight the operations differently".to_owned());
+    }
+    if earlier.faults != run.faults {
+        notes.push("the runs had different injected faults".to_owned());
     }
     if run.interrupted || earlier.interrupted {
         notes.push("one of the runs ended early".to_owned());

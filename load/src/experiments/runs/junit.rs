@@ -1,15 +1,16 @@
 //! The checks of a run as JUnit XML, which CI systems show as test results.
 //!
 //! Each threshold, each metric of a baseline and each operation's calls is one test case. So the file names what failed.
-//! Other warnings come first, as skipped test cases: they do not change the exit code, so they must not fail a build.
+//! More than a few errors fail, unless a threshold allows them. A run that was cut short is an error, and passes nothing.
+//! Other warnings, and metrics that are not decided, are skipped test cases.
 
 use std::fmt::Write;
 
 use protocol::api::load_tests::LoadWarningKind;
 
-use crate::format;
 use crate::reports::diff::{Change, RunDiff};
-use crate::reports::report::Report;
+use crate::reports::report::{Report, warnings};
+use crate::reports::threshold::Threshold;
 
 /// A check and its result.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -86,8 +87,13 @@ fn cases(report: &Report) -> Vec<TestCase> {
         .collect();
     cases.extend(report.placements.iter().map(|placement| {
         let is_dead = placement.requests == placement.errors;
-        let reason = || format!("all {} requests failed", format::count(placement.requests));
-        TestCase::new(&placement.name, "requests succeed", is_dead.then(reason))
+        let is_allowed = report.thresholds.iter().any(|checked| {
+            let threshold = checked.threshold.parse::<Threshold>();
+            checked.placement == placement.name && checked.held && threshold.is_ok_and(|of| of.is_of_errors())
+        });
+        let reason = warnings::errors(placement).filter(|_| is_dead || !is_allowed);
+        let reason = reason.or_else(|| is_dead.then(|| "no request was completed".to_owned()));
+        TestCase::new(&placement.name, "requests succeed", reason)
     }));
     if let Some(reason) = report
         .generator
@@ -110,6 +116,12 @@ fn cases(report: &Report) -> Vec<TestCase> {
         )
     }));
     cases.extend(report.baseline.iter().flat_map(baseline_cases));
+    for case in cases
+        .iter_mut()
+        .filter(|case| report.interrupted && case.outcome == CaseOutcome::Passed)
+    {
+        case.outcome = CaseOutcome::Error("the run was cut short".to_owned());
+    }
     cases.sort_by_key(|case| case.outcome == CaseOutcome::Passed);
     cases
 }
@@ -120,7 +132,11 @@ fn baseline_cases(diff: &RunDiff) -> Vec<TestCase> {
         cases.extend(placement.metrics.iter().map(|metric| {
             let name = format!("{} is not worse than {}", metric.metric.label(), diff.baseline);
             let is_worse = metric.change == Change::Regression;
-            TestCase::new(&placement.name, &name, is_worse.then(|| metric.sentence()))
+            let mut case = TestCase::new(&placement.name, &name, is_worse.then(|| metric.sentence()));
+            if metric.is_open() {
+                case.outcome = CaseOutcome::Skipped(metric.answer());
+            }
+            case
         }));
     }
     if diff.compared_operations > 0 {
@@ -147,20 +163,8 @@ impl TestCase {
 
 /// Escapes text for an attribute. XML 1.0 cannot express most control characters at all.
 fn escape(text: &str) -> String {
-    let mut out = String::with_capacity(text.len());
-    for char in text.chars() {
-        match char {
-            '&' => out.push_str("&amp;"),
-            '<' => out.push_str("&lt;"),
-            '>' => out.push_str("&gt;"),
-            '"' => out.push_str("&quot;"),
-            char if common::characters::is_unsafe(char) || matches!(char, '\u{fffe}' | '\u{ffff}') => {
-                out.push('\u{fffd}')
-            }
-            char => out.push(char),
-        }
-    }
-    out
+    let is_forbidden = |char| common::characters::is_unsafe(char) || matches!(char, '\u{fffe}' | '\u{ffff}');
+    html_escape::encode_double_quoted_attribute(text).replace(is_forbidden, "\u{fffd}")
 }
 
 #[cfg(test)]
@@ -168,6 +172,22 @@ mod tests {
     use super::*;
     use crate::experiments::runs::diff::Baseline;
     use crate::reports::report::tests::comparison;
+
+    #[test]
+    fn errors_fail_unless_a_threshold_allows_them() {
+        let mut report = comparison();
+        report.placements[0].errors = 900;
+        assert!(render(&report).contains("failures=\"1\" errors=\"0\">"));
+        report.thresholds[0].threshold = "errors<95%".to_owned();
+        assert!(render(&report).contains("failures=\"0\" errors=\"0\">"));
+    }
+
+    #[test]
+    fn run_that_was_cut_short_passes_nothing() {
+        let mut report = comparison();
+        report.interrupted = true;
+        assert!(render(&report).contains("tests=\"3\" failures=\"0\" errors=\"3\">"));
+    }
 
     #[test]
     fn every_check_is_a_test_case() {
@@ -184,6 +204,7 @@ mod tests {
         let baseline = Baseline {
             name: "run 1".to_owned(),
             runs: vec![comparison()],
+            tolerance: 0.1,
         };
         report.baseline = Some(RunDiff::new(&baseline, &report).unwrap());
         let xml = render(&report);

@@ -7,6 +7,7 @@ use anyhow::{Context, bail, ensure};
 use crate::experiments::compare::{self, Compare};
 use crate::experiments::peak;
 use crate::experiments::run::{self, Options};
+use crate::generator::open_loop::USERS_MAX;
 use crate::generator::progress::Sink;
 use crate::model::scenario::Scenario;
 use crate::model::secrets;
@@ -20,7 +21,6 @@ use crate::stop::Stop;
 
 /// Limits of a plan, which can come from any file. Cleave itself writes smaller ones.
 const RATE_MAX: f64 = 1_000_000.0;
-const USERS_MAX: usize = 10_000;
 const LOADS_MAX: usize = 64;
 const ROUNDS_MAX: usize = 1_000;
 const PEAK_NS_MAX: u64 = 30 * 86_400 * 1_000_000_000;
@@ -54,6 +54,7 @@ impl RunPlan {
             scenario,
             arrivals: self.arrivals,
             users: self.users,
+            adds_users: self.adds_users,
             seed: self.seed,
             thresholds,
         }

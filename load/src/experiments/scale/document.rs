@@ -1,8 +1,10 @@
 //! Describes a measurement of replicas for people: the answer in sentences, then the tables.
 
+use common::statistics::Verdict;
+
 use super::cpu_usage::HOME;
 use super::{DedicatedCores, ScaleComparison, ScaleReport, VARIANTS, Variant, VariantResult};
-use crate::format::{percent, plural, significant, size};
+use crate::format::{percent, plural, sentences, significant, size};
 use crate::reports::document::{Cell, Document, Section, Table, Tone};
 use crate::reports::report::warnings::{headline, texts};
 
@@ -10,20 +12,17 @@ use crate::reports::report::warnings::{headline, texts};
 const SHARES_MAX: usize = 12;
 
 pub(super) fn describe(report: &ScaleReport) -> Document {
-    let mut sections = vec![
+    let sections = vec![
         dedicated(report),
-        measured(report),
-        comparisons(report),
-        cpu_shares(report),
+        measured(report).into_detail(),
+        comparisons(report).into_detail(),
+        cpu_shares(report).into_detail(),
     ];
-    if !report.notes.is_empty() {
-        sections.push(Section::with_paragraphs("Remarks", report.notes.clone()));
-    }
     Document {
         title: headline(title(report), &report.warnings),
         warnings: texts(&report.warnings),
         details: details(report),
-        summary: summary(report),
+        summary: [sentences(&report.notes), summary(report)].concat(),
         sections,
         ..Document::default()
     }
@@ -49,9 +48,9 @@ fn title(report: &ScaleReport) -> String {
 /// Formats a comparison, as in `2.10 times the requests per core`.
 fn throughput_text(comparison: &ScaleComparison) -> String {
     let dedicated = &comparison.dedicated;
-    match dedicated.answer {
-        "equivalent" => "as many requests per core".to_owned(),
-        "inconclusive" if dedicated.interval.is_some() => {
+    match dedicated.verdict {
+        Verdict::Same => "as many requests per core".to_owned(),
+        Verdict::Undecided if dedicated.interval.is_some() => {
             "no clear difference in requests per core".to_owned()
         }
         _ => format!("{} times the requests per core", significant(dedicated.ratio)),
@@ -79,9 +78,9 @@ fn details(report: &ScaleReport) -> String {
 fn summary(report: &ScaleReport) -> Vec<String> {
     let [unsplit, one_of_each, scaled, everything] =
         VARIANTS.map(|variant| report.variant(variant).dedicated.as_ref());
-    let mut sentences = Vec::new();
+    let mut found = Vec::new();
     if let (Some(scaled), Some(everything)) = (scaled, everything) {
-        sentences.push(format!(
+        found.push(format!(
             "If each process has a core of its own, {} of {} serve {}. Replicas of everything serve {}.",
             report.replicas,
             report.handler,
@@ -90,7 +89,7 @@ fn summary(report: &ScaleReport) -> Vec<String> {
         ));
     }
     if let Some(unsplit) = unsplit {
-        sentences.push(format!(
+        found.push(format!(
             "Without a split, {} cores are enough for {} requests/s.",
             significant(unsplit.cores),
             significant(unsplit.throughput_per_s)
@@ -100,8 +99,8 @@ fn summary(report: &ScaleReport) -> Vec<String> {
         .and_then(|one| one.bottleneck.as_ref())
         .zip(scaled.and_then(|scaled| scaled.bottleneck.as_ref()));
     let bottlenecks = bottlenecks.filter(|_| !report.warnings.iter().any(|warning| warning.spoils));
-    sentences.extend(bottlenecks.and_then(|(before, after)| advice(report, before, after)));
-    sentences
+    found.extend(bottlenecks.and_then(|(before, after)| advice(report, before, after)));
+    found
 }
 
 fn capacity(dedicated: &DedicatedCores) -> String {
@@ -118,7 +117,7 @@ fn advice(report: &ScaleReport, before: &str, after: &str) -> Option<String> {
     let (handler, replicas) = (&report.handler, report.replicas);
     if before != handler {
         return Some(format!(
-            "Replicas of {handler} do not help, because {before} is busy first. Try --scale {before}={replicas}."
+            "Replicas of {handler} do not help, because {before} is busy first. Try {replicas} of {before}."
         ));
     }
     (after != handler).then(|| format!("With {replicas} of {handler}, {after} is busy first."))
@@ -203,9 +202,9 @@ fn comparisons(report: &ScaleReport) -> Section {
                 || "—".to_owned(),
                 |(low, high)| format!("{} – {}", significant(low), significant(high)),
             );
-            let tone = match ratio.answer {
-                "higher" => Tone::Good,
-                "lower" => Tone::Bad,
+            let tone = match ratio.verdict {
+                Verdict::Shorter => Tone::Good,
+                Verdict::Longer => Tone::Bad,
                 _ => Tone::Plain,
             };
             [

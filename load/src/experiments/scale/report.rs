@@ -2,6 +2,7 @@
 //!
 //! The JSON is stable: fields are added, never renamed. A value that was not measured is `null`, never 0.
 
+use common::statistics::{Difference, OBSERVATIONS_MIN, Test, Verdict};
 use protocol::api::load_tests::{LoadWarning, LoadWarningKind};
 use serde::Serialize;
 
@@ -13,8 +14,7 @@ use crate::node::process::MachineTime;
 use crate::reports::document::Document;
 use crate::reports::report::indented_json;
 use crate::reports::report::warnings::busy_machine;
-use crate::statistics::jackknife;
-use crate::statistics::verdict::{Difference, Verdict};
+use crate::statistics::rounds;
 
 /// Version of the JSON schema.
 const SCHEMA: u32 = 1;
@@ -107,6 +107,9 @@ pub struct ThroughputRatio {
     pub interval: Option<(f64, f64)>,
     /// `higher`, `lower`, `equivalent` or `inconclusive`.
     pub answer: &'static str,
+    /// The same for the CPU time of a request, which is the inverse.
+    #[serde(skip)]
+    pub verdict: Verdict,
 }
 
 /// Share in the CPU time.
@@ -149,10 +152,10 @@ impl Run<'_> {
             .into_iter()
             .collect();
         notes.extend(variants.iter().filter_map(VariantResult::error_note));
-        if self.rounds.len() < jackknife::ROUNDS_MIN {
+        if self.rounds.len() < OBSERVATIONS_MIN {
             notes.push(format!(
-                "an interval needs {} complete rounds, and this run has {}; allow more time with --duration",
-                jackknife::ROUNDS_MIN,
+                "an interval needs {} complete rounds, and this run has {}; allow more time",
+                OBSERVATIONS_MIN,
                 self.rounds.len()
             ));
         }
@@ -204,8 +207,7 @@ fn dedicated_cores(
     blocks: &[Vec<&Block>],
     omitted: Option<usize>,
 ) -> Option<DedicatedCores> {
-    let demands =
-        |variant: Variant| dedicated::demands(&jackknife::without(&blocks[variant as usize], omitted));
+    let demands = |variant: Variant| dedicated::demands(&rounds::without(&blocks[variant as usize], omitted));
     if variant == Variant::Unsplit {
         let scaled = dedicated_cores(Variant::OneHandler, blocks, omitted)?;
         return Some(DedicatedCores::unsplit(
@@ -264,7 +266,7 @@ fn comparisons(variants: &[VariantResult], blocks: &[Vec<&Block>]) -> Vec<ScaleC
             .map_or(f64::NAN, |dedicated| 1.0 / dedicated.throughput_per_core)
     };
     let used = |variant: Variant, omitted: Option<usize>| {
-        let demands = dedicated::demands(&jackknife::without(&blocks[variant as usize], omitted));
+        let demands = dedicated::demands(&rounds::without(&blocks[variant as usize], omitted));
         demands.iter().map(|demand| demand.seconds).sum::<f64>()
     };
     let rounds = blocks[scaled as usize].len();
@@ -284,19 +286,19 @@ impl ThroughputRatio {
     /// inverse of the throughput per core.
     fn new(rounds: usize, core_seconds: impl Fn(Option<usize>) -> (f64, f64)) -> Self {
         let questions = 2 * (VARIANTS.len() - 1);
-        let difference = Difference::judge(rounds, questions, core_seconds);
-        let interval = difference.ratio();
+        let difference = Difference::of_sums(rounds, Test::new(questions), core_seconds);
         Self {
             ratio: difference.base / difference.other,
-            interval: interval
-                .map(|(_, low, high)| (1.0 / high, 1.0 / low))
-                .filter(|(_, high)| high.is_finite()),
+            interval: difference
+                .ratio_interval
+                .map(|(low, high)| (1.0 / high, 1.0 / low)),
             answer: match difference.verdict {
-                Verdict::Other => "higher",
-                Verdict::Base => "lower",
-                Verdict::Equivalent => "equivalent",
-                Verdict::Inconclusive { .. } => "inconclusive",
+                Verdict::Shorter => "higher",
+                Verdict::Longer => "lower",
+                Verdict::Same => "equivalent",
+                Verdict::Undecided => "inconclusive",
             },
+            verdict: difference.verdict,
         }
     }
 }
@@ -361,7 +363,11 @@ mod tests {
         let with_everything = comparisons.last().unwrap();
         assert!((with_everything.dedicated.ratio - 1.25).abs() < 1e-6);
         let (low, high) = with_everything.dedicated.interval.unwrap();
-        assert!(low < 1.25 && 1.25 < high, "{with_everything:?}");
+        // All rounds are equal.
+        assert!(
+            (low - 1.25).abs() < 1e-6 && (high - 1.25).abs() < 1e-6,
+            "{with_everything:?}"
+        );
         assert_eq!(with_everything.dedicated.answer, "higher");
         // They do not change the CPU time of a request.
         assert_eq!(with_everything.used.answer, "equivalent");

@@ -26,6 +26,7 @@ fn scale(fake: &TestServer, handler: &str, replicas: u32) -> Scale {
             scenario: Scenario::shop(),
             arrivals: Arrivals::Poisson,
             users: 8,
+            adds_users: false,
             seed: 7,
             thresholds: Vec::new(),
         },
@@ -64,7 +65,7 @@ async fn every_placement_is_measured_and_the_original_restored() {
     }
     assert_eq!((report.rounds, report.interrupted), (1, false));
     assert_eq!(fake.puts().last(), Some(&Mode::Together));
-    assert!(report.notes[0].contains("--duration"), "{:?}", report.notes);
+    assert!(report.notes[0].contains("allow more time"), "{:?}", report.notes);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 use super::finding::{Finding, FindingKind};
-use crate::format::plural;
+use crate::format::{plural, sentences};
 use crate::reports::document::{Document, Section, Table};
 use crate::reports::report::indented_json;
 use crate::reports::shared_tables;
@@ -77,13 +77,10 @@ impl VerifyReport {
         let mut sections: Vec<Section> = findings
             .map(|(index, finding)| self.section(index + 1, finding))
             .collect();
-        let mut summary = vec![summary.to_owned()];
+        let mut summary = [vec![summary.to_owned()], sentences(&self.notes)].concat();
         for (placement, tables) in &self.shared_tables {
             summary.extend(shared_tables::sentence(placement, tables));
             sections.extend(shared_tables::section(placement, tables));
-        }
-        if !self.notes.is_empty() {
-            sections.push(Section::with_paragraphs("Notes", self.notes.clone()));
         }
         Document {
             title,

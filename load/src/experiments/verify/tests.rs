@@ -22,6 +22,7 @@ fn verify(fake: &TestServer, scenario: &str, visits: usize) -> Verify {
             },
             arrivals: Arrivals::Poisson,
             users: 1,
+            adds_users: false,
             seed: 7,
             thresholds: Vec::new(),
         },

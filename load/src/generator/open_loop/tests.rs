@@ -10,7 +10,7 @@ use crate::generator::recorder::WindowCounts;
 use crate::generator::variables::VariableValues;
 use crate::model::scenario::Scenario;
 use crate::node::server_stats::{ServerStats, StatsReader};
-use crate::statistics::bottleneck::{Generator, is_overloaded};
+use crate::statistics::bottleneck::Generator;
 use crate::statistics::totals::PlacementTotals;
 use crate::stop;
 use crate::test_server::{Behaviour, ClosedPort, TestServer};
@@ -22,7 +22,7 @@ name = "cart"
 steps = [{ path = "/cart", status = 200, contains = "here" }]
 "#;
 
-async fn plan(url: &str, scenario: &str, rate_per_s: f64, users_max: usize) -> OpenLoopPlan {
+async fn plan(url: &str, scenario: &str, rate_per_s: f64, users: usize) -> OpenLoopPlan {
     let scenario = Scenario::parse(scenario).unwrap();
     let target = Target::resolve(url).await.unwrap();
     let values = VariableValues::load(&scenario, &target).await.unwrap();
@@ -39,7 +39,8 @@ async fn plan(url: &str, scenario: &str, rate_per_s: f64, users_max: usize) -> O
         duration: Duration::from_secs(1),
         peak: None,
         drain_max: None,
-        users_max,
+        users,
+        adds_users: false,
         threads: 2,
         label: "test".to_owned(),
     }
@@ -282,7 +283,9 @@ async fn low_poisson_count_is_no_overload() {
             answered: due.requests,
             operations: due.operations,
         };
-        assert!(!is_overloaded(due, all, 0.0), "{due:?}");
+        let mut totals = PlacementTotals::new("target", 1);
+        (totals.due, totals.recorder.window) = (due, all);
+        assert!(!totals.is_overloaded(), "{due:?}");
         lowest = lowest.min(due.requests);
     }
     assert!(lowest < 18, "{lowest}");
@@ -315,7 +318,61 @@ async fn assess(plan: &OpenLoopPlan) -> Generator {
     let (_handle, stop) = stop::channel();
     let mut totals = PlacementTotals::new("target", 1);
     totals.add_block(&run_quietly(plan, &stop).await, 0);
-    Generator::assess(&[totals], plan.threads, plan.users_max)
+    Generator::assess(&[totals], plan.threads, plan.users)
+}
+
+/// The server answers any number of requests in 500 ms, so 80 per second need 40 users.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn slow_target_gets_more_users_or_the_report_names_them() {
+    let fake = TestServer::start(Behaviour {
+        together: Duration::from_millis(500),
+        ..Behaviour::default()
+    })
+    .await;
+    let mut plan = plan(&fake.url, ONE_PAGE, 80.0, 16).await;
+    plan.warmup = Duration::ZERO;
+    let few = assess(&plan).await;
+    assert!(few.limited && few.ran_out_of_users, "{few:?}");
+    assert!(few.reason.unwrap().contains("more than 16 users"));
+
+    plan.adds_users = true;
+    let (_handle, stop) = stop::channel();
+    let mut totals = PlacementTotals::new("target", 1);
+    totals.add_block(&run_quietly(&plan, &stop).await, 0);
+    assert!(
+        (40..=79).contains(&totals.recorder.users),
+        "{}",
+        totals.recorder.users
+    );
+    assert_eq!((totals.recorder.queued, totals.is_overloaded()), (0, false));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn added_users_send_the_setup_themselves() {
+    let fake = TestServer::start(Behaviour {
+        together: Duration::from_millis(100),
+        ..Behaviour::default()
+    })
+    .await;
+    let scenario = format!("setup = [{{ path = \"/\" }}]\n{ONE_PAGE}");
+    let mut plan = plan(&fake.url, &scenario, 100.0, 2).await;
+    (plan.adds_users, plan.warmup) = (true, Duration::ZERO);
+    let (_handle, stop) = stop::channel();
+    let recorder = run_quietly(&plan, &stop).await.recorder;
+    assert!(recorder.users >= 10 && recorder.errors == 0, "{}", recorder.users);
+    assert_eq!(fake.requests(), recorder.requests + recorder.users as u64);
+}
+
+/// The server answers one request after the other, 100 per second.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn users_are_not_blamed_for_a_target_that_becomes_slower() {
+    let fake = TestServer::start(Behaviour {
+        service_time: Duration::from_millis(10),
+        ..Behaviour::default()
+    })
+    .await;
+    let generator = assess(&plan(&fake.url, ONE_PAGE, 250.0, 48).await).await;
+    assert!(generator.ran_out_of_users && !generator.limited, "{generator:?}");
 }
 
 /// Answers each request with a page that takes longer to search than to send.

@@ -2,20 +2,23 @@
 //!
 //! Every user has one task for the whole run. It records its operations itself, so the schedule continues undisturbed. A
 //! new task for each operation would cost more CPU time.
+//!
+//! A user that is added during a block sends the setup of the scenario first, which is not recorded.
 
+use std::iter::StepBy;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Instant;
 
 use anyhow::Context;
 use parking_lot::Mutex;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::task::JoinSet;
 
 use crate::generator::progress::Window;
-use crate::generator::recorder::{Recorder, Sample};
+use crate::generator::recorder::{Recorder, Sample, nanos};
 use crate::generator::session::Session;
-use crate::generator::workload::Workload;
+use crate::generator::workload::{CONCURRENT_USERS, Workload};
 use crate::model::schedule::Arrival;
 
 /// An operation of the schedule.
@@ -25,6 +28,8 @@ pub struct Operation {
     pub due: Instant,
     /// False during the warm-up.
     pub is_recorded: bool,
+    /// True if most users were idle when it began.
+    pub is_unloaded: bool,
 }
 
 /// An idle user, which performs the operation that it is sent.
@@ -35,7 +40,17 @@ pub type IdleUser = oneshot::Sender<Operation>;
 pub struct Users {
     /// Idle users, longest idle first. So cookies and connections spread as with real visitors.
     idle: mpsc::Receiver<IdleUser>,
+    /// Weak, so that the channel closes if all users have ended.
+    now_idle: mpsc::WeakSender<IdleUser>,
     tasks: JoinSet<()>,
+    /// Number of users at the start.
+    initial: usize,
+    /// Numbers of the users that may be added.
+    unused_numbers: StepBy<Range<u64>>,
+    /// Limits the added users that send their setup. It closes if a setup fails.
+    setups: Arc<Semaphore>,
+    work: Arc<Workload>,
+    records: Records,
 }
 
 /// Records of all users of a thread.
@@ -49,8 +64,15 @@ pub struct Records {
 
 impl Users {
     /// Starts idle users with these sessions, at least one.
-    pub fn start(sessions: Vec<Session>, work: &Arc<Workload>, records: &Records) -> Self {
-        let (now_idle, idle) = mpsc::channel(sessions.len());
+    pub fn start(
+        sessions: Vec<Session>,
+        unused_numbers: StepBy<Range<u64>>,
+        work: &Arc<Workload>,
+        records: &Records,
+    ) -> Self {
+        let initial = sessions.len();
+        let (now_idle, idle) = mpsc::channel(initial + unused_numbers.size_hint().0);
+        records.recorder.lock().users = initial;
         let mut tasks = JoinSet::new();
         for session in sessions {
             let user = User {
@@ -63,7 +85,56 @@ impl Users {
                 tasks.spawn(user.run(next));
             }
         }
-        Self { idle, tasks }
+        Self {
+            idle,
+            now_idle: now_idle.downgrade(),
+            tasks,
+            initial,
+            unused_numbers,
+            setups: Arc::new(Semaphore::new(CONCURRENT_USERS)),
+            work: Arc::clone(work),
+            records: records.clone(),
+        }
+    }
+
+    /// Returns true if less than a quarter of the first users is busy.
+    pub fn are_mostly_idle(&self) -> bool {
+        4 * self.tasks.len().saturating_sub(self.idle.len()) < self.initial
+    }
+
+    /// Adds users if that is allowed: one that is idle at once, or as many as can send their setup at a time.
+    pub fn add(&mut self) {
+        if self.work.scenario.setup.is_empty() {
+            if let Some(user) = self.next_user()
+                && let Some(next) = user.join()
+            {
+                self.tasks.spawn(user.run(next));
+            }
+            return;
+        }
+        while let Ok(permit) = Arc::clone(&self.setups).try_acquire_owned()
+            && let Some(mut user) = self.next_user()
+        {
+            self.tasks.spawn(async move {
+                if user.work.set_up_session(&mut user.session).await.is_err() {
+                    // The report names the users that were missing.
+                    return permit.semaphore().close();
+                }
+                drop(permit);
+                if let Some(next) = user.join() {
+                    user.run(next).await;
+                }
+            });
+        }
+    }
+
+    fn next_user(&mut self) -> Option<User> {
+        Some(User {
+            work: Arc::clone(&self.work),
+            session: Session::new(self.unused_numbers.next()?),
+            records: self.records.clone(),
+            now_idle: self.now_idle.upgrade()?,
+        })
     }
 
     /// Returns the user that has been idle longest, if any.
@@ -99,6 +170,12 @@ struct User {
 }
 
 impl User {
+    /// Counts an added user, and returns the receiver of its first operation.
+    fn join(&self) -> Option<oneshot::Receiver<Operation>> {
+        self.records.recorder.lock().users += 1;
+        self.become_idle()
+    }
+
     /// Returns the receiver of the next operation, or `None` if there is none.
     fn become_idle(&self) -> Option<oneshot::Receiver<Operation>> {
         let (user, next) = oneshot::channel();
@@ -114,7 +191,7 @@ impl User {
                 self.work
                     .perform(&mut self.session, &operation.arrival, operation.due, &mut samples);
             performing.await;
-            self.records.add(&samples, operation.is_recorded);
+            self.records.add(&samples, &operation);
             match self.become_idle() {
                 Some(receiver) => next = receiver,
                 None => return,
@@ -125,13 +202,17 @@ impl User {
 
 impl Records {
     /// Adds one completed operation.
-    fn add(&self, samples: &[Sample], is_recorded: bool) {
+    fn add(&self, samples: &[Sample], operation: &Operation) {
         let mut recorder = self.recorder.lock();
         recorder.window.add(samples, &self.window);
         for sample in samples {
             self.progress.record(sample);
+            if operation.is_unloaded && sample.outcome.is_ok() {
+                let service = sample.end.saturating_duration_since(sample.sent);
+                recorder.unloaded_service.saturating_record(nanos(service));
+            }
         }
-        if is_recorded {
+        if operation.is_recorded {
             recorder.record_operation(samples);
         }
     }

@@ -16,7 +16,7 @@ use crate::model::scenario::users::UserState;
 use crate::stop::Stop;
 
 /// Users that are prepared at the same time. A login is often slow on purpose, so more would only wait and time out.
-const CONCURRENT_USERS: usize = 8;
+pub const CONCURRENT_USERS: usize = 8;
 /// Time between two messages about the progress.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -76,9 +76,16 @@ impl Workload {
 
     async fn set_up_user(&self, number: usize) -> anyhow::Result<UserState> {
         let mut session = Session::new(number as u64);
+        self.set_up_session(&mut session).await?;
+        Ok(std::mem::take(&mut session.state))
+    }
+
+    /// Sends the setup of one user.
+    pub async fn set_up_session(&self, session: &mut Session) -> anyhow::Result<()> {
+        let number = session.id;
         for step in &self.scenario.setup {
-            let reason = match self.request(&mut session, step, Draw::Setup).await {
-                Ok(()) => continue,
+            let reason = match self.request(session, step, Draw::Setup).await {
+                Ok(_) => continue,
                 Err(Failure::Step(text)) => text.to_string(),
                 Err(failure) => format!("{failure} in {}", step.label),
             };
@@ -91,7 +98,7 @@ impl Workload {
                 self.target.url()
             );
         }
-        Ok(std::mem::take(&mut session.state))
+        Ok(())
     }
 
     /// Returns the sessions of users. With HTTPS they are connected, because a short warm-up does not reach every user,

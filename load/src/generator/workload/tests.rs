@@ -283,7 +283,8 @@ async fn run_block(api: &Api) -> anyhow::Result<u64> {
         duration: Duration::from_millis(200),
         peak: None,
         drain_max: None,
-        users_max: 20,
+        users: 20,
+        adds_users: false,
         threads: 2,
         label: String::new(),
     };

@@ -1,5 +1,7 @@
 //! Describes a comparison of runs for people.
 
+use common::statistics::Verdict;
+
 use super::{CallsDiff, Change, Metric, MetricDiff, PlacementDiff, RunDiff};
 use crate::format;
 use crate::reports::document::{Cell, Document, Section, Table, Tone};
@@ -37,25 +39,41 @@ impl MetricDiff {
         format!("{run} instead of {baseline}")
     }
 
+    /// Returns true if a regression above the tolerance is neither found nor excluded.
+    pub fn is_open(&self) -> bool {
+        self.change == Change::None && self.verdict == Verdict::Undecided && self.metric != Metric::Errors
+    }
+
+    /// Describes the result: `regression`, `the same within 4 %`.
+    pub fn answer(&self) -> String {
+        match (self.change, self.metric) {
+            (Change::Regression, _) => "regression".to_owned(),
+            (Change::Improvement, _) => "improvement".to_owned(),
+            (Change::None, Metric::Errors) => "no clear change".to_owned(),
+            (Change::None, _) => self.verdict.describe(self.resolution),
+        }
+    }
+
     fn cells(&self) -> [Cell; 6] {
-        let (low, high) = self.interval;
-        let (answer, tone) = match self.change {
-            Change::Regression => ("regression", Tone::Bad),
-            Change::Improvement => ("improvement", Tone::Good),
-            Change::None => ("no clear change", Tone::Soft),
+        let interval = self.interval.map(|(low, high)| {
+            format!(
+                "{} … {}",
+                self.metric.show_change(low),
+                self.metric.show_change(high)
+            )
+        });
+        let tone = match self.change {
+            Change::Regression => Tone::Bad,
+            Change::Improvement => Tone::Good,
+            Change::None => Tone::Soft,
         };
         [
             self.metric.label().into(),
             self.metric.show(self.baseline).into(),
             self.metric.show(self.run).into(),
             self.metric.show_change(self.run - self.baseline).into(),
-            format!(
-                "{} … {}",
-                self.metric.show_change(low),
-                self.metric.show_change(high)
-            )
-            .into(),
-            Cell::new(answer, tone),
+            interval.unwrap_or_default().into(),
+            Cell::new(self.answer(), tone),
         ]
     }
 }
@@ -89,7 +107,7 @@ impl CallsDiff {
 }
 
 impl RunDiff {
-    /// Summarizes the comparison in one sentence.
+    /// Summarizes the comparison, and names what is not decided.
     pub fn summary(&self) -> String {
         let metrics = self.placements.iter().flat_map(|placement| {
             let worse = placement
@@ -108,10 +126,22 @@ impl RunDiff {
         let calls = self.calls.iter().filter(|edge| edge.is_regression());
         let calls = calls.map(|edge| format!("`{}` causes more calls, {}", edge.operation, edge.sentence()));
         let worse: Vec<String> = metrics.chain(calls).collect();
+        let tolerance = self
+            .tolerance
+            .map(|share| format!(" (tolerance {} %)", format::round_number(share * 100.0)));
+        let baseline = format!("{}{}", self.baseline, tolerance.unwrap_or_default());
+        let metrics = self.placements.iter().flat_map(|placement| &placement.metrics);
+        let open = metrics.filter(|metric| metric.is_open());
+        let open =
+            Vec::from_iter(open.map(|metric| format!("{} is {}", metric.metric.label(), metric.answer())));
         let result = match worse.as_slice() {
-            [] => format!("No regression against {}.", self.baseline),
-            [first] => format!("Worse than {}: {first}.", self.baseline),
-            [first, rest @ ..] => format!("Worse than {}: {first}, and {} more.", self.baseline, rest.len()),
+            [] if open.is_empty() => format!("No regression against {baseline}."),
+            [] => format!(
+                "No regression was found against {baseline}, but {}.",
+                open.join("; ")
+            ),
+            [first] => format!("Worse than {baseline}: {first}."),
+            [first, rest @ ..] => format!("Worse than {baseline}: {first}, and {} more.", rest.len()),
         };
         if self.unreliable.is_empty() {
             result
@@ -125,6 +155,7 @@ impl RunDiff {
         Document {
             title: format!("{run} compared with {}", self.baseline),
             summary: vec![self.summary()],
+            details: format::plural(self.runs as u64, "earlier run", "earlier runs"),
             sections: self.sections(),
             ..Document::default()
         }
@@ -159,7 +190,17 @@ impl RunDiff {
         for metric in &placement.metrics {
             table.row(metric.cells());
         }
-        Section::with_table(&format!("{} against {}", placement.name, self.baseline), table)
+        let spreads = placement.metrics.iter().filter_map(|metric| {
+            let spread = format::percent(metric.between_runs?);
+            Some(format!(
+                "Between the earlier runs, {} has a standard deviation of {spread}.",
+                metric.metric.label()
+            ))
+        });
+        Section {
+            paragraphs: spreads.collect(),
+            ..Section::with_table(&format!("{} against {}", placement.name, self.baseline), table)
+        }
     }
 
     fn calls_section(&self) -> Section {

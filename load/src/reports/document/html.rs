@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use html_escape::encode_quoted_attribute as escape;
 
-use super::{Cell, Document, Figure, Section, Table, Tone};
+use super::{Cell, Document, Section, Table, Tone, bars};
 
 const STYLE: &str = include_str!("style.css");
 const LOGO: &str = "<svg width=\"26\" height=\"26\" viewBox=\"0 0 22 22\" aria-hidden=\"true\">\
@@ -29,22 +29,19 @@ pub(super) fn render(document: &Document) -> String {
             with_code(text)
         );
     }
-    if !document.answers.is_empty() {
-        out.push_str("<ul class=\"summary\">\n");
-        for text in &document.answers {
-            let _ = writeln!(out, "<li>{}</li>", with_code(text));
-        }
-        out.push_str("</ul>\n");
+    out.push_str("</div></header>\n");
+    if !document.bars.is_empty() {
+        bars::html(&document.bars, &mut out);
     }
+    out.push_str("<div>\n");
     for text in &document.summary {
         let _ = writeln!(out, "<p class=\"summary\">{}</p>", with_code(text));
     }
     let _ = writeln!(
         out,
-        "<p class=\"soft\">{}</p>\n</div></header>",
+        "<p class=\"soft\">{}</p>\n</div>",
         with_code(&document.details)
     );
-    figures(&document.figures, &mut out);
     for section in &document.sections {
         section_html(section, &mut out);
     }
@@ -66,27 +63,11 @@ fn with_code(text: &str) -> String {
     out
 }
 
-fn figures(figures: &[Figure], out: &mut String) {
-    if figures.is_empty() {
-        return;
-    }
-    out.push_str("<div class=\"figures\">\n");
-    for figure in figures {
-        let _ = writeln!(
-            out,
-            "<div class=\"card\"><p class=\"soft\">{}</p><p class=\"big\">{}</p><p class=\"faint\">{}</p></div>",
-            escape(&figure.label),
-            escape(&figure.value),
-            with_code(&figure.note)
-        );
-    }
-    out.push_str("</div>\n");
-}
-
 fn section_html(section: &Section, out: &mut String) {
+    let (card, heading) = if section.is_detail { ("details", "summary") } else { ("section", "h2") };
     let _ = writeln!(
         out,
-        "<section class=\"card\">\n<h2>{}</h2>",
+        "<{card} class=\"card\">\n<{heading}>{}</{heading}>",
         with_code(&section.heading)
     );
     for text in &section.paragraphs {
@@ -98,11 +79,11 @@ fn section_html(section: &Section, out: &mut String) {
     if let Some(table) = &section.table {
         table_html(table, out);
     }
-    out.push_str("</section>\n");
+    let _ = writeln!(out, "</{card}>");
 }
 
 fn table_html(table: &Table, out: &mut String) {
-    out.push_str("<div class=\"scroll\"><table>\n");
+    out.push_str("<div class=\"scroll\" tabindex=\"0\"><table>\n");
     if table.has_head() {
         out.push_str("<thead><tr>");
         for column in &table.columns {
@@ -123,20 +104,13 @@ fn table_html(table: &Table, out: &mut String) {
 }
 
 fn cell_html(cell: &Cell, is_number: bool, out: &mut String) {
-    let classes = [
-        if is_number { "num" } else { "" },
+    let alignment = if is_number { "num " } else { "" };
+    let _ = write!(
+        out,
+        "<td class=\"{alignment}{}\">{}</td>",
         class(cell.tone),
-        if cell.bar_percent > 0 { "bar" } else { "" },
-    ];
-    let classes: Vec<&str> = classes.into_iter().filter(|class| !class.is_empty()).collect();
-    out.push_str("<td");
-    if !classes.is_empty() {
-        let _ = write!(out, " class=\"{}\"", classes.join(" "));
-    }
-    if cell.bar_percent > 0 {
-        let _ = write!(out, " style=\"--length:{}%\"", cell.bar_percent);
-    }
-    let _ = write!(out, ">{}</td>", with_code(&cell.text));
+        with_code(&cell.text)
+    );
 }
 
 fn class(tone: Tone) -> &'static str {

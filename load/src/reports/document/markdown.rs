@@ -1,17 +1,14 @@
 //! A document as GitHub-flavoured Markdown.
 
-use super::{Document, Section, Table, Tone};
+use super::{Document, Section, Table, Tone, bars};
 
 pub(super) fn render(document: &Document) -> String {
     let mut out = format!("## {}\n", escape(&document.title));
     for text in &document.warnings {
         out.push_str(&format!("\n> **Warning:** {}\n", escape(text)));
     }
-    if !document.answers.is_empty() {
-        out.push('\n');
-    }
-    for text in &document.answers {
-        out.push_str(&format!("- {}\n", escape(text)));
+    if !document.bars.is_empty() {
+        table_text(&bars::table(&document.bars), &mut out);
     }
     let details = [&document.details];
     for text in document.summary.iter().chain(details) {

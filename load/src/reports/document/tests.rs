@@ -7,6 +7,19 @@ fn document(text: &str) -> Document {
     table.row([text, "1.0 ms"]);
     Document {
         title: text.to_owned(),
+        bars: vec![BarGroup {
+            label: text.to_owned(),
+            bars: vec![Bar {
+                label: text.to_owned(),
+                ns: 3e6,
+                parts: vec![BarPart {
+                    label: text.to_owned(),
+                    ns: 1e6,
+                    remote_calls: Some(1.0),
+                }],
+                ..Bar::default()
+            }],
+        }],
         details: "100 requests/s".to_owned(),
         summary: vec!["A checkout takes 2 ms longer.".to_owned()],
         sections: vec![Section {
@@ -31,8 +44,20 @@ fn document(text: &str) -> Document {
 #[test]
 fn every_format_has_the_same_facts() {
     let document = document("checkout");
-    for text in [document.to_text(), document.to_html(), document.to_markdown()] {
-        for fact in ["checkout", "100 requests/s", "2 ms longer", "1.0 ms", "p99"] {
+    for text in [
+        document.to_screen(),
+        document.to_text(),
+        document.to_html(),
+        document.to_markdown(),
+    ] {
+        for fact in [
+            "checkout",
+            "3.00 ms",
+            "100 requests/s",
+            "2 ms longer",
+            "1.0 ms",
+            "p99",
+        ] {
             assert!(text.contains(fact), "{fact}: {text}");
         }
     }
@@ -42,7 +67,7 @@ fn every_format_has_the_same_facts() {
 fn foreign_text_stays_text() {
     let document = document("<b>|x|</b>\u{1b}[31m\n@team");
     assert!(!document.to_html().contains("<b>"));
-    assert!(!document.to_text().contains('\u{1b}'));
+    assert!(!(document.to_text() + &document.to_screen()).contains('\u{1b}'));
     let markdown = document.to_markdown();
     assert!(markdown.contains(r"| &lt;b&gt;\|x\|&lt;/b&gt;"), "{markdown}");
     assert!(!markdown.contains("@team"), "{markdown}");
@@ -66,6 +91,37 @@ fn numbers_are_aligned_and_long_text_wraps() {
         .collect();
     assert_eq!(ends.len(), 2);
     assert_eq!(ends[0], ends[1], "{text}");
+}
+
+/// Every mode of `cleave load` is a document, so none can exceed the screen.
+#[test]
+fn any_document_fits_one_screen() {
+    use unicode_width::UnicodeWidthStr;
+    let texts = [
+        "a".to_owned(),
+        "long words ".repeat(40),
+        "茶".repeat(300),
+        "x".repeat(500),
+    ];
+    for (text, count) in texts
+        .iter()
+        .flat_map(|text| [1, 3, 60].map(|count| (text, count)))
+    {
+        let one = document(text);
+        let many = Document {
+            warnings: vec![text.clone(); count - 1],
+            options: vec!["--rate"],
+            bars: vec![one.bars[0].clone(); count],
+            summary: vec![text.clone(); count],
+            details: text.clone(),
+            sections: vec![one.sections[0].clone(); count],
+            ..one
+        };
+        let screen = many.to_screen();
+        assert!(screen.lines().count() <= 23, "{screen}");
+        assert!(screen.lines().all(|line| line.width() <= 80), "{screen}");
+        assert!(screen.lines().last().unwrap().contains("--details"), "{screen}");
+    }
 }
 
 #[test]
@@ -92,8 +148,8 @@ fn logarithmic_axis_contains_its_values() {
 fn details_are_only_in_formats_with_room() {
     let mut document = document("checkout");
     document.sections[0].is_detail = true;
-    assert!(!document.to_text().contains("1.0 ms"));
-    assert!(document.to_html().contains("1.0 ms"));
+    assert!(!document.to_screen().contains("1.0 ms") && document.to_text().contains("1.0 ms"));
+    assert!(document.to_html().contains("<summary>Operations</summary>"));
     let markdown = document.to_markdown();
     assert!(
         markdown.contains("<details><summary>Operations</summary>\n\n| operation"),

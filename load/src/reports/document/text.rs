@@ -1,95 +1,88 @@
-//! A document for a terminal with 100 columns.
+//! A whole document for a terminal with 100 columns, and its parts for any width.
 
 use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 
-use super::{Column, Document, Section, Table};
+use super::{Column, Document, Table, bars};
 
 /// Columns of the terminal.
 const WIDTH: usize = 100;
 /// Spaces between two columns of a table.
 const GAP: usize = 2;
+/// A column of text does not become narrower than this.
+const COLUMN_WIDTH_MIN: usize = 12;
 
 pub(super) fn render(document: &Document) -> String {
-    let mut out = String::new();
-    paragraph(&document.title, &mut out);
-    for text in &document.warnings {
-        item("Warning: ", text, &mut out);
+    let paragraphs = |texts: &[String]| -> Vec<String> {
+        let texts = texts.iter().filter(|text| !text.is_empty());
+        texts.flat_map(|text| wrap(text, WIDTH)).collect()
+    };
+    let mut lines = head(document, WIDTH);
+    lines.extend(bars::lines(&document.bars, WIDTH).concat());
+    lines.extend(paragraphs(&document.summary));
+    lines.extend(paragraphs(std::slice::from_ref(&document.details)));
+    let sections = document.sections.iter();
+    for section in sections.filter(|section| section.table.is_some() || !section.paragraphs.is_empty()) {
+        let heading = format!("── {} ", section.heading);
+        let rule = "─".repeat(WIDTH.saturating_sub(heading.width()));
+        lines.extend([String::new(), heading + &rule]);
+        lines.extend(paragraphs(&section.paragraphs));
+        lines.extend(
+            section
+                .table
+                .iter()
+                .flat_map(|table| table_rows(table, WIDTH).concat()),
+        );
     }
-    for text in &document.answers {
-        item("- ", text, &mut out);
-    }
-    for sentence in &document.summary {
-        paragraph(sentence, &mut out);
-    }
-    paragraph(&document.details, &mut out);
-    for section in document.sections.iter().filter(|section| is_shown(section)) {
-        section_text(section, &mut out);
-    }
-    out
+    joined(lines.into_iter())
 }
 
-fn is_shown(section: &Section) -> bool {
-    !section.is_detail && (section.table.is_some() || !section.paragraphs.is_empty())
-}
-
-fn section_text(section: &Section, out: &mut String) {
-    let heading = format!("── {} ", section.heading);
-    let rule = "─".repeat(WIDTH.saturating_sub(heading.width()));
-    out.push('\n');
-    line(&(heading + &rule), out);
-    for text in &section.paragraphs {
-        paragraph(text, out);
-    }
-    if let Some(table) = &section.table {
-        table_text(table, out);
-    }
-}
-
-/// Writes one line. Control characters of foreign text could change the terminal.
-fn line(text: &str, out: &mut String) {
-    out.extend(
-        text.trim_end()
-            .chars()
-            .map(|char| if common::characters::is_unsafe(char) { '\u{fffd}' } else { char }),
-    );
-    out.push('\n');
-}
-
-fn paragraph(text: &str, out: &mut String) {
-    for part in wrap(text, WIDTH) {
-        if !part.is_empty() {
-            line(&part, out);
-        }
-    }
-}
-
-/// Writes a paragraph that begins with a marker, and indents its other lines.
-fn item(marker: &str, text: &str, out: &mut String) {
+/// Returns the lines of the title, the warnings and the options that help.
+pub(super) fn head(document: &Document, width: usize) -> Vec<String> {
     const INDENT: &str = "  ";
-    for (index, part) in wrap(&format!("{marker}{text}"), WIDTH - INDENT.len())
+    // An interval stays in one piece.
+    let mut lines = match document.title.split_once(" (") {
+        Some((answer, rest))
+            if document.title.width() > width && answer.width().max(rest.width()) < width =>
+        {
+            vec![answer.to_owned(), format!("({rest}")]
+        }
+        _ => wrap(&document.title, width),
+    };
+    for text in &document.warnings {
+        let parts = wrap(&format!("Warning: {text}"), width - INDENT.len());
+        let indents = [""].into_iter().chain(std::iter::repeat(INDENT));
+        lines.extend(indents.zip(parts).map(|(indent, part)| format!("{indent}{part}")));
+    }
+    if !document.options.is_empty() {
+        lines.push(format!("Options that help: {}", document.options.join(", ")));
+    }
+    lines
+}
+
+/// Ends each line. Control characters of foreign text could change the terminal.
+pub(super) fn joined(lines: impl Iterator<Item = String>) -> String {
+    let harmless = |line: String| line.trim_end().replace(common::characters::is_unsafe, "\u{fffd}") + "\n";
+    lines.map(harmless).collect()
+}
+
+/// Returns the lines of the head of a table and of each row.
+pub(super) fn table_rows(table: &Table, width: usize) -> Vec<Vec<String>> {
+    let widths = widths(table, width);
+    let names = table.columns.iter().map(|column| column.name.as_str());
+    let head = table.has_head().then(|| names.collect::<Vec<_>>());
+    let rows = table
+        .rows
         .iter()
-        .enumerate()
-    {
-        let indent = if index == 0 { "" } else { INDENT };
-        line(&format!("{indent}{part}"), out);
-    }
+        .map(|cells| cells.iter().map(|cell| cell.text.as_str()).collect());
+    head.into_iter()
+        .chain(rows)
+        .map(|cells| row(&cells, &table.columns, &widths))
+        .collect()
 }
 
-fn table_text(table: &Table, out: &mut String) {
-    let widths = widths(table);
-    if table.has_head() {
-        let heads: Vec<&str> = table.columns.iter().map(|column| column.name.as_str()).collect();
-        row(&heads, &table.columns, &widths, out);
-    }
-    for cells in &table.rows {
-        let cells: Vec<&str> = cells.iter().map(|cell| cell.text.as_str()).collect();
-        row(&cells, &table.columns, &widths, out);
-    }
-}
-
-/// Returns the width of each column. The name of a column wraps. If the table is too wide, its widest column of text is
-/// made smaller and wraps too.
-fn widths(table: &Table) -> Vec<usize> {
+/// Returns the width of each column. The name of a column wraps. If the table is too wide, its widest columns of text
+/// are made smaller and wrap too.
+fn widths(table: &Table, width: usize) -> Vec<usize> {
     let widest = |(index, column): (usize, &Column)| {
         let cells = table.rows.iter().map(|row| row[index].text.width());
         let words = column.name.split(' ').map(UnicodeWidthStr::width);
@@ -97,22 +90,24 @@ fn widths(table: &Table) -> Vec<usize> {
     };
     let mut widths: Vec<usize> = table.columns.iter().enumerate().map(widest).collect();
     let total = widths.iter().sum::<usize>() + GAP * widths.len().saturating_sub(1);
-    let texts = (0..widths.len()).filter(|index| !table.columns[*index].is_number);
-    if let Some(widest) = texts.max_by_key(|index| widths[*index]) {
-        let excess = total.saturating_sub(WIDTH);
-        widths[widest] = widths[widest].saturating_sub(excess).max(12);
+    for _excess in width..total {
+        let texts = (0..widths.len()).filter(|index| !table.columns[*index].is_number);
+        match texts.max_by_key(|index| widths[*index]) {
+            Some(widest) if widths[widest] > COLUMN_WIDTH_MIN => widths[widest] -= 1,
+            _ => break,
+        }
     }
     widths
 }
 
-fn row(cells: &[&str], columns: &[Column], widths: &[usize], out: &mut String) {
+fn row(cells: &[&str], columns: &[Column], widths: &[usize]) -> Vec<String> {
     let wrapped: Vec<Vec<String>> = cells
         .iter()
         .zip(widths)
         .map(|(cell, width)| wrap(cell, *width))
         .collect();
     let lines = wrapped.iter().map(Vec::len).max().unwrap_or_default();
-    for index in 0..lines {
+    let line = |index: usize| {
         let mut text = String::new();
         for ((cell, column), width) in wrapped.iter().zip(columns).zip(widths) {
             let part = cell.get(index).map_or("", String::as_str);
@@ -125,13 +120,14 @@ fn row(cells: &[&str], columns: &[Column], widths: &[usize], out: &mut String) {
             text.extend(parts);
             text.push_str(&" ".repeat(GAP));
         }
-        line(&text, out);
-    }
+        text
+    };
+    (0..lines).map(line).collect()
 }
 
 /// Divides a text into lines between words. A word that is longer than a line keeps its length, but scripts with wide
 /// characters have no blanks and break anywhere.
-fn wrap(text: &str, width: usize) -> Vec<String> {
+pub(super) fn wrap(text: &str, width: usize) -> Vec<String> {
     let mut lines = vec![String::new()];
     for word in text.split(' ') {
         let mut parts = word.split_inclusive(|char: char| char.width() == Some(2));

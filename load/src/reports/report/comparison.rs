@@ -1,14 +1,23 @@
 //! `Comparison`: the metrics of two placements over the rounds that both completed, with verdicts.
 
+use common::statistics::{Difference, Test, Verdict};
 use serde::{Deserialize, Serialize};
 
 use crate::generator::recorder::SHED_SHARE_MAX;
-use crate::statistics::jackknife::{self, Distribution};
+use crate::statistics::rounds;
 use crate::statistics::totals::{BlockTotals, PlacementTotals, pairs};
-use crate::statistics::verdict::{self, Difference, Verdict};
 
 /// Smallest number of operations per placement whose median is compared.
 const OPERATIONS_MIN: u64 = 20;
+/// Half the width of an interval, as a share of its difference, that needs no further rounds.
+const PRECISION: f64 = 0.1;
+/// Largest number of rounds that is recommended. If more are needed, the difference is too small to matter.
+const ROUNDS_ADVISED_MAX: f64 = 1000.0;
+/// Quantity of the CPU time.
+pub(super) const CPU: &str = "cpu_per_request";
+/// Values of [`ComparedMetric::answer`] without a winner.
+const SAME: &str = "equivalent";
+const UNDECIDED: &str = "inconclusive";
 
 /// Comparison of one placement with the base.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -31,6 +40,9 @@ pub struct ComparedOperation {
     pub name: String,
     #[serde(flatten)]
     pub metric: ComparedMetric,
+    /// Differences that stored runs of the same comparison have found, the newest first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub earlier_differences: Vec<f64>,
 }
 
 /// One metric, compared over the rounds.
@@ -39,18 +51,24 @@ pub struct ComparedOperation {
 pub struct ComparedMetric {
     /// `p50`, `p90`, `p99` (ns) or `cpu_per_request` (seconds).
     pub quantity: String,
-    /// Value of the base over all requests of the compared rounds.
+    /// Value of the base in the compared rounds. A percentile with an interval is the trimmed mean of theirs.
     pub base: f64,
-    /// Value of the other placement over all requests of the compared rounds.
+    /// The same value of the other placement.
     pub other: f64,
     /// Other − base.
     pub difference: Option<f64>,
-    /// 95 % confidence interval of the difference. It includes 0 if the verdict is `inconclusive`.
+    /// 95 % confidence interval of the difference in this run.
     pub interval: Option<(f64, f64)>,
     /// Ratio of the other placement to the base, then the ends of its 95 % confidence interval.
     pub ratio: Option<(f64, f64, f64)>,
-    /// Verdict: `<base> better`, `<other> better`, `equivalent` or `inconclusive`.
+    /// The verdict for scripts: `<base> better`, `<other> better`, `equivalent` or `inconclusive`.
     pub answer: String,
+    #[serde(skip)]
+    pub verdict: Verdict,
+    /// With `equivalent`, the share within which the placements are the same. With `inconclusive`, the smallest change
+    /// that the run could detect.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub resolution: Option<f64>,
     /// If the verdict is `inconclusive`, the number of rounds that would probably be enough.
     pub rounds_needed: Option<usize>,
 }
@@ -60,39 +78,30 @@ impl Comparison {
     /// Number of metrics that are compared at each load: the quantiles and the CPU time.
     pub const METRICS: usize = Self::QUANTILES.len() + 1;
 
-    /// Compares two placements over the rounds that both completed. A report with more `questions` needs more evidence
-    /// for each winner.
-    pub fn compare(base: &PlacementTotals, other: &PlacementTotals, questions: usize) -> Self {
-        let names = (base.name.as_str(), other.name.as_str());
-        let mut pairs = pairs(base, other);
-        let mut differences = Vec::new();
-        if !pairs.is_empty() {
-            let latencies: Vec<(&Distribution, &Distribution)> = pairs
-                .iter()
-                .map(|(base, other)| (&base.latencies, &other.latencies))
-                .collect();
-            differences.extend(Self::QUANTILES.iter().map(|(quantity, quantile)| {
-                let difference = Difference::of_quantile(&latencies, *quantile, questions);
-                ComparedMetric::new(quantity, names, &difference)
-            }));
-        }
-        pairs.retain(|(base, other)| base.cpu_seconds.is_some() && other.cpu_seconds.is_some());
-        if !pairs.is_empty() {
-            let difference = Difference::judge(pairs.len(), questions, |omitted| {
-                let kept = jackknife::without(&pairs, omitted);
-                (
-                    cpu_per_request(kept.iter().map(|pair| pair.0)),
-                    cpu_per_request(kept.iter().map(|pair| pair.1)),
-                )
-            });
-            differences.push(ComparedMetric::new("cpu_per_request", names, &difference));
-        }
+    /// Compares all requests of two placements over the rounds that both completed.
+    pub fn compare(base: &PlacementTotals, other: &PlacementTotals, test: Test) -> Self {
         let mut comparison = Self {
             base: base.name.clone(),
             other: other.name.clone(),
-            differences,
-            operations: Vec::new(),
+            ..Self::default()
         };
+        let mut pairs = pairs(base, other);
+        for (quantity, quantile) in Self::QUANTILES.into_iter().filter(|_| !pairs.is_empty()) {
+            let difference = rounds::compare_quantile(&pairs, |block| &block.latencies, quantile, test);
+            comparison
+                .differences
+                .push(comparison.metric_of(quantity, difference, pairs.len()));
+        }
+        pairs.retain(|(base, other)| base.cpu_seconds.is_some() && other.cpu_seconds.is_some());
+        if !pairs.is_empty() {
+            let difference = Difference::of_sums(pairs.len(), test, |omitted| {
+                let (bases, others): (Vec<_>, Vec<_>) = rounds::without(&pairs, omitted).into_iter().unzip();
+                (cpu_per_request(&bases), cpu_per_request(&others))
+            });
+            comparison
+                .differences
+                .push(comparison.metric_of(CPU, difference, pairs.len()));
+        }
         if is_shedding(base) || is_shedding(other) {
             comparison.withdraw_verdicts();
         }
@@ -105,23 +114,19 @@ impl Comparison {
         base: &PlacementTotals,
         other: &PlacementTotals,
         names: &[String],
-        questions: usize,
+        test: Test,
     ) {
         let pairs = pairs(base, other);
-        let placements = (base.name.as_str(), other.name.as_str());
         let compared = names.iter().enumerate().filter_map(|(index, name)| {
-            let durations: Vec<(&Distribution, &Distribution)> = pairs
+            let counts = pairs
                 .iter()
-                .map(|(base, other)| (&base.operations[index], &other.operations[index]))
-                .collect();
-            let bases: u64 = durations.iter().map(|pair| pair.0.count()).sum();
-            let others: u64 = durations.iter().map(|pair| pair.1.count()).sum();
-            (bases.min(others) >= OPERATIONS_MIN).then(|| {
-                let difference = Difference::of_quantile(&durations, 0.5, questions);
-                ComparedOperation {
-                    name: name.clone(),
-                    metric: ComparedMetric::new("p50", placements, &difference),
-                }
+                .map(|(base, other)| [base, other].map(|block| block.operations[index].count()));
+            let count: u64 = counts.map(|[base, other]| base.min(other)).sum();
+            let difference = rounds::compare_quantile(&pairs, |block| &block.operations[index], 0.5, test);
+            (count >= OPERATIONS_MIN).then(|| ComparedOperation {
+                name: name.clone(),
+                metric: self.metric_of("p50", difference, pairs.len()),
+                earlier_differences: Vec::new(),
             })
         });
         self.operations = compared.collect();
@@ -130,34 +135,31 @@ impl Comparison {
         }
     }
 
-    /// Replaces all verdicts by `inconclusive`, because the measurement is not valid.
+    /// Replaces all verdicts by "not decided", because the measurement is not valid.
     pub fn withdraw_verdicts(&mut self) {
-        let operations = self.operations.iter_mut().map(|operation| &mut operation.metric);
-        for metric in self.differences.iter_mut().chain(operations) {
-            metric.answer = Verdict::Inconclusive { rounds: None }.describe(&self.base, &self.other);
+        for metric in self.metrics_mut() {
+            metric.answer = UNDECIDED.to_owned();
+            metric.verdict = Verdict::Undecided;
+            metric.resolution = None;
             metric.rounds_needed = None;
         }
-        self.correct_intervals();
     }
 
-    /// Makes each interval agree with its verdict, after that was withdrawn or if an earlier version stored it.
-    pub(crate) fn correct_intervals(&mut self) {
-        let operations = self.operations.iter_mut().map(|operation| &mut operation.metric);
-        for metric in self.differences.iter_mut().chain(operations) {
-            let Some((low, high)) = metric.interval else {
-                continue;
+    /// Sets the verdicts of a comparison that was read from JSON.
+    pub(super) fn read_verdicts(&mut self) {
+        for metric in self.metrics_mut() {
+            metric.verdict = match metric.answer.as_str() {
+                SAME => Verdict::Same,
+                UNDECIDED => Verdict::Undecided,
+                _ if metric.other > metric.base => Verdict::Longer,
+                _ => Verdict::Shorter,
             };
-            if metric.ratio.is_some_and(|(_, low, _)| low <= 0.0) {
-                metric.ratio = verdict::ratio(metric.base, metric.other, (low, high));
-                metric.interval = Some((low.max(-metric.base), high));
-            }
-            if metric.answer == "inconclusive" {
-                metric.interval = metric.interval.map(|(low, high)| (low.min(0.0), high.max(0.0)));
-                metric.ratio = metric
-                    .ratio
-                    .map(|(ratio, low, high)| (ratio, low.min(1.0), high.max(1.0)));
-            }
         }
+    }
+
+    fn metrics_mut(&mut self) -> impl Iterator<Item = &mut ComparedMetric> {
+        let operations = self.operations.iter_mut().map(|operation| &mut operation.metric);
+        self.differences.iter_mut().chain(operations)
     }
 
     /// Returns the comparison of one metric.
@@ -166,31 +168,57 @@ impl Comparison {
             .iter()
             .find(|compared| compared.quantity == quantity)
     }
+
+    /// Returns the comparison of one operation, if it ran often enough.
+    pub fn operation(&self, name: &str) -> Option<&ComparedOperation> {
+        self.operations.iter().find(|compared| compared.name == name)
+    }
+
+    fn metric_of(&self, quantity: &str, difference: Difference, rounds: usize) -> ComparedMetric {
+        let Difference {
+            base,
+            other,
+            verdict,
+            resolution,
+            ..
+        } = difference;
+        // The error shrinks with the square root of the rounds.
+        let needed =
+            resolution.map(|detectable| rounds as f64 * (detectable.ln_1p() / (other / base).ln()).powi(2));
+        let needed = needed.filter(|needed| verdict == Verdict::Undecided && *needed <= ROUNDS_ADVISED_MAX);
+        ComparedMetric {
+            quantity: quantity.to_owned(),
+            base,
+            other,
+            difference: difference.interval.map(|_| other - base),
+            interval: difference.interval,
+            ratio: difference
+                .ratio_interval
+                .map(|(low, high)| (other / base, low, high)),
+            answer: match verdict {
+                Verdict::Longer => format!("{} better", self.base),
+                Verdict::Shorter => format!("{} better", self.other),
+                Verdict::Same => SAME.to_owned(),
+                Verdict::Undecided => UNDECIDED.to_owned(),
+            },
+            verdict,
+            resolution,
+            rounds_needed: needed.map(|needed| (needed.ceil() as usize).max(rounds + 1)),
+        }
+    }
 }
 
 impl ComparedMetric {
-    /// Describes the difference in one metric. `names` are those of (base, other).
-    fn new(quantity: &str, names: (&str, &str), difference: &Difference) -> Self {
-        let rounds_needed = match difference.verdict {
-            Verdict::Inconclusive { rounds } => rounds,
-            _ => None,
-        };
-        Self {
-            quantity: quantity.to_owned(),
-            base: difference.base,
-            other: difference.other,
-            difference: difference.interval.map(|_| difference.other - difference.base),
-            // No placement saves more than everything.
-            interval: (difference.interval).map(|(low, high)| (low.max(-difference.base), high)),
-            ratio: difference.ratio(),
-            answer: difference.verdict.describe(names.0, names.1),
-            rounds_needed,
-        }
+    /// Returns the unit of the values, in ns.
+    pub fn unit_ns(&self) -> f64 {
+        if self.quantity == CPU { 1e9 } else { 1.0 }
     }
 
-    /// Returns true if one of the placements is clearly better.
-    pub fn has_winner(&self) -> bool {
-        !matches!(self.answer.as_str(), "equivalent" | "inconclusive")
+    /// Returns true if more rounds would not improve the answer much.
+    pub fn is_precise(&self) -> bool {
+        let is_narrow =
+            |(low, high): (f64, f64)| (high - low) / 2.0 <= PRECISION * (self.other - self.base).abs();
+        self.verdict == Verdict::Same || (self.verdict.has_winner() && self.interval.is_some_and(is_narrow))
     }
 }
 
@@ -199,12 +227,10 @@ fn is_shedding(totals: &PlacementTotals) -> bool {
     totals.recorder.shed_share() > SHED_SHARE_MAX
 }
 
-fn cpu_per_request<'t>(blocks: impl Iterator<Item = &'t BlockTotals>) -> f64 {
-    let (seconds, served) = blocks.fold((0.0f64, 0u64), |(seconds, served), block| {
-        (
-            seconds + block.cpu_seconds.unwrap_or_default(),
-            served + block.served,
-        )
-    });
-    seconds / served.max(1) as f64
+fn cpu_per_request(blocks: &[&BlockTotals]) -> f64 {
+    let seconds: f64 = blocks.iter().filter_map(|block| block.cpu_seconds).sum();
+    seconds / blocks.iter().map(|block| block.served).sum::<u64>().max(1) as f64
 }
+
+#[cfg(test)]
+mod tests;

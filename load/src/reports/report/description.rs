@@ -1,67 +1,141 @@
 //! Describes a report for people, the most important part first.
 
-use protocol::api::load_tests::LoadSummary;
+use common::statistics::Verdict;
+use protocol::api::load_tests::{LoadSummary, LoadWarningKind};
 
-use super::warnings::headline;
+use super::warnings::{headline, texts};
 use super::{
-    Comparison, PlacementResult, Report, answers, cores, distribution, edges, loads, operations, over_time,
-    peak, placements, quality, queries, shed, summary, terms,
+    Comparison, PlacementResult, Report, answers, edges, loads, operations, over_time, peak, placements,
+    quality, queries, shed, summary,
 };
 use crate::format;
 use crate::reports::diff::RunDiff;
-use crate::reports::document::{Document, Figure};
+use crate::reports::document::{Document, Section};
 
 impl Report {
     /// Returns the result in a few sentences, with which every format begins.
     pub fn summary(&self) -> LoadSummary {
+        let mut summary = self.short_summary();
+        // A document has these in its sections.
+        summary
+            .sentences
+            .extend(summary::cause(self).into_iter().chain(summary::remarks(self)));
+        summary
+    }
+
+    fn short_summary(&self) -> LoadSummary {
         let mut sentences = summary::sentences(self).into_iter();
         let warnings = self.warnings();
+        let title = headline(sentences.next().unwrap_or_default(), &warnings);
+        let held = self.thresholds.iter().filter(|threshold| threshold.held).count() as u64;
+        let held = (held > 0).then(|| format!("{} held.", format::plural(held, "threshold", "thresholds")));
         LoadSummary {
-            title: headline(sentences.next().unwrap_or_default(), &warnings),
+            title,
             warnings,
             answers: answers::all(self),
-            sentences: sentences
+            sentences: (self.baseline.iter().map(RunDiff::summary))
+                .chain(held)
+                .chain(format::sentences(
+                    self.baseline
+                        .iter()
+                        .flat_map(|diff| &diff.notes)
+                        .chain(&self.notes),
+                ))
+                .chain(sentences)
                 .chain(shed::sentences(self))
                 .chain(queries::sentences(self))
-                .chain(self.baseline.iter().map(RunDiff::summary))
                 .collect(),
         }
     }
 
     /// Describes the report independently of its format.
     pub fn to_document(&self) -> Document {
-        let summary = self.summary();
-        let each = operations::of_each(self);
-        let (mut sections, details) = match (&self.peak, self.comparisons.is_empty()) {
-            (Some(peak), _) => (peak::sections(self, peak), each),
-            (None, true) => (each, Vec::new()),
-            (None, false) => (operations::compared(self), each),
-        };
-        sections.extend(edges::sections(self));
-        sections.extend(queries::sections(self));
-        sections.extend(cores::section(self));
-        sections.extend(loads::sections(self));
-        sections.extend(placements::sections(self));
-        // With a peak, this is the first section.
-        if self.peak.is_none() {
-            sections.extend(over_time::section(self, Vec::new()));
-        }
-        sections.extend(distribution::sections(self));
-        sections.extend(details);
-        sections.push(quality::section(self));
-        if let Some(baseline) = &self.baseline {
-            sections.splice(0..0, baseline.sections());
-        }
-        sections.push(terms::section(self));
+        let summary = self.short_summary();
+        let details = self.detail_sections().into_iter().map(Section::into_detail);
         Document {
             title: summary.title,
-            warnings: summary.warnings.into_iter().map(|warning| warning.text).collect(),
-            answers: summary.answers.into_iter().map(|answer| answer.text).collect(),
+            warnings: texts(&summary.warnings),
+            options: self.helpful_options(),
+            bars: answers::bars(self),
             summary: summary.sentences,
             details: self.details(),
-            figures: self.figures(),
-            sections,
+            sections: self.leading_section().into_iter().chain(details).collect(),
         }
+    }
+
+    /// Returns the section that explains the headline: the phases of a peak, or the edges that cost most.
+    fn leading_section(&self) -> Option<Section> {
+        match (&self.peak, self.comparisons.first()) {
+            (Some(peak), _) => Some(peak::section(self, peak)),
+            (None, None) => edges::section(self, self.placements.first()?, edges::COSTLIEST),
+            (None, Some(first)) => {
+                edges::added_section(self, first, &answers::ranked(self, first).first()?.name)
+            }
+        }
+    }
+
+    fn detail_sections(&self) -> Vec<Section> {
+        let mut sections = Vec::from_iter(self.baseline.iter().flat_map(RunDiff::sections));
+        for (index, comparison) in self.comparisons.iter().enumerate() {
+            let operations = answers::ranked(self, comparison)
+                .into_iter()
+                .skip(usize::from(index == 0));
+            sections.extend(
+                operations.filter_map(|operation| edges::added_section(self, comparison, &operation.name)),
+            );
+        }
+        sections.extend(loads::sections(self));
+        sections.push(placements::section(self));
+        sections.extend(
+            self.placements
+                .iter()
+                .map(|placement| operations::section(self, placement)),
+        );
+        sections.extend(
+            self.placements
+                .iter()
+                .filter_map(|placement| edges::section(self, placement, usize::MAX)),
+        );
+        sections.extend(queries::sections(self));
+        // A peak has this chart with its queues.
+        sections.extend(self.peak.is_none().then(|| Section {
+            heading: format!("Latency over time{}", self.at_rate()),
+            chart: over_time::chart(self, Vec::new()),
+            ..Section::default()
+        }));
+        sections.push(Section {
+            paragraphs: summary::remarks(self),
+            ..quality::section(self)
+        });
+        sections
+    }
+
+    /// Returns the options of the command that could remove a warning, or decide an open answer.
+    fn helpful_options(&self) -> Vec<&'static str> {
+        let is_open = |comparison: &Comparison| {
+            let first = answers::ranked(self, comparison)
+                .first()
+                .map(|operation| operation.metric.verdict);
+            first.unwrap_or_default() == Verdict::Undecided
+        };
+        let is_too_fast = self.warnings().iter().any(|warning| {
+            matches!(
+                warning.kind,
+                LoadWarningKind::Overloaded | LoadWarningKind::GeneratorLimited
+            )
+        });
+        let options = [
+            ("more --users", self.generator.ran_out_of_users),
+            ("a lower --rate", is_too_fast && self.knee.is_none()),
+            (
+                "a longer --duration",
+                self.knee.is_none() && self.comparisons.iter().any(is_open),
+            ),
+        ];
+        options
+            .into_iter()
+            .filter_map(|(option, helps)| helps.then_some(option))
+            .collect()
     }
 
     /// Returns the rate to which the results belong, as the end of a heading.
@@ -75,86 +149,17 @@ impl Report {
         Some((find(&comparison.base)?, find(&comparison.other)?))
     }
 
-    /// Returns the most important numbers of the first comparison, if they are reliable.
-    fn figures(&self) -> Vec<Figure> {
-        let Some(comparison) = self.comparisons.first().filter(|_| !self.is_spoiled()) else {
-            return Vec::new();
-        };
-        let Some((base, other)) = self.compared(comparison) else {
-            return Vec::new();
-        };
-        let times = |ratio: f64| format!("{} ×", format::ratio(ratio));
-        let mut figures = Vec::new();
-        if let Some(operation) = summary::slowest(self, comparison) {
-            let metric = &operation.metric;
-            let [before, after] = [metric.base, metric.other].map(format::duration_f64);
-            figures.push(Figure {
-                label: format!("{}, median", operation.name),
-                value: times(metric.other / metric.base),
-                note: format!("{before} → {after}"),
-            });
-        }
-        if let Some(cpu) = comparison.metric("cpu_per_request").filter(|cpu| cpu.base > 0.0) {
-            let [before, after] = [cpu.base, cpu.other].map(placements::cpu_text);
-            figures.push(Figure {
-                label: "CPU per request".to_owned(),
-                value: times(cpu.other / cpu.base),
-                note: format!("{before} → {after}"),
-            });
-        }
-        if let Some((before, after)) = base.capacity_per_s.zip(other.capacity_per_s) {
-            let [from, to] = [before, after].map(format::significant);
-            figures.push(Figure {
-                label: "Capacity, closed loop".to_owned(),
-                value: times(after / before),
-                note: format!("{from} → {to} requests/s"),
-            });
-        }
-        if let Some(added) = edges::added(base, other).first() {
-            figures.push(Figure {
-                label: "Most expensive calls".to_owned(),
-                value: format!("{:.0} %", added.share * 100.0),
-                note: format!("{} → {}", added.edge.caller, added.edge.callee),
-            });
-        }
-        figures
-    }
-
-    /// Describes in one line how the report was measured.
+    /// Describes in a short line how the report was measured.
     fn details(&self) -> String {
-        let rate = format::significant(self.rate_per_s);
-        let focus = self.focus().map_or_else(String::new, |focus| {
-            format!(
-                ", weighted toward the operations that use {}",
-                focus.handlers_text()
-            )
-        });
-        let mut parts = vec![
-            format!("{} mix on {}{focus}", self.scenario, self.target),
-            match &self.peak {
-                Some(peak) => {
-                    let highest = format::significant(self.rate_per_s * peak.factor);
-                    format!(
-                        "{rate} requests/s with a peak of {highest}, open loop, {} arrivals",
-                        self.arrivals
-                    )
-                }
-                None => format!("{rate} requests/s, open loop, {} arrivals", self.arrivals),
-            },
-        ];
-        parts.push(if self.comparisons.is_empty() {
+        let length = if self.comparisons.is_empty() {
             format!("{:.1} s", self.block_seconds)
         } else {
-            format!(
-                "{} of {:.1} s blocks, ABBA; ranges are 95 % intervals of medians",
-                format::plural(self.rounds as u64, "round", "rounds"),
-                self.block_seconds
-            )
-        });
-        parts.push(format!("seed {}", self.seed));
-        if self.interrupted {
-            parts.push("ended early".to_owned());
-        }
-        parts.join(" · ")
+            format::plural(self.rounds as u64, "round", "rounds")
+        };
+        let early = if self.interrupted { ", cut short" } else { "" };
+        format!("{length}{early}{} · {} mix", self.at_rate(), self.scenario)
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -1,180 +1,122 @@
-//! Cost of the calls between handlers, from the traces of the run.
+//! Cost of the calls between handlers, from the traces of the run. Only time that a request waits for is a cost.
 
-use super::{PlacementResult, Report, placements};
+use std::collections::BTreeMap;
+
+use common::statistics::Verdict;
+
+use super::{Comparison, PlacementResult, Report};
 use crate::format;
-use crate::node::edges::EdgeStats;
-use crate::reports::document::{Cell, Section, Table, Tone};
+use crate::reports::document::{BarPart, Cell, Section, Table, Tone};
+use crate::statistics::traced_calls::AwaitedCalls;
 
-/// Largest number of edges in a report, those that cost most.
-const EDGES_MAX: usize = 12;
+/// Number of edges in the answer, those that cost most.
+pub(super) const COSTLIEST: usize = 3;
+/// Smallest share of the added time for which an edge is named.
+const SHARE_MIN: f64 = 0.02;
+const OTHER_EDGES: &str = "other edges";
+/// The time that no edge explains: the work of handlers and databases, and waiting for an instance or a CPU.
+const REMAINDER: &str = "in handlers and waiting";
 
-/// Time that a placement adds to an average request on the calls between two handlers.
-#[derive(Debug, Clone, Copy, PartialEq)]
-pub(super) struct AddedTime<'r> {
-    pub(super) edge: &'r EdgeStats,
-    base: Option<&'r EdgeStats>,
-    /// Difference of the overheads per request.
-    ns: i64,
-    /// Share of the time that all edges add.
-    pub(super) share: f64,
+/// Returns the calls that an operation waits for in (base, other), if both have traces.
+pub(super) fn critical_paths<'r>(
+    report: &'r Report,
+    comparison: &Comparison,
+    operation: &str,
+) -> Option<(&'r [AwaitedCalls], &'r [AwaitedCalls])> {
+    let (base, other) = report.compared(comparison)?;
+    let path = |of: &'r PlacementResult| of.operation(operation)?.critical_path.as_deref();
+    path(base).zip(path(other))
 }
 
-/// Returns the edges that make a placement slower than the base, the most expensive first.
-pub(super) fn added<'r>(base: &'r PlacementResult, other: &'r PlacementResult) -> Vec<AddedTime<'r>> {
-    let (Some(base), Some(other)) = (&base.calls, &other.calls) else {
+/// Divides the time that a placement adds to an operation: the costliest edges, all others, and the remainder. The parts
+/// add up to the measured difference. There are none without a verdict or without traces.
+pub(super) fn added(report: &Report, comparison: &Comparison, operation: &str) -> Vec<BarPart> {
+    let metric = comparison.operation(operation).map(|compared| &compared.metric);
+    let metric = metric.filter(|metric| metric.verdict == Verdict::Longer);
+    let Some((metric, (base, other))) = metric.zip(critical_paths(report, comparison, operation)) else {
         return Vec::new();
     };
-    let added = other.edges.iter().map(|edge| {
-        let is_same = |base: &&EdgeStats| (&base.caller, &base.callee) == (&edge.caller, &edge.callee);
-        let base = base.edges.iter().find(is_same);
-        let before = base.map_or(0, |base| base.request_overhead_ns);
-        AddedTime {
-            edge,
-            base,
-            ns: edge.request_overhead_ns as i64 - before as i64,
-            share: 0.0,
+    let mut edges: BTreeMap<String, (f64, f64)> = BTreeMap::new();
+    for (sign, path) in [(-1.0, base), (1.0, other)] {
+        for calls in path {
+            let (ns, remote_calls) = edges.entry(name(&calls.caller, &calls.callee)).or_default();
+            *ns += sign * calls.overhead_ns;
+            *remote_calls += sign * calls.remote_calls;
         }
-    });
-    let mut added: Vec<AddedTime<'r>> = added.filter(|added| added.ns > 0).collect();
-    let sum: i64 = added.iter().map(|added| added.ns).sum();
-    for added in &mut added {
-        added.share = added.ns as f64 / sum as f64;
     }
-    added.sort_by_key(|added| std::cmp::Reverse(added.ns));
-    added
-}
-
-/// Returns the share of the time of new remote calls that bare round trips would add too, if there are such calls.
-pub(super) fn bare_share(added: &[AddedTime<'_>], round_trip_ns: u64) -> Option<f64> {
-    let is_new = |added: &&AddedTime<'_>| added.edge.remote && added.base.is_none_or(|base| !base.remote);
-    let (mut bare_ns, mut all_ns) = (0.0, 0.0);
-    for added in added.iter().filter(is_new) {
-        let before = added.base.map_or(0, |base| base.overhead_ns);
-        let call_ns = added.edge.overhead_ns.saturating_sub(before).max(1);
-        // A share, not a number of calls, because concurrent calls add their time only once.
-        bare_ns += added.ns as f64 * (round_trip_ns as f64 / call_ns as f64).min(1.0);
-        all_ns += added.ns as f64;
-    }
-    (all_ns > 0.0).then(|| bare_ns / all_ns)
-}
-
-pub(super) fn sections(report: &Report) -> Vec<Section> {
-    if report.comparisons.is_empty() {
-        return report
-            .placements
+    let part = |label: &str, ns, remote_calls| BarPart {
+        label: label.to_owned(),
+        ns,
+        remote_calls,
+    };
+    let mut parts = Vec::from_iter(
+        edges
             .iter()
-            .filter_map(|of| single(report, of))
-            .collect();
-    }
-    let compared = report.comparisons.iter().filter_map(|comparison| {
-        let (base, other) = report.compared(comparison)?;
-        let added = added(base, other);
-        (!added.is_empty()).then(|| comparison_section(report, (base, other), &added))
-    });
-    compared.collect()
+            .map(|(edge, (ns, calls))| part(edge, *ns, Some(*calls))),
+    );
+    parts.sort_by(|a, b| b.ns.total_cmp(&a.ns));
+    let total_ns = metric.other - metric.base;
+    let named = parts
+        .iter()
+        .take(COSTLIEST)
+        .filter(|part| part.ns >= SHARE_MIN * total_ns);
+    let others = parts.split_off(named.count());
+    let sum = |parts: &[BarPart]| parts.iter().map(|part| part.ns).sum::<f64>();
+    parts.extend((!others.is_empty()).then(|| part(OTHER_EDGES, sum(&others), None)));
+    parts.push(part(REMAINDER, total_ns - sum(&parts), None));
+    parts
 }
 
-fn comparison_section(
-    report: &Report,
-    (base, other): (&PlacementResult, &PlacementResult),
-    added: &[AddedTime<'_>],
-) -> Section {
-    let mut table = Table::new(&[
-        "calls",
-        "#per request",
-        &format!("#overhead {}", placements::truncated(&base.name)),
-        &format!("#overhead {}", placements::truncated(&other.name)),
-        "#added per request",
-        "#share",
-    ]);
-    for added in added.iter().take(EDGES_MAX) {
+/// Returns the table of the time that a placement adds to an operation, if that is known.
+pub(super) fn added_section(report: &Report, comparison: &Comparison, operation: &str) -> Option<Section> {
+    let parts = added(report, comparison, operation);
+    let total_ns: f64 = parts.iter().map(|part| part.ns).sum();
+    let mut table = Table::new(&["", "#", "#", ""]);
+    for part in &parts {
+        let calls = part.remote_calls.filter(|calls| *calls >= 0.05).map(remote_calls);
         table.row([
-            Cell::from(name(added.edge)),
-            format!("{:.2}", added.edge.calls_per_request).into(),
-            format::measured_duration(added.base.map(|base| base.overhead_ns)).into(),
-            format::duration(added.edge.overhead_ns).into(),
-            format::duration(added.ns as u64).into(),
-            Cell::new(format!("{:.0} %", added.share * 100.0), Tone::Strong).with_bar(added.share),
+            Cell::from(part.label.as_str()),
+            Cell::new(format::signed_duration(part.ns), Tone::Strong),
+            format!("{} %", (part.ns / total_ns * 100.0).round() as i64).into(),
+            Cell::new(calls.unwrap_or_default(), Tone::Soft),
         ]);
     }
-    let requests = other.calls.as_ref().map_or(0, |calls| calls.requests);
-    Section {
-        paragraphs: vec![format!(
-            "Time that {} adds to an average request by calls between handlers, from {} of this run. The \
-             overhead is the median time of one call without the work of the called handler.",
-            other.name,
-            format::plural(requests, "trace", "traces")
-        )],
-        ..Section::with_table(
-            &format!("Cost of each edge in {}{}", other.name, report.at_rate()),
-            table,
-        )
-    }
+    let heading = format!("What {} adds to \"{operation}\"", comparison.other);
+    (!parts.is_empty()).then(|| Section::with_table(&heading, table))
 }
 
-/// Describes the edges of a single run.
-fn single(report: &Report, placement: &PlacementResult) -> Option<Section> {
+/// Formats an average number of calls: `3 remote calls`.
+pub(super) fn remote_calls(count: f64) -> String {
+    let rounded = (count * 10.0).round() / 10.0;
+    format!(
+        "{rounded} remote {}",
+        if rounded == 1.0 { "call" } else { "calls" }
+    )
+}
+
+/// Returns so many of the costliest edges of a placement.
+pub(super) fn section(report: &Report, placement: &PlacementResult, count: usize) -> Option<Section> {
     let calls = placement.calls.as_ref()?;
-    let mut table = Table::new(&[
-        "calls",
-        "#per request",
-        "#overhead per call",
-        "#overhead per request",
-    ]);
-    for edge in calls.edges.iter().take(EDGES_MAX) {
+    let mut table = Table::new(&["calls", "#number", "#overhead", "#awaited"]);
+    for edge in calls.edges.iter().take(count) {
         table.row([
-            name(edge),
+            name(&edge.caller, &edge.callee),
             format!("{:.2}", edge.calls_per_request),
             format::duration(edge.overhead_ns),
             format::duration(edge.request_overhead_ns),
         ]);
     }
+    let which = if count < calls.edges.len() { "Costliest edges" } else { "All edges" };
     let traces = format::plural(calls.requests, "trace", "traces");
     (!table.rows.is_empty()).then(|| Section {
         paragraphs: vec![format!(
-            "From {traces} of this run. The overhead is the time of a call without the work of the \
-             called handler."
+            "From {traces} of this run. The number of calls is that of an average request. The overhead is the median time of \
+             a call without the work of the called handler. Awaited is the overhead that an average request waits for."
         )],
-        ..Section::with_table(&format!("Cost of each edge{}", report.at_rate()), table)
+        ..Section::with_table(&format!("{which} in {}{}", placement.name, report.at_rate()), table)
     })
 }
 
-fn name(edge: &EdgeStats) -> String {
-    format!("{} → {}", edge.caller, edge.callee)
-}
-
-#[cfg(test)]
-mod tests {
-    use crate::reports::report::tests::comparison;
-
-    #[test]
-    fn report_names_the_share_of_bare_round_trips() {
-        // Apart, a call of the catalog takes 450 µs longer, and one of the cart 300 µs. A request has two of each.
-        let said = |round_trip_ns, remote: [[bool; 2]; 2]| {
-            let mut report = comparison();
-            report.bare_round_trip_ns = round_trip_ns;
-            for (placement, remote) in report.placements.iter_mut().zip(remote) {
-                let edges = &mut placement.calls.as_mut().unwrap().edges;
-                edges
-                    .iter_mut()
-                    .zip(remote)
-                    .for_each(|(edge, remote)| edge.remote = remote);
-            }
-            let sentences = report.summary().sentences;
-            sentences
-                .into_iter()
-                .find(|sentence| sentence.starts_with("Any program"))
-        };
-        let split = [[false; 2], [true; 2]];
-        assert_eq!(
-            said(Some(150_000), split).unwrap(),
-            "Any program would pay about 40 % of the time that the remote calls add: a bare round trip takes \
-             150 µs on this machine."
-        );
-        let only_cart = [[true, false], [true; 2]];
-        assert!(said(Some(150_000), only_cart).unwrap().contains("about 50 %"));
-        assert!(said(Some(900_000), split).unwrap().contains("about 100 %"));
-        assert_eq!(said(Some(150_000), [[true; 2]; 2]), None);
-        assert_eq!(said(None, split), None);
-    }
+fn name(caller: &str, callee: &str) -> String {
+    format!("{caller} → {callee}")
 }

@@ -2,16 +2,17 @@
 //!
 //! A single load would decide the result: close to saturation, waiting for a CPU adds more latency than the placement.
 
+use common::statistics::Test;
 use serde::{Deserialize, Serialize};
 
 use crate::reports::plan::Load;
 use crate::reports::report::{Comparison, Cores, Latency};
-use crate::statistics::bottleneck::{Generator, is_overloaded};
+use crate::statistics::bottleneck::Generator;
 use crate::statistics::knee;
 use crate::statistics::totals::PlacementTotals;
 
 /// Loads of a comparison without given rates, as shares of the smallest capacity.
-const SHARES: [f64; 3] = [0.25, 0.5, 0.75];
+pub const SHARES: [f64; 3] = [0.25, 0.5, 0.75];
 /// Lowest rate of a comparison, in requests per second.
 const RATE_MIN: f64 = 1.0;
 /// Ratio of two rates that count as the same load. Covers the rounding to two digits.
@@ -115,13 +116,13 @@ fn two_digits(value: f64) -> f64 {
 }
 
 impl Level {
-    /// Compares the placements at one load. A report with more `questions` needs more evidence for each winner.
-    pub fn new(load: Load, totals: &[PlacementTotals], questions: usize) -> Self {
+    /// Compares the placements at one load.
+    pub fn new(load: Load, totals: &[PlacementTotals], test: Test) -> Self {
         let limited = Generator::is_limit(totals);
         let (base, others) = totals.split_first().expect("a comparison has a base");
         let mut comparisons: Vec<Comparison> = others
             .iter()
-            .map(|other| Comparison::compare(base, other, questions))
+            .map(|other| Comparison::compare(base, other, test))
             .collect();
         if limited {
             comparisons.iter_mut().for_each(Comparison::withdraw_verdicts);
@@ -145,7 +146,7 @@ impl LevelResult {
             errors: recorder.errors,
             shed: recorder.shed(),
             answered_per_s: totals.per_second(recorder.window.answered),
-            overloaded: is_overloaded(totals.due, recorder.window, totals.in_flight),
+            overloaded: totals.is_overloaded(),
             latency_ns: Latency::from_histogram(&recorder.response),
             cores: Cores::from_totals(totals),
         }

@@ -1,15 +1,15 @@
 //! Latency over the recorded time. It shows a stall, a slow start or a target that becomes slower.
 
-use super::{PlacementResult, Report};
+use super::Report;
 use crate::format;
-use crate::reports::document::{Axis, Chart, Section, Series, Style};
+use crate::reports::document::{Axis, Chart, Series, Style};
 use crate::statistics::timeline::TimeSlice;
 
 /// Largest number of placements whose medians are drawn too. More lines would hide each other.
 const MEDIANS_MAX: usize = 2;
 
-/// Describes and draws the latency. `messages` are lines behind it, with the number of messages in queues.
-pub(super) fn section(report: &Report, messages: Vec<Series>) -> Option<Section> {
+/// Draws the latency. `messages` are lines behind it, with the number of messages in queues.
+pub(super) fn chart(report: &Report, messages: Vec<Series>) -> Option<Chart> {
     let slices = || report.placements.iter().flat_map(|placement| &placement.timeline);
     let times = || {
         let ends = slices().flat_map(|slice| [slice.p50_ns, slice.p99_ns]);
@@ -40,37 +40,12 @@ pub(super) fn section(report: &Report, messages: Vec<Series>) -> Option<Section>
             series.push(line("p50", Style::Solid, |slice| slice.p50_ns));
         }
     }
-    Some(Section {
-        heading: format!("Latency over time{}", report.at_rate()),
-        paragraphs: report.placements.iter().filter_map(range).collect(),
-        chart: Some(Chart {
-            label: "Response time over the recorded time".to_owned(),
-            x: Axis::linear(end, |seconds| format!("{} s", (seconds * 10.0).round() / 10.0))
-                .named("recorded time"),
-            y: Axis::logarithmic(fastest, slowest, format::round_duration).named("response time"),
-            right: deepest
-                .map(|deepest| Axis::linear(deepest, format::round_number).named("messages in queues")),
-            series,
-        }),
-        ..Section::default()
+    Some(Chart {
+        label: "Response time over the recorded time".to_owned(),
+        x: Axis::linear(end, |seconds| format!("{} s", (seconds * 10.0).round() / 10.0))
+            .named("recorded time"),
+        y: Axis::logarithmic(fastest, slowest, format::round_duration).named("response time"),
+        right: deepest.map(|deepest| Axis::linear(deepest, format::round_number).named("messages in queues")),
+        series,
     })
-}
-
-/// Describes how much the latency of a placement changed.
-fn range(placement: &PlacementResult) -> Option<String> {
-    let slices = &placement.timeline;
-    let medians = || slices.iter().filter_map(|slice| slice.p50_ns);
-    let (lowest, highest) = (medians().min()?, medians().max()?);
-    let slowest = slices.iter().max_by_key(|slice| slice.p99_ns)?;
-    let length = slices
-        .get(1)
-        .map(|next| next.start_seconds - slices[0].start_seconds)?;
-    let median = format::range(&format::duration(lowest), &format::duration(highest));
-    Some(format!(
-        "{}: the median of a slice of {length:.1} s was {median}. The slowest slice, with a p99 of {}, began \
-         after {:.1} s.",
-        placement.name,
-        format::measured_duration(slowest.p99_ns),
-        slowest.start_seconds
-    ))
 }

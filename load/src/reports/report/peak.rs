@@ -122,10 +122,10 @@ fn describe(peak: &PeakReport, side: &PeakSide) -> Vec<String> {
     std::iter::once(latency).chain(cost).collect()
 }
 
-/// Returns the chart with latency and queues, and the table of the times before, during and after the peak.
-pub(super) fn sections(report: &Report, peak: &PeakReport) -> Vec<Section> {
+/// Returns the chart with latency and queues, with the table of the times before, during and after the peak.
+pub(super) fn section(report: &Report, peak: &PeakReport) -> Section {
     let messages = peak.sides.iter().enumerate().filter_map(queue_line);
-    let chart = over_time::section(report, messages.collect());
+    let chart = over_time::chart(report, messages.collect());
     let mut table = Table::new(&["", "#requests", "#failed", "#p50", "#p99", "#messages in queues"]);
     for side in &peak.sides {
         let times = [
@@ -159,11 +159,11 @@ pub(super) fn sections(report: &Report, peak: &PeakReport) -> Vec<Section> {
         peak.start_seconds,
         peak.end_seconds
     );
-    let stages = Section {
+    Section {
         paragraphs: vec![load],
+        chart,
         ..Section::with_table("Before, during and after the peak", table)
-    };
-    chart.into_iter().chain([stages]).collect()
+    }
 }
 
 /// Returns the number of messages in the queues as a filled line in the colour of its side. Returns `None` if there never

@@ -3,6 +3,7 @@
 use super::Report;
 use crate::format;
 use crate::reports::document::{Cell, Section, Table, Tone};
+use crate::reports::focus::Focus;
 
 pub(super) fn section(report: &Report) -> Section {
     let mut table = Table::new(&["", ""]);
@@ -27,9 +28,7 @@ pub(super) fn section(report: &Report) -> Section {
             row("threshold MISSED", text, Tone::Bad)
         }
     }
-    for note in &report.notes {
-        row("note", note.clone(), Tone::Plain);
-    }
+    row("load", load(report), Tone::Plain);
     let tone = if report.generator.limited { Tone::Bad } else { Tone::Plain };
     row("load generator", generator(report), tone);
     row("machine", machine(report), Tone::Plain);
@@ -40,6 +39,18 @@ pub(super) fn section(report: &Report) -> Section {
         Tone::Plain,
     );
     Section::with_table("Measurement quality", table)
+}
+
+fn load(report: &Report) -> String {
+    let mut facts = vec![
+        report.target.clone(),
+        format!("open loop, {} arrivals", report.arrivals),
+        format!("blocks of {:.1} s", report.block_seconds),
+        format!("seed {}", report.seed),
+    ];
+    let focus = report.focus().map(Focus::handlers_text);
+    facts.extend(focus.map(|handlers| format!("weighted toward the operations that use {handlers}")));
+    facts.join(" · ")
 }
 
 fn generator(report: &Report) -> String {

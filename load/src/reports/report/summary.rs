@@ -1,18 +1,17 @@
-//! The sentences with which a report begins: what a placement costs, which calls cause most of it, and how much of that
-//! no program could avoid.
+//! The sentences of a report: what a placement costs in time, CPU and memory, and what helps to judge that.
 //!
-//! A difference is named only if a verdict is behind it. Everything else is "no clear difference". A spoiled run gives
-//! no advice.
+//! A difference is named only with its interval or its verdict.
 
-use protocol::name::RESERVED;
+use common::statistics::Verdict;
 
-use super::edges::{self, AddedTime};
-use super::{ComparedMetric, ComparedOperation, Comparison, PlacementResult, Report, answers, peak};
+use super::comparison::CPU;
+use super::{ComparedOperation, Comparison, PlacementResult, Report, answers, edges, peak};
 use crate::format;
 use crate::reports::focus::process_of;
 use crate::reports::plan::Measurement;
+use crate::statistics::traced_calls::AwaitedCalls;
 
-/// Returns the answer of a report as sentences, the most important first. There is at least one.
+/// Returns the answer of a report as sentences, the most important first.
 pub(super) fn sentences(report: &Report) -> Vec<String> {
     if let Some(peak) = &report.peak {
         return peak::sentences(peak);
@@ -20,32 +19,55 @@ pub(super) fn sentences(report: &Report) -> Vec<String> {
     if report.comparisons.is_empty() {
         return report.placements.iter().flat_map(single).collect();
     }
-    let compared = report.comparisons.iter().filter_map(|comparison| {
-        let (base, other) = report.compared(comparison)?;
-        Some((comparison, base, other))
-    });
-    let mut sentences = Vec::new();
-    for (comparison, base, other) in compared {
-        let subject = subject(report, base, other);
-        sentences.push(cost(report, comparison, &subject));
-        if slowest(report, comparison).is_some_and(|operation| operation.metric.other > operation.metric.base)
-        {
-            let added = edges::added(base, other);
-            sentences.push(cause(report, &added));
-            sentences.extend(unavoidable(report, &added));
-        }
+    let knees = report.knee.iter().filter(|knee| !knee.knees.is_empty());
+    let mut sentences =
+        Vec::from_iter(knees.map(|knee| format::capitalized(&knee.sentences().join("; ")) + "."));
+    let compared = || {
+        let comparisons = report.comparisons.iter();
+        comparisons.filter_map(|comparison| Some((comparison, report.compared(comparison)?)))
+    };
+    for (comparison, (base, other)) in compared() {
+        sentences.push(cost(report, comparison, &subject(report, base, other)));
     }
-    sentences.push(match report.other_machines() {
+    for (comparison, (base, other)) in compared() {
+        sentences.extend(resources(report, comparison, base, other));
+        if let Some(operation) = answers::ranked(report, comparison).first() {
+            sentences.extend(sequence(report, comparison, &operation.name));
+            sentences.extend(earlier_runs(operation));
+        }
+        sentences.extend(deliveries(base, other));
+    }
+    sentences
+}
+
+/// Divides the time that the first comparison adds to the operation of the headline.
+pub(super) fn cause(report: &Report) -> Option<String> {
+    let comparison = report.comparisons.first()?;
+    let operation = &answers::ranked(report, comparison).first()?.name;
+    let parts = edges::added(report, comparison, operation).into_iter();
+    let parts =
+        Vec::from_iter(parts.map(|part| format!("{} {}", part.label, format::signed_duration(part.ns))));
+    (!parts.is_empty()).then(|| format!("Time added to \"{operation}\": {}.", parts.join(", ")))
+}
+
+/// Returns the sentences that few readers need.
+pub(super) fn remarks(report: &Report) -> Vec<String> {
+    let Some(comparison) = report.comparisons.first() else {
+        return Vec::new();
+    };
+    let place = match report.other_machines() {
         0 => "All processes ran on one host. This shows the price of a split, not its benefits: independent scaling, \
-              updates and failures. `cleave load --scale HANDLER=2` and `cleave load --faults` measure the first and \
-              the last."
+              updates and failures. The experiments with replicas and with faults measure the first and the last."
             .to_owned(),
         others => format!(
             "The handlers ran on up to {} machines, so the times include the network between them.",
             others + 1
         ),
-    });
-    sentences
+    };
+    unavoidable(report, comparison)
+        .into_iter()
+        .chain([place])
+        .collect()
 }
 
 /// Names the change from the base to the other placement.
@@ -80,106 +102,125 @@ fn split(report: &Report) -> Option<String> {
     is_split.then(|| format!("With {} in {place}", focus.handlers_text()))
 }
 
-/// Describes what the other placement costs.
+/// Describes the operation that changes most. If that is open, all requests together may have an answer.
 fn cost(report: &Report, comparison: &Comparison, subject: &str) -> String {
-    let judged: Vec<&ComparedOperation> = judged(report, comparison).collect();
-    let latency = match (slowest(report, comparison), judged.as_slice()) {
-        (Some(operation), _) => {
-            let (range, more) = answers::range(&operation.metric);
-            format!("\"{}\" takes {range} {more}", operation.name)
+    let ranked = answers::ranked(report, comparison);
+    let median = comparison
+        .metric("p50")
+        .filter(|p50| p50.interval.is_some() && report.focus().is_none());
+    let latency = match (ranked.first(), median) {
+        (Some(first), _) if first.metric.verdict == Verdict::Same && ranked.len() > 1 => {
+            answers::clause("each compared operation", &first.metric)
         }
-        (None, []) => return format!("{subject}: there are not enough valid measurements for an answer."),
-        (None, [only]) if report.focus().is_some() => {
-            format!("there is no clear difference for \"{}\"", only.name)
-        }
-        (None, all)
-            if all
-                .iter()
-                .all(|operation| operation.metric.answer == "equivalent") =>
+        (Some(first), median)
+            if first.metric.verdict.has_winner() || median.is_none_or(|p50| !p50.verdict.has_winner()) =>
         {
-            "no operation takes clearly more or less time".to_owned()
+            answers::clause(&format!("\"{}\"", first.name), &first.metric)
         }
-        (None, _) => uncertain_text(report, comparison),
+        (_, Some(median)) => answers::clause("the median request", median),
+        (_, None) => "there are not enough valid measurements for an answer".to_owned(),
     };
-    // With a focus, the CPU time is that of another mix than the user's.
-    let cpu = comparison
-        .metric("cpu_per_request")
-        .filter(|_| report.focus().is_none());
-    let cpu = cpu.and_then(|cpu| cpu_text(cpu, report.rate_per_s));
-    let cpu = cpu.map_or_else(String::new, |cpu| format!(", and {cpu}"));
-    format!("{subject}, {latency}{cpu}.")
+    format!("{subject}, {latency}.")
 }
 
-/// Describes a run that was too short for a verdict about single operations. All requests together may have one.
-fn uncertain_text(report: &Report, comparison: &Comparison) -> String {
-    let median = comparison.metric("p50");
-    let median = median.filter(|p50| p50.has_winner() && report.focus().is_none());
-    match median.and_then(|p50| p50.ratio) {
-        Some((ratio, low, high)) => {
-            let [ratio, low, high] = [ratio, low, high].map(format::ratio);
-            format!("the median request takes {ratio} times as long (95 % interval {low} to {high})")
-        }
-        None => "there is no clear difference for any operation".to_owned(),
-    }
+/// Describes CPU time, memory and capacity.
+fn resources(
+    report: &Report,
+    comparison: &Comparison,
+    base: &PlacementResult,
+    other: &PlacementResult,
+) -> Vec<String> {
+    let of = if report.comparisons.len() > 1 {
+        format!(" in {}", other.name)
+    } else {
+        String::new()
+    };
+    let cpu = comparison.metric(CPU).map(|cpu| {
+        let [from, to] = [cpu.base, cpu.other].map(|seconds| format::duration_f64(seconds * 1e9));
+        format!(
+            "CPU time per request{of}: {from} → {to} ({}).",
+            answers::change(cpu)
+        )
+    });
+    let memory = base.memory_bytes.zip(other.memory_bytes);
+    let memory =
+        memory.map(|(from, to)| format!("Memory{of}: {} → {}.", format::size(from), format::size(to)));
+    let capacity = base.capacity_per_s.zip(other.capacity_per_s).map(|(from, to)| {
+        format!(
+            "Capacity{of}: {} → {} requests/s.",
+            capacity(base, from),
+            capacity(other, to)
+        )
+    });
+    let sizes = Vec::from_iter(memory.into_iter().chain(capacity));
+    cpu.into_iter()
+        .chain((!sizes.is_empty()).then(|| sizes.join(" ")))
+        .collect()
 }
 
-/// Returns the operations that the answer is about and that have an interval.
-fn judged<'r>(report: &'r Report, comparison: &'r Comparison) -> impl Iterator<Item = &'r ComparedOperation> {
-    let focus = report.focus();
-    comparison.operations.iter().filter(move |operation| {
-        operation.metric.interval.is_some()
-            && focus.is_none_or(|focus| focus.operations.contains(&operation.name))
+fn capacity(of: &PlacementResult, per_s: f64) -> String {
+    let least = if of.capacity_is_lower_bound { "at least " } else { "" };
+    format!("{least}{}", format::significant(per_s))
+}
+
+/// Says how a slower network would change an operation.
+fn sequence(report: &Report, comparison: &Comparison, operation: &str) -> Option<String> {
+    let (_, path) = edges::critical_paths(report, comparison, operation)?;
+    let count = (remote_count(path) * 10.0).round() / 10.0;
+    (count > 0.0).then(|| {
+        format!(
+            "In {}, \"{operation}\" waits for {} in sequence, so each millisecond of network round trip adds {count} ms.",
+            comparison.other,
+            edges::remote_calls(count)
+        )
     })
 }
 
-/// Returns the operation whose median differs most, if the difference is clear.
-pub(super) fn slowest<'r>(report: &'r Report, comparison: &'r Comparison) -> Option<&'r ComparedOperation> {
-    let size = |operation: &&ComparedOperation| operation.metric.difference.unwrap_or_default().abs();
-    let clear = judged(report, comparison).filter(|operation| operation.metric.has_winner());
-    clear.max_by(|a, b| size(a).total_cmp(&size(b)))
+fn remote_count(path: &[AwaitedCalls]) -> f64 {
+    path.iter().map(|calls| calls.remote_calls).sum()
 }
 
-/// Describes the difference in CPU time as cores at this rate.
-fn cpu_text(cpu: &ComparedMetric, rate_per_s: f64) -> Option<String> {
-    let rate = format::significant(rate_per_s);
-    if !cpu.has_winner() {
-        let is_equal = cpu.answer == "equivalent";
-        return is_equal.then(|| format!("{rate} requests/s need the same CPU"));
-    }
-    let (low, high) = cpu.interval?;
-    let (low, high, more) = if cpu.other > cpu.base { (low, high, "more") } else { (-high, -low, "fewer") };
-    let [low, high] = [low, high].map(|seconds| format::significant(seconds * rate_per_s));
+/// Describes the variation between runs, if stored runs show it.
+fn earlier_runs(operation: &ComparedOperation) -> Option<String> {
+    let found = || operation.earlier_differences.iter().copied();
+    let [low, high] = [found().reduce(f64::min)?, found().reduce(f64::max)?].map(format::signed_duration);
+    let runs = format::plural(found().count() as u64, "earlier run", "earlier runs");
     Some(format!(
-        "{rate} requests/s need {} {more} cores",
-        format::range(&low, &high)
+        "{runs} found {} for \"{}\".",
+        format::range(&low, &high),
+        operation.name
     ))
 }
 
-/// Names the calls that add most of the time.
-fn cause(report: &Report, added: &[AddedTime<'_>]) -> String {
-    let Some(AddedTime { edge, share, .. }) = added.first() else {
-        return "Which calls add this time is unknown, because no traces of this run were stored.".to_owned();
-    };
-    // The ingress and the platform's services cannot be moved.
-    let is_fixed = [&edge.caller, &edge.callee]
+/// Describes the delay of the messages that changes most.
+fn deliveries(base: &PlacementResult, other: &PlacementResult) -> Option<String> {
+    let (base, other) = (
+        &base.calls.as_ref()?.delivery_ns,
+        &other.calls.as_ref()?.delivery_ns,
+    );
+    let both = other
         .iter()
-        .any(|name| RESERVED.contains(&name.as_str()));
-    let advice = if is_fixed || report.is_spoiled() { "" } else { ": keep these two together" };
-    format!(
-        "The largest part of the added time, {:.0} %, is on the calls from {} to {}{advice}.",
-        share * 100.0,
-        edge.caller,
-        edge.callee
-    )
+        .filter_map(|(consumer, to)| Some((consumer, *base.get(consumer)?, *to)));
+    let (consumer, from, to) = both.max_by_key(|(_, from, to)| from.abs_diff(*to))?;
+    let [from, to] = [from, to].map(format::duration);
+    Some(format!(
+        "Messages to {consumer}, for which no request waits: done after {from} → {to}."
+    ))
 }
 
 /// Says how much of the added time is that of the machine, and not of Cleave.
-fn unavoidable(report: &Report, added: &[AddedTime<'_>]) -> Option<String> {
+fn unavoidable(report: &Report, comparison: &Comparison) -> Option<String> {
     let round_trip_ns = report.bare_round_trip_ns.filter(|_| !report.is_spoiled())?;
+    let ranked = answers::ranked(report, comparison);
+    let operation = ranked
+        .first()
+        .filter(|operation| operation.metric.verdict == Verdict::Longer)?;
+    let (base, other) = edges::critical_paths(report, comparison, &operation.name)?;
+    let calls = Some(remote_count(other) - remote_count(base)).filter(|calls| *calls > 0.0)?;
     Some(format!(
-        "Any program would pay about {:.0} % of the time that the remote calls add: a bare round trip takes {} on \
-         this machine.",
-        edges::bare_share(added, round_trip_ns)? * 100.0,
+        "Any program would add about {} to \"{}\": a bare round trip takes {} on this machine.",
+        format::duration_f64(calls * round_trip_ns as f64),
+        operation.name,
         format::duration(round_trip_ns)
     ))
 }
@@ -193,21 +234,21 @@ fn single(placement: &PlacementResult) -> Vec<String> {
     let Some(latency) = latency else {
         return vec![format!("No request to {name} succeeded.")];
     };
-    let mut sentences = vec![format!(
+    let answered = format!(
         "{} answered {} requests/s: half of them within {}, and 99 % within {}.",
         format::capitalized(name),
         format::significant(placement.answered_per_s),
         format::duration(latency.p50),
         format::duration(latency.p99)
-    )];
-    let edges = placement.calls.as_ref().map(|calls| calls.edges.as_slice());
-    if let Some([edge, ..]) = edges {
-        sentences.push(format!(
-            "Of all calls between handlers, those from {} to {} have the largest overhead: {} per request.",
-            edge.caller,
-            edge.callee,
-            format::duration(edge.request_overhead_ns)
-        ));
-    }
-    sentences
+    );
+    let [errors, requests] = [placement.errors, placement.requests].map(format::count);
+    let cpu = placement.cpu_seconds_per_request;
+    let facts = [
+        Some(format!("{errors} of {requests} requests failed.")),
+        cpu.map(|seconds| format!("CPU time per request: {}.", format::duration_f64(seconds * 1e9))),
+        placement
+            .memory_bytes
+            .map(|bytes| format!("Memory: {}.", format::size(bytes))),
+    ];
+    vec![answered, Vec::from_iter(facts.into_iter().flatten()).join(" ")]
 }

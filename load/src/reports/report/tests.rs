@@ -1,10 +1,12 @@
 //! Tests of the JSON schema, the text and the exit codes.
 
+use common::statistics::Verdict;
+
 use super::*;
-use crate::node::edges::EdgeStats;
 use crate::reports::report::levels::LevelResult;
 use crate::statistics::bottleneck::ScheduleError;
 use crate::statistics::knee::Knee;
+use crate::statistics::traced_calls::EdgeStats;
 
 const GOLDEN: &str = include_str!("golden.json");
 
@@ -31,7 +33,20 @@ fn calls(edges: &[(&str, u64)]) -> TracedCalls {
     TracedCalls {
         requests: 300,
         edges: edges.iter().map(edge).collect(),
+        ..TracedCalls::default()
     }
+}
+
+/// Returns two calls from the frontend to each callee, with the given overhead of both.
+pub(super) fn critical_path(edges: &[(&str, f64)], remote_calls: f64) -> Option<Vec<AwaitedCalls>> {
+    let calls = |(callee, overhead_ns): &(&str, f64)| AwaitedCalls {
+        caller: "frontend".to_owned(),
+        callee: (*callee).to_owned(),
+        calls: 2.0,
+        remote_calls,
+        overhead_ns: *overhead_ns,
+    };
+    Some(edges.iter().map(calls).collect())
 }
 
 /// Returns the result of a placement: 1000 requests, 1 error, p50 1 ms, p99 2 ms, p99.9 5 ms.
@@ -69,6 +84,7 @@ pub(crate) fn placement(name: &str) -> PlacementResult {
             completed: 999,
             latency_ns,
             duration_ns: latency_ns,
+            critical_path: critical_path(&[("catalog", 2e3), ("cart", 1e3)], 0.0),
         }],
         cores: Cores {
             server: Some(0.15),
@@ -93,6 +109,7 @@ pub(crate) fn placement(name: &str) -> PlacementResult {
             .to_vec(),
         calls: Some(calls(&[("catalog", 2_000), ("cart", 1_000)])),
         queries: None,
+        parts: None,
         blocks: vec![BlockStats {
             round: 0,
             requests: 1000,
@@ -118,6 +135,7 @@ fn apart() -> PlacementResult {
     apart.cores.server = Some(0.47);
     apart.calls = Some(calls(&[("catalog", 902_000), ("cart", 601_000)]));
     apart.operations[0].duration_ns = apart.latency_ns;
+    apart.operations[0].critical_path = critical_path(&[("catalog", 902e3), ("cart", 451e3)], 2.0);
     apart.curve = placement("apart")
         .curve
         .iter()
@@ -128,7 +146,6 @@ fn apart() -> PlacementResult {
 
 pub(super) fn compared_metric(quantity: &str, base: f64, ratio: f64, answer: &str) -> ComparedMetric {
     let more = base * (ratio - 1.0);
-    // An inconclusive interval includes no difference.
     let least = if answer == "inconclusive" { 0.0 } else { 0.5 };
     ComparedMetric {
         quantity: quantity.to_owned(),
@@ -138,6 +155,13 @@ pub(super) fn compared_metric(quantity: &str, base: f64, ratio: f64, answer: &st
         interval: Some(((more * least).min(more * 1.5), (more * least).max(more * 1.5))),
         ratio: Some((ratio, 1.0 + (ratio - 1.0) * least, 1.0 + (ratio - 1.0) * 1.5)),
         answer: answer.to_owned(),
+        verdict: match answer {
+            "together better" => Verdict::Longer,
+            "apart better" => Verdict::Shorter,
+            "equivalent" => Verdict::Same,
+            _ => Verdict::Undecided,
+        },
+        resolution: (!answer.ends_with("better")).then_some(if ratio == 1.0 { 0.032 } else { 0.4 }),
         rounds_needed: (answer == "inconclusive").then_some(21),
     }
 }
@@ -166,6 +190,7 @@ pub(crate) fn comparison() -> Report {
             operations: vec![ComparedOperation {
                 name: "index".to_owned(),
                 metric: compared_metric("p50", 1_000_000.0, 2.5, "together better"),
+                earlier_differences: Vec::new(),
             }],
         }],
         levels: Vec::new(),
@@ -183,6 +208,7 @@ pub(crate) fn comparison() -> Report {
             cores: Some(0.25),
             threads: 1,
             users: 64,
+            ran_out_of_users: false,
             queued: 0,
         },
         sampling: "100/s".to_owned(),
@@ -202,6 +228,7 @@ pub(crate) fn comparison() -> Report {
             found: "2.00 ms".to_owned(),
         }],
         interrupted: false,
+        faults: Vec::new(),
         notes: Vec::new(),
         plan: None,
         operation_calls: Vec::new(),
@@ -249,7 +276,7 @@ fn json_has_documented_fields() {
 
 #[test]
 fn text_fits_100_columns() {
-    let mut report = comparison();
+    let mut report = comparison_at_two_loads();
     report.notes.push(
         "a note that is far longer than a terminal is wide "
             .repeat(4)
@@ -261,36 +288,25 @@ fn text_fits_100_columns() {
         assert!(line.chars().count() <= 100, "{line}");
     }
     for row in [
-        "capacity",
-        "p50",
-        "p90",
-        "p99",
-        "p99.9",
-        "max",
-        "errors",
-        "CPU per request",
+        "capacity per second",
+        "answered per second",
         "bytes per request",
+        "memory",
+        "cold starts",
     ] {
         assert!(
             text.lines().any(|line| line.starts_with(row)),
             "no row {row} in\n{text}"
         );
     }
-    let answer = "Split into 11 processes, \"index\" takes 750 µs to 2.25 ms longer, and 150 requests/s need";
-    assert!(text.starts_with(answer), "{text}");
     let text = text.replace('\n', " ");
     for sentence in [
-        "need 0.15 to 0.45 more cores.",
-        "The largest part of the added time, 60 %, is on the calls from frontend to catalog: keep these two together.",
         "This shows the price of a split, not its benefits",
-        "`cleave load --faults` measure",
+        "no real network",
+        "not decided, could detect 40 %",
     ] {
         assert!(text.contains(sentence), "{text}");
     }
-    assert!(
-        text.contains("no real network") && text.contains("inconclusive: ~21 rounds"),
-        "{text}"
-    );
 }
 
 #[test]
@@ -315,8 +331,8 @@ fn html_is_self_contained_and_escaped() {
     for forbidden in ["<script", "<link", "src=", "href=", "@import", "url("] {
         assert!(!html.contains(forbidden), "{forbidden}");
     }
-    // Two histograms, two curves and four lines over time are drawn for a wide and for a narrow page.
-    assert_eq!(html.matches("<polyline").count(), 16);
+    // Four lines over time are drawn for a wide and for a narrow page.
+    assert_eq!(html.matches("<polyline").count(), 8);
     assert!(html.contains("light-dark(") && html.contains("&lt;script&gt;"));
 }
 
@@ -346,11 +362,12 @@ fn comparison_at_two_loads() -> Report {
 
 #[test]
 fn reports_show_each_load() {
-    let report = comparison_at_two_loads();
+    let mut report = comparison_at_two_loads();
+    report.levels[1].placements[1].overloaded = true;
     let (text, html) = (report.to_document().to_text(), report.to_document().to_html());
     for output in [&text, &html] {
-        assert!(output.contains("150/s") && output.contains("300/s"), "{output}");
-        assert_eq!(output.matches("generator-limited").count(), 2, "{output}");
+        assert_eq!(output.matches("2.50 × (1.75 to 3.25)").count(), 4, "{output}");
+        assert_eq!(output.matches(", overloaded").count(), 4, "{output}");
     }
     assert!(text.lines().all(|line| line.chars().count() <= 100), "{text}");
     let json: serde_json::Value = serde_json::from_str(&report.to_json()).unwrap();
@@ -373,7 +390,7 @@ fn reports_show_knees() {
     });
     let (text, html) = (report.to_document().to_text(), report.to_document().to_html());
     assert!(
-        text.contains("together holds p99<50ms up to at least 600 requests/s"),
+        text.contains("Together holds p99<50ms up to at least 600 requests/s"),
         "{text}"
     );
     assert!(text.lines().all(|line| line.chars().count() <= 100), "{text}");
@@ -389,52 +406,19 @@ fn reports_show_knees() {
     assert_eq!(json["knee"]["knees"][1]["crossing_per_s"], 150.0);
 }
 
-/// Each p99 of a report names its load, and there is one value for each placement and load.
 #[test]
 fn ratios_match_their_columns() {
-    let text = comparison().to_document().to_text();
-    let row = |name: &str| {
-        let row = text.lines().find(|line| line.starts_with(name));
-        row.unwrap_or_else(|| panic!("no row {name}: {text}")).to_owned()
-    };
-    let operation = row("index");
-    for cell in ["1.00 ms  2.50 ms  2.50 ×", "2.00 ms  5.00 ms  2.50 ×"] {
-        assert!(operation.contains(cell), "{operation}");
-    }
-    let all = row("p99  ");
-    let cells: Vec<&str> = all
-        .split("  ")
-        .map(str::trim)
-        .filter(|cell| !cell.is_empty())
-        .collect();
-    assert_eq!(cells[..4], ["p99", "2.00 ms", "5.00 ms", "2.50 ×"]);
-    let headings: Vec<&str> = text.lines().filter(|line| line.starts_with("── ")).collect();
-    let tables = [
-        "Operations",
-        "Cost of each edge",
-        "CPU cores",
-        "All requests",
-        "Latency over time",
-    ];
-    for table in tables {
-        let heading = headings.iter().find(|heading| heading.contains(table));
-        assert!(
-            heading.is_some_and(|heading| heading.contains("at 150 requests/s")),
-            "{headings:?}"
-        );
-    }
-}
-
-#[test]
-fn saturation_is_named_with_its_load() {
-    let mut report = comparison_at_two_loads();
-    assert!(!report.to_document().to_text().contains("Near saturation"));
-    report.levels[1].placements[1].cores.server = Some(1.6);
-    let text = report.to_document().to_text();
-    assert!(
-        text.contains("Near saturation: apart from 300 requests/s on."),
-        "{text}"
+    let text = comparison_at_two_loads().to_document().to_text();
+    let rows = Vec::from_iter(
+        text.lines()
+            .map(|line| Vec::from_iter(line.split_whitespace()).join(" ")),
     );
+    for row in [
+        "150 p99 2.00 ms 5.00 ms 2.50 × (1.75 to 3.25) longer",
+        "300 cpu per request 1.00 ms 3.00 ms 3.00 × (2.00 to 4.00) longer",
+    ] {
+        assert!(rows.iter().any(|found| found == row), "{text}");
+    }
 }
 
 #[test]
@@ -481,44 +465,5 @@ fn overload_note_names_the_cause() {
             .overload_note(&generator)
             .unwrap()
             .contains("or the load generator")
-    );
-}
-
-#[test]
-fn answer_matches_verdicts() {
-    let answer = |latency: (f64, &str), cpu: (f64, &str)| {
-        let mut report = comparison();
-        let comparison = &mut report.comparisons[0];
-        comparison.differences = vec![compared_metric("cpu_per_request", 0.001, cpu.0, cpu.1)];
-        comparison.operations[0].metric = compared_metric("p50", 2e6, latency.0, latency.1);
-        report.to_document().title
-    };
-    assert_eq!(
-        answer((0.5, "apart better"), (0.8, "apart better")),
-        "Split into 11 processes, \"index\" takes 500 µs to 1.50 ms less, and 150 requests/s need 0.01 to 0.04 fewer \
-         cores."
-    );
-    assert_eq!(
-        answer((1.0, "equivalent"), (1.0, "equivalent")),
-        "Split into 11 processes, no operation takes clearly more or less time, and 150 requests/s need the same CPU."
-    );
-    assert_eq!(
-        answer((1.3, "inconclusive"), (1.1, "inconclusive")),
-        "Split into 11 processes, there is no clear difference for any operation."
-    );
-    let mut report = comparison();
-    report.comparisons[0].operations.clear();
-    assert!(
-        report
-            .to_document()
-            .title
-            .contains("not enough valid measurements")
-    );
-    report.comparisons.clear();
-    report.placements.truncate(1);
-    let title = report.to_document().title;
-    assert_eq!(
-        title,
-        "Together answered 99.9 requests/s: half of them within 1.00 ms, and 99 % within 2.00 ms."
     );
 }

@@ -26,16 +26,24 @@ impl Report {
         let shares = shares.filter_map(|placement| placement.cores.other_processes_share);
         let mut warnings = Vec::from_iter(busy_machine(&self.machine, shares.reduce(f64::max)));
         let mut warn = |kind, spoils, text| warnings.push(LoadWarning { kind, spoils, text });
+        if !self.faults.is_empty() {
+            warn(
+                Kind::Fault,
+                false,
+                format!("Injected faults were active: {}.", self.faults.join("; ")),
+            );
+        }
         if self.generator.limited {
             let reason = self.generator.reason.as_deref().unwrap_or("reason unknown");
             let text = format!(
-                "The load generator was the bottleneck ({reason}). Use a lower --rate, or run it on another machine."
+                "The load generator was the bottleneck ({reason}). The times say little about the target."
             );
             warn(Kind::GeneratorLimited, true, text);
         }
         for placement in &self.placements {
             // A load peak is meant to overload the target.
-            if let Some(text) = overload(self, placement).filter(|_| self.peak.is_none()) {
+            let lacks_users = self.generator.limited && self.generator.ran_out_of_users;
+            if let Some(text) = overload(self, placement).filter(|_| self.peak.is_none() && !lacks_users) {
                 warn(Kind::Overloaded, needs_headroom, text);
             }
             if let Some(text) = errors(placement) {
@@ -103,10 +111,19 @@ fn overload(report: &Report, placement: &PlacementResult) -> Option<String> {
             .then(|| "the server and the load generator left hardly a CPU core free".to_owned())
     };
     let reason = placement.overload_note(&report.generator).or_else(saturated)?;
-    Some(format!("In {}, {reason}. Use a lower --rate.", placement.name))
+    let users = report
+        .generator
+        .ran_out_of_users
+        .then_some(report.generator.users);
+    let users = users.map_or_else(String::new, |users| format!(", and all {users} users were busy"));
+    Some(format!(
+        "In {}, {reason}{users}. Use a lower rate.",
+        placement.name
+    ))
 }
 
-fn errors(placement: &PlacementResult) -> Option<String> {
+/// Describes the failed requests of a placement, if there are more than a few.
+pub(crate) fn errors(placement: &PlacementResult) -> Option<String> {
     let share = placement.errors as f64 / placement.requests.max(1) as f64;
     (share > ERRORS_MAX).then(|| {
         let (name, percent) = (&placement.name, format::percent(share));

@@ -4,9 +4,10 @@ use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{RngCore, SeedableRng};
 
 use super::*;
+use crate::generator::timeline::Timeline;
 use crate::reports::report::levels;
+use crate::statistics::timeline::BlockTimeline;
 use crate::statistics::totals::BlockTotals;
-use crate::statistics::verdict::Verdict;
 
 fn exponential(rng: &mut ChaCha8Rng, rate_per_s: f64) -> f64 {
     let unit = ((rng.next_u64() >> 11) as f64 + 1.0) / (1u64 << 53) as f64;
@@ -71,9 +72,12 @@ impl Server {
 
     /// Searches the knee like a comparison: short steps, then longer measurements below the best of them.
     fn find_knee(self, slo: &Slo, rng: &mut ChaCha8Rng) -> Knee {
-        let mut bracket = Bracket::new(Self::CAPACITY_PER_S / 4.0);
+        let mut bracket = Bracket::new(Self::CAPACITY_PER_S);
         while let Some(rate_per_s) = bracket.next() {
-            bracket.record(slo.is_met(&self.measure(rng, rate_per_s, (1, 2.0))));
+            // The second measurement includes the first.
+            let first = self.measure(&mut rng.clone(), rate_per_s, (1, 2.0));
+            let both = self.measure(rng, rate_per_s, (2, 2.0));
+            bracket.record(slo.is_met(&first) || slo.is_met(&both));
         }
         let loads = levels::for_knees(&[bracket.held().unwrap()]);
         let totals: Vec<(f64, PlacementTotals)> = loads
@@ -82,13 +86,15 @@ impl Server {
             .collect();
         let loads: Vec<(f64, &PlacementTotals)> =
             totals.iter().map(|(rate, totals)| (*rate, totals)).collect();
-        Knee::solve(slo, &loads).unwrap()
+        let knee = Knee::solve(slo, &loads, bracket.ceiling()).unwrap();
+        assert!(knee.rate_per_s <= bracket.ceiling(), "{knee:?} {bracket:?}");
+        knee
     }
 }
 
 #[test]
 fn search_finds_the_knee_of_a_known_server() {
-    const SEARCHES: usize = 30;
+    const SEARCHES: usize = 150;
     let slo: Slo = "p90<50ms".parse().unwrap();
     // With exponential times, p90 is ln 10 / (200 − rate). With constant ones, less work arrives at once.
     let random = Server::CAPACITY_PER_S - 10f64.ln() / 0.05;
@@ -99,11 +105,14 @@ fn search_finds_the_knee_of_a_known_server() {
         let mean = knees.iter().map(|knee| knee.rate_per_s).sum::<f64>() / SEARCHES as f64;
         assert!((mean / truth - 1.0).abs() < 0.05, "{mean} instead of {truth}");
         let covers = |knee: &&Knee| {
-            knee.interval
-                .is_some_and(|(low, high)| low <= truth && truth <= high)
+            let (low, high) = knee.interval.unwrap_or((knee.rate_per_s, f64::INFINITY));
+            low <= truth && truth <= high
         };
         let covered = knees.iter().filter(covers).count();
-        assert!(covered >= 28, "{covered} of {SEARCHES} intervals contain {truth}");
+        assert!(
+            covered >= 140,
+            "{covered} of {SEARCHES} intervals contain {truth}"
+        );
     }
 }
 
@@ -115,15 +124,58 @@ fn flat_latency_gives_a_lower_limit() {
 }
 
 #[test]
+fn knee_is_no_rate_that_was_not_measured() {
+    let mut rng = ChaCha8Rng::seed_from_u64(4);
+    let totals = [10.0, 20.0].map(|rate| {
+        (
+            rate,
+            Server { is_constant: true }.measure(&mut rng, rate, (6, 3.0)),
+        )
+    });
+    let loads = Vec::from_iter(totals.iter().map(|(rate, totals)| (*rate, totals)));
+    for (ceiling, expected) in [(22.0, 20.0), (16.0, 16.0)] {
+        let knee = Knee::solve(&"p90<1s".parse().unwrap(), &loads, ceiling).unwrap();
+        assert_eq!(
+            (knee.rate_per_s, knee.at_least, knee.interval),
+            (expected, true, None)
+        );
+    }
+}
+
+/// The response time grows by a tenth of the time that passes, and stays far below the limit.
+#[test]
+fn rate_with_a_growing_backlog_does_not_hold() {
+    let holds = |growth: f64| {
+        let start = std::time::Instant::now();
+        let at = |seconds: f64| start + std::time::Duration::from_secs_f64(seconds);
+        let mut totals = PlacementTotals::new("server", 1);
+        let mut timeline = Timeline::new(&(start..at(2.0)));
+        for seconds in (0..40).map(|request| f64::from(request) / 20.0) {
+            let ns = ((0.05 + growth * seconds) * 1e9) as u64;
+            totals.recorder.response.record(ns).unwrap();
+            timeline.record(at(seconds), false, Some(ns));
+        }
+        (totals.seconds, totals.timelines) = (2.0, vec![BlockTimeline::new(&timeline)]);
+        "p90<1500ms".parse::<Slo>().unwrap().is_met(&totals)
+    };
+    assert!(holds(0.0) && !holds(0.1));
+}
+
+#[test]
 fn bracket_ends_at_the_highest_rate_that_holds() {
     for knee in [3.0, 40.0, 100.0, 950.0] {
-        let mut bracket = Bracket::new(100.0);
+        let mut bracket = Bracket::new(1_000.0);
         while let Some(rate) = bracket.next() {
             bracket.record(rate <= knee);
         }
         let held = bracket.held().unwrap();
         assert!(held <= knee && knee / held <= PRECISION, "{held} for {knee}");
     }
+    let mut always = Bracket::new(16.0);
+    while always.next().is_some() {
+        always.record(true);
+    }
+    assert_eq!((always.held(), always.ceiling()), (Some(16.0), 16.0));
     let mut never = Bracket::new(100.0);
     while never.next().is_some() {
         never.record(false);
@@ -134,10 +186,8 @@ fn bracket_ends_at_the_highest_rate_that_holds() {
 #[test]
 fn crossing_is_found_between_rates() {
     let difference = |value: f64, error: f64| Difference {
-        base: 10.0,
-        other: 10.0 + value,
         interval: Some((value - error, value + error)),
-        verdict: Verdict::Inconclusive { rounds: None },
+        ..Difference::undecided((10.0, 10.0 + value))
     };
     let crossed = [(100.0, difference(2.0, 1.0)), (400.0, difference(-2.0, 1.0))];
     assert!((crossing(&crossed).unwrap() - 200.0).abs() < 1e-6);

@@ -146,6 +146,7 @@ impl<'e> Shop<'e> {
             scenario: load.scenario.clone(),
             arrivals: Arrivals::Poisson,
             users: load.users,
+            adds_users: false,
             seed: 7,
             thresholds: Vec::new(),
         };

@@ -1,6 +1,6 @@
 //! Comparison of two stored runs: the words and tables of `cleave load diff`, as JSON.
 
-use load::experiments::runs::diff::Baseline;
+use load::experiments::runs::diff::{Baseline, TOLERANCE};
 use load::reports::diff::RunDiff;
 use load::reports::document::{Cell, Section, Table, Tone};
 use load::reports::report::Report;
@@ -13,6 +13,7 @@ pub(super) fn compare(run: &Report, baseline: u32, earlier: Report) -> Result<Lo
     let baseline = Baseline {
         name: format!("run {baseline}"),
         runs: vec![earlier],
+        tolerance: TOLERANCE,
     };
     let diff = RunDiff::new(&baseline, run)
         .map_err(|reason| Error::Invalid(format!("the runs have nothing in common: {reason}")))?;

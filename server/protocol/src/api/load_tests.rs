@@ -19,7 +19,7 @@ pub const NAME_BYTES_MAX: usize = 40;
 /// Number of seconds for which a running test keeps its progress.
 pub const SECONDS_MAX: usize = 600;
 /// Names in [`LoadTestRequest::more_options`]. None of these options can name a file or a host.
-pub const MORE_OPTIONS: [&str; 18] = [
+pub const MORE_OPTIONS: [&str; 19] = [
     "arrivals",
     "baseline",
     "compare-policies",
@@ -35,6 +35,7 @@ pub const MORE_OPTIONS: [&str; 18] = [
     "scale",
     "seed",
     "slo",
+    "tolerance",
     "users",
     "visits",
     "warmup",
@@ -62,7 +63,7 @@ pub struct LoadTestRequest {
     /// Requests per second, at most [`RATE_MAX`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rate_per_s: Option<f64>,
-    /// Measured time, or the total time of a comparison, at most [`DURATION_MAX_S`].
+    /// Measured time, or the time limit of a comparison, at most [`DURATION_MAX_S`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub duration_s: Option<u32>,
     /// Conditions such as `p99<50ms`.
@@ -195,6 +196,8 @@ pub enum LoadWarningKind {
     GeneratorLimited,
     /// More than 1 % of the requests failed.
     Errors,
+    /// A fault was injected into a handler.
+    Fault,
     ThresholdMissed,
 }
 
@@ -206,6 +209,7 @@ impl LoadWarningKind {
             Self::BusyMachine => "busy machine",
             Self::GeneratorLimited => "generator-limited",
             Self::Errors => "errors",
+            Self::Fault => "fault",
             Self::ThresholdMissed => "threshold missed",
         }
     }
@@ -236,6 +240,7 @@ pub struct OperationAnswer {
 pub enum OperationChange {
     Longer,
     Shorter,
+    /// The operation takes the same time within 5 %, or that is not decided.
     NoClearDifference,
     /// Too few operations or rounds were measured.
     #[default]
@@ -263,8 +268,6 @@ const VARIANT: &str = "-variant";
 /// Default addresses of `cleave load`.
 const TARGET: &str = "127.0.0.1:8080";
 const SERVER: &str = "127.0.0.1:7070";
-/// Comparisons below this duration, in seconds, need short warm-ups to measure anything.
-const SHORT_S: u32 = 60;
 
 impl ComparedPlacement {
     /// Names a placement by what it is.
@@ -381,11 +384,6 @@ impl LoadTestRequest {
         options.extend(self.split.iter().map(|handler| format!("--split={handler}")));
         options.extend(self.rate_per_s.map(|rate| format!("--rate={rate}")));
         options.extend(self.duration_s.map(|seconds| format!("--duration={seconds}s")));
-        let is_comparison = !self.compare.is_empty() || !self.split.is_empty();
-        let is_short = self.duration_s.is_some_and(|seconds| seconds < SHORT_S);
-        if is_comparison && is_short && !self.more_options.contains_key("warmup") {
-            options.push("--warmup=500ms".to_owned());
-        }
         options.extend(
             self.more_options
                 .iter()
@@ -518,7 +516,7 @@ mod tests {
         };
         assert_eq!(
             request.command(TARGET, SERVER),
-            "cleave load --compare=together,after.toml --rate=50 --duration=20s --warmup=500ms \
+            "cleave load --compare=together,after.toml --rate=50 --duration=20s \
              '--threshold=p99<50ms' '--name=--help me'"
         );
         let small = LoadTestRequest::default();

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use anyhow::Context;
 use clap::Args;
-use load::experiments::runs::diff::Baseline;
+use load::experiments::runs::diff::{Baseline, TOLERANCE};
 use load::experiments::runs::{Store, junit};
 use load::model::scenario::Scenario;
 use load::reports::plan::Measurement;
@@ -25,6 +25,9 @@ pub(super) struct CheckArgs {
     #[arg(long, value_name = "RUN")]
     pub(super) baseline: Option<String>,
 
+    #[command(flatten)]
+    tolerance: ToleranceArgs,
+
     /// Write the checks as JUnit XML, which CI systems show as test results
     #[arg(long, value_name = "FILE")]
     junit: Option<PathBuf>,
@@ -32,6 +35,22 @@ pub(super) struct CheckArgs {
     /// Write the report as Markdown, for pull requests and job summaries
     #[arg(long, value_name = "FILE")]
     pub(super) markdown: Option<PathBuf>,
+}
+
+/// How much slower than a baseline a run may be.
+#[derive(Debug, Args)]
+pub(super) struct ToleranceArgs {
+    /// Slowdown against the baseline that is no regression, such as `5%` [default: 10%]
+    #[arg(long, value_name = "PERCENT", requires = "baseline", value_parser = tolerance)]
+    tolerance: Option<f64>,
+}
+
+fn tolerance(text: &str) -> Result<f64, String> {
+    let percent = text
+        .strip_suffix('%')
+        .and_then(|number| number.trim().parse::<f64>().ok());
+    let percent = percent.filter(|percent| (0.0..=1_000.0).contains(percent));
+    Ok(percent.ok_or("must be a percentage from 0% to 1000%, such as `5%`")? / 100.0)
 }
 
 impl CheckArgs {
@@ -45,12 +64,17 @@ impl CheckArgs {
 }
 
 /// Returns the runs that a user means. All of them have the scenario and load of the newest.
-pub(super) fn find_baseline(selector: &str, folder: &FolderArgs) -> Result<Baseline, Error> {
+pub(super) fn find_baseline(
+    selector: &str,
+    args: &ToleranceArgs,
+    folder: &FolderArgs,
+) -> Result<Baseline, Error> {
     let newest = folder.find(selector)?;
     let id = newest.run.as_ref().map_or(0, |run| run.id);
     let mut baseline = Baseline {
         name: if is_file(selector) { format!("`{selector}`") } else { format!("run {id}") },
         runs: vec![newest],
+        tolerance: args.tolerance.unwrap_or(TOLERANCE),
     };
     if is_file(selector) || Store::check_name(selector).is_err() {
         return Ok(baseline);
@@ -76,10 +100,15 @@ impl LoadArgs {
     /// Reads the baseline, if there is one, and takes its rate and seed unless they are given. Fails if the runs could
     /// not be compared.
     pub(super) fn adopt_baseline(&mut self, scenario: &Scenario) -> Result<Option<Baseline>, String> {
-        let Some(selector) = &self.checks.baseline else {
+        let Some(selector) = &self.results.checks.baseline else {
             return Ok(None);
         };
-        let baseline = find_baseline(selector, &self.saving.folder).map_err(|error| error.to_string())?;
+        let baseline = find_baseline(
+            selector,
+            &self.results.checks.tolerance,
+            &self.results.saving.folder,
+        )
+        .map_err(|error| error.to_string())?;
         let newest = baseline.newest();
         if self.repeated.is_none() {
             // The option has 32 bits, so a seed of a foreign file may not fit.

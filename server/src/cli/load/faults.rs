@@ -86,7 +86,7 @@ pub(super) async fn run(args: &LoadArgs, scenario: Scenario) -> ExitCode {
         compares_policies: args.compare_policies,
     };
     let (handle, stop) = stop::channel();
-    let sink = args.progress.sink(args.is_json_shown());
+    let sink = args.results.progress.sink(args.is_json_shown());
     let report = tokio::select! {
         report = load::experiments::faults::run(&plan, &stop, &sink) => report,
         never = stop_on_ctrl_c(handle) => match never {},

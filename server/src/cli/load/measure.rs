@@ -1,11 +1,13 @@
 //! Sends the load that the arguments of `cleave load` describe: of one placement, with a peak, of a comparison, or of an
 //! earlier run.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use load::experiments::compare::Compare;
-use load::experiments::run::Options;
+use load::experiments::run::{Options, active_faults};
 use load::experiments::runs::calls;
+use load::generator::progress::Event;
 use load::model::scenario::Scenario;
 use load::reports::report::Report;
 use load::statistics::rounds::ComparisonTiming;
@@ -22,7 +24,7 @@ const WARMUP: Duration = Duration::from_secs(3);
 /// minutes.
 const COMPARE_DURATION: Duration = Duration::from_secs(112);
 /// Default time limit of a comparison that answers one question, at one load.
-const FOCUS_DURATION: Duration = Duration::from_secs(60);
+const FOCUS_DURATION: Duration = Duration::from_secs(45);
 /// Default time limit of a search for knees, which measures more loads.
 const KNEE_DURATION: Duration = Duration::from_secs(300);
 
@@ -33,11 +35,14 @@ pub(super) async fn measure(args: &LoadArgs, scenario: Scenario, stop: &Stop) ->
         Some(plan) => Options {
             target: args.target(),
             server: client::for_server(&args.server),
-            ..plan.options(scenario, args.threshold.clone())
+            ..plan.options(scenario, args.results.threshold.clone())
         },
         None => options(args, scenario),
     };
+    let mut faults = active_faults(&options).await;
     let mut report = send_load(args, options.clone(), stop).await?;
+    faults.extend(active_faults(&options).await);
+    report.faults = BTreeSet::from_iter(faults).into_iter().collect();
     if let Some(plan) = &mut report.plan {
         plan.demo = args.shop.demo;
     }
@@ -48,7 +53,7 @@ pub(super) async fn measure(args: &LoadArgs, scenario: Scenario, stop: &Stop) ->
 }
 
 async fn send_load(args: &LoadArgs, options: Options, stop: &Stop) -> anyhow::Result<Report> {
-    let sink = args.progress.sink(args.is_json_shown());
+    let sink = args.results.progress.sink(args.is_json_shown());
     if let Some(plan) = &args.repeated {
         return plan.repeat(options, stop, &sink).await;
     }
@@ -60,24 +65,26 @@ async fn send_load(args: &LoadArgs, options: Options, stop: &Stop) -> anyhow::Re
         }
         return load::experiments::run::run(&options, rate, warmup, duration, stop, &sink).await;
     }
-    let mut timing = ComparisonTiming::default();
+    let budget = args
+        .duration
+        .unwrap_or_else(|| match (args.find_knee, args.split.has_focus()) {
+            (true, _) => KNEE_DURATION,
+            (false, true) => FOCUS_DURATION,
+            (false, false) => COMPARE_DURATION,
+        });
+    let mut timing = ComparisonTiming::within(budget, args.compare.len());
     timing.switch_warmup = args.warmup.unwrap_or(timing.switch_warmup);
     let mut compare = Compare {
         options,
         sides: args.compare.clone(),
         rates_per_s: args.rate.clone(),
         slo: args.slo.clone(),
-        budget: args
-            .duration
-            .unwrap_or_else(|| match (args.find_knee, args.split.has_focus()) {
-                (true, _) => KNEE_DURATION,
-                (false, true) => FOCUS_DURATION,
-                (false, false) => COMPARE_DURATION,
-            }),
+        budget,
         timing,
         focus: None,
         repeated: None,
     };
+    sink(&Event::Phase(compare.describe_length(args.split.has_focus())));
     if args.split.has_focus() {
         compare.focus_on_moved_handlers(stop, &sink).await?;
     }

@@ -4,14 +4,10 @@ use std::path::PathBuf;
 
 use clap::Args;
 use load::model::scenario::Scenario;
-use load::reports::threshold::Threshold;
 
 use super::arg_values::url;
-use super::checks::CheckArgs;
 use super::demo_shop::ShopArgs;
-use super::progress::ProgressArgs;
-use super::saving::SavingArgs;
-use super::{LoadArgs, read_scenario};
+use super::{LoadArgs, ResultArgs, read_scenario};
 use crate::cli::client;
 
 /// Arguments of `cleave load repeat`.
@@ -44,32 +40,15 @@ pub(super) struct RepeatArgs {
     #[arg(long, value_name = "FILE")]
     scenario: Option<PathBuf>,
 
-    /// Exit with an error unless this holds, e.g. `p99<50ms`; can be repeated
-    #[arg(long, value_name = "EXPR")]
-    threshold: Vec<Threshold>,
-
-    /// Print the report as JSON, or write it to a file
-    #[arg(long, value_name = "FILE", num_args = 0..=1, default_missing_value = "-")]
-    json: Option<PathBuf>,
-
-    /// Write the report as one HTML file
-    #[arg(long, value_name = "FILE")]
-    html: Option<PathBuf>,
-
     #[command(flatten)]
-    progress: ProgressArgs,
-
-    #[command(flatten)]
-    checks: CheckArgs,
-
-    #[command(flatten)]
-    saving: SavingArgs,
+    results: ResultArgs,
 }
 
 impl RepeatArgs {
     /// Changes the arguments of `cleave load` so that it repeats the run, and returns the scenario.
     pub(super) fn apply(self, args: &mut LoadArgs) -> Result<Scenario, String> {
         let report = self
+            .results
             .saving
             .folder
             .find(&self.run)
@@ -94,12 +73,7 @@ impl RepeatArgs {
             args.server = server;
         }
         args.repeated = Some(plan);
-        args.threshold = self.threshold;
-        args.json = self.json;
-        args.html = self.html;
-        args.progress = self.progress;
-        args.checks = self.checks;
-        args.saving = self.saving;
+        args.results = self.results;
         Ok(scenario)
     }
 }

@@ -8,8 +8,9 @@ use load::reports::diff::RunDiff;
 use protocol::api::load_runs::{LoadRun, LoadRunPlacement};
 use protocol::format::{age, count, duration, significant};
 
-use super::checks::find_baseline;
+use super::checks::{ToleranceArgs, find_baseline};
 use super::saving::FolderArgs;
+use super::write_document;
 use crate::cli::error::Error;
 use crate::cli::output::{Table, eprint_line, list, print, print_json, print_json_text};
 
@@ -54,6 +55,10 @@ pub(super) struct ShowArgs {
     /// Number or name of the run, `last`, or a report that `--json` wrote
     run: String,
 
+    /// Print the whole report, instead of one screen
+    #[arg(long)]
+    details: bool,
+
     /// Print the report as JSON
     #[arg(long, conflicts_with = "html")]
     json: bool,
@@ -74,6 +79,13 @@ pub(super) struct DiffArgs {
 
     /// The run to compare with it
     run: String,
+
+    #[command(flatten)]
+    tolerance: ToleranceArgs,
+
+    /// Print the whole comparison, instead of one screen
+    #[arg(long)]
+    details: bool,
 
     /// Print JSON, for scripts
     #[arg(long)]
@@ -195,7 +207,7 @@ fn show(args: &ShowArgs) -> Result<(), Error> {
         let written = std::fs::write(path, report.to_document().to_html());
         return written.map_err(|error| Error::Failed(format!("cannot write `{}`: {error}", path.display())));
     }
-    let mut text = report.to_document().to_text();
+    let mut text = write_document::text(&report.to_document(), args.details);
     if let Some(run) = &report.run {
         let name = run
             .name
@@ -203,14 +215,14 @@ fn show(args: &ShowArgs) -> Result<(), Error> {
             .map_or_else(String::new, |name| format!(" `{name}`"));
         let now = Clock::system().now_ms();
         let age = age(now.saturating_sub(run.ended_unix_ms));
-        text = format!("run {}{name}, {age} ago\n\n{text}", run.id);
+        text = format!("run {}{name}, {age} ago\n{text}", run.id);
     }
     print(&text)
 }
 
 fn diff(args: &DiffArgs) -> Result<(), Error> {
     let run = args.folder.find(&args.run)?;
-    let mut baseline = find_baseline(&args.baseline, &args.folder)?;
+    let mut baseline = find_baseline(&args.baseline, &args.tolerance, &args.folder)?;
     // A name can also select the run itself.
     if baseline.runs.len() > 1 {
         baseline
@@ -227,7 +239,11 @@ fn diff(args: &DiffArgs) -> Result<(), Error> {
         None => format!("`{}`", args.run),
     };
     let document = diff.to_document(&name);
-    print(&if args.markdown { document.to_markdown() } else { document.to_text() })
+    print(&if args.markdown {
+        document.to_markdown()
+    } else {
+        write_document::text(&document, args.details)
+    })
 }
 
 fn rm(args: &RemoveArgs) -> Result<(), Error> {

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use cleave_core::clock::Clock;
 use cleave_core::text;
-use load::experiments::runs::{REPORT_BYTES_MAX, Store};
+use load::experiments::runs::{REPORT_BYTES_MAX, Store, earlier};
 use load::reports::report::Report;
 
 use crate::cli::error::Error;
@@ -76,10 +76,9 @@ impl SavingArgs {
             return Ok(None);
         }
         let ended_unix_ms = Clock::system().now_ms();
-        let saved = self
-            .folder
-            .store()?
-            .save(report, self.name.clone(), ended_unix_ms);
+        let store = self.folder.store()?;
+        earlier::add_differences(&store, report);
+        let saved = store.save(report, self.name.clone(), ended_unix_ms);
         saved.map(Some).map_err(|error| Error::Failed(error.to_string()))
     }
 

@@ -57,7 +57,7 @@ pub(super) async fn run(
         },
     };
     let (handle, stop) = stop::channel();
-    let sink = args.progress.sink(args.is_json_shown());
+    let sink = args.results.progress.sink(args.is_json_shown());
     let report = tokio::select! {
         report = load::experiments::scale::run(&scale, &stop, &sink) => report,
         never = stop_on_ctrl_c(handle) => match never {},

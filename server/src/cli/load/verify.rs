@@ -58,7 +58,7 @@ pub(super) async fn run(args: &LoadArgs, scenario: Scenario) -> ExitCode {
         visits: args.verify.visits as usize,
     };
     let (handle, stop) = stop::channel();
-    let sink = args.progress.sink(args.is_json_shown());
+    let sink = args.results.progress.sink(args.is_json_shown());
     let report = tokio::select! {
         report = load::experiments::verify::run(&verify, &stop, &sink) => report,
         never = stop_on_ctrl_c(handle) => match never {},

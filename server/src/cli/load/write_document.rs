@@ -13,17 +13,22 @@ pub(super) fn write_document(args: &LoadArgs, document: &Document, json: &str) -
     let write = |path: &Path, text: &str| {
         std::fs::write(path, text).with_context(|| format!("write `{}`", path.display()))
     };
-    if let Some(path) = &args.html {
+    if let Some(path) = &args.results.html {
         write(path, &document.to_html())?;
     }
-    if let Some(path) = &args.checks.markdown {
+    if let Some(path) = &args.results.checks.markdown {
         write(path, &document.to_markdown())?;
     }
     if args.is_json_shown() {
         return Ok(print_json_text(json)?);
     }
-    if let Some(path) = &args.json {
+    if let Some(path) = &args.results.json {
         write(path, json)?;
     }
-    Ok(print(&document.to_text())?)
+    Ok(print(&text(document, args.results.details))?)
+}
+
+/// Returns the whole document, or one screen of it.
+pub(super) fn text(document: &Document, has_details: bool) -> String {
+    if has_details { document.to_text() } else { document.to_screen() }
 }

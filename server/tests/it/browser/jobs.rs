@@ -71,7 +71,6 @@ pub(super) async fn measure_split(page: &mut Page, gallery: &Gallery) {
     page.wait_for("[data-load='running'] .activity-chart").await;
     gallery.take(page, "load-running").await;
     wait_report(page).await;
-    page.click("[data-action='open-report']").await;
     page.wait_until(
         "the report",
         "(frame => frame?.contentDocument?.body?.innerText.includes('apart'))(document.querySelector('iframe'))",
@@ -80,17 +79,16 @@ pub(super) async fn measure_split(page: &mut Page, gallery: &Gallery) {
     gallery.take(page, "load-report").await;
 }
 
-/// Waits for the end of a load test, which takes longer than a usual wait.
-async fn wait_report(page: &mut Page) {
+/// Waits until the end of a load test opens its report, which takes longer than a usual wait.
+pub(super) async fn wait_report(page: &mut Page) {
     const TURNS_MAX: usize = 4;
     for _ in 0..TURNS_MAX {
         let ended = "(async () => { for (let at = 0; at < 250; at++) {
-            if (document.querySelector('[data-load=finished] [data-action=open-report], [data-load=failed]')) break;
+            if (document.querySelector('iframe, [data-load=failed]')) break;
             await new Promise(go => setTimeout(go, 100)); } return true })()";
         page.evaluate(ended).await;
     }
-    page.wait_for("[data-load='finished'] [data-action='open-report']")
-        .await;
+    page.wait_for("iframe").await;
 }
 
 /// Opens a queue through the search over everything.

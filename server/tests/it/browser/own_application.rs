@@ -196,7 +196,7 @@ async fn split_users(page: &mut Page, home: &Home, gallery: &Gallery) {
     gallery.take(page, "own-split").await;
 }
 
-/// The button measures only the operation that uses `users`, and the warnings are directly below the headline.
+/// The button measures only the operation that uses `users`, and opens the report with its picture.
 async fn measure_split(page: &mut Page, home: &Home, gallery: &Gallery) {
     page.evaluate(SHORTEN_LOAD_TEST).await;
     page.click("[data-action='send-traffic']").await;
@@ -205,31 +205,35 @@ async fn measure_split(page: &mut Page, home: &Home, gallery: &Gallery) {
         .evaluate("[window.asked.focus, window.asked.compare.map(side => side.name)]")
         .await;
     assert_eq!(asked, json!([true, ["together-5ms", "users-apart-5ms"]]));
-    page.wait_for("[data-traffic='finished'] [data-result] + [data-warning]")
-        .await;
+    super::jobs::wait_report(page).await;
+    let report = "document.querySelector('iframe').contentDocument";
+    page.wait_until(
+        "the warning below the headline",
+        &format!("!!{report}.querySelector('h1 + .warning')"),
+    )
+    .await;
     let run = run_off_thread(|| home.api.list::<LoadRun>("/api/v1/load-runs"))[0].id;
     let summary: LoadSummary = run_off_thread(|| home.api.get(&format!("/api/v1/load-runs/{run}/summary")));
-    let answers: Vec<String> = summary
-        .answers
-        .iter()
-        .map(|answer| answer.text.replace('`', ""))
-        .collect();
-    assert_eq!(page.attributes("[data-answer]", "data-answer").await, ["log in"]);
-    assert_eq!(page.texts("[data-answer]").await, answers);
-    for selector in [
-        "[data-result]",
-        "[data-warning]",
-        "[data-answer]",
-        "[data-action='undo']",
-    ] {
-        assert_in_window(page, selector).await;
-    }
+    let texts = |selector: &str| {
+        format!("Array.from({report}.querySelectorAll('{selector}'), found => found.innerText)")
+    };
+    assert_eq!(page.evaluate(&texts("h1")).await, json!([summary.title]));
+    assert_eq!(page.evaluate(&texts(".bars h2")).await, json!(["log in"]));
+    let times = [summary.answers[0].base_ns, summary.answers[0].other_ns].map(|ns| ns.map(duration));
+    assert_eq!(page.evaluate(&texts(".bars .num")).await, json!(times));
     gallery.take(page, "own-measured").await;
+    // The frame grows with a folded part.
+    let height = "document.querySelector('iframe').offsetHeight";
+    page.evaluate(&format!(
+        "window.folded = {height}; {report}.querySelectorAll('details').forEach(part => part.open = true)"
+    ))
+    .await;
+    page.wait_until("a taller frame", &format!("{height} > window.folded + 500"))
+        .await;
 
     cleave::visit(page, "load").await;
-    page.wait_for("[data-load='finished'] [data-warning='threshold missed']")
+    page.wait_for("[data-load='finished'] [data-action='open-report']")
         .await;
-    assert_eq!(page.texts("[data-answer]").await, answers);
     let listed = page.text(&format!("tr[data-run='{run}']")).await;
     assert!(
         listed.contains("threshold missed") && listed.contains("users-apart-5ms"),

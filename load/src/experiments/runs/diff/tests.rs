@@ -14,6 +14,7 @@ fn run(p50_ms: f64) -> Report {
             requests: 1_000,
             p50_ns: ns(factor),
             p99_ns: ns(factor * 4.0),
+            cpu_seconds_per_request: Some(0.001 * factor),
             ..BlockStats::default()
         }
     };
@@ -56,6 +57,7 @@ fn baseline(runs: Vec<Report>) -> Baseline {
     Baseline {
         name: "run 1".to_owned(),
         runs,
+        tolerance: TOLERANCE,
     }
 }
 
@@ -78,13 +80,30 @@ fn run_that_sheds_requests_is_no_improvement() {
 }
 
 #[test]
-fn usual_spread_is_no_regression_but_a_slow_run_is() {
+fn slowdown_is_a_regression_above_the_tolerance() {
     let before = baseline(vec![run(1.0)]);
-    for p50_ms in [0.88, 1.0, 1.13] {
+    for p50_ms in [0.88, 1.0, 1.04] {
         let diff = compare(&before, &run(p50_ms));
         assert!(!diff.has_regression(), "{p50_ms}: {diff:?}");
-        assert!(diff.summary().starts_with("No regression"), "{}", diff.summary());
+        assert!(
+            diff.summary()
+                .starts_with("No regression against run 1 (tolerance 10 %)"),
+            "{}",
+            diff.summary()
+        );
     }
+    assert!(compare(&before, &run(1.2)).has_regression());
+    let open = compare(&before, &run(1.09)).summary();
+    assert!(
+        open.contains("but p50 is not decided, could detect 10 %"),
+        "{open}"
+    );
+    let with = |tolerance| Baseline {
+        tolerance,
+        ..before.clone()
+    };
+    assert!(compare(&with(0.05), &run(1.1)).has_regression());
+    assert!(!compare(&with(0.3), &run(1.2)).has_regression());
     let slower = compare(&before, &run(2.0));
     assert!(slower.has_regression());
     assert_eq!(
@@ -105,8 +124,15 @@ fn several_earlier_runs_show_the_usual_spread() {
     let steady = [0.99, 1.0, 1.01, 1.0, 1.0].map(run).to_vec();
     let unsteady = [0.8, 1.0, 1.25, 0.75, 1.2].map(run).to_vec();
     assert!(compare(&baseline(steady), &run(1.35)).has_regression());
-    assert!(!compare(&baseline(unsteady), &run(1.35)).has_regression());
-    assert!(!compare(&baseline(vec![run(1.0)]), &run(1.35)).has_regression());
+    let [several, one] = [unsteady, vec![run(1.0)]].map(|runs| compare(&baseline(runs), &run(1.35)));
+    assert!(!several.has_regression() && one.has_regression());
+    let [several, one] = [several, one].map(|diff| diff.placements[0].metrics[0]);
+    assert!(
+        (several.between_runs.unwrap() - 0.2264).abs() < 0.001,
+        "{several:?}"
+    );
+    // The interval still describes the runs themselves.
+    assert!(several.interval.unwrap().0 > 3e5 && one.between_runs.is_none());
 }
 
 #[test]
@@ -143,7 +169,8 @@ fn one_additional_call_is_a_regression() {
     assert_eq!((diff.calls.len(), diff.compared_operations), (1, 1));
     let text = diff.to_document("run 2").to_text();
     assert!(
-        text.contains("frontend → catalog: 4 calls instead of 3"),
+        text.replace('\n', " ")
+            .contains("frontend → catalog: 4 calls instead of 3"),
         "{text}"
     );
     now.operation_calls = vec![calls_of("check out", 2)];

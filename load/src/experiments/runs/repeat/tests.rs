@@ -10,6 +10,7 @@ fn options(scenario: &str) -> Options {
         scenario: Scenario::parse(scenario).unwrap(),
         arrivals: Arrivals::Poisson,
         users: 64,
+        adds_users: false,
         seed: 7,
         thresholds: Vec::new(),
     }

@@ -2,11 +2,12 @@
 
 use std::time::{Duration, Instant};
 
+use common::statistics::Test;
+
 use crate::generator::client::Failure;
 use crate::generator::recorder::Sample;
 use crate::reports::report::{Comparison, PlacementResult, Report};
 use crate::reports::threshold::Threshold;
-use crate::statistics::jackknife::Distribution;
 use crate::statistics::knee::{Knee, Slo};
 use crate::statistics::totals::{BlockTotals, PlacementTotals};
 
@@ -32,18 +33,10 @@ fn totals(name: &str, unit_ms: u64, shed: u64, status: u16) -> PlacementTotals {
                 end: start + Duration::from_millis(ms),
                 retries: 0,
                 outcome,
+                trace_id: None,
             }]);
         }
-        totals.blocks.push(BlockTotals {
-            round,
-            requests: recorder.requests,
-            served: recorder.served(),
-            errors: recorder.errors,
-            latencies: Distribution::new(&recorder.response),
-            operations: vec![Distribution::new(&recorder.operations[0].duration)],
-            schedule_errors: Distribution::new(&recorder.schedule_error),
-            cpu_seconds: Some(1.0),
-        });
+        totals.blocks.push(BlockTotals::new(round, &recorder, Some(1.0)));
         totals.recorder.merge(&recorder);
     }
     totals.cpu_seconds = Some(ROUNDS as f64);
@@ -71,8 +64,8 @@ fn shed_requests_make_no_request_cheaper() {
 fn side_that_sheds_wins_no_comparison() {
     let verdicts = |shed| {
         let (base, other) = (totals("together", 10, 0, 503), totals("apart", 1, shed, 503));
-        let mut comparison = Comparison::compare(&base, &other, 1);
-        comparison.compare_operations(&base, &other, &["page".to_owned()], 1);
+        let mut comparison = Comparison::compare(&base, &other, Test::new(1));
+        comparison.compare_operations(&base, &other, &["page".to_owned()], Test::new(1));
         [&comparison.differences[0], &comparison.operations[0].metric].map(|metric| metric.answer.clone())
     };
     assert_eq!(verdicts(0), ["apart better"; 2]);
@@ -103,8 +96,13 @@ fn shed_requests_are_slower_than_every_limit() {
 #[test]
 fn knee_is_below_a_rate_at_which_requests_are_shed() {
     let (low, high) = (totals("apart", 1, 0, 503), totals("apart", 1, 250, 503));
-    let knee = Knee::solve(&"p99<50ms".parse().unwrap(), &[(100.0, &low), (200.0, &high)]).unwrap();
-    assert_eq!((knee.rate_per_s, knee.at_least), (150.0, false));
+    let knee = Knee::solve(
+        &"p99<50ms".parse().unwrap(),
+        &[(100.0, &low), (200.0, &high)],
+        500.0,
+    )
+    .unwrap();
+    assert_eq!((knee.rate_per_s, knee.at_least), (100.0, true));
 }
 
 #[test]

@@ -1,10 +1,8 @@
-//! Warnings in every format, and what a spoiled run leaves out.
+//! Warnings in every format, and the headline of a spoiled run.
 
 use super::*;
 use crate::experiments::runs::junit;
 use crate::reports::report::tests::comparison;
-
-const ADVICE: &str = "keep these two together";
 
 /// Returns a report for each kind of warning, with a part of its text.
 fn warned() -> Vec<(Kind, &'static str, Report)> {
@@ -25,6 +23,7 @@ fn warned() -> Vec<(Kind, &'static str, Report)> {
     let limited =
         with(|report| (report.generator.limited, report.generator.reason) = (true, Some("late".to_owned())));
     let failing = with(|report| report.placements[0].errors = 500);
+    let faulty = with(|report| report.faults = vec!["catalog: delay 100ms".to_owned()]);
     let missed = with(|report| report.thresholds[0].held = false);
     vec![
         (Kind::BusyMachine, "Other processes used 85.0 %", busy),
@@ -37,6 +36,7 @@ fn warned() -> Vec<(Kind, &'static str, Report)> {
             "In together, 50.0 % of the requests failed",
             failing,
         ),
+        (Kind::Fault, "catalog: delay 100ms", faulty),
         (Kind::ThresholdMissed, "2.00 ms", missed),
     ]
 }
@@ -54,6 +54,7 @@ fn warning_follows_the_headline_in_every_format() {
         };
         for (rest, begin) in [
             (after(document.to_text(), &document.title), "Warning: "),
+            (after(document.to_screen(), &document.title), "Warning: "),
             (after(document.to_markdown(), &document.title), "> **Warning:** "),
             (after(document.to_html(), "</h1>"), "<p class=\"warning\">"),
             (after(report.to_json(), "\", "), "\"warnings\": ["),
@@ -68,14 +69,16 @@ fn warning_follows_the_headline_in_every_format() {
 }
 
 #[test]
-fn spoiled_run_says_so_and_gives_no_advice() {
-    let sound = comparison();
-    assert!(sound.warnings().is_empty() && sound.to_document().to_html().contains(ADVICE));
+fn spoiled_run_says_so_and_only_a_terminal_names_options() {
+    assert_eq!(comparison().warnings(), []);
     for (kind, _, report) in warned() {
-        let is_spoiled = kind != Kind::ThresholdMissed;
+        let is_spoiled = !matches!(kind, Kind::ThresholdMissed | Kind::Fault);
         let document = report.to_document();
         assert_eq!(document.title.ends_with("not reliable."), is_spoiled, "{kind:?}");
-        assert_eq!(!document.to_html().contains(ADVICE), is_spoiled, "{kind:?}");
+        let html = document.to_html();
+        assert!(!html.split_once("<body>").unwrap().1.contains(" --"), "{kind:?}");
+        let is_too_fast = matches!(kind, Kind::Overloaded | Kind::GeneratorLimited);
+        assert_eq!(document.to_screen().contains("--rate"), is_too_fast, "{kind:?}");
     }
 }
 
@@ -90,16 +93,10 @@ fn earlier_load_and_other_machines_do_not_spoil_a_run() {
 }
 
 #[test]
-fn stored_intervals_are_corrected() {
+fn stored_intervals_and_verdicts_are_read_unchanged() {
     let mut report = comparison();
-    let [_, p90, p99, _] = report.comparisons[0].differences.as_mut_slice() else {
-        panic!("four metrics");
-    };
+    let p90 = &mut report.comparisons[0].differences[1];
     (p90.interval, p90.ratio) = (Some((2e6, 19e6)), Some((5.16, 2.43, 13.6)));
-    (p99.interval, p99.ratio) = (Some((-4e6, 10e6)), Some((2.5, 0.0, 6.0)));
-    p99.answer = "inconclusive".to_owned();
     let read = Report::from_json(report.to_json().as_bytes()).unwrap();
-    let ratio = |quantity| read.comparisons[0].metric(quantity).unwrap().ratio;
-    assert_eq!(ratio("p90"), Some((5.16, 1.0, 13.6)));
-    assert_eq!(ratio("p99"), Some((2.5, 1.0 / 3.0, 6.0)));
+    assert_eq!(read.comparisons, report.comparisons);
 }

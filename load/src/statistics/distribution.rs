@@ -1,13 +1,6 @@
-//! Quantiles over several blocks, and how much they vary between rounds. Pure.
-//!
-//! The delete-one-round jackknife repeats an estimate without each round in turn. So it works for a median over all
-//! requests, which is not a mean of rounds. Both sides of a round are left out together, so shared noise cancels out.
-//! Not here: higher quantiles, which do not change smoothly if a round is left out. See `tail`.
+//! `Distribution`: the response times of a block, and quantiles over several blocks. Pure.
 
 use hdrhistogram::{Counter, Histogram};
-
-/// Smallest number of rounds that has an interval. With fewer, the variation between rounds is itself too uncertain.
-pub const ROUNDS_MIN: usize = 6;
 
 /// Response times of one block: pairs of a value in ns and its count, sorted. Smaller than the histogram.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -43,9 +36,11 @@ impl Distribution {
         above.map(|value| value.1).sum()
     }
 
-    /// Returns pairs of a value in ns and its count, sorted.
-    pub fn values(&self) -> &[(u64, u64)] {
-        &self.0
+    /// Returns a quantile, or `None` without values. Between two values it is their mean, because the lower one would
+    /// make the median of a few values too small.
+    pub fn quantile(&self, quantile: f64) -> Option<f64> {
+        let at = |quantile| Self::pooled_quantile(std::iter::once(self), quantile);
+        (!self.0.is_empty()).then(|| f64::midpoint(at(quantile - 1e-9), at((quantile + 1e-9).min(1.0))))
     }
 
     /// Returns a quantile over all requests of the blocks, like a histogram of their sum. Returns 0 without requests.
@@ -63,39 +58,9 @@ impl Distribution {
     }
 }
 
-/// An estimate over all rounds.
-#[derive(Debug, Clone, Copy, PartialEq)]
-pub struct Estimate {
-    pub value: f64,
-    /// Standard error, from the variation between the rounds.
-    pub standard_error: f64,
-    pub rounds: usize,
-}
-
-/// Estimates `statistic`. Its argument is the index of the round to leave out. Returns `None` below [`ROUNDS_MIN`]
-/// rounds.
-pub fn estimate(rounds: usize, statistic: impl Fn(Option<usize>) -> f64) -> Option<Estimate> {
-    if rounds < ROUNDS_MIN {
-        return None;
-    }
-    let (value, count) = (statistic(None), rounds as f64);
-    let pseudo: Vec<f64> = (0..rounds)
-        .map(|omitted| count * value - (count - 1.0) * statistic(Some(omitted)))
-        .collect();
-    let mean = pseudo.iter().sum::<f64>() / count;
-    let variance = pseudo.iter().map(|one| (one - mean).powi(2)).sum::<f64>() / (count - 1.0);
-    Some(Estimate {
-        value,
-        standard_error: (variance / count).sqrt(),
-        rounds,
-    })
-}
-
-/// Returns all rounds except the one to leave out.
-pub fn without<T: Copy>(rounds: &[T], omitted: Option<usize>) -> Vec<T> {
-    let rounds = rounds.iter().enumerate();
-    let kept = rounds.filter(|(index, _)| Some(*index) != omitted);
-    kept.map(|(_, round)| *round).collect()
+/// Returns true if so many requests have at least one that is slower than a quantile.
+pub fn has_quantile(requests: u64, quantile: f64) -> bool {
+    requests as f64 * (1.0 - quantile) > 0.999
 }
 
 #[cfg(test)]
@@ -124,20 +89,9 @@ mod tests {
     }
 
     #[test]
-    fn standard_error_of_a_mean_is_the_usual_one() {
-        let values = [1.0, 5.0, 2.0, 8.0, 3.0, 5.0];
-        let mean = |omitted: Option<usize>| {
-            let kept = (0..6).filter(|index| Some(*index) != omitted);
-            let kept: Vec<f64> = kept.map(|index| values[index]).collect();
-            kept.iter().sum::<f64>() / kept.len() as f64
-        };
-        let found = estimate(6, mean).unwrap();
-        // The variance of the values is 6.4.
-        assert!((found.value - 4.0).abs() < 1e-9);
-        assert!(
-            (found.standard_error - (6.4f64 / 6.0).sqrt()).abs() < 1e-9,
-            "{found:?}"
-        );
-        assert_eq!(estimate(5, mean), None);
+    fn median_of_an_even_number_is_between_two_values() {
+        let median = |values: &[u64]| Distribution::from_values(values.to_vec()).quantile(0.5);
+        assert_eq!(median(&[9, 1, 4, 2]), Some(3.0));
+        assert_eq!((median(&[9, 1, 4]), median(&[])), (Some(4.0), None));
     }
 }

@@ -1,0 +1,163 @@
+//! `BarGroup`: times that belong together, such as those of one operation in two placements. All groups have one scale.
+
+use std::fmt::Write;
+
+use html_escape::encode_quoted_attribute as escape;
+use unicode_width::UnicodeWidthStr;
+
+use super::Table;
+use crate::format::{self, truncated};
+
+/// Largest width of a label in a terminal.
+const LABEL_WIDTH_MAX: usize = 18;
+/// Range of the width of the longest bar in a terminal.
+const BAR_WIDTH: (usize, usize) = (4, 30);
+/// Number of colours for edges in the style sheet.
+const COLOURS: usize = 6;
+
+/// Bars that belong together.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct BarGroup {
+    pub label: String,
+    pub bars: Vec<Bar>,
+}
+
+/// One time.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct Bar {
+    pub label: String,
+    pub ns: f64,
+    /// How it differs from the first bar of its group.
+    pub change: String,
+    /// Ends of the interval of its length, if the first bar were exact.
+    pub interval_ns: Option<(f64, f64)>,
+    /// What makes it longer than the first bar. Only HTML shows them.
+    pub parts: Vec<BarPart>,
+}
+
+/// A part of the time that a bar adds. It can be negative.
+#[derive(Debug, Clone, PartialEq)]
+pub struct BarPart {
+    pub label: String,
+    pub ns: f64,
+    /// Change of the number of remote calls. `None` for a part that is no single edge.
+    pub remote_calls: Option<f64>,
+}
+
+fn all(groups: &[BarGroup]) -> impl Iterator<Item = &Bar> {
+    groups.iter().flat_map(|group| &group.bars)
+}
+
+/// Returns the lines of each group, for a terminal with this width.
+pub(super) fn lines(groups: &[BarGroup], width: usize) -> Vec<Vec<String>> {
+    let widest = |texts: Vec<&String>| texts.iter().map(|text| text.width()).max().unwrap_or_default();
+    let group_width = widest(groups.iter().map(|group| &group.label).collect()).min(LABEL_WIDTH_MAX);
+    let label_width = widest(all(groups).map(|bar| &bar.label).collect()).min(LABEL_WIDTH_MAX);
+    let change_width = widest(all(groups).map(|bar| &bar.change).collect());
+    // The time and the gaps between the columns need 13.
+    let bar_width = width.saturating_sub(group_width + label_width + change_width + 13);
+    let bar_width = bar_width.clamp(BAR_WIDTH.0, BAR_WIDTH.1);
+    let longest = all(groups).map(|bar| bar.ns).fold(1.0, f64::max);
+    let padded = |text: &str, width: usize| {
+        let text = truncated(text, width);
+        let padding = " ".repeat(width.saturating_sub(text.width()));
+        text + &padding
+    };
+    let line = |label: &str, bar: &Bar| {
+        let length = (bar.ns / longest * bar_width as f64).round() as usize;
+        format!(
+            "{}  {} {:bar_width$} {:>7}  {}",
+            padded(label, group_width),
+            padded(&bar.label, label_width),
+            if length == 0 { "▏".to_owned() } else { "█".repeat(length) },
+            format::duration_f64(bar.ns),
+            bar.change
+        )
+    };
+    let of_group = |group: &BarGroup| {
+        let labels = [group.label.as_str()].into_iter().chain(std::iter::repeat(""));
+        labels
+            .zip(&group.bars)
+            .map(|(label, bar)| line(label, bar))
+            .collect()
+    };
+    groups.iter().map(of_group).collect()
+}
+
+/// Returns the numbers of the bars, for a format without pictures.
+pub(super) fn table(groups: &[BarGroup]) -> Table {
+    let mut table = Table::new(&["operation", "", "#time", ""]);
+    for group in groups {
+        for bar in &group.bars {
+            table.row(
+                [
+                    &group.label,
+                    &bar.label,
+                    &format::duration_f64(bar.ns),
+                    &bar.change,
+                ]
+                .map(String::as_str),
+            );
+        }
+    }
+    table
+}
+
+/// Draws the bars with elements of HTML, whose texts keep their size on a narrow page.
+pub(super) fn html(groups: &[BarGroup], out: &mut String) {
+    let ends = all(groups).map(|bar| bar.interval_ns.map_or(bar.ns, |(_, high)| high.min(1.5 * bar.ns)));
+    let longest = ends.fold(1.0, f64::max);
+    let percent = |ns: f64| (ns / longest * 100.0).clamp(0.0, 100.0);
+    let mut edges: Vec<&str> = Vec::new();
+    out.push_str("<section class=\"card bars\" aria-label=\"Time of each operation\">\n");
+    for group in groups {
+        let _ = writeln!(out, "<h2>{}</h2>", escape(&group.label));
+        for bar in &group.bars {
+            let added_ns: f64 = bar.parts.iter().map(|part| part.ns).sum();
+            let positive_ns: f64 = bar.parts.iter().map(|part| part.ns.max(0.0)).sum();
+            let mut pieces = format!("<i style=\"width:{:.2}%\"></i>", percent(bar.ns - added_ns));
+            let mut legend = String::new();
+            for part in &bar.parts {
+                let class = match part.remote_calls {
+                    Some(_) => format!("edge-{}", position(&mut edges, &part.label) % COLOURS),
+                    None => "rest".to_owned(),
+                };
+                // A negative part has no length, so the others share the added time.
+                let width = percent(part.ns / positive_ns * added_ns);
+                let _ = write!(pieces, "<i class=\"{class}\" style=\"width:{width:.2}%\"></i>");
+                let (label, time) = (escape(&part.label), format::signed_duration(part.ns));
+                let _ = write!(
+                    legend,
+                    "<li><i class=\"{class}\"></i>{label} <strong>{time}</strong></li>"
+                );
+            }
+            if let Some((low, high)) = bar.interval_ns.map(|(low, high)| (percent(low), percent(high))) {
+                let _ = write!(
+                    pieces,
+                    "<u style=\"left:{low:.2}%;width:{:.2}%\"></u>",
+                    high - low
+                );
+            }
+            let _ = writeln!(
+                out,
+                "<span class=\"soft\">{}</span><span class=\"track\">{pieces}</span><span class=\"num\">{}</span>\
+                 <b class=\"change\">{}</b>",
+                escape(&bar.label),
+                format::duration_f64(bar.ns),
+                escape(&bar.change)
+            );
+            if !legend.is_empty() {
+                let _ = writeln!(out, "<ul>{legend}</ul>");
+            }
+        }
+    }
+    out.push_str("</section>\n");
+}
+
+/// Returns the position of an edge among those that have a colour, and adds it if it is new.
+fn position<'e>(edges: &mut Vec<&'e str>, edge: &'e str) -> usize {
+    edges.iter().position(|known| *known == edge).unwrap_or_else(|| {
+        edges.push(edge);
+        edges.len() - 1
+    })
+}

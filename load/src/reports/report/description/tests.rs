@@ -1,0 +1,123 @@
+//! The first screen of a report with known numbers.
+
+use super::*;
+use crate::reports::report::ComparedMetric;
+use crate::reports::report::tests::{compared_metric, comparison, critical_path};
+
+fn with_index(metric: ComparedMetric) -> Report {
+    let mut report = comparison();
+    report.comparisons[0].operations[0].metric = metric;
+    report
+}
+
+#[test]
+fn one_screen_has_the_whole_answer() {
+    let mut report = comparison();
+    report.thresholds.clear();
+    report.comparisons[0].operations[0].earlier_differences = vec![1.7e6, 1.2e6];
+    for (placement, ns) in report.placements.iter_mut().zip([1_000_000, 90_000_000]) {
+        placement.calls.as_mut().unwrap().delivery_ns = [("email".to_owned(), ns)].into();
+    }
+    let expected = "\
+Split into 11 processes, \"index\" takes 1.50 ms longer
+(95 % interval 750 µs to 2.25 ms).
+
+index  together ████████████                   1.00 ms
+       apart    ██████████████████████████████ 2.50 ms  +1.50 ms ± 750 µs
+
+What apart adds to \"index\"
+frontend → catalog       +900 µs  60 %  2 remote calls
+frontend → cart          +450 µs  30 %  2 remote calls
+in handlers and waiting  +150 µs  10 %
+
+CPU time per request: 1.00 ms → 3.00 ms (+2.00 ms ± 1.00 ms).
+Memory: 67.1 MB → 325 MB. Capacity: 800 → 300 requests/s.
+In apart, \"index\" waits for 4 remote calls in sequence, so each millisecond of
+network round trip adds 4 ms.
+2 earlier runs found +1.20 to +1.70 ms for \"index\".
+Messages to email, for which no request waits: done after 1.00 ms → 90.0 ms.
+6 rounds at 150 requests/s · shop mix · --details shows more
+";
+    assert_eq!(report.to_document().to_screen(), expected);
+}
+
+#[test]
+fn each_verdict_has_its_words() {
+    let title = |ratio, answer| {
+        with_index(compared_metric("p50", 2e6, ratio, answer))
+            .summary()
+            .title
+    };
+    for (ratio, answer, words) in [
+        (
+            0.5,
+            "apart better",
+            "\"index\" takes 1.00 ms less (95 % interval 500 µs to 1.50 ms).",
+        ),
+        // The median of all requests has a verdict.
+        (
+            1.3,
+            "inconclusive",
+            "the median request takes 1.50 ms longer (95 % interval 750 µs to 2.25 ms).",
+        ),
+    ] {
+        assert_eq!(title(ratio, answer), format!("Split into 11 processes, {words}"));
+    }
+    let mut same = with_index(compared_metric("p50", 2e6, 1.0, "equivalent"));
+    same.comparisons[0].differences.clear();
+    assert!(
+        same.summary()
+            .title
+            .ends_with("the time of \"index\" is the same within 4 %.")
+    );
+    let mut open = with_index(compared_metric("p50", 2e6, 1.3, "inconclusive"));
+    open.comparisons[0].differences.clear();
+    let words = "is not decided: this run could detect 40 % (+600 µs, 95 % interval 0 ns to 900 µs).";
+    assert!(open.summary().title.ends_with(words), "{}", open.summary().title);
+    assert!(open.to_document().to_screen().contains("a longer --duration"));
+    open.comparisons[0].operations.clear();
+    assert!(open.summary().title.contains("not enough valid measurements"));
+    let uncertain = with_index(ComparedMetric {
+        interval: Some((-1e8, 7e8)),
+        ..compared_metric("p50", 5e6, 61.0, "together better")
+    });
+    assert!(
+        uncertain
+            .summary()
+            .title
+            .contains("takes longer, by an uncertain amount (+300 ms")
+    );
+    open.comparisons.clear();
+    open.placements.truncate(1);
+    assert_eq!(
+        open.summary().title,
+        "Together answered 99.9 requests/s: half of them within 1.00 ms, and 99 % within 2.00 ms."
+    );
+}
+
+#[test]
+fn parts_add_up_to_the_measured_difference() {
+    let mut report = comparison();
+    let edges = [("a", 8e5), ("b", 5e5), ("c", 4e5), ("d", 1e5), ("e", 1e3)];
+    report.placements[1].operations[0].critical_path = critical_path(&edges, 2.0);
+    let parts = &report.to_document().bars[0].bars[1].parts;
+    let found = Vec::from_iter(parts.iter().map(|part| (part.label.as_str(), part.ns)));
+    // The two edges of the base are gone, and save 3 µs.
+    let expected = [
+        ("frontend → a", 8e5),
+        ("frontend → b", 5e5),
+        ("frontend → c", 4e5),
+        ("other edges", 98e3),
+        ("in handlers and waiting", -298e3),
+    ];
+    assert_eq!(found, expected);
+}
+
+#[test]
+fn bare_round_trips_are_those_of_the_new_remote_calls() {
+    let mut report = comparison();
+    report.bare_round_trip_ns = Some(150_000);
+    assert!(summary::remarks(&report)[0].starts_with("Any program would add about 600 µs to \"index\""));
+    report.placements[0].operations[0].critical_path = critical_path(&[("cart", 1e3)], 2.0);
+    assert!(summary::remarks(&report)[0].contains("about 300 µs"));
+}

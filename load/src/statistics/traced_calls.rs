@@ -1,0 +1,222 @@
+//! `TracedCalls`: the calls between handlers in the traces of a run, and the time that requests waited for them. Pure.
+//!
+//! The overhead of a call is its time without the work of the callee and its own calls. It is a cost only if the call is
+//! on the critical path of a request. So these overheads add up, and their differences show which boundary makes a
+//! placement slower. Calls in consumers of messages are counted, but no request waits for them.
+
+use std::collections::BTreeMap;
+
+use cleave_core::telemetry::fields::{ARGS_BYTES, VALUE_BYTES};
+use cleave_core::telemetry::percentiles::median;
+use protocol::api::traces::TraceDetail;
+use protocol::span::Stages;
+use protocol::{NodeName, SpanKind, Transport};
+use serde::{Deserialize, Serialize};
+
+use crate::generator::recorder::StepIndex;
+
+/// Calls in the traced requests of a placement.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct TracedCalls {
+    /// Number of traced HTTP requests.
+    pub requests: u64,
+    /// Calls between two handlers, the largest overhead per request first.
+    pub edges: Vec<EdgeStats>,
+    /// Median time from sending a message to the end of its processing, by the name of the consumer.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub delivery_ns: BTreeMap<String, u64>,
+    /// Arguments and results of the calls between processes, on average for a request.
+    #[serde(skip)]
+    pub bytes_per_request: f64,
+    /// Calls that each operation waits for, by its index. An operation is missing if one of its steps has no trace.
+    #[serde(skip)]
+    pub critical_paths: BTreeMap<usize, Vec<AwaitedCalls>>,
+}
+
+/// Calls from one handler to another.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct EdgeStats {
+    /// Name of the calling handler.
+    pub caller: String,
+    /// Name of the called handler.
+    pub callee: String,
+    /// Average number of calls that a request causes, also in consumers of its messages.
+    pub calls_per_request: f64,
+    /// Median overhead of one call.
+    pub overhead_ns: u64,
+    /// Average overhead that a request waits for, over all traced requests.
+    pub request_overhead_ns: u64,
+    /// True if the calls go to another process, without a queue. Absent otherwise.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub remote: bool,
+}
+
+/// Calls from one handler to another on the critical path of an operation. The numbers are averages of the requests
+/// between the quartiles of each step, so they describe an operation of about the median duration.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct AwaitedCalls {
+    pub caller: String,
+    pub callee: String,
+    /// Number of calls.
+    pub calls: f64,
+    /// Number of those that go to another process.
+    pub remote_calls: f64,
+    /// Overhead of all these calls.
+    pub overhead_ns: f64,
+}
+
+/// An HTTP request, with the calls that it caused.
+#[derive(Debug, Clone, Default)]
+pub struct TracedRequest {
+    /// Absent for a request that the run did not record.
+    step: Option<StepIndex>,
+    duration_ns: u64,
+    calls: Vec<Call>,
+    /// Consumer and time until the end of each message.
+    deliveries: Vec<(String, u64)>,
+}
+
+#[derive(Debug, Clone)]
+struct Call {
+    /// Caller and callee.
+    edge: (String, String),
+    /// Absent if the call got no answer.
+    overhead_ns: Option<u64>,
+    is_awaited: bool,
+    is_queued: bool,
+    /// True if it goes to another process. The queues are on the home node.
+    is_remote: bool,
+    bytes: i64,
+}
+
+impl TracedRequest {
+    /// Reads the trace of a request, and those of its messages.
+    pub fn new(step: Option<StepIndex>, trace: &TraceDetail, messages: &[TraceDetail]) -> Self {
+        let own = trace
+            .spans
+            .iter()
+            .map(|row| (&row.span, !row.critical.is_empty()));
+        let later = messages.iter().flat_map(|message| &message.spans);
+        let spans = own.chain(later.map(|row| (&row.span, false)));
+        let calls = spans.filter_map(|(span, is_awaited)| {
+            // No placement changes the calls to a database or a server.
+            let callee = (span.peer.as_ref())
+                .filter(|callee| span.kind == SpanKind::Client && !callee.is_external())?;
+            let sizes = [ARGS_BYTES, VALUE_BYTES].map(|key| span.int_attribute(key).unwrap_or_default());
+            let is_queued = span.transport == Some(Transport::Queue);
+            Some(Call {
+                edge: (span.handler.to_string(), callee.to_string()),
+                overhead_ns: match span.stages {
+                    Some(Stages::Caller(stages)) => Some(stages.overhead()),
+                    _ => None,
+                },
+                is_awaited,
+                is_queued,
+                is_remote: span.transport.is_some_and(Transport::is_between_nodes)
+                    || (is_queued && span.node != NodeName::home()),
+                bytes: sizes.iter().sum(),
+            })
+        });
+        let deliveries = messages.iter().filter_map(|message| {
+            let consumer = &message.spans.first()?.span;
+            let mut rows = messages.iter().chain([trace]).flat_map(|trace| &trace.spans);
+            let sent = rows.find(|row| consumer.link.is_some_and(|link| link.span_id == row.span.span_id))?;
+            let end_ns = consumer.start_unix_ns + consumer.duration_ns;
+            Some((
+                consumer.peer.as_ref()?.to_string(),
+                end_ns.saturating_sub(sent.span.start_unix_ns),
+            ))
+        });
+        Self {
+            step,
+            duration_ns: trace.summary.duration_ns,
+            calls: calls.collect(),
+            deliveries: deliveries.collect(),
+        }
+    }
+}
+
+impl TracedCalls {
+    /// Adds up the calls of some requests. `steps` has the number of steps of each operation.
+    pub fn new(requests: &[TracedRequest], steps: &[usize]) -> Self {
+        let count = requests.len().max(1) as f64;
+        let calls = || requests.iter().flat_map(|request| &request.calls);
+        let edges = grouped(calls().map(|call| (&call.edge, call))).into_iter();
+        let edges = edges.map(|((caller, callee), calls)| {
+            let mut overheads: Vec<u64> = calls.iter().filter_map(|call| call.overhead_ns).collect();
+            let awaited = calls.iter().filter(|call| call.is_awaited);
+            EdgeStats {
+                caller: caller.clone(),
+                callee: callee.clone(),
+                calls_per_request: calls.len() as f64 / count,
+                overhead_ns: median(&mut overheads),
+                request_overhead_ns: (awaited.filter_map(|call| call.overhead_ns).sum::<u64>() as f64 / count)
+                    as u64,
+                remote: calls.iter().any(|call| call.is_remote && !call.is_queued),
+            }
+        });
+        let mut edges: Vec<EdgeStats> = edges.collect();
+        edges.sort_by_key(|edge| std::cmp::Reverse(edge.request_overhead_ns));
+        let deliveries = grouped(requests.iter().flat_map(|request| request.deliveries.clone())).into_iter();
+        let remote = calls().filter(|call| call.is_remote);
+        let paths = steps.iter().enumerate();
+        Self {
+            requests: requests.len() as u64,
+            edges,
+            delivery_ns: deliveries
+                .map(|(consumer, mut times)| (consumer, median(&mut times)))
+                .collect(),
+            bytes_per_request: remote.map(|call| call.bytes).sum::<i64>() as f64 / count,
+            critical_paths: paths
+                .filter_map(|(operation, steps)| {
+                    Some((operation, critical_path(requests, operation, *steps)?))
+                })
+                .collect(),
+        }
+    }
+
+    /// Returns the average number of calls to another process that a request causes.
+    pub fn remote_per_request(&self) -> f64 {
+        let remote = self.edges.iter().filter(|edge| edge.remote);
+        remote.map(|edge| edge.calls_per_request).sum()
+    }
+}
+
+/// Returns the calls that an operation waits for, or `None` if one of its steps has no trace.
+fn critical_path(requests: &[TracedRequest], operation: usize, steps: usize) -> Option<Vec<AwaitedCalls>> {
+    let mut weighted = Vec::new();
+    for step in 0..steps {
+        let is_own = |request: &&TracedRequest| request.step == Some(StepIndex { operation, step });
+        let mut own: Vec<&TracedRequest> = requests.iter().filter(is_own).collect();
+        own.sort_by_key(|request| request.duration_ns);
+        let usual = Some(&own[own.len() / 4..own.len() - own.len() / 4]).filter(|usual| !usual.is_empty())?;
+        let calls = usual.iter().flat_map(|request| &request.calls);
+        let awaited = calls.filter(|call| call.is_awaited);
+        weighted.extend(awaited.map(|call| (&call.edge, (call, 1.0 / usual.len() as f64))));
+    }
+    let edges = grouped(weighted).into_iter().map(|((caller, callee), calls)| {
+        let sum = |value: fn(&Call) -> f64| calls.iter().map(|(call, weight)| value(call) * weight).sum();
+        AwaitedCalls {
+            caller: caller.clone(),
+            callee: callee.clone(),
+            calls: sum(|_| 1.0),
+            remote_calls: sum(|call| f64::from(call.is_remote)),
+            overhead_ns: sum(|call| call.overhead_ns.unwrap_or_default() as f64),
+        }
+    });
+    Some(edges.collect())
+}
+
+fn grouped<K: Ord, V>(pairs: impl IntoIterator<Item = (K, V)>) -> BTreeMap<K, Vec<V>> {
+    let mut groups: BTreeMap<K, Vec<V>> = BTreeMap::new();
+    for (key, value) in pairs {
+        groups.entry(key).or_default().push(value);
+    }
+    groups
+}
+
+#[cfg(test)]
+pub(crate) mod tests;
