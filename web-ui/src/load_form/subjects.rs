@@ -38,8 +38,9 @@ const BASELINE: Field = field(
     "Must not be worse than the run",
     Optional("number or name"),
 );
+const TOLERANCE: Field = field("tolerance", "Slowdown that is no regression", Optional("10%"));
 const WARMUP: Field = field("warmup", "Warm-up in seconds", Optional("automatic"));
-const USERS: Field = field("users", "Virtual users", Optional("64"));
+const USERS: Field = field("users", "Virtual users", Optional("automatic"));
 const SEED: Field = field("seed", "Seed", Optional("random"));
 const ARRIVALS: Field = field("arrivals", "Evenly spaced requests", Flag("constant"));
 const POLICIES: Field = field("compare-policies", "Compare with and without policies", Flag(""));
@@ -49,7 +50,7 @@ const PLACEMENTS: Field = field(
     Preset("together, apart"),
 );
 /// Further fields of a stored run.
-const OF_RUN: &[Field] = &[BASELINE, WARMUP, USERS, SEED, ARRIVALS];
+const OF_RUN: &[Field] = &[BASELINE, TOLERANCE, WARMUP, USERS, SEED, ARRIVALS];
 
 /// Something to measure.
 #[derive(Debug, PartialEq, Eq)]
@@ -208,6 +209,7 @@ const SINGLE: &[Subject] = &[
         fields: &[
             field("run", "Run", Required("its number")),
             BASELINE,
+            TOLERANCE,
             THRESHOLDS,
             NAME,
         ],

@@ -5,7 +5,6 @@ mod form;
 pub mod progress;
 mod report;
 mod runs;
-pub mod summary;
 
 use leptos::prelude::*;
 
@@ -19,6 +18,7 @@ pub fn page(run: Option<u32>) -> AnyView {
     }
     shell::set_title("Load");
     let test = progress::poll();
+    progress::open_report_at_end(test);
     view! {
         {badges::page_header(
             "Load",

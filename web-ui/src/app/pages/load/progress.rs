@@ -7,10 +7,10 @@ use leptos::task::spawn_local;
 use protocol::api::endpoints;
 use protocol::api::load_tests::{LoadTest, LoadTestRequest, LoadTestSecond, LoadTestState};
 
-use super::summary;
 use crate::app::api;
 use crate::app::components::prose;
 use crate::app::live::live;
+use crate::app::navigation::navigation;
 use crate::first_steps::is_measurement;
 use crate::format;
 use crate::map::history::curve;
@@ -51,6 +51,18 @@ pub fn poll_with_scenario(has_scenario: RwSignal<Option<bool>>) -> CurrentTest {
         on_cleanup(move || ticks.clear());
     }
     test
+}
+
+/// Opens the report of a stored run when the user has watched its test end.
+pub fn open_report_at_end(test: CurrentTest) {
+    let navigation = navigation();
+    Effect::new(move |was_running: Option<bool>| {
+        let (runs, run) = test.with(|test| (is_running(test), test.as_ref().and_then(|test| test.run)));
+        if run.is_some() && !runs && was_running == Some(true) {
+            navigation.go(&Route::Load(run));
+        }
+        runs
+    });
 }
 
 pub fn is_running(test: &Option<LoadTest>) -> bool {
@@ -173,11 +185,10 @@ fn charts(seconds: &[LoadTestSecond]) -> AnyView {
     .into_any()
 }
 
-/// Returns the error, or the result with the link to the report.
+/// Returns the error, or the link to the report.
 fn outcome((run, has_report, error): (Option<u32>, bool, Option<String>)) -> AnyView {
     let result = run.map(|run| {
         view! {
-            {summary::of_run(run)}
             <p class="buttons"><a class="btn" data-action="open-report" href=Route::Load(Some(run)).path()>"Open the report"</a></p>
         }
     });
@@ -187,7 +198,7 @@ fn outcome((run, has_report, error): (Option<u32>, bool, Option<String>)) -> Any
     let download = has_report.then(|| {
         let source = endpoints::LOAD_TEST_REPORT.url().to_owned();
         view! {
-            <p class="load-summary">"The report is below. It is no stored run, so the next test replaces it."</p>
+            <p>"The report is below. It is no stored run, so the next test replaces it."</p>
             <p class="buttons"><a class="btn" data-action="download-report" href=source download="load-test.html">"Download the report"</a></p>
         }
     });

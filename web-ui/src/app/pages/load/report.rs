@@ -5,6 +5,8 @@ use leptos::prelude::*;
 use leptos::task::spawn_local;
 use protocol::api::endpoints;
 use protocol::api::load_tests::LoadSummary;
+use wasm_bindgen::JsCast;
+use wasm_bindgen::closure::Closure;
 
 use super::progress::CurrentTest;
 use crate::app::components::{async_state, badges, confirm};
@@ -92,18 +94,35 @@ fn report_frame(title: String, source: String) -> AnyView {
     };
     let changed = window_event_listener_untyped("themechange", move |_| follow_theme());
     on_cleanup(move || changed.remove());
-    let fit = move |_| {
-        follow_theme();
+    let fit = move || {
         let height = frame.get_untracked().and_then(|frame| {
-            let content = frame.content_document()?.document_element()?;
-            Some((frame, content.scroll_height()))
+            let content = frame.content_document()?.body()?;
+            Some((frame, content.offset_height()))
         });
         if let Some((frame, height)) = height {
-            frame.set_height(&height.to_string());
+            // The border of the frame has 2 pixels.
+            frame.set_height(&(height + 2).to_string());
+        }
+    };
+    let resized = window_event_listener_untyped("resize", move |_| fit());
+    on_cleanup(move || resized.remove());
+    let toggled = StoredValue::new_local(Closure::<dyn Fn()>::new(fit));
+    let start = move |_| {
+        follow_theme();
+        fit();
+        if let Some(content) = frame.get_untracked().and_then(|frame| frame.content_document()) {
+            // A folded part has opened or closed. This event does not bubble, so it is captured.
+            let _ = toggled.with_value(|listener| {
+                content.add_event_listener_with_callback_and_bool(
+                    "toggle",
+                    listener.as_ref().unchecked_ref(),
+                    true,
+                )
+            });
         }
     };
     view! {
-        <iframe class="card load-report" node_ref=frame title=title src=source sandbox="allow-same-origin" on:load=fit></iframe>
+        <iframe class="card load-report" node_ref=frame title=title src=source sandbox="allow-same-origin" on:load=start></iframe>
     }
     .into_any()
 }
