@@ -19,6 +19,7 @@ use crate::experiments::run::{Options, Prepared, prepare};
 use crate::generator::open_loop::{self, OpenLoopPlan};
 use crate::generator::progress::{Event, Sink};
 use crate::generator::worker_thread;
+use crate::model::schedule::Arrivals;
 use crate::node::api::Api;
 use crate::node::placement::{PlacementSwitch, Side, with_restore_error};
 use crate::node::policies::FallbackCounter;
@@ -45,6 +46,11 @@ const COUNTED_ROUNDS: usize = 2;
 /// Time after a block in which late operations are still sent, so that an overloaded placement does not use up the time
 /// of the others.
 const DRAIN_MAX: Duration = Duration::from_secs(2);
+/// Operations that are sent at once to new processes. A handler starts a further instance only when calls overlap, which
+/// at a low rate would first happen in a recorded block.
+const BURST: f64 = 4.0;
+const BURST_OF_KNEE: f64 = 16.0;
+const BURST_TIME: Duration = Duration::from_millis(1);
 
 #[derive(Debug, Clone)]
 pub struct Compare {
@@ -349,7 +355,7 @@ impl Run<'_> {
             };
             if is_switch && position == 0 {
                 let length = timing.switch_warmup.saturating_sub(timing.block_warmup);
-                warm_up(&plan, length, self.stop, self.sink).await?;
+                self.warm_up(rate_per_s, length).await?;
             }
             let outcome = open_loop::run(&plan, &mut self.meter, self.stop, self.sink).await?;
             self.totals[load][block.side].add_block(&outcome, block.round);
@@ -360,24 +366,36 @@ impl Run<'_> {
         Ok(true)
     }
 
-    /// Applies the placement of a side. Returns false if `stop` came first.
+    /// Applies the placement of a side, and makes it start its instances. Returns false if `stop` came first.
     async fn apply_side(&mut self, side: usize) -> anyhow::Result<bool> {
         let api = self.meter.api().expect("a comparison has an API");
-        self.placements.apply(side, api, self.stop).await
+        let goes_on = self.placements.apply(side, api, self.stop).await?;
+        if goes_on {
+            let operations = if self.compare.slo.is_some() { BURST_OF_KNEE } else { BURST };
+            let requests = operations * self.compare.options.scenario.mean_steps();
+            self.warm_up(requests / BURST_TIME.as_secs_f64(), BURST_TIME)
+                .await?;
+        }
+        Ok(goes_on)
     }
-}
 
-/// Sends requests to processes that have just started, and waits for all responses. So no request of the block waits
-/// behind those of a slow start.
-async fn warm_up(block: &OpenLoopPlan, length: Duration, stop: &Stop, sink: &Sink) -> anyhow::Result<()> {
-    let plan = OpenLoopPlan {
-        warmup: length,
-        duration: Duration::ZERO,
-        ..block.clone()
-    };
-    // Nothing is recorded, so the usage of the server does not matter.
-    open_loop::run(&plan, &mut StatsReader::client_only(), stop, sink).await?;
-    Ok(())
+    /// Sends requests to processes that have just started, and waits for all responses. So no request of a block waits
+    /// behind those of a slow start.
+    async fn warm_up(&self, rate_per_s: f64, length: Duration) -> anyhow::Result<()> {
+        let plan = OpenLoopPlan {
+            arrivals: Arrivals::Constant,
+            drain_max: Some(DRAIN_MAX),
+            ..(self.compare.options).open_loop(
+                &self.prepared.work,
+                "warm-up",
+                rate_per_s,
+                (length, Duration::ZERO),
+            )
+        };
+        // Nothing is recorded, so the usage of the server does not matter.
+        open_loop::run(&plan, &mut StatsReader::client_only(), self.stop, self.sink).await?;
+        Ok(())
+    }
 }
 
 #[cfg(test)]

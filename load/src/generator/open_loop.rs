@@ -324,7 +324,7 @@ impl Sender {
                 let late = Instant::now().saturating_duration_since(due.max(ready_since));
                 self.records.recorder.lock().record_schedule_error(late);
             }
-            let Some(user) = self.wait_for_user(&mut users, &mut ready_since).await? else {
+            let Some(user) = self.wait_for_user(&mut users, due, &mut ready_since).await? else {
                 self.record_unsent(&operation);
                 continue;
             };
@@ -363,13 +363,16 @@ impl Sender {
     async fn wait_for_user(
         &self,
         users: &mut Users,
+        due: Instant,
         ready_since: &mut Instant,
     ) -> anyhow::Result<Option<IdleUser>> {
         if self.is_over() {
             return Ok(None);
         }
         let idle = users.take_idle().or_else(|| {
-            users.add();
+            let per_s =
+                self.plan.rate_per_s / self.plan.work.scenario.mean_steps() / self.plan.threads as f64;
+            users.add((due.elapsed().as_secs_f64() * per_s) as usize);
             users.take_idle()
         });
         if idle.is_some() {

@@ -173,7 +173,7 @@ fn too_few_users(recorder: &Recorder) -> Option<String> {
     let is_flat = recorder.service.mean() <= GROWN * recorder.unloaded_service.mean();
     (is_flat && ran_out_of_users(recorder)).then(|| {
         let users = format::plural(recorder.users as u64, "user", "users");
-        format!("it needs more than {users}, and the target did not become slower")
+        format!("requests waited for one of its {users}, although the target kept up")
     })
 }
 

@@ -17,14 +17,6 @@ impl Distribution {
         )
     }
 
-    /// Creates a distribution of exact values.
-    #[cfg(test)]
-    pub fn from_values(mut values: Vec<u64>) -> Self {
-        values.sort_unstable();
-        let groups = values.chunk_by(|a, b| a == b);
-        Self(groups.map(|equal| (equal[0], equal.len() as u64)).collect())
-    }
-
     /// Returns the number of recorded values.
     pub fn count(&self) -> u64 {
         self.0.iter().map(|value| value.1).sum()
@@ -66,6 +58,16 @@ pub fn has_quantile(requests: u64, quantile: f64) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    impl Distribution {
+        /// Creates a distribution of exact values.
+        #[cfg(test)]
+        pub fn from_values(mut values: Vec<u64>) -> Self {
+            values.sort_unstable();
+            let groups = values.chunk_by(|a, b| a == b);
+            Self(groups.map(|equal| (equal[0], equal.len() as u64)).collect())
+        }
+    }
     use crate::generator::recorder::histogram;
 
     #[test]

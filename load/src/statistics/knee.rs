@@ -139,6 +139,9 @@ impl KneeReport {
     pub fn sentences(&self) -> Vec<String> {
         let base = self.knees.first().map(|knee| knee.placement.as_str());
         let describe = |knee: &Knee| {
+            if knee.rate_per_s == 0.0 {
+                return format!("{} holds {} at no measured rate", knee.placement, self.slo);
+            }
             let least = if knee.at_least { "at least " } else { "" };
             let rate = format::significant(knee.rate_per_s);
             let mut text = format!(
@@ -193,12 +196,12 @@ impl Knee {
             .get(holding)
             .map_or(*highest, |(failed, _)| *failed)
             .min(ceiling);
-        let solved = knee(None).filter(|rate| (0.0..ceiling).contains(rate));
+        let solved = knee(None).filter(|rate| holding > 0 && (0.0..ceiling).contains(rate));
         let estimate = Estimate::jackknife(rounds.len(), |omitted| knee(omitted).unwrap_or(f64::INFINITY));
         let rate_per_s = solved.unwrap_or_else(|| held.min(ceiling));
         // A rate that held only by chance is no lower limit.
         let interval = estimate.map(|rate| rate.interval(Test::new(1).risk()));
-        let interval = interval.filter(|(low, high)| (*low..*high).contains(&rate_per_s));
+        let interval = interval.filter(|(low, high)| holding > 0 && (*low..*high).contains(&rate_per_s));
         let capacity = last.capacity.map_or(f64::INFINITY, |capacity| capacity.per_s);
         Some(Self {
             placement: last.name.clone(),

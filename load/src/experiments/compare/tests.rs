@@ -9,6 +9,7 @@ use crate::experiments::run::USERS;
 use crate::model::scenario::Scenario;
 use crate::model::schedule::Arrivals;
 use crate::reports::plan::Measurement;
+use crate::reports::report::PlacementResult;
 use crate::stop;
 use crate::test_server::{Behaviour, ClosedPort, TestServer};
 use parking_lot::Mutex;
@@ -74,6 +75,23 @@ async fn run_with(compare: &Compare, stop: &Stop, sink: &Sink) -> anyhow::Result
 
 fn no_progress() -> Sink {
     Arc::new(|_| {})
+}
+
+fn check_calls(together: &PlacementResult, apart: &PlacementResult) {
+    // Traces belong to the placement that was active when their requests started.
+    let calls = [together, apart].map(|placement| placement.calls.as_ref().unwrap().edges[0].overhead_ns);
+    assert_eq!(calls, [1_000, 900_000]);
+    for operation in apart
+        .operations
+        .iter()
+        .filter(|operation| operation.name == "check out" && operation.completed > 0)
+    {
+        let path = operation.critical_path.as_ref().unwrap();
+        assert!(
+            (path[0].remote_calls - 2.0).abs() < 1e-9,
+            "one in each step: {path:?}"
+        );
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -143,20 +161,7 @@ async fn finds_known_difference_and_restores_placement() {
     assert_eq!(apart.bytes_per_request, Some(100.0));
     assert_eq!(report.sampling, "100/s");
 
-    // Traces belong to the placement that was active when their requests started.
-    let calls = [together, apart].map(|placement| placement.calls.as_ref().unwrap().edges[0].overhead_ns);
-    assert_eq!(calls, [1_000, 900_000]);
-    for operation in apart
-        .operations
-        .iter()
-        .filter(|operation| operation.name == "check out" && operation.completed > 0)
-    {
-        let path = operation.critical_path.as_ref().unwrap();
-        assert!(
-            (path[0].remote_calls - 2.0).abs() < 1e-9,
-            "one in each step: {path:?}"
-        );
-    }
+    check_calls(together, apart);
     assert!(together.timeline.len() <= 120 && !together.timeline.is_empty());
 
     let puts = fake.puts();
@@ -170,8 +175,10 @@ async fn finds_known_difference_and_restores_placement() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn precise_answer_ends_the_comparison_at_its_first_look() {
+    // Beside these times, sends that are late on a busy machine do not matter.
     let fake = TestServer::start(Behaviour {
-        apart: MS(500),
+        together: MS(150),
+        apart: MS(600),
         ..Behaviour::default()
     })
     .await;

@@ -144,8 +144,12 @@ impl RunDiff {
             unreliable: [(baseline.name.as_str(), baseline.newest()), ("this run", run)]
                 .into_iter()
                 .filter_map(|(name, run)| {
-                    let warning = run.warnings().into_iter().find(|warning| warning.spoils)?;
-                    Some(format!("{name} ({})", warning.kind.label()))
+                    let warning = run.warnings().into_iter().find(|warning| warning.spoils);
+                    let label = warning.map(|warning| warning.kind.label());
+                    Some(format!(
+                        "{name} ({})",
+                        run.interrupted.then_some("ended early").or(label)?
+                    ))
                 })
                 .collect(),
         })
@@ -213,7 +217,7 @@ impl MetricDiff {
             run: run.value,
             interval,
             between_runs: next
-                .and(standard_deviation(&values))
+                .and_then(|_| standard_deviation(&values))
                 .map(|deviation| deviation / value),
             verdict,
             resolution,
@@ -317,9 +321,6 @@ fn notes(baseline: &Baseline, run: &Report) -> Vec<String> {
     }
     if earlier.faults != run.faults {
         notes.push("the runs had different injected faults".to_owned());
-    }
-    if run.interrupted || earlier.interrupted {
-        notes.push("one of the runs ended early".to_owned());
     }
     notes
 }

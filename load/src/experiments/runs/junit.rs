@@ -133,7 +133,7 @@ fn baseline_cases(diff: &RunDiff) -> Vec<TestCase> {
             let name = format!("{} is not worse than {}", metric.metric.label(), diff.baseline);
             let is_worse = metric.change == Change::Regression;
             let mut case = TestCase::new(&placement.name, &name, is_worse.then(|| metric.sentence()));
-            if metric.is_open() {
+            if metric.is_open(diff.tolerance) {
                 case.outcome = CaseOutcome::Skipped(metric.answer());
             }
             case

@@ -48,12 +48,11 @@ fn title(report: &ScaleReport) -> String {
 /// Formats a comparison, as in `2.10 times the requests per core`.
 fn throughput_text(comparison: &ScaleComparison) -> String {
     let dedicated = &comparison.dedicated;
-    match dedicated.verdict {
-        Verdict::Same => "as many requests per core".to_owned(),
-        Verdict::Undecided if dedicated.interval.is_some() => {
-            "no clear difference in requests per core".to_owned()
-        }
-        _ => format!("{} times the requests per core", significant(dedicated.ratio)),
+    let text = format!("{} times the requests per core", significant(dedicated.ratio));
+    if dedicated.verdict.has_winner() {
+        text
+    } else {
+        format!("{text} ({})", dedicated.verdict.describe(None))
     }
 }
 

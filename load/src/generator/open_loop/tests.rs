@@ -333,7 +333,7 @@ async fn slow_target_gets_more_users_or_the_report_names_them() {
     plan.warmup = Duration::ZERO;
     let few = assess(&plan).await;
     assert!(few.limited && few.ran_out_of_users, "{few:?}");
-    assert!(few.reason.unwrap().contains("more than 16 users"));
+    assert!(few.reason.unwrap().contains("one of its 16 users"));
 
     plan.adds_users = true;
     let (_handle, stop) = stop::channel();
@@ -361,6 +361,22 @@ async fn added_users_send_the_setup_themselves() {
     let recorder = run_quietly(&plan, &stop).await.recorder;
     assert!(recorder.users >= 10 && recorder.errors == 0, "{}", recorder.users);
     assert_eq!(fake.requests(), recorder.requests + recorder.users as u64);
+}
+
+/// 100 users are needed. Eight setups at a time would add only 20 per second.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn setups_of_added_users_follow_the_waiting_operations() {
+    let fake = TestServer::start(Behaviour {
+        together: Duration::from_millis(400),
+        ..Behaviour::default()
+    })
+    .await;
+    let scenario = format!("setup = [{{ path = \"/\" }}]\n{ONE_PAGE}");
+    let mut plan = plan(&fake.url, &scenario, 250.0, 2).await;
+    (plan.adds_users, plan.warmup, plan.duration) = (true, Duration::ZERO, Duration::from_secs(2));
+    let (_handle, stop) = stop::channel();
+    let users = run_quietly(&plan, &stop).await.recorder.users;
+    assert!((100..=520).contains(&users), "{users}");
 }
 
 /// The server answers one request after the other, 100 per second.

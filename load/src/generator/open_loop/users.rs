@@ -15,6 +15,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::task::JoinSet;
 
+use super::USERS_MAX;
 use crate::generator::progress::Window;
 use crate::generator::recorder::{Recorder, Sample, nanos};
 use crate::generator::session::Session;
@@ -47,7 +48,7 @@ pub struct Users {
     initial: usize,
     /// Numbers of the users that may be added.
     unused_numbers: StepBy<Range<u64>>,
-    /// Limits the added users that send their setup. It closes if a setup fails.
+    /// Counts the added users that send their setup. It closes if a setup fails.
     setups: Arc<Semaphore>,
     work: Arc<Workload>,
     records: Records,
@@ -91,7 +92,7 @@ impl Users {
             tasks,
             initial,
             unused_numbers,
-            setups: Arc::new(Semaphore::new(CONCURRENT_USERS)),
+            setups: Arc::new(Semaphore::new(USERS_MAX)),
             work: Arc::clone(work),
             records: records.clone(),
         }
@@ -102,8 +103,8 @@ impl Users {
         4 * self.tasks.len().saturating_sub(self.idle.len()) < self.initial
     }
 
-    /// Adds users if that is allowed: one that is idle at once, or as many as can send their setup at a time.
-    pub fn add(&mut self) {
+    /// Adds users if that is allowed: one that is idle at once, or one with a setup for each `waiting` operation.
+    pub fn add(&mut self, waiting: usize) {
         if self.work.scenario.setup.is_empty() {
             if let Some(user) = self.next_user()
                 && let Some(next) = user.join()
@@ -112,7 +113,8 @@ impl Users {
             }
             return;
         }
-        while let Ok(permit) = Arc::clone(&self.setups).try_acquire_owned()
+        while USERS_MAX - self.setups.available_permits() < waiting.max(CONCURRENT_USERS)
+            && let Ok(permit) = Arc::clone(&self.setups).try_acquire_owned()
             && let Some(mut user) = self.next_user()
         {
             self.tasks.spawn(async move {

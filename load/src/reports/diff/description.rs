@@ -40,8 +40,11 @@ impl MetricDiff {
     }
 
     /// Returns true if a regression above the tolerance is neither found nor excluded.
-    pub fn is_open(&self) -> bool {
-        self.change == Change::None && self.verdict == Verdict::Undecided && self.metric != Metric::Errors
+    pub fn is_open(&self, tolerance: Option<f64>) -> bool {
+        let is_possible = |share: f64| self.interval.is_none_or(|(_, high)| high > share * self.baseline);
+        self.verdict == Verdict::Undecided
+            && self.metric != Metric::Errors
+            && tolerance.is_some_and(is_possible)
     }
 
     /// Describes the result: `regression`, `the same within 4 %`.
@@ -131,7 +134,7 @@ impl RunDiff {
             .map(|share| format!(" (tolerance {} %)", format::round_number(share * 100.0)));
         let baseline = format!("{}{}", self.baseline, tolerance.unwrap_or_default());
         let metrics = self.placements.iter().flat_map(|placement| &placement.metrics);
-        let open = metrics.filter(|metric| metric.is_open());
+        let open = metrics.filter(|metric| metric.is_open(self.tolerance));
         let open =
             Vec::from_iter(open.map(|metric| format!("{} is {}", metric.metric.label(), metric.answer())));
         let result = match worse.as_slice() {

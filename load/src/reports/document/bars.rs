@@ -51,12 +51,13 @@ fn all(groups: &[BarGroup]) -> impl Iterator<Item = &Bar> {
 /// Returns the lines of each group, for a terminal with this width.
 pub(super) fn lines(groups: &[BarGroup], width: usize) -> Vec<Vec<String>> {
     let widest = |texts: Vec<&String>| texts.iter().map(|text| text.width()).max().unwrap_or_default();
-    let group_width = widest(groups.iter().map(|group| &group.label).collect()).min(LABEL_WIDTH_MAX);
-    let label_width = widest(all(groups).map(|bar| &bar.label).collect()).min(LABEL_WIDTH_MAX);
     let change_width = widest(all(groups).map(|bar| &bar.change).collect());
     // The time and the gaps between the columns need 13.
-    let bar_width = width.saturating_sub(group_width + label_width + change_width + 13);
-    let bar_width = bar_width.clamp(BAR_WIDTH.0, BAR_WIDTH.1);
+    let room = width.saturating_sub(change_width + 13);
+    let label_max = LABEL_WIDTH_MAX.min(room.saturating_sub(BAR_WIDTH.0) / 2);
+    let group_width = widest(groups.iter().map(|group| &group.label).collect()).min(label_max);
+    let label_width = widest(all(groups).map(|bar| &bar.label).collect()).min(label_max);
+    let bar_width = (room - group_width - label_width).clamp(BAR_WIDTH.0, BAR_WIDTH.1);
     let longest = all(groups).map(|bar| bar.ns).fold(1.0, f64::max);
     let padded = |text: &str, width: usize| {
         let text = truncated(text, width);

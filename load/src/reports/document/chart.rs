@@ -1,4 +1,4 @@
-//! SVG charts with lines or steps. Each chart is drawn for a wide and for a narrow page, of which CSS shows one.
+//! SVG charts with lines. Each chart is drawn for a wide and for a narrow page, of which CSS shows one.
 
 use std::fmt::Write;
 
@@ -47,8 +47,8 @@ pub enum Style {
     Solid,
     /// For a less important line of the same colour.
     Dashed,
-    /// Steps with a filled area, for a histogram. A point is the start and the height of a step.
-    Steps,
+    /// For a line with another unit.
+    Dotted,
 }
 
 /// An axis with its marks. Values outside of `low` to `high` are drawn at its ends.
@@ -228,50 +228,27 @@ impl Plot<'_> {
             if part.is_empty() {
                 continue;
             }
-            let points = match series.style {
-                Style::Steps => self.steps(axis, part),
-                _ => part.iter().map(|(x, y)| (self.x(*x), self.y(axis, *y))).collect(),
-            };
             out.push_str("<polyline points=\"");
-            for (x, y) in points {
-                let _ = write!(out, "{x:.1},{y:.1} ");
+            for (x, y) in part {
+                let _ = write!(out, "{:.1},{:.1} ", self.x(*x), self.y(axis, *y));
             }
-            let attributes = match series.style {
-                Style::Solid => "fill=\"none\"".to_owned(),
-                Style::Dashed => "fill=\"none\" stroke-dasharray=\"5 5\"".to_owned(),
-                Style::Steps => format!("fill=\"{colour}\" fill-opacity=\"0.14\""),
+            let dashes = match series.style {
+                Style::Solid => "none",
+                Style::Dashed => "5 5",
+                Style::Dotted => "1 4",
             };
             let _ = writeln!(
                 out,
-                "\" {attributes} stroke=\"{colour}\" stroke-width=\"2\" stroke-linejoin=\"round\" \
+                "\" fill=\"none\" stroke-dasharray=\"{dashes}\" stroke=\"{colour}\" stroke-width=\"2\" stroke-linejoin=\"round\" \
                  stroke-linecap=\"round\"/>"
             );
         }
     }
 
-    /// Returns the outline of a histogram, from the bottom to the bottom.
-    fn steps(&self, axis: &Axis, points: &[(f64, f64)]) -> Vec<(f64, f64)> {
-        let mut outline = Vec::with_capacity(points.len() * 2 + 2);
-        let mut height = self.bottom;
-        for (x, y) in points {
-            let x = self.x(*x);
-            outline.push((x, height));
-            height = self.y(axis, *y);
-            outline.push((x, height));
-        }
-        let end = outline.last().map_or(self.left, |point| point.0);
-        outline.push((end, self.bottom));
-        outline
-    }
-
     /// Writes the names above the ends of the lines, and moves overlapping names apart.
     fn names(&self, out: &mut String) {
         let end = |series: &'_ Series| {
-            let finite = || series.points.iter().filter(|point| point.1.is_finite());
-            let named = match series.style {
-                Style::Steps => finite().max_by(|a, b| a.1.total_cmp(&b.1)),
-                _ => finite().next_back(),
-            };
+            let named = series.points.iter().rfind(|point| point.1.is_finite());
             named.map(|(x, y)| (self.x(*x), self.y(self.axis(series), *y) - 8.0))
         };
         let mut names: Vec<((f64, f64), &Series)> = self
@@ -286,15 +263,10 @@ impl Plot<'_> {
         for ((x, y), series) in names {
             let y = y.min(above - NAME_HEIGHT);
             above = y;
-            let half = series.name.width() as f64 * 3.6;
-            let (x, anchor) = if x + half > self.right {
-                (self.right, "end")
-            } else {
-                (x.max(self.left + half), "middle")
-            };
+            let x = x.max(self.left + series.name.width() as f64 * 7.2);
             let _ = writeln!(
                 out,
-                "<text x=\"{x:.1}\" y=\"{y:.1}\" text-anchor=\"{anchor}\" class=\"name\" fill=\"{}\">{}</text>",
+                "<text x=\"{x:.1}\" y=\"{y:.1}\" text-anchor=\"end\" class=\"name\" fill=\"{}\">{}</text>",
                 colour(series),
                 escape(&series.name)
             );

@@ -18,7 +18,6 @@ type Item = Vec<String>;
 
 pub(super) fn render(document: &Document) -> String {
     let mut head = text::head(document, WIDTH);
-    let is_head_cut = head.len() > HEAD_MAX;
     head.truncate(HEAD_MAX);
     let sections = document.sections.iter().filter(|section| !section.is_detail);
     let lists: [Vec<Item>; 3] = [
@@ -48,8 +47,7 @@ pub(super) fn render(document: &Document) -> String {
         lines.extend(list[..count].concat());
     }
     let rest = match lists[0].len() - shown[0] {
-        0 if !is_head_cut && lists.iter().map(Vec::len).eq(shown) => "more".to_owned(),
-        0 => "the rest".to_owned(),
+        0 => "more".to_owned(),
         groups => format::plural(groups as u64, "more operation", "more operations"),
     };
     let hint = format!(" · --details shows {rest}");

@@ -66,14 +66,10 @@ pub(super) fn clause(subject: &str, metric: &ComparedMetric) -> String {
         (Verdict::Longer, _) => format!("{subject} takes longer, by an uncertain amount ({measured})"),
         (Verdict::Shorter, _) => format!("{subject} takes less time, by an uncertain amount ({measured})"),
         (Verdict::Same, within) => format!("the time of {subject} is {}", Verdict::Same.describe(within)),
-        (Verdict::Undecided, detectable) => {
-            let limit =
-                detectable.map(|share| format!(": this run could detect {:.0} %", (share * 100.0).ceil()));
-            format!(
-                "the change of {subject} is not decided{} ({measured})",
-                limit.unwrap_or_default()
-            )
-        }
+        (open, detectable) => format!(
+            "the change of {subject} is {} ({measured})",
+            open.describe(detectable)
+        ),
     }
 }
 
@@ -151,7 +147,8 @@ fn compared_bars(report: &Report, operation: &str) -> Option<BarGroup> {
         bars.push(Bar {
             label: other.name.clone(),
             ns: other_ns,
-            change: metric.map_or_else(|| Verdict::Undecided.describe(None), change),
+            change: (metric.filter(|metric| metric.interval.is_some()))
+                .map_or_else(|| "too few samples".to_owned(), change),
             interval_ns: metric
                 .and_then(|metric| metric.interval)
                 .map(|(low, high)| (base_ns + low, base_ns + high)),

@@ -166,7 +166,7 @@ pub(super) fn section(report: &Report, peak: &PeakReport) -> Section {
     }
 }
 
-/// Returns the number of messages in the queues as a filled line in the colour of its side. Returns `None` if there never
+/// Returns the number of messages in the queues as a dotted line in the colour of its side. Returns `None` if there never
 /// was one.
 fn queue_line((index, side): (usize, &PeakSide)) -> Option<Series> {
     (side.messages_max() > 0).then(|| Series {
@@ -177,7 +177,7 @@ fn queue_line((index, side): (usize, &PeakSide)) -> Option<Series> {
             .map(|depth| (depth.seconds, depth.messages as f64))
             .collect(),
         colour: index,
-        style: Style::Steps,
+        style: Style::Dotted,
         is_right: true,
     })
 }

@@ -33,6 +33,13 @@ impl Report {
                 format!("Injected faults were active: {}.", self.faults.join("; ")),
             );
         }
+        for missed in self.thresholds.iter().filter(|threshold| !threshold.held) {
+            let text = format!(
+                "The threshold {} was missed in {}: {}.",
+                missed.threshold, missed.placement, missed.found
+            );
+            warn(Kind::ThresholdMissed, false, text);
+        }
         if self.generator.limited {
             let reason = self.generator.reason.as_deref().unwrap_or("reason unknown");
             let text = format!(
@@ -49,13 +56,6 @@ impl Report {
             if let Some(text) = errors(placement) {
                 warn(Kind::Errors, needs_headroom, text);
             }
-        }
-        for missed in self.thresholds.iter().filter(|threshold| !threshold.held) {
-            let text = format!(
-                "The threshold {} was missed in {}: {}.",
-                missed.threshold, missed.placement, missed.found
-            );
-            warn(Kind::ThresholdMissed, false, text);
         }
         warnings
     }

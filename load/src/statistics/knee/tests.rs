@@ -140,6 +140,8 @@ fn knee_is_no_rate_that_was_not_measured() {
             (expected, true, None)
         );
     }
+    let none = Knee::solve(&"p90<1us".parse().unwrap(), &loads, 22.0).unwrap();
+    assert_eq!((none.rate_per_s, none.interval), (0.0, None));
 }
 
 /// The response time grows by a tenth of the time that passes, and stays far below the limit.

@@ -98,6 +98,16 @@ fn slowdown_is_a_regression_above_the_tolerance() {
         open.contains("but p50 is not decided, could detect 10 %"),
         "{open}"
     );
+    assert!(!compare(&before, &run(0.91)).summary().contains("not decided"));
+    let cut_short = Report {
+        interrupted: true,
+        ..run(1.0)
+    };
+    assert!(
+        compare(&before, &cut_short)
+            .summary()
+            .contains("this run (ended early)")
+    );
     let with = |tolerance| Baseline {
         tolerance,
         ..before.clone()

@@ -70,7 +70,7 @@ fn text_names_both_placements_and_the_remedy() {
         "together  1 call",
         "apart     2 calls",
         "remedy    ",
-        "a remark",
+        "A remark.",
     ] {
         assert!(text.contains(part), "{part} is missing in\n{text}");
     }
