@@ -1,22 +1,24 @@
 //! `Migrations`: the SQL files of a folder, which create and change the tables of one database.
 //!
-//! sqlx applies them, each once and in a transaction. So a database can also be migrated with its command line.
+//! They are recorded in the table of sqlx. So a database can also be migrated with its command line.
 
-use std::collections::{BTreeMap, HashSet};
+mod run;
+
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::Path;
 use std::time::Duration;
 
 use protocol::builtin::settings::DatabaseSettings;
-use sqlx::migrate::{Migrate, MigrateError, Migration, MigrationType, Migrator};
+use sqlx::migrate::{Migration, MigrationType};
 use sqlx::sqlite::SqliteConnectOptions;
-use sqlx::{AssertSqlSafe, ConnectOptions as _, Connection, Executor as _, SqlSafeStr as _};
+use sqlx::{AssertSqlSafe, ConnectOptions as _, Executor as _, SqlSafeStr as _};
 
 use crate::connection::Connector;
-use crate::postgres::{self, PostgresConnection};
-use crate::statement::has_commit;
+use crate::postgres::PostgresConnection;
 use crate::{Error, System, sqlite};
+use run::Run;
 
 /// The table in which sqlx records the applied migrations.
 pub(crate) const MIGRATIONS_TABLE: &str = "_sqlx_migrations";
@@ -29,9 +31,26 @@ const DOWN_MARKERS: [&str; 3] = ["-- migrate:down", "-- +goose Down", "-- +migra
 /// Time for which a migration waits for the transactions of handlers in SQLite.
 const LOCK_WAIT_MAX: Duration = Duration::from_secs(30);
 
-/// The files of a folder with their names, by their numbers.
+/// The files of a folder, by their numbers.
 #[derive(Default)]
-pub struct Migrations(BTreeMap<i64, (String, Migration)>);
+pub struct Migrations(BTreeMap<i64, MigrationFile>);
+
+struct MigrationFile {
+    name: String,
+    /// With Unix line ends.
+    migration: Migration,
+}
+
+impl MigrationFile {
+    /// Returns true if a checksum is that of this text. `sqlx migrate` computes it with the line ends that it finds.
+    fn has_checksum(&self, checksum: &[u8]) -> bool {
+        let with_windows_line_ends = || {
+            let text = AssertSqlSafe(self.migration.sql.as_str().replace('\n', "\r\n")).into_sql_str();
+            Migration::new(0, "".into(), MigrationType::Simple, text, false)
+        };
+        *self.migration.checksum == *checksum || *with_windows_line_ends().checksum == *checksum
+    }
+}
 
 impl Migrations {
     /// Reads the files that end with `.sql`, except those for reverting. The error is a sentence. Blocks.
@@ -51,9 +70,14 @@ impl Migrations {
             }
             let migration =
                 read_file(&path, &name).map_err(|reason| format!("`{}` {reason}", path.display()))?;
-            if let Some((other, _)) = migrations.insert(migration.version, (name.clone(), migration)) {
+            let file = MigrationFile {
+                name: name.clone(),
+                migration,
+            };
+            if let Some(other) = migrations.insert(file.migration.version, file) {
                 return Err(format!(
-                    "the migrations `{name}` and `{other}` have the same number"
+                    "the migrations `{name}` and `{}` have the same number",
+                    other.name
                 ));
             }
         }
@@ -81,89 +105,24 @@ impl Migrations {
                     .execute(AssertSqlSafe(sqlite::store::migration_settings(settings)))
                     .await;
                 prepared.map_err(|error| explain_sqlite(settings, &error))?;
-                self.apply_on(connection, settings, System::Sqlite).await
+                let run = Run {
+                    connection,
+                    settings,
+                    system: System::Sqlite,
+                };
+                run.apply(self).await
             }
             Connector::Postgres(server) => {
-                let connection = PostgresConnection::open(&server, settings).await?;
-                self.apply_on(connection.into_driver(), settings, System::Postgres)
-                    .await
+                let connection = PostgresConnection::open(&server, settings).await?.into_driver();
+                let run = Run {
+                    connection,
+                    settings,
+                    system: System::Postgres,
+                };
+                run.apply(self).await
             }
         }
     }
-
-    async fn apply_on<C: Connection + Migrate>(
-        &self,
-        mut connection: C,
-        settings: &DatabaseSettings,
-        system: System,
-    ) -> Result<(), Error> {
-        let explain = if system == System::Sqlite { explain_sqlite } else { postgres::explain };
-        let applied = self.apply_new(&mut connection, &settings.name, system).await;
-        let _ = connection.close().await;
-        let file = |number| self.0.get(&number).map_or("", |(name, _)| name.as_str());
-        let name = &settings.name;
-        applied.map_err(|error| match error {
-            MigrateError::Execute(error) => explain(settings, &error),
-            MigrateError::ExecuteMigration(error, number) => match explain(settings, &error) {
-                lost @ Error::Unreachable(_) => lost,
-                error => Error::Misconfigured(format!(
-                    "the migration `{}` of the database `{name}` has failed: {error}",
-                    file(number)
-                )),
-            },
-            MigrateError::VersionMismatch(number) => Error::Misconfigured(format!(
-                "the migration `{}` was changed after the database `{name}` got it; restore the file, and put the \
-                 change into a new one",
-                file(number)
-            )),
-            other => Error::Misconfigured(format!("the database `{name}` cannot be migrated: {other}")),
-        })
-    }
-
-    async fn apply_new(
-        &self,
-        connection: &mut impl Migrate,
-        database: &str,
-        system: System,
-    ) -> Result<(), MigrateError> {
-        if self.is_empty() {
-            return Ok(());
-        }
-        connection.lock().await?;
-        connection.ensure_migrations_table(MIGRATIONS_TABLE).await?;
-        let applied = connection.list_applied_migrations(MIGRATIONS_TABLE).await?;
-        let applied: HashSet<i64> = applied.iter().map(|migration| migration.version).collect();
-        for (name, migration) in self.0.values() {
-            if !applied.contains(&migration.version) {
-                tracing::info!(
-                    database,
-                    "applying the migration `{name}` to the database `{database}`"
-                );
-            }
-        }
-        let files = self
-            .0
-            .values()
-            .map(|(_, migration)| complete(migration.clone(), system));
-        let mut migrator = Migrator::with_migrations(files.collect());
-        // An older version of the application may be deployed again.
-        migrator.set_ignore_missing(true);
-        migrator.run_direct(None, connection, false).await
-    }
-}
-
-/// Adds what a file needs in its database. The checksum stays that of the file.
-fn complete(mut migration: Migration, system: System) -> Migration {
-    let text = migration.sql.as_str();
-    let completed = match system {
-        System::Sqlite => sqlite::store::complete_migration(text),
-        // Postgres runs several statements in one transaction.
-        System::Postgres if migration.no_tx => return migration,
-        System::Postgres => postgres::store::complete_migration(text),
-    };
-    migration.no_tx |= has_commit(text, system);
-    migration.sql = AssertSqlSafe(completed).into_sql_str();
-    migration
 }
 
 fn explain_sqlite(settings: &DatabaseSettings, error: &sqlx::Error) -> Error {

@@ -24,6 +24,8 @@ use crate::{Column, Error, Refusal, Rows, Statement, Value};
 
 /// The code of a prepared statement whose columns a migration has changed, and of unsupported features.
 const OUTDATED_STATEMENT: &str = "0A000";
+/// The codes of a prepared statement whose parameters no longer fit an operator or a column.
+const OUTDATED_PARAMETERS: [&str; 2] = ["42883", "42804"];
 const DISK_FULL: &str = "53100";
 
 pub(crate) struct PostgresConnection {
@@ -59,6 +61,8 @@ impl PostgresConnection {
                 )));
             }
         }
+        let kept_alive = store::keep_alive(&mut driver).await;
+        kept_alive.map_err(|error| explain(settings, &error))?;
         Ok(Self {
             checks_client: store::check_client(&mut driver).await.is_ok(),
             driver,
@@ -89,12 +93,13 @@ impl PostgresConnection {
         let mut outcome = self.fetch(settings, statement, parameters).await;
         // A migration may have changed the types of a prepared statement.
         let is_unsent = matches!(outcome, Err(Error::Parameter(_)));
-        if is_unsent || matches!(&outcome, Err(Error::Refused(refusal)) if refusal.code == OUTDATED_STATEMENT)
-        {
+        let is_outdated = |code: &str| code == OUTDATED_STATEMENT || OUTDATED_PARAMETERS.contains(&code);
+        if is_unsent || matches!(&outcome, Err(Error::Refused(refusal)) if is_outdated(&refusal.code)) {
             let cleared = self.driver.clear_cached_statements().await;
             cleared.map_err(|error| explain(settings, &error))?;
-            // An error of the server has ended a transaction, which only the handler can repeat.
-            if is_unsent || !self.is_in_transaction {
+            // An error of the server has ended a transaction, which only the handler can repeat. A procedure may have
+            // committed a part of its work.
+            if is_unsent || (!self.is_in_transaction && !statement.runs_procedure) {
                 outcome = Box::pin(self.fetch(settings, statement, parameters)).await;
             }
         }

@@ -4,6 +4,7 @@
 
 mod description;
 mod lexer;
+mod script;
 mod tables;
 
 use std::sync::Arc;
@@ -12,6 +13,7 @@ use protocol::limits::format_size;
 
 pub use description::Description;
 use lexer::{Lexer, Token};
+pub(crate) use script::Commits;
 
 use crate::migrations::MIGRATIONS_TABLE;
 use crate::{Error, System};
@@ -59,6 +61,8 @@ pub struct Statement {
     pub(crate) transaction: Option<TransactionChange>,
     /// False if it has a `;` before its end.
     pub(crate) is_single: bool,
+    /// True for `CALL` and `DO`.
+    pub(crate) runs_procedure: bool,
     names_migrations: bool,
 }
 
@@ -70,6 +74,7 @@ impl Statement {
             effect: Effect::None,
             transaction: None,
             is_single: true,
+            runs_procedure: false,
             names_migrations: false,
         };
         if text.len() > STATEMENT_BYTES_MAX {
@@ -91,6 +96,7 @@ impl Statement {
     }
 
     fn read_first_word(&mut self, token: &Token<'_>) {
+        self.runs_procedure |= token.is_any(&["CALL", "DO"]);
         if token.is_any(&BEGIN_WORDS) {
             self.transaction = Some(TransactionChange::Begins);
         } else if token.is_any(&COMMIT_WORDS) {
@@ -152,15 +158,6 @@ impl Statement {
         }
         Ok(())
     }
-}
-
-/// Returns true if one of the statements of a text is `COMMIT`.
-pub(crate) fn has_commit(text: &str, system: System) -> bool {
-    let tokens = Lexer::new(text, system);
-    tokens
-        .clone()
-        .zip(tokens.skip(1))
-        .any(|(before, token)| before.is(";") && token.is("COMMIT"))
 }
 
 pub(crate) fn check_parameter_count(needed: usize, given: usize) -> Result<(), Error> {

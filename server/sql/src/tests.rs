@@ -1,5 +1,7 @@
 //! Sessions with real SQLite files and a real Postgres server.
 
+mod migrations;
+
 use std::time::Duration;
 
 use messaging::conformance::servers::{self, Server};
@@ -7,8 +9,8 @@ use protocol::builtin::settings::DatabaseSettings;
 use tempfile::TempDir;
 use tokio::time::{sleep, timeout};
 
-use super::migrations::Migrations;
 use super::*;
+use crate::migrations::Migrations;
 
 fn settings(address: String) -> DatabaseSettings {
     DatabaseSettings {
@@ -285,33 +287,6 @@ async fn sqlite_notices_changed_columns_and_a_lost_file() {
 }
 
 #[tokio::test]
-async fn sqlite_migration_waits_for_writers_and_keeps_rows_that_refer_to_a_rebuilt_table() {
-    let (_folder, database) = sqlite().await;
-    let children = "BEGIN; CREATE TABLE c (id REFERENCES t ON DELETE CASCADE); INSERT INTO t VALUES (1, 'a');
-        INSERT INTO c VALUES (1); COMMIT; PRAGMA foreign_keys = on";
-    let rebuild =
-        "PRAGMA foreign_keys = off; CREATE TABLE n (id PRIMARY KEY); INSERT INTO n SELECT id FROM t;
-        DROP TABLE t; ALTER TABLE n RENAME TO t -- done";
-    let files = [("2_a.sql", children.as_bytes()), ("3_b.sql", rebuild.as_bytes())];
-    migrate(database.settings(), &files).await.unwrap();
-    let mut writer = Client::new(&database);
-    writer.ok("BEGIN IMMEDIATE").await;
-    let orphans = [("4_c.sql", &b"SELECT * FROM t; DELETE FROM t"[..])];
-    let (refused, _) = tokio::join!(migrate(database.settings(), &orphans), async {
-        sleep(Duration::from_millis(300)).await;
-        writer.ok("COMMIT").await
-    });
-    assert!(
-        refused.as_ref().unwrap_err().contains("violate a foreign key"),
-        "{refused:?}"
-    );
-    assert_eq!(
-        writer.value("SELECT count(*) FROM c JOIN t USING (id)").await,
-        Value::Integer(1)
-    );
-}
-
-#[tokio::test]
 async fn dropped_statements_of_sqlite_end_and_change_nothing() {
     let (_folder, database) = sqlite().await;
     let other_handler = Pools::default().open(database.settings());
@@ -349,42 +324,6 @@ async fn each_handler_has_its_own_connections() {
     tokio::time::resume();
     drop(first);
     second.ok("SELECT 1").await;
-}
-
-#[tokio::test]
-async fn migrations_run_once_and_name_their_problems() {
-    let (_folder, database) = sqlite().await;
-    let settings = database.settings();
-    let windows = (
-        "1_t.sql",
-        &b"\xef\xbb\xbfCREATE TABLE t (id bigint PRIMARY KEY,\r\nv text);"[..],
-    );
-    let second = ("V10__b.sql", &b"UPDATE t SET v = v || 'b';"[..]);
-    let first = ("2_a.up.sql", &b"INSERT INTO t VALUES (1, 'a');"[..]);
-    let files = [
-        windows,
-        second,
-        first,
-        ("2_a.down.sql", b"DROP TABLE t"),
-        ("README.md", b"#"),
-    ];
-    for _ in 0..2 {
-        migrate(settings, &files).await.unwrap();
-    }
-    for (file, named) in [
-        (("1_t.sql", &b"SELECT 1"[..]), "`1_t.sql` was changed"),
-        (
-            ("11_c.sql", b"DELETE FROM t; oops"),
-            "`11_c.sql` of the database `orders` has failed",
-        ),
-        (("12_d.sql", b"-- migrate:down\nDROP TABLE t"), "would run too"),
-        (("init.sql", b""), "has no number"),
-        (("10_c.sql", b""), "the same number"),
-    ] {
-        let error = migrate(settings, &[second, file]).await.unwrap_err();
-        assert!(error.contains(named), "{error}");
-    }
-    assert_eq!(Client::new(&database).value("SELECT v FROM t").await, text("ab"));
 }
 
 /// Returns types of Postgres, each with a literal and its value.
@@ -485,6 +424,7 @@ async fn postgres_values_equal_their_literals() {
     for (ty, value) in [
         ("int2", Value::Integer(1 << 15)),
         ("int8", Value::Float(1.0)),
+        ("float4", Value::Float(1e300)),
         ("uuid", text("a")),
     ] {
         let refused = client.run(&format!("SELECT $1::{ty}"), &[value]).await;
@@ -536,12 +476,15 @@ async fn postgres_session_leaves_nothing_on_its_connection() {
         client.ok(statement).await;
     }
     assert_ne!(client.value(state).await, clean);
+    assert_eq!(client.value("SHOW tcp_keepalives_idle").await, text("5"));
     drop(client);
     assert_eq!(
         Client::new(&database).value(state).await,
         clean,
         "the same connection is clean"
     );
+    let after_reset = Client::new(&database).value("SHOW tcp_keepalives_idle").await;
+    assert_eq!(after_reset, text("5"));
 }
 
 #[tokio::test]

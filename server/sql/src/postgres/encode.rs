@@ -32,7 +32,10 @@ fn scalar(value: &Value, ty: &DataType) -> Option<Vec<u8>> {
             scalar(&Value::Float(*number as f64), ty)?
         }
         (Value::Integer(number), DataType::Decimal) => decimal::encode(&number.to_string())?,
-        (Value::Float(number), DataType::Float32) => (*number as f32).to_be_bytes().into(),
+        (Value::Float(number), DataType::Float32) => {
+            let narrow = *number as f32;
+            (narrow.is_finite() == number.is_finite()).then(|| narrow.to_be_bytes().into())?
+        }
         (Value::Float(number), DataType::Float64) => number.to_be_bytes().into(),
         (Value::Float(number), DataType::Decimal) => decimal::encode(&number.to_string())?,
         (Value::Text(text), DataType::Decimal) => decimal::encode(text)?,

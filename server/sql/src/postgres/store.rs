@@ -10,11 +10,22 @@ macro_rules! check_client {
     };
 }
 
+/// Lets the server end the session of a lost machine, and so its locks, after 20 s. Its default is two hours.
+macro_rules! keep_alive {
+    () => {
+        "SET tcp_keepalives_idle = 5; SET tcp_keepalives_interval = 5; SET tcp_keepalives_count = 3; \
+         SET tcp_user_timeout = 20000;"
+    };
+}
+
 /// `DISCARD ALL` without the prepared statements and their plans.
 macro_rules! reset {
     () => {
-        "SET SESSION AUTHORIZATION DEFAULT; RESET ALL; CLOSE ALL; UNLISTEN *; \
-         SELECT pg_catalog.pg_advisory_unlock_all(); DISCARD TEMP; DISCARD SEQUENCES;"
+        concat!(
+            "SET SESSION AUTHORIZATION DEFAULT; RESET ALL; CLOSE ALL; UNLISTEN *; \
+             SELECT pg_catalog.pg_advisory_unlock_all(); DISCARD TEMP; DISCARD SEQUENCES;",
+            keep_alive!()
+        )
     };
 }
 
@@ -31,6 +42,10 @@ const PRIVILEGE: &str = "
     FROM pg_catalog.pg_roles
     WHERE pg_has_role(session_user, oid, 'MEMBER')";
 
+pub(super) async fn keep_alive(connection: &mut PgConnection) -> sqlx::Result<()> {
+    connection.execute(keep_alive!()).await.map(|_| ())
+}
+
 pub(super) async fn check_client(connection: &mut PgConnection) -> sqlx::Result<()> {
     connection.execute(check_client!()).await.map(|_| ())
 }
@@ -46,6 +61,9 @@ pub(super) async fn privilege(connection: &mut PgConnection) -> sqlx::Result<Opt
 }
 
 /// Returns a migration that restores the settings. A dump empties `search_path`, which sqlx needs for its own table.
-pub(crate) fn complete_migration(text: &str) -> String {
-    format!("{text}\n; RESET ALL")
+///
+/// All statements on a table wait behind one that waits for its lock. So a migration that can be repeated gives up soon.
+pub(crate) fn complete_migration(text: &str, is_repeatable: bool) -> String {
+    let limit = if is_repeatable { "SET LOCAL lock_timeout = 500;" } else { "" };
+    format!("{limit}{text}\n; RESET ALL; {}", keep_alive!())
 }

@@ -1,0 +1,187 @@
+//! Migrations that succeed, fail and wait.
+
+use sqlx::{AssertSqlSafe, Connection as _, Executor as _};
+
+use super::*;
+
+#[tokio::test]
+async fn sqlite_migration_waits_for_writers_and_keeps_rows_that_refer_to_a_rebuilt_table() {
+    let (_folder, database) = sqlite().await;
+    let children = "BEGIN; CREATE TABLE c (id REFERENCES t ON DELETE CASCADE); INSERT INTO t VALUES (1, 'a');
+        INSERT INTO c VALUES (1); COMMIT; PRAGMA foreign_keys = on";
+    let rebuild =
+        "PRAGMA foreign_keys = off; CREATE TABLE n (id PRIMARY KEY); INSERT INTO n SELECT id FROM t;
+        DROP TABLE t; ALTER TABLE n RENAME TO t -- done";
+    let files = [("2_a.sql", children.as_bytes()), ("3_b.sql", rebuild.as_bytes())];
+    migrate(database.settings(), &files).await.unwrap();
+    let mut writer = Client::new(&database);
+    writer.ok("BEGIN IMMEDIATE").await;
+    let orphans = [("4_c.sql", &b"SELECT * FROM t; DELETE FROM t"[..])];
+    let (refused, _) = tokio::join!(migrate(database.settings(), &orphans), async {
+        sleep(Duration::from_millis(300)).await;
+        writer.ok("COMMIT").await
+    });
+    assert!(
+        refused.as_ref().unwrap_err().contains("violate a foreign key"),
+        "{refused:?}"
+    );
+    assert_eq!(
+        writer.value("SELECT count(*) FROM c JOIN t USING (id)").await,
+        Value::Integer(1)
+    );
+}
+
+#[tokio::test]
+async fn migrations_run_once_and_name_their_problems() {
+    let (_folder, database) = sqlite().await;
+    let settings = database.settings();
+    let windows = (
+        "1_t.sql",
+        &b"\xef\xbb\xbfCREATE TABLE t (id bigint PRIMARY KEY,\r\nv text);"[..],
+    );
+    let second = ("V10__b.sql", &b"UPDATE t SET v = v || 'b';"[..]);
+    let first = ("2_a.up.sql", &b"INSERT INTO t VALUES (1, 'a');"[..]);
+    let files = [
+        windows,
+        second,
+        first,
+        ("2_a.down.sql", b"DROP TABLE t"),
+        ("README.md", b"#"),
+    ];
+    for _ in 0..2 {
+        migrate(settings, &files).await.unwrap();
+    }
+    for (file, named) in [
+        (("1_t.sql", &b"SELECT 1"[..]), "`1_t.sql` was changed"),
+        (
+            ("11_c.sql", b"DELETE FROM t; oops"),
+            "`11_c.sql` of the database `orders` has failed",
+        ),
+        (("12_d.sql", b"-- migrate:down\nDROP TABLE t"), "would run too"),
+        (("init.sql", b""), "has no number"),
+        (("10_c.sql", b""), "the same number"),
+    ] {
+        let error = migrate(settings, &[second, file]).await.unwrap_err();
+        assert!(error.contains(named), "{error}");
+    }
+    assert_eq!(Client::new(&database).value("SELECT v FROM t").await, text("ab"));
+}
+
+/// Runs a statement as an operator would.
+async fn run_by_hand(database: &Database, text: &str) {
+    let (address, text) = (&database.settings().address, AssertSqlSafe(text.to_owned()));
+    if database.system() == System::Sqlite {
+        let connection = sqlx::SqliteConnection::connect(address).await;
+        connection.unwrap().execute(text).await.unwrap();
+    } else {
+        let connection = sqlx::PgConnection::connect(address).await;
+        connection.unwrap().execute(text).await.unwrap();
+    }
+}
+
+/// Checks that each form of a file takes effect at most once. `fault` fails, at the latest at the end of a file.
+async fn check_failed_files(database: &Database, fault: &str) {
+    let add = "UPDATE t SET id = id + 1;";
+    let id = async || Client::new(database).value("SELECT id FROM t").await;
+    Client::new(database).ok("INSERT INTO t VALUES (0, 'a')").await;
+    let apply = async |text: &str| migrate(database.settings(), &[("2_a.sql", text.as_bytes())]).await;
+    for text in [
+        format!("{add} {fault}"),
+        format!("BEGIN; {add} {fault} COMMIT;"),
+        format!("BEGIN TRANSACTION; {add} {fault} END TRANSACTION;"),
+    ] {
+        let error = apply(&text).await.unwrap_err();
+        assert!(error.contains("has failed") && !error.contains("undo"), "{error}");
+        assert_eq!(id().await, Value::Integer(0), "{text}");
+    }
+    let in_parts = format!("BEGIN; {add} COMMIT; BEGIN; DROP TABLE missing; COMMIT;");
+    for text in [format!("-- no-transaction\n{in_parts}"), in_parts] {
+        for _ in 0..2 {
+            let error = apply(&text).await.unwrap_err();
+            assert_eq!(id().await, Value::Integer(1), "{text}");
+            assert!(
+                error.contains("`2_a.sql`") && error.contains("undo that"),
+                "{error}"
+            );
+        }
+        let error = apply(&text).await.unwrap_err();
+        let advice = error.split('`').find(|part| part.starts_with("DELETE")).unwrap();
+        run_by_hand(database, &format!("UPDATE t SET id = 0; {advice}")).await;
+    }
+    for _ in 0..2 {
+        apply(&format!("BEGIN; {add} COMMIT; {add}")).await.unwrap();
+        assert_eq!(id().await, Value::Integer(2));
+    }
+}
+
+#[tokio::test]
+async fn sqlite_never_repeats_a_part_of_a_failed_file() {
+    let (_folder, database) = sqlite().await;
+    let orphan = "CREATE TABLE c (id REFERENCES t); INSERT INTO c VALUES (9);";
+    check_failed_files(&database, orphan).await;
+}
+
+#[tokio::test]
+#[ignore = "needs postgres"]
+async fn postgres_never_repeats_a_part_of_a_failed_file() {
+    let (_server, database) = postgres().await;
+    check_failed_files(&database, "DROP TABLE missing;").await;
+    Client::new(&database).ok("INSERT INTO t VALUES (3, 'a')").await;
+    // The failure leaves an invalid index, which a second run would take for a complete one.
+    let index = b"-- no-transaction\nCREATE UNIQUE INDEX CONCURRENTLY IF NOT EXISTS i ON t (v)";
+    for _ in 0..2 {
+        let outcome = migrate(database.settings(), &[("3_index.sql", index)]).await;
+        assert!(outcome.unwrap_err().contains("undo that"));
+    }
+}
+
+#[tokio::test]
+async fn file_with_windows_line_ends_that_sqlx_has_applied_is_unchanged() {
+    let (_folder, database) = sqlite().await;
+    let files = tempfile::tempdir().unwrap();
+    let (name, text) = ("2_a.sql", b"INSERT INTO t\r\nVALUES (1, 'a');\r\n");
+    std::fs::write(files.path().join(name), text).unwrap();
+    let mut migrator = sqlx::migrate::Migrator::new(files.path()).await.unwrap();
+    let mut connection = sqlx::SqliteConnection::connect(&database.settings().address)
+        .await
+        .unwrap();
+    migrator
+        .set_ignore_missing(true)
+        .run(&mut connection)
+        .await
+        .unwrap();
+    migrate(database.settings(), &[(name, text)]).await.unwrap();
+}
+
+#[tokio::test]
+#[ignore = "needs postgres"]
+async fn postgres_serves_reads_while_a_migration_waits_and_then_uses_the_new_types() {
+    let (server, database) = postgres().await;
+    let id = [text("a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11")];
+    let (mut client, query) = (Client::new(&database), "SELECT id FROM t WHERE v = $1");
+    client.run(query, &id).await.unwrap();
+    let mut dump = Client(administrator(&server), System::Postgres);
+    dump.ok("BEGIN").await;
+    dump.ok("LOCK t IN ACCESS SHARE MODE").await;
+    let change = [(
+        "2_uuid.sql",
+        &b"ALTER TABLE t ALTER v TYPE uuid USING v::uuid"[..],
+    )];
+    let reads = async {
+        while dump
+            .value("SELECT count(*) FROM pg_locks WHERE NOT granted")
+            .await
+            != Value::Integer(1)
+        {
+            sleep(Duration::from_millis(20)).await;
+        }
+        client.run(query, &id).await.unwrap();
+        dump.ok("COMMIT").await;
+    };
+    let both = async { tokio::join!(migrate(database.settings(), &change), reads).0 };
+    timeout(Duration::from_secs(60), Box::pin(both))
+        .await
+        .unwrap()
+        .unwrap();
+    client.run(query, &id).await.unwrap();
+}
