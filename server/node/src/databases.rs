@@ -4,17 +4,19 @@
 //! version is deployed without it, and the migrations run as soon as it answers.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::fs;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use cleave_core::atomic_file;
 use cleave_core::rejection::Rejection;
 use cleave_core::shutdown::Tasks;
 use cleave_sql::Error;
 use cleave_sql::migrations::Migrations;
-use protocol::DatabaseName;
 use protocol::builtin::settings::DatabaseSettings;
+use protocol::{DatabaseName, HandlerName};
 use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
@@ -29,7 +31,9 @@ const RETRY_PAUSE: Duration = Duration::from_millis(500);
 /// The databases of all handlers.
 pub(crate) struct Databases {
     databases: BTreeMap<DatabaseName, Arc<Database>>,
-    retries: Tasks,
+    /// Folder with a file for each handler, which has the hash of its last migrated version.
+    migrated: PathBuf,
+    tasks: Tasks,
 }
 
 struct Database {
@@ -42,7 +46,7 @@ struct Database {
 }
 
 impl Databases {
-    pub(crate) fn new(config: &Config, settings: Vec<DatabaseSettings>, retries: Tasks) -> Self {
+    pub(crate) fn new(config: &Config, data: &Path, settings: Vec<DatabaseSettings>, tasks: Tasks) -> Self {
         let database = |settings: DatabaseSettings| {
             let name = DatabaseName::parse(&settings.name).ok()?;
             let database = Database {
@@ -55,7 +59,8 @@ impl Databases {
         };
         Self {
             databases: settings.into_iter().filter_map(database).collect(),
-            retries,
+            migrated: data.join("migrated"),
+            tasks,
         }
     }
 
@@ -66,7 +71,7 @@ impl Databases {
         is_replacement: bool,
     ) -> Result<(), Rejection> {
         for database in names.iter().filter_map(|name| self.databases.get(name)) {
-            match database.migrate().await {
+            match self.migrate_to_the_end(database).await {
                 Ok(()) => {}
                 Err(Error::Unreachable(reason)) if !is_replacement || database.migrations.is_none() => {
                     self.migrate_later(database, &reason);
@@ -82,6 +87,34 @@ impl Databases {
             }
         }
         Ok(())
+    }
+
+    /// Remembers across restarts that the databases were ready for a version of a handler.
+    pub(crate) fn record_migrated(&self, name: &HandlerName, hash: &str) {
+        let file = self.migrated.join(name.as_str());
+        let written =
+            fs::create_dir_all(&self.migrated).and_then(|()| atomic_file::write(&file, hash.as_bytes()));
+        if let Err(error) = written {
+            tracing::warn!("cannot write `{}`: {error}", file.display());
+        }
+    }
+
+    /// Returns true if this is the last version of a handler for which the databases were ready.
+    pub(crate) fn has_served(&self, name: &HandlerName, hash: &str) -> bool {
+        fs::read_to_string(self.migrated.join(name.as_str())).is_ok_and(|last| last == hash)
+    }
+
+    /// Migrates in a task, because a file without a transaction must not stop when its deployment is given up.
+    async fn migrate_to_the_end(&self, database: &Arc<Database>) -> Result<(), Error> {
+        let database = Arc::clone(database);
+        let migrated =
+            (self.tasks.token()).run_until_cancelled_owned(async move { database.migrate().await });
+        let outcome = self.tasks.spawn("migrations", migrated).await;
+        outcome.ok().flatten().flatten().unwrap_or_else(|| {
+            Err(Error::Misconfigured(
+                "the migrations were interrupted; see the node's log".to_owned(),
+            ))
+        })
     }
 
     fn migrate_later(&self, database: &Arc<Database>, reason: &str) {
@@ -101,10 +134,8 @@ impl Databases {
                 return database.is_awaited.store(false, Ordering::Relaxed);
             }
         };
-        self.retries.spawn(
-            "migrations",
-            self.retries.token().run_until_cancelled_owned(retry),
-        );
+        self.tasks
+            .spawn("migrations", self.tasks.token().run_until_cancelled_owned(retry));
     }
 }
 
@@ -122,7 +153,7 @@ impl Database {
         let applied = timeout(MIGRATION_TIMEOUT, Box::pin(migrations.apply(&self.settings))).await;
         applied.unwrap_or_else(|_| {
             Err(Error::Misconfigured(format!(
-                "the migrations of the database `{name}` did not end within {} minutes; apply them with `sqlx migrate run`",
+                "the migrations of the database `{name}` did not end within {} minutes; end what holds their locks, or apply them by hand",
                 MIGRATION_TIMEOUT.as_secs() / 60
             )))
         })

@@ -1,6 +1,7 @@
 //! `Handlers`: the components in the handlers directory, loaded for placement and the API.
 //!
-//! Each file loads in a task of its own, see `loading.rs`. After each change, all imports are resolved again.
+//! Each file loads in a task of its own, see `loading.rs`, and its databases migrate after all checks, see
+//! `migration.rs`. After each change, all imports are resolved again.
 //!
 //! If a new file is rejected or incompatible with its callers, the previous version stays active. A file whose name
 //! cannot be a handler name is listed as rejected, under a similar valid name.
@@ -9,6 +10,7 @@ mod canaries;
 mod delivery;
 mod describe;
 mod loading;
+mod migration;
 pub(crate) mod public;
 mod stop;
 mod upload;
@@ -38,6 +40,7 @@ use super::grpc_services::GrpcServices;
 use super::local_node::LocalNode;
 use crate::config::{Config, EdgeName, EdgeRule};
 use loading::{Loading, READS_MAX};
+use migration::Migration;
 use public::PublicInterfaces;
 
 /// A component that can be served.
@@ -63,7 +66,8 @@ struct Entry {
     version: Option<Version>,
     /// Version in the directory that cannot replace the active one yet.
     pending_version: Option<Version>,
-    /// Reason why the current file cannot be used.
+    migration: Migration,
+    /// Reason why the current file cannot be used, or why the migrations at the start have failed.
     rejection: Option<Rejection>,
     /// True if the user stopped the handler.
     is_stopped: bool,
@@ -85,6 +89,8 @@ struct HandlerTable {
     /// Files whose names cannot be handler names, with the reason.
     invalid_file_names: BTreeMap<String, Rejection>,
     resolution: Resolution,
+    /// Handlers and hashes of pending versions whose migrations are to be started.
+    due_migrations: Vec<(HandlerName, String)>,
     /// Last known provider of each import, kept after the provider was removed.
     last_providers: BTreeMap<(HandlerName, InterfaceName), HandlerName>,
 }
@@ -134,9 +140,32 @@ impl HandlerTable {
         last_providers.extend(resolution.served_by.clone());
     }
 
-    /// Activates all pending versions that are compatible with their callers, in one step.
+    /// Asks for the migrations of the pending versions that are not `refused`. Returns these versions, without the ones
+    /// that need a version whose databases are not migrated yet.
+    fn migrated_versions(
+        &mut self,
+        refused: &BTreeMap<HandlerName, Rejection>,
+        config: &Config,
+    ) -> Artifacts {
+        let mut migrated = self.pending_versions();
+        migrated.retain(|name, artifact| {
+            let entry = self.entries.get_mut(name).filter(|_| !refused.contains_key(name));
+            let Some(entry) = entry else { return false };
+            if entry.migration == Migration::Waiting {
+                entry.migration = Migration::Running;
+                self.due_migrations.push((name.clone(), artifact.hash.clone()));
+            }
+            entry.migration == Migration::Done
+        });
+        let too_early = self.incompatible_versions(&migrated, config);
+        migrated.retain(|name, _| !too_early.contains_key(name));
+        migrated
+    }
+
+    /// Activates all pending versions that are compatible with their callers and have their migrations, in one step.
     fn activate_compatible(&mut self, config: &Config, event_log: &EventLog) {
         let mut refused = self.incompatible_versions(&self.pending_versions(), config);
+        let migrated = self.migrated_versions(&refused, config);
         for (name, entry) in &mut self.entries {
             let Some(newer) = entry.pending_version.take() else {
                 continue;
@@ -144,7 +173,7 @@ impl HandlerTable {
             let rejection = refused.remove(name);
             let version = newer.short_hash();
             match &rejection {
-                None => {
+                None if migrated.contains_key(name) => {
                     tracing::info!(handler = %name, version, "handler `{name}` has a new version");
                     event_log.record_handler(
                         name,
@@ -157,9 +186,9 @@ impl HandlerTable {
                     let text = format!("version {version} cannot replace the running version: {reason}");
                     event_log.record_handler(name, EventKind::HandlerRefused, text);
                 }
-                Some(_) => {}
+                _ => {}
             }
-            if rejection.is_none() {
+            if migrated.contains_key(name) {
                 entry.version = Some(newer);
             } else {
                 entry.pending_version = Some(newer);

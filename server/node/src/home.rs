@@ -291,7 +291,7 @@ impl Home {
             Arc::clone(&config),
             clock.clone(),
             Arc::clone(&cluster.nodes.event_log),
-            Databases::new(&config, databases, background_tasks.clone()),
+            Databases::new(&config, data, databases, background_tasks.clone()),
             public,
         ));
         let home = Arc::new(Self {

@@ -46,6 +46,7 @@ mod logs;
 mod machines;
 mod mcp;
 mod message_consumers;
+mod migrations;
 mod names;
 mod openapi;
 mod otlp;

@@ -17,7 +17,7 @@ use protocol::api::event_log::EventKind;
 use tokio::task::spawn_blocking;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::{Handlers, Version, configured_terms};
+use super::{Handlers, Migration, Version, configured_terms};
 
 /// Interval at which subscribers are notified of the progress.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
@@ -69,14 +69,18 @@ impl Handlers {
 
     /// Loads a file, and activates its version if its callers can use it.
     pub(crate) async fn finish_load(&self, load: FileLoad) {
-        let loaded = self.load(&load.path, &load.name, Some(&load));
+        let loaded = async {
+            let version = self.load(&load.path, &load.name, Some(&load)).await?;
+            let failure = self.migrate_for_file(&load.name, &version).await?;
+            Ok((version, failure))
+        };
         let loaded = load.replaced.run_until_cancelled(loaded).await;
         if let Some(outcome) = loaded {
             self.record_load_result(&load, outcome);
         }
     }
 
-    /// Loads a version without activating it. `listed` is the load whose progress is shown.
+    /// Loads a version without migrating its databases or activating it. `listed` is the load whose progress is shown.
     pub(super) async fn load(
         &self,
         path: &Path,
@@ -99,11 +103,7 @@ impl Handlers {
         };
         let accepted = compiled.unwrap_or_else(|| Err(unexpected_failure()))?;
         let artifact = &accepted.artifact;
-        let databases = terms.grants.databases.clone();
         self.runtime.try_start(name, artifact, terms).await?;
-        let is_replacement =
-            (self.table.read().entries.get(name)).is_some_and(|entry| entry.version.is_some());
-        self.databases.prepare(&databases, is_replacement).await?;
         Ok(Version {
             accepted: Arc::new(accepted),
             since_unix_ms: self.clock.now_ms(),
@@ -144,8 +144,9 @@ impl Handlers {
         }
     }
 
-    /// Records the result of a load, unless another load has replaced it.
-    fn record_load_result(&self, load: &FileLoad, outcome: Result<Version, Rejection>) {
+    /// Records the result of a load, unless another load has replaced it. A version comes with the failure of its
+    /// migrations if it serves in spite of that.
+    fn record_load_result(&self, load: &FileLoad, outcome: Result<(Version, Option<Rejection>), Rejection>) {
         let name = &load.name;
         let mut table = self.table.write();
         let entry = table.entries.get_mut(name);
@@ -156,20 +157,29 @@ impl Handlers {
         entry.loading = None;
         entry.pending_version = None;
         entry.rejection = None;
+        entry.migration = Migration::Done;
         match (outcome, &entry.version) {
             // The file is the active version again.
-            (Ok(version), Some(serving)) if serving.artifact().hash == version.artifact().hash => {}
-            (Ok(version), Some(_)) => entry.pending_version = Some(version),
-            (Ok(version), None) => {
+            (Ok((version, _)), Some(serving)) if serving.artifact().hash == version.artifact().hash => {}
+            (Ok((version, _)), Some(_)) => {
+                if !self.config.grants(name).databases.is_empty() {
+                    entry.migration = Migration::Waiting;
+                }
+                entry.pending_version = Some(version);
+            }
+            (Ok((version, failure)), None) => {
+                if let Some(failure) = &failure {
+                    tracing::warn!(handler = %name, "`{name}` serves as before, but {failure}");
+                    entry.migration = Migration::FailedAtStart;
+                }
+                entry.rejection = failure;
                 let text = format!("version {} deployed", version.short_hash());
                 self.event_log
                     .record_handler(name, EventKind::HandlerServes, text);
                 entry.version = Some(version);
             }
             (Err(rejection), _) => {
-                tracing::warn!(handler = %name, "`{name}.wasm` is rejected: {rejection}");
-                self.event_log
-                    .record_handler(name, EventKind::HandlerRefused, rejection.to_string());
+                self.log_rejection(name, &rejection);
                 entry.rejection = Some(rejection);
             }
         }

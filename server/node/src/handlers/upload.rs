@@ -19,8 +19,8 @@ impl Drop for TemporaryFile {
 }
 
 impl Handlers {
-    /// Checks that a component could replace the handler's current version, and writes it to `folder`. A rejected
-    /// upload changes nothing there. Returns the version.
+    /// Checks that a component could replace the handler's current version, migrates its databases, and writes it
+    /// to `folder`. A rejected upload changes nothing there. Returns the version.
     pub(crate) async fn upload(
         &self,
         folder: &Path,
@@ -29,6 +29,11 @@ impl Handlers {
     ) -> Result<String, Rejection> {
         let (version, temporary) = self.load_bytes(folder, name, bytes).await?;
         self.check_replaces(name, &version)?;
+        let is_replacement = self.version(name).is_some();
+        (self
+            .databases
+            .prepare(&self.config.grants(name).databases, is_replacement))
+        .await?;
         let renamed = tokio::fs::rename(&temporary.0, folder.join(format!("{name}.wasm"))).await;
         renamed.map_err(|error| write_rejection(folder, name, &error))?;
         Ok(version.short_hash().to_owned())

@@ -63,9 +63,23 @@ impl Home {
             tokio::select! {
                 biased;
                 () = token.cancelled() => return,
-                () = self.handlers.switched() => self.publish_loaded(),
+                () = self.handlers.switched() => {
+                    self.start_migrations();
+                    self.publish_loaded();
+                }
                 changed = folder.changed() => self.load_files(changed),
             }
+        }
+    }
+
+    /// Migrates for each new version that has passed its checks, in a task of its own.
+    fn start_migrations(self: &Arc<Self>) {
+        for (name, hash) in self.handlers.take_due_migrations() {
+            let home = Arc::clone(self);
+            self.listener_tasks.spawn("migrate", async move {
+                let migrated = home.handlers.migrate_for_pending(&name, &hash);
+                home.listener_tasks.token().run_until_cancelled(migrated).await;
+            });
         }
     }
 

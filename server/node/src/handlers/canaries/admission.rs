@@ -33,16 +33,16 @@ impl Handlers {
         settings: &CanarySettings,
     ) -> Result<(), Rejection> {
         let rule = (settings.rule()).map_err(|reason| Rejection::new(reason, "correct the rule"))?;
-        // Before the compilation, and again after it, because the handler can change meanwhile.
+        // Before the compilation, and again after it and after the migrations, because the handler can change meanwhile.
         let stable = self.stable_version(&self.table.read(), name)?;
         self.sticky_key(name, stable.artifact(), settings.sticky.as_deref())?;
         let (version, _) = self.load_bytes(folder, name, &file).await?;
+        self.check_canary(&self.table.read(), name, &version)?;
+        self.migrate_for_replacement(name).await?;
         // The lock for writing keeps a second canary out.
         let table = self.table.write();
-        let stable = self.stable_version(&table, name)?;
+        let stable = self.check_canary(&table, name, &version)?;
         let (sticky, key) = self.sticky_key(name, stable.artifact(), settings.sticky.as_deref())?;
-        check_exports(stable.artifact(), version.artifact())?;
-        self.check_imports(&table, name, version.artifact())?;
         let release = Release {
             route: CanaryRoute {
                 handler: name.clone(),
@@ -70,6 +70,19 @@ impl Handlers {
         self.canaries.lock().insert(name.clone(), release);
         self.switched.notify_one();
         Ok(())
+    }
+
+    /// Returns the stable version if a canary can run beside it.
+    fn check_canary(
+        &self,
+        table: &HandlerTable,
+        name: &HandlerName,
+        canary: &Version,
+    ) -> Result<Version, Rejection> {
+        let stable = self.stable_version(table, name)?;
+        check_exports(stable.artifact(), canary.artifact())?;
+        self.check_imports(table, name, canary.artifact())?;
+        Ok(stable)
     }
 
     /// Returns the active version of a handler that can get a canary.

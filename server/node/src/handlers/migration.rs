@@ -1,0 +1,110 @@
+//! The step of a deployment between its checks and the switch: the migration of the handler's databases.
+//!
+//! A version that is refused has changed no database. A version that has served serves again after a restart, even if
+//! the migrations for a later one fail.
+
+use cleave_core::rejection::Rejection;
+use protocol::HandlerName;
+use protocol::api::event_log::EventKind;
+
+use super::{Handlers, Version};
+
+impl Handlers {
+    /// Checks and migrates the databases of a handler that has a version in service.
+    pub(super) async fn migrate_for_replacement(&self, name: &HandlerName) -> Result<(), Rejection> {
+        self.databases
+            .prepare(&self.config.grants(name).databases, true)
+            .await
+    }
+
+    /// Migrates for a loaded file, unless it first has to be checked against the callers of another version. Returns a
+    /// failure that does not keep the version from serving.
+    pub(super) async fn migrate_for_file(
+        &self,
+        name: &HandlerName,
+        version: &Version,
+    ) -> Result<Option<Rejection>, Rejection> {
+        let (active, hash) = (self.version(name), &version.artifact().hash);
+        if active
+            .as_ref()
+            .is_some_and(|active| active.artifact().hash != *hash)
+        {
+            return Ok(None);
+        }
+        let databases = self.config.grants(name).databases;
+        match self.databases.prepare(&databases, active.is_some()).await {
+            Ok(()) => self.record_migrated(name, hash),
+            Err(failure) if active.is_none() && self.databases.has_served(name, hash) => {
+                return Ok(Some(failure));
+            }
+            Err(rejection) => return Err(rejection),
+        }
+        Ok(None)
+    }
+
+    /// Returns the pending versions that fit their callers, and wait only for migrations. Each is returned once.
+    pub(crate) fn take_due_migrations(&self) -> Vec<(HandlerName, String)> {
+        std::mem::take(&mut self.table.write().due_migrations)
+    }
+
+    /// Migrates for the pending version with a hash, and then activates it together with those that wait for it.
+    pub(crate) async fn migrate_for_pending(&self, name: &HandlerName, hash: &str) {
+        let outcome = self.migrate_for_replacement(name).await;
+        if outcome.is_ok() {
+            self.record_migrated(name, hash);
+        }
+        let mut table = self.table.write();
+        let Some(entry) = table.entries.get_mut(name) else {
+            return;
+        };
+        if (entry.pending_version.as_ref()).is_none_or(|pending| pending.artifact().hash != hash) {
+            return;
+        }
+        match outcome {
+            Ok(()) => entry.migration = Migration::Done,
+            Err(rejection) => {
+                self.log_rejection(name, &rejection);
+                (entry.pending_version, entry.rejection) = (None, Some(rejection));
+            }
+        }
+        self.resolve_table(&mut table);
+        drop(table);
+        self.notify_changed();
+        self.notify_switched();
+    }
+
+    pub(super) fn log_rejection(&self, name: &HandlerName, rejection: &Rejection) {
+        tracing::warn!(handler = %name, "`{name}.wasm` is rejected: {rejection}");
+        (self.event_log).record_handler(name, EventKind::HandlerRefused, rejection.to_string());
+    }
+
+    /// Records that the databases of a handler have all migrations, which ends the warnings of their other handlers.
+    fn record_migrated(&self, name: &HandlerName, hash: &str) {
+        let databases = self.config.grants(name).databases;
+        if databases.is_empty() {
+            return;
+        }
+        let mut table = self.table.write();
+        for (other, entry) in &mut table.entries {
+            let is_repaired =
+                || (self.config.grants(other).databases.iter()).all(|one| databases.contains(one));
+            if entry.migration == Migration::FailedAtStart && is_repaired() {
+                (entry.migration, entry.rejection) = (Migration::Done, None);
+            }
+        }
+        drop(table);
+        self.databases.record_migrated(name, hash);
+    }
+}
+
+/// How far the databases are ready for the latest version of a handler.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Migration {
+    /// The version does not fit its callers yet.
+    Waiting,
+    Running,
+    #[default]
+    Done,
+    /// It serves without the new migrations.
+    FailedAtStart,
+}
