@@ -196,7 +196,12 @@ impl PolicyApi for HomePolicies {
             loop {
                 // Resolved each time, because handlers and policies can change again meanwhile.
                 let wanted = self.for_nodes(self.resolve());
-                if *applied.borrow_and_update() == wanted || applied.changed().await.is_err() {
+                let is_applied = {
+                    // Canaries come with the placement.
+                    let applied = applied.borrow_and_update();
+                    (applied.defaults, &applied.edges) == (wanted.defaults, &wanted.edges)
+                };
+                if is_applied || applied.changed().await.is_err() {
                     return;
                 }
             }

@@ -137,6 +137,8 @@ fn no_call_fails_during_start_rollback_and_promotion() {
             };
             let start = ["start", "price", &files.path("two"), "--share", "100%"];
             step(&start, 2);
+            let policy = ["policy", "set", "front -> test:canary/price", "--breaker"];
+            cleave(&[&policy[..], &["--server", &home.url()]].concat()).ok();
             step(&["share", "price", "0%"], 1);
             step(&["share", "price", "100%"], 2);
             step(&["rollback", "price"], 1);
