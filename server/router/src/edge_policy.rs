@@ -60,11 +60,15 @@ impl Router {
     ) -> ReplyFuture<'a> {
         boxed_in_place(|| async move {
             let edge = route.policy.as_deref().expect("the caller has checked it");
-            let mut retries = 0;
+            let (mut retries, mut last_error) = (0, None);
             loop {
                 let admitted = route.counters.policy_state().admit(&edge.policy, Instant::now);
                 let error = match admitted {
-                    Err(refusal) => self.refuse(&call, &route, refusal),
+                    Err(refusal) => {
+                        let refused = self.refuse(&call, &route, refusal);
+                        // "Was not sent" would be wrong after an attempt that may have run.
+                        last_error.take().unwrap_or(refused)
+                    }
                     Ok(admission) => {
                         let outcome = self
                             .send_attempt(&call, &route, bound_route, admission, retries)
@@ -93,7 +97,7 @@ impl Router {
                     NextStep::Retry(pause) => tokio::time::sleep(pause).await,
                     step => return self.fall_back(call, edge, step, error).await,
                 }
-                retries += 1;
+                (retries, last_error) = (retries + 1, Some(error));
             }
         })
     }

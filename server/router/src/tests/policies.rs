@@ -206,6 +206,24 @@ async fn breaker_opens_for_failures_but_not_for_errors_of_the_handler() {
 }
 
 #[tokio::test]
+async fn call_whose_retry_is_refused_has_the_error_of_its_attempt() {
+    let policy = EdgePolicy {
+        rate_limit: Some(RateLimit {
+            calls: 1,
+            period_ms: 600_000,
+            burst: 1,
+        }),
+        idempotent: vec!["send".to_owned()],
+        retries: 2,
+        ..EdgePolicy::default()
+    };
+    let harness = Harness::with_policy(policy, &[("email", answering(Err(ErrorCode::Trapped)))]);
+    let error = harness.call(call(false)).await.unwrap_err();
+    assert_eq!((error.code, error.unsent), (ErrorCode::Trapped, false));
+    assert_eq!(harness.status().decisions.rate_limited, 1);
+}
+
+#[tokio::test]
 async fn rate_limit_and_missing_callee_lead_to_the_fallback() {
     let policy = EdgePolicy {
         rate_limit: Some(RateLimit {

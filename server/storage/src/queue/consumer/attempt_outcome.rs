@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use cleave_core::dispatch::Reply;
+use cleave_core::policy::did_not_run;
 use cleave_core::telemetry::redact_error;
 use messaging::Lease;
 use protocol::api::queues::LastError;
-use protocol::{CallError, ErrorCode, FunctionPath, SpanStatus};
+use protocol::{CallError, FunctionPath, SpanStatus};
 
 use super::attempt_context::AttemptContext;
 
@@ -47,9 +48,7 @@ impl AttemptOutcome {
                 Self::Failed(error, SpanStatus::Err)
             }
             Ok(_) => Self::Done,
-            Err(error)
-                if error.unsent || matches!(error.code, ErrorCode::NotFound | ErrorCode::Overloaded) =>
-            {
+            Err(error) if did_not_run(&error, lease.handler.as_ref().unwrap_or(&lease.caller)) => {
                 Self::Unavailable(error)
             }
             Err(error) => Self::from_call_error(error),

@@ -362,6 +362,18 @@ async fn unavailable_handler_uses_no_tries() {
 }
 
 #[tokio::test]
+async fn service_that_reports_an_overload_may_have_run_and_uses_a_try() {
+    let harness = harness(&[FakeBehavior::Fail(ErrorCode::Overloaded), FakeBehavior::Ok]).await;
+    let message = NewMessage {
+        tries: 1,
+        handler: Some(HandlerName::parse("grpc:mail").unwrap()),
+        ..call_message()
+    };
+    harness.queues().enqueue(message).await.unwrap();
+    harness.wait_for_count(&queue(), MessageState::Dead, 1).await;
+}
+
+#[tokio::test]
 async fn concurrency_is_bounded_and_queue_drains() {
     let count = CONCURRENCY as usize * 3;
     let mut harness = harness(&[FakeBehavior::Slow]).await;
