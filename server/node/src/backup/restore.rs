@@ -91,6 +91,15 @@ fn restore_locked(
             checked.map_err(|error| anyhow!("`{name}` in the backup cannot be used: {error}"))?;
         }
     }
+    for name in former.iter().chain(&names_in(&unpacked.0)?) {
+        let path = data.join(name);
+        ensure!(
+            !path.is_symlink() && !is_mount_point(&path),
+            "`{}` is a link or a mount point, which cannot be replaced; restore into an empty directory with --data, and \
+             copy its files from there",
+            path.display()
+        );
+    }
     let is_copy = set_identity(&unpacked.0, options.as_copy)?;
     progress.begin("writing to the disk", 0);
     give_to_owner(data, &unpacked.0).context("cannot give the files to the owner of the data directory")?;
@@ -116,6 +125,19 @@ fn former_data(data: &Path) -> Result<Vec<String>> {
     });
     names.sort();
     Ok(names)
+}
+
+#[cfg(target_os = "linux")]
+fn is_mount_point(path: &Path) -> bool {
+    use rustix::fs::{AtFlags, CWD, StatxAttributes, StatxFlags, statx};
+    let found = statx(CWD, path, AtFlags::empty(), StatxFlags::empty());
+    found.is_ok_and(|found| found.stx_attributes.contains(StatxAttributes::MOUNT_ROOT))
+}
+
+#[cfg(not(target_os = "linux"))]
+fn is_mount_point(path: &Path) -> bool {
+    let device = |path: &Path| fs::metadata(path).map(|found| found.dev()).ok();
+    path.is_dir() && device(path) != device(&path.join(".."))
 }
 
 /// Marks unpacked files as restored. A copy loses everything with which it could reach the original's machines and

@@ -216,6 +216,23 @@ fn data_is_replaced_only_with_force_and_is_kept() {
 }
 
 #[test]
+fn link_is_not_replaced_and_nothing_changes() {
+    let harness = Harness::new();
+    let archive = harness.archive();
+    fs::rename(harness.path("data/blobs"), harness.path("volume")).unwrap();
+    std::os::unix::fs::symlink(harness.path("volume"), harness.path("data/blobs")).unwrap();
+    fs::write(harness.path("data/lock"), "").unwrap();
+    let before = harness.names("data");
+    let force = RestoreOptions {
+        force: true,
+        as_copy: false,
+    };
+    let refused = harness.restore(&archive, "data", force).unwrap_err().to_string();
+    assert!(refused.contains("blobs` is a link or a mount point"), "{refused}");
+    assert_eq!(harness.names("data"), before);
+}
+
+#[test]
 fn stopped_backup_leaves_no_files() {
     let harness = Harness::new();
     for step in [1, 4] {
