@@ -209,7 +209,7 @@ impl Exporter {
             };
             self.stats.set_last_error(Some(reason.clone()));
             let now = Instant::now();
-            let delay = after.unwrap_or_else(|| pauses.next_pause());
+            let delay = pauses.next_pause().max(after.unwrap_or_default());
             let is_too_late = match after {
                 // After a pause that the collector requested, the batch gets one more try, however long the pause was.
                 Some(_) => {

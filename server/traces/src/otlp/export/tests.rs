@@ -115,3 +115,18 @@ async fn accepted_spans_are_not_resent() {
         );
     }
 }
+
+#[tokio::test]
+async fn retry_after_of_zero_does_not_remove_the_pause() {
+    let response = b"HTTP/1.1 503 Busy\r\nretry-after: 0\r\ncontent-length: 0\r\nconnection: close\r\n\r\n";
+    let (endpoint, heads) = fake_collector(response.to_vec());
+    let (spans, receiver) = mpsc::channel(1);
+    spans.send(vec![super::super::tests::call_span()]).await.unwrap();
+    let began = Instant::now();
+    let third_request = tokio::task::spawn_blocking(move || heads.iter().nth(2));
+    tokio::select! {
+        () = Exporter::new(endpoint).run(receiver, |_| {}, CancellationToken::new()) => panic!("it has given up"),
+        head = third_request => assert!(head.unwrap().is_some()),
+    }
+    assert!(began.elapsed() >= RETRY_PAUSES.pause_after(2, 0.0));
+}
