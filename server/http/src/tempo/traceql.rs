@@ -1,7 +1,7 @@
 //! Translates Grafana's TraceQL to the store's query language, which is similar.
 //!
-//! Differences: `=~` is a regular expression; only `|`, `.*`, `.+` and escaped characters are supported. Service names
-//! become handler names, and some attributes are columns of the store. `| select(…)` and `with (…)` after a query are
+//! Differences: `=~` is a regular expression; only `|`, `.`, `.*`, `.+` and escaped characters are supported. Service
+//! names become handler names, and some attributes are columns of the store. `| select(…)` and `with (…)` after a query are
 //! accepted without effect.
 //!
 //! Unsupported parts, such as aggregates and metrics, are errors, so that no result is wrong.
@@ -187,6 +187,10 @@ fn regex_alternatives(expression: &str) -> Option<Vec<LikePattern>> {
                 text.push_str("?*");
                 is_plain = false;
             }
+            Some('.') => {
+                text.push('?');
+                is_plain = false;
+            }
             Some('\\') => {
                 let char = chars.next().filter(char::is_ascii_punctuation)?;
                 has_literal_wildcard |= matches!(char, '*' | '?');
@@ -239,7 +243,7 @@ mod tests {
             ),
             (
                 "{ name =~ \"GET.*|shop:cart/cart.get\" }",
-                "{ name =~ \"GET*\" || name = \"shop:cart/cart.get\" }",
+                "{ name =~ \"GET*\" || name =~ \"shop:cart/cart?get\" }",
             ),
             (
                 "{ rootServiceName !~ \"cart|ad.*\" } >> { kind = server }",
