@@ -229,7 +229,7 @@ pub trait HomeApi: Send + Sync + 'static {
     ) -> BoxFuture<'_, Result<(), Rejection>>;
 
     /// Deletes a handler's file and waits until the handler is removed. Returns false if there is none.
-    fn delete_handler(&self, name: HandlerName) -> BoxFuture<'_, bool>;
+    fn delete_handler(&self, name: HandlerName) -> BoxFuture<'_, Result<bool, Rejection>>;
 
     /// Returns the labs whose participants have a configuration here.
     fn labs(&self) -> Vec<Lab>;

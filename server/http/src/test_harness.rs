@@ -323,8 +323,8 @@ impl HomeApi for FakeHome {
         UsageHistory::default()
     }
 
-    fn delete_handler(&self, wanted: HandlerName) -> BoxFuture<'_, bool> {
-        Box::pin(async move { wanted == name("till") })
+    fn delete_handler(&self, wanted: HandlerName) -> BoxFuture<'_, Result<bool, Rejection>> {
+        Box::pin(async move { Ok(wanted == name("till")) })
     }
 
     fn status(&self) -> Status {

@@ -367,17 +367,26 @@ impl HomeApi for ApiBackend {
         async move { self.run_canary_command(&name, command).await }.boxed()
     }
 
-    fn delete_handler(&self, name: HandlerName) -> BoxFuture<'_, bool> {
+    fn delete_handler(&self, name: HandlerName) -> BoxFuture<'_, Result<bool, Rejection>> {
         let path = self.data.join("handlers").join(format!("{name}.wasm"));
         async move {
             let mut changes = self.handlers.changes();
-            if std::fs::remove_file(path).is_err() {
-                return false;
+            match std::fs::remove_file(&path) {
+                Ok(()) => {}
+                Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(false),
+                Err(error) => {
+                    let reason = format!("`{}` cannot be deleted: {error}", path.display());
+                    return Err(Rejection::new(reason, "check the permissions of the directory"));
+                }
             }
             let removal = tokio::time::timeout(DEPLOY_TIMEOUT, async {
                 while self.handlers.names().contains(&name) && changes.changed().await.is_ok() {}
             });
-            removal.await.is_ok()
+            removal.await.map(|()| true).map_err(|_| {
+                let reason =
+                    format!("the file is deleted, but `{name}` is still listed after {DEPLOY_TIMEOUT:?}");
+                Rejection::new(reason, "check its state with `cleave handler ls`")
+            })
         }
         .boxed()
     }

@@ -163,6 +163,10 @@ fn handlers_are_put_and_deleted() {
         "not-found"
     );
     assert_eq!(delete("hello").problem(404).code, "not-found");
+    // Unlike missing permissions, this also stops root.
+    std::fs::create_dir(home.folder().join("stuck.wasm")).expect("a folder is created");
+    let stuck = delete("stuck").problem(422);
+    assert!(stuck.detail.contains("cannot be deleted"), "{stuck:?}");
 }
 
 #[test]

@@ -39,7 +39,7 @@ pub(super) async fn delete(
     State(shared): State<AppState>,
     PathParam(name): PathParam<HandlerName>,
 ) -> Result<StatusCode, Failure> {
-    if shared.context.home.delete_handler(name.clone()).await {
+    if shared.context.home.delete_handler(name.clone()).await? {
         Ok(StatusCode::NO_CONTENT)
     } else {
         Err(handler_not_found(&name))
