@@ -3,6 +3,7 @@
 //! They are recorded in the table of sqlx. So a database can also be migrated with its command line.
 
 mod run;
+mod store;
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};

@@ -2,18 +2,18 @@
 //!
 //! It is read by a lexer and not by a parser, because it must accept everything that its database accepts.
 
+mod commits;
 mod description;
 mod lexer;
-mod script;
 mod tables;
 
 use std::sync::Arc;
 
 use protocol::limits::format_size;
 
+pub(crate) use commits::Commits;
 pub use description::Description;
 use lexer::{Lexer, Token};
-pub(crate) use script::Commits;
 
 use crate::migrations::MIGRATIONS_TABLE;
 use crate::{Error, System};

@@ -12,7 +12,7 @@ use sqlx::{
     AssertSqlSafe, Connection, Executor as _, PgConnection, SqlSafeStr as _, SqlStr, SqliteConnection,
 };
 
-use super::{MIGRATIONS_TABLE, MigrationFile, Migrations, explain_sqlite};
+use super::{MIGRATIONS_TABLE, MigrationFile, Migrations, explain_sqlite, store};
 use crate::statement::Commits;
 use crate::{Error, System, postgres, sqlite};
 
@@ -145,20 +145,13 @@ impl<C: Driver> Run<'_, C> {
 
     async fn apply_without_transaction(&mut self, migration: &Migration) -> Result<(), MigrateError> {
         let (connection, number) = (&mut self.connection, migration.version);
-        let update = |rest| AssertSqlSafe(format!("UPDATE {MIGRATIONS_TABLE} SET {rest}")).into_sql_str();
-        connection.run("BEGIN".into_sql_str()).await?;
+        connection.run(store::BEGIN).await?;
         connection.skip(MIGRATIONS_TABLE, migration).await?;
-        connection
-            .run(update(format!(
-                "success = false WHERE version = {number}; COMMIT"
-            )))
-            .await?;
+        connection.run(store::set_success(number, false)).await?;
+        connection.run(store::COMMIT).await?;
         let outcome = connection.run(migration.sql.clone()).await;
         outcome.map_err(|error| MigrateError::ExecuteMigration(error, number))?;
-        connection
-            .run(update(format!("success = true WHERE version = {number}")))
-            .await?;
-        Ok(())
+        Ok(connection.run(store::set_success(number, true)).await?)
     }
 
     fn explain(&self, error: MigrateError) -> Error {
@@ -198,8 +191,8 @@ fn complete(migration: &Migration, system: System) -> Migration {
 
 fn how_to_go_on(number: i64) -> String {
     format!(
-        "it has no single transaction, so a part may have taken effect: undo that and run `DELETE FROM {MIGRATIONS_TABLE} \
-         WHERE version = {number}`, or do the rest and run `UPDATE {MIGRATIONS_TABLE} SET success = true WHERE version = \
-         {number}`"
+        "it has no single transaction, so a part may have taken effect: undo that and run `{}`, or do the rest and run `{}`",
+        store::delete(number),
+        store::set_success(number, true).as_str()
     )
 }
