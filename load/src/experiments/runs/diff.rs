@@ -194,11 +194,12 @@ impl MetricDiff {
     fn of_series(metric: Metric, run: &Series, earlier: &[Series], test: Test) -> Option<Self> {
         let values = Vec::from_iter(earlier.iter().map(|earlier| earlier.value));
         let (newest, value) = (earlier.first()?, mean(&values));
-        // The newest run shows the variation within a run.
-        let parts = newest
+        // The newest run shows the variation within a run. If it was stored with too few parts, this run must do.
+        let pattern = if newest.parts.len() < OBSERVATIONS_MIN { run } else { newest };
+        let parts = pattern
             .parts
             .iter()
-            .map(|part| part - newest.value + value)
+            .map(|part| part - pattern.value + value)
             .collect();
         let Difference {
             interval,

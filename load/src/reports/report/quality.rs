@@ -33,11 +33,6 @@ pub(super) fn section(report: &Report) -> Section {
     row("load generator", generator(report), tone);
     row("machine", machine(report), Tone::Plain);
     row("traces", format!("sampled: {}", report.sampling), Tone::Plain);
-    row(
-        "latency",
-        "from the intended send time; timeouts included, other errors left out".to_owned(),
-        Tone::Plain,
-    );
     Section::with_table("Measurement quality", table)
 }
 

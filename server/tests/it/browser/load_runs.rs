@@ -15,11 +15,12 @@ pub(super) fn store_two(home: &Home) {
     fs::create_dir_all(&folder).unwrap();
     for id in [1, 2] {
         let latency = json!({ "p50": id * 1_000_000, "p99": id * 4_000_000 });
+        let timeline = [0, 1, 2, 0, 1, 2].map(|step| json!({ "p50_ns": id * 1_000_000 + step * 10_000 }));
         let report = json!({
             "schema": 1,
             "scenario": "shop",
             "rate_per_s": 100.0,
-            "placements": { "together": { "requests": 3_000, "latency_ns": latency } },
+            "placements": { "together": { "requests": 3_000, "latency_ns": latency, "timeline": timeline } },
         });
         fs::write(folder.join(format!("{id}.json")), report.to_string()).unwrap();
     }
@@ -46,7 +47,8 @@ pub(super) async fn compare(page: &mut Page, url: &str) {
     page.goto(&format!("{url}/load/2?baseline=1")).await;
     let result = page.text("[data-result]").await;
     assert!(
-        result.starts_with("Worse than run 1: p50 of together is 2.00 ms instead of 1.00 ms"),
+        result
+            .starts_with("Worse than run 1 (tolerance 10 %): p50 of together is 2.00 ms instead of 1.00 ms"),
         "{result}"
     );
     let cells = page.texts(".load-diff tbody tr:first-child td").await;

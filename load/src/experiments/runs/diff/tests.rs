@@ -80,6 +80,15 @@ fn run_that_sheds_requests_is_no_improvement() {
 }
 
 #[test]
+fn short_stored_run_without_parts_still_shows_a_regression() {
+    let mut short = run(1.0);
+    short.placements[0].blocks.clear();
+    let before = baseline(vec![short]);
+    let found = [1.0, 1.5].map(|p50_ms| compare(&before, &run(p50_ms)).has_regression());
+    assert_eq!(found, [false, true]);
+}
+
+#[test]
 fn slowdown_is_a_regression_above_the_tolerance() {
     let before = baseline(vec![run(1.0)]);
     for p50_ms in [0.88, 1.0, 1.04] {
