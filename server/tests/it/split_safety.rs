@@ -39,7 +39,7 @@ fn all_mistakes_of_the_unsafe_split_are_found() {
     let directory = tempfile::tempdir().expect("a directory for the report");
     let file = directory.path().join("verify.json").display().to_string();
     let scenario = "examples/unsafe-split/scenario.toml";
-    let ran = verify(&home, &["--scenario", scenario, "--json", &file]).failed(6);
+    let ran = verify(&home, &["--scenario", scenario, "--json", &file, "--details"]).failed(6);
     let json = std::fs::read_to_string(&file).expect("the report was written");
     let report: Value = serde_json::from_str(&json).expect("the report is JSON");
     let findings = report["findings"].as_array().expect("a list of findings");
