@@ -71,7 +71,7 @@ impl Databases {
         is_replacement: bool,
     ) -> Result<(), Rejection> {
         for database in names.iter().filter_map(|name| self.databases.get(name)) {
-            match self.migrate_to_the_end(database).await {
+            match self.migrate_in_task(database).await {
                 Ok(()) => {}
                 Err(Error::Unreachable(reason)) if !is_replacement || database.migrations.is_none() => {
                     self.migrate_later(database, &reason);
@@ -100,12 +100,12 @@ impl Databases {
     }
 
     /// Returns true if this is the last version of a handler for which the databases were ready.
-    pub(crate) fn has_served(&self, name: &HandlerName, hash: &str) -> bool {
+    pub(crate) fn is_last_migrated(&self, name: &HandlerName, hash: &str) -> bool {
         fs::read_to_string(self.migrated.join(name.as_str())).is_ok_and(|last| last == hash)
     }
 
     /// Migrates in a task, because a file without a transaction must not stop when its deployment is given up.
-    async fn migrate_to_the_end(&self, database: &Arc<Database>) -> Result<(), Error> {
+    async fn migrate_in_task(&self, database: &Arc<Database>) -> Result<(), Error> {
         let database = Arc::clone(database);
         let migrated =
             (self.tasks.token()).run_until_cancelled_owned(async move { database.migrate().await });

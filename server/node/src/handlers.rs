@@ -40,7 +40,7 @@ use super::grpc_services::GrpcServices;
 use super::local_node::LocalNode;
 use crate::config::{Config, EdgeName, EdgeRule};
 use loading::{Loading, READS_MAX};
-use migration::Migration;
+use migration::MigrationState;
 use public::PublicInterfaces;
 
 /// A component that can be served.
@@ -66,7 +66,7 @@ struct Entry {
     version: Option<Version>,
     /// Version in the directory that cannot replace the active one yet.
     pending_version: Option<Version>,
-    migration: Migration,
+    migration: MigrationState,
     /// Reason why the current file cannot be used, or why the migrations at the start have failed.
     rejection: Option<Rejection>,
     /// True if the user stopped the handler.
@@ -151,11 +151,11 @@ impl HandlerTable {
         migrated.retain(|name, artifact| {
             let entry = self.entries.get_mut(name).filter(|_| !refused.contains_key(name));
             let Some(entry) = entry else { return false };
-            if entry.migration == Migration::Waiting {
-                entry.migration = Migration::Running;
+            if entry.migration == MigrationState::Waiting {
+                entry.migration = MigrationState::Running;
                 self.due_migrations.push((name.clone(), artifact.hash.clone()));
             }
-            entry.migration == Migration::Done
+            entry.migration == MigrationState::Done
         });
         let too_early = self.incompatible_versions(&migrated, config);
         migrated.retain(|name, _| !too_early.contains_key(name));

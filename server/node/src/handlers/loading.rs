@@ -17,7 +17,7 @@ use protocol::api::event_log::EventKind;
 use tokio::task::spawn_blocking;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::{Handlers, Migration, Version, configured_terms};
+use super::{Handlers, MigrationState, Version, configured_terms};
 
 /// Interval at which subscribers are notified of the progress.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
@@ -157,20 +157,20 @@ impl Handlers {
         entry.loading = None;
         entry.pending_version = None;
         entry.rejection = None;
-        entry.migration = Migration::Done;
+        entry.migration = MigrationState::Done;
         match (outcome, &entry.version) {
             // The file is the active version again.
             (Ok((version, _)), Some(serving)) if serving.artifact().hash == version.artifact().hash => {}
             (Ok((version, _)), Some(_)) => {
                 if !self.config.grants(name).databases.is_empty() {
-                    entry.migration = Migration::Waiting;
+                    entry.migration = MigrationState::Waiting;
                 }
                 entry.pending_version = Some(version);
             }
             (Ok((version, failure)), None) => {
                 if let Some(failure) = &failure {
                     tracing::warn!(handler = %name, "`{name}` serves as before, but {failure}");
-                    entry.migration = Migration::FailedAtStart;
+                    entry.migration = MigrationState::FailedAtStart;
                 }
                 entry.rejection = failure;
                 let text = format!("version {} deployed", version.short_hash());
@@ -187,6 +187,11 @@ impl Handlers {
         self.resolve_table(&mut table);
         drop(table);
         self.notify_changed();
+    }
+
+    pub(super) fn log_rejection(&self, name: &HandlerName, rejection: &Rejection) {
+        tracing::warn!(handler = %name, "`{name}.wasm` is rejected: {rejection}");
+        (self.event_log).record_handler(name, EventKind::HandlerRefused, rejection.to_string());
     }
 
     /// Removes a handler whose file was deleted.

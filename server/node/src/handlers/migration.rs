@@ -1,20 +1,18 @@
 //! The step of a deployment between its checks and the switch: the migration of the handler's databases.
 //!
-//! A version that is refused has changed no database. A version that has served serves again after a restart, even if
-//! the migrations for a later one fail.
+//! A version that fails a check changes no database. After a restart, the last migrated version serves even if newer
+//! migrations fail.
 
 use cleave_core::rejection::Rejection;
 use protocol::HandlerName;
-use protocol::api::event_log::EventKind;
 
 use super::{Handlers, Version};
 
 impl Handlers {
-    /// Checks and migrates the databases of a handler that has a version in service.
-    pub(super) async fn migrate_for_replacement(&self, name: &HandlerName) -> Result<(), Rejection> {
-        self.databases
-            .prepare(&self.config.grants(name).databases, true)
-            .await
+    /// Checks and migrates the databases of a handler.
+    pub(super) async fn migrate(&self, name: &HandlerName) -> Result<(), Rejection> {
+        let (databases, is_replacement) = (self.config.grants(name).databases, self.version(name).is_some());
+        self.databases.prepare(&databases, is_replacement).await
     }
 
     /// Migrates for a loaded file, unless it first has to be checked against the callers of another version. Returns a
@@ -31,10 +29,9 @@ impl Handlers {
         {
             return Ok(None);
         }
-        let databases = self.config.grants(name).databases;
-        match self.databases.prepare(&databases, active.is_some()).await {
+        match self.migrate(name).await {
             Ok(()) => self.record_migrated(name, hash),
-            Err(failure) if active.is_none() && self.databases.has_served(name, hash) => {
+            Err(failure) if active.is_none() && self.databases.is_last_migrated(name, hash) => {
                 return Ok(Some(failure));
             }
             Err(rejection) => return Err(rejection),
@@ -49,7 +46,7 @@ impl Handlers {
 
     /// Migrates for the pending version with a hash, and then activates it together with those that wait for it.
     pub(crate) async fn migrate_for_pending(&self, name: &HandlerName, hash: &str) {
-        let outcome = self.migrate_for_replacement(name).await;
+        let outcome = self.migrate(name).await;
         if outcome.is_ok() {
             self.record_migrated(name, hash);
         }
@@ -61,7 +58,7 @@ impl Handlers {
             return;
         }
         match outcome {
-            Ok(()) => entry.migration = Migration::Done,
+            Ok(()) => entry.migration = MigrationState::Done,
             Err(rejection) => {
                 self.log_rejection(name, &rejection);
                 (entry.pending_version, entry.rejection) = (None, Some(rejection));
@@ -71,11 +68,6 @@ impl Handlers {
         drop(table);
         self.notify_changed();
         self.notify_switched();
-    }
-
-    pub(super) fn log_rejection(&self, name: &HandlerName, rejection: &Rejection) {
-        tracing::warn!(handler = %name, "`{name}.wasm` is rejected: {rejection}");
-        (self.event_log).record_handler(name, EventKind::HandlerRefused, rejection.to_string());
     }
 
     /// Records that the databases of a handler have all migrations, which ends the warnings of their other handlers.
@@ -88,8 +80,8 @@ impl Handlers {
         for (other, entry) in &mut table.entries {
             let is_repaired =
                 || (self.config.grants(other).databases.iter()).all(|one| databases.contains(one));
-            if entry.migration == Migration::FailedAtStart && is_repaired() {
-                (entry.migration, entry.rejection) = (Migration::Done, None);
+            if entry.migration == MigrationState::FailedAtStart && is_repaired() {
+                (entry.migration, entry.rejection) = (MigrationState::Done, None);
             }
         }
         drop(table);
@@ -99,7 +91,7 @@ impl Handlers {
 
 /// How far the databases are ready for the latest version of a handler.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) enum Migration {
+pub(super) enum MigrationState {
     /// The version does not fit its callers yet.
     Waiting,
     Running,

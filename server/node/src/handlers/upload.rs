@@ -29,11 +29,7 @@ impl Handlers {
     ) -> Result<String, Rejection> {
         let (version, temporary) = self.load_bytes(folder, name, bytes).await?;
         self.check_replaces(name, &version)?;
-        let is_replacement = self.version(name).is_some();
-        (self
-            .databases
-            .prepare(&self.config.grants(name).databases, is_replacement))
-        .await?;
+        self.migrate(name).await?;
         let renamed = tokio::fs::rename(&temporary.0, folder.join(format!("{name}.wasm"))).await;
         renamed.map_err(|error| write_rejection(folder, name, &error))?;
         Ok(version.short_hash().to_owned())

@@ -38,7 +38,7 @@ impl Handlers {
         self.sticky_key(name, stable.artifact(), settings.sticky.as_deref())?;
         let (version, _) = self.load_bytes(folder, name, &file).await?;
         self.check_canary(&self.table.read(), name, &version)?;
-        self.migrate_for_replacement(name).await?;
+        self.migrate(name).await?;
         // The lock for writing keeps a second canary out.
         let table = self.table.write();
         let stable = self.check_canary(&table, name, &version)?;
