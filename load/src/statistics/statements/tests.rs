@@ -1,10 +1,11 @@
 //! Traces with known statements. Also creates them for other tests.
 
-use protocol::api::traces::{SpanRow, TraceSummary};
+use protocol::api::traces::SpanRow;
 use protocol::span::Value;
 use protocol::{SpanId, SpanKind, SpanStatus, Transport};
 
 use super::*;
+use crate::statistics::traced_calls;
 
 pub(crate) const ITEM: &str = "SELECT name FROM items WHERE id = ?";
 
@@ -51,27 +52,11 @@ fn analyse(traces: Vec<Vec<Span>>) -> TracedStatements {
             self_ns: 0,
             critical: Vec::new(),
         };
-        statements.add(&TraceDetail {
-            summary: TraceSummary {
-                trace_id: TraceId(id),
-                name: "GET /".to_owned(),
-                handler: HandlerName::ingress(),
-                start_unix_ns: 0,
-                duration_ns: 0,
-                spans: spans.len() as u32,
-                errors: 0,
-                nodes: 1,
-                handlers: Vec::new(),
-                placement: "apart".to_owned(),
-                error: None,
-                http_status: None,
-                missing: 0,
-            },
-            spans: spans.into_iter().map(row).collect(),
-            truncated: 0,
-            orphans: 0,
-            linked: Vec::new(),
-        });
+        let mut request = traced_calls::tests::trace(Vec::new());
+        request.summary.trace_id = TraceId(id);
+        request.summary.spans = spans.len() as u32;
+        request.spans = spans.into_iter().map(row).collect();
+        statements.add(&request);
     }
     statements
 }
