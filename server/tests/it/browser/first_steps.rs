@@ -5,12 +5,15 @@ use chromium::{Chromium, Page};
 use serde_json::json;
 
 use super::gallery::Gallery;
-use super::own_application::SHORTEN_LOAD_TEST;
 use super::{cleave, run_scenario, screenshots_dir};
 use crate::support::{Home, Req};
 
 const PATH: &str = "/~api/call.users()";
 const COUNT_CLICKS: &str = "window.clicks = 0; addEventListener('click', () => window.clicks++, true)";
+const KEEP_REQUEST: &str = "(real => { window.fetch = (url, init) => {
+    if (init?.method === 'POST' && String(url).endsWith('/load-tests')) window.asked = JSON.parse(init.body);
+    return real(url, init);
+} })(window.fetch.bind(window))";
 const DESKTOP: (u32, u32) = (1440, 900);
 const PHONE: (u32, u32) = (390, 800);
 
@@ -80,7 +83,7 @@ async fn follow_a_request(page: &mut Page) {
 
 /// The traffic still runs, and gives way to the measurement. `own_application` waits for the result of such a one.
 async fn see_the_cost(page: &mut Page) {
-    page.evaluate(SHORTEN_LOAD_TEST).await;
+    page.evaluate(KEEP_REQUEST).await;
     page.wait_for(".first-steps [data-action='stop-load']").await;
     page.wait_for(&format!("[name='path'][placeholder='{PATH}']"))
         .await;
@@ -93,8 +96,9 @@ async fn see_the_cost(page: &mut Page) {
     let sides = page.evaluate("window.asked.compare.map(side => side.name)").await;
     assert_eq!(sides, json!(["together", "apart"]));
     page.click("[data-traffic] [data-action='stop-load']").await;
-    page.wait_for("[data-traffic]:not([data-traffic='running'])")
-        .await;
+    // The page opens a report if the stop came late enough for one. Otherwise the offer returns.
+    let has_ended = "!document.querySelector('[data-traffic=running]')";
+    page.wait_until("the end of the comparison", has_ended).await;
 }
 
 async fn compare_placements(page: &mut Page) {
@@ -112,7 +116,6 @@ async fn compare_placements(page: &mut Page) {
 async fn read_other_reports(page: &mut Page, home: &Home) {
     let scenario = format!("[[operations]]\nname = \"users\"\nsteps = [{{ path = \"{PATH}\" }}]\n");
     std::fs::write(home.rules_file().with_file_name("scenario.toml"), scenario).unwrap();
-    // Loads the page again, so that its requests are not shortened.
     page.goto(&format!("{}/load", home.url())).await;
     page.select_option("[name='subject']", "verify").await;
     page.type_into("[name='visits']", "1").await;

@@ -20,7 +20,7 @@ const ALL: &str = "/~api/http.notes()http.users()http.users()call.users()";
 const ONLY_NOTES: &str = "/~notes/";
 
 /// Lets the comparison of the map's button end sooner, and keeps the request as the page made it.
-pub(super) const SHORTEN_LOAD_TEST: &str = "(real => { window.fetch = (url, init) => {
+const SHORTEN_LOAD_TEST: &str = "(real => { window.fetch = (url, init) => {
     if (init?.method !== 'POST' || !String(url).endsWith('/load-tests')) return real(url, init);
     window.asked = JSON.parse(init.body);
     const body = JSON.stringify({ ...window.asked, duration_s: 6, rate_per_s: 20, thresholds: ['p50<1us'] });
