@@ -1,11 +1,13 @@
 //! Writes the `.proto` file of the interfaces of one WIT package.
 //!
 //! The file remembers the numbers: a name that the previous file has keeps its number, and a new name gets the next
-//! unused one. `declarations` maps types to messages; this file numbers and prints them.
+//! unused one. It also remembers the names of messages, and the services of interfaces that are absent at the moment.
+//! `declarations` maps types to messages; this file numbers and prints them.
 
 mod declarations;
+mod kept_names;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 use std::fmt::Write as _;
 use std::sync::Arc;
 
@@ -33,6 +35,8 @@ pub enum Changes {
 #[derive(Debug, Clone)]
 struct Declaration {
     name: String,
+    /// What it stands for, and its shortest possible name. Absent in a previous file, and for a type without a name.
+    origin: Option<(String, String)>,
     docs: Option<String>,
     form: Form,
     members: Vec<Member>,
@@ -84,20 +88,45 @@ pub fn is_generated(text: &str) -> bool {
 }
 
 /// Returns the file for interfaces of one package. Functions whose values cannot leave the process are left out.
+///
+/// `public` has all interfaces that can become public. If several share the package, new messages are named after their
+/// interface, so that no name depends on the handlers that are deployed.
 pub fn proto(
     interfaces: &[Arc<Interface>],
+    public: &[InterfaceName],
     previous: Option<&str>,
     changes: Changes,
 ) -> Result<String, String> {
     let first = &interfaces.first().ok_or("there is no interface")?.name;
-    let (services, mut declarations) = Declarations::of(interfaces);
-    if let Some(previous) = previous {
-        for before in read(&proto_file::compile(&file_name(first), previous)?) {
-            match declarations.iter_mut().find(|now| now.name == before.name) {
-                Some(now) => now.continue_from(before, changes)?,
-                // Another handler may have it, or a later version.
-                None => declarations.push(before),
-            }
+    let previous = previous.map(|text| proto_file::compile(&file_name(first), text));
+    let previous = previous.transpose()?.unwrap_or_default();
+    let is_present = |name: &str| interfaces.iter().any(|one| service_name(&one.name) == name);
+    let absent: Vec<_> = previous
+        .services()
+        .filter(|service| !is_present(service.name()))
+        .collect();
+    let is_sibling = |other: &InterfaceName| {
+        other.unversioned() != first.unversioned()
+            && other.as_str().split('/').next() == first.as_str().split('/').next()
+    };
+    let is_shared = interfaces.len() + absent.len() > 1 || public.iter().any(is_sibling);
+    let before = read(&previous);
+    let (_, fresh) = Declarations::of(interfaces, is_shared, HashMap::new());
+    let kept = kept_names::find(&previous, &before, &fresh);
+    let (mut services, mut declarations) = Declarations::of(interfaces, is_shared, kept);
+    for service in absent {
+        let _ = writeln!(services, "\nservice {} {{", service.name());
+        for method in service.methods() {
+            let line = method_line(method.name(), method.input().name(), method.output().name());
+            let _ = writeln!(services, "  {line}");
+        }
+        services.push_str("}\n");
+    }
+    for before in before {
+        match declarations.iter_mut().find(|now| now.name == before.name) {
+            Some(now) => now.continue_from(before, changes)?,
+            // Another handler may have it, or a later version.
+            None => declarations.push(before),
         }
     }
     let mut text = format!(
@@ -108,6 +137,10 @@ pub fn proto(
         .iter()
         .for_each(|declaration| declaration.print(&mut text));
     proto_file::compile(&file_name(first), &text).map(|_| text)
+}
+
+fn method_line(name: &str, request: &str, response: &str) -> String {
+    format!("rpc {name}({request}) returns ({response});")
 }
 
 impl Declaration {
@@ -220,6 +253,7 @@ fn read(descriptors: &DescriptorPool) -> Vec<Declaration> {
     // A range that someone has added by hand counts only with its end, which is enough to skip its numbers.
     let messages = descriptors.all_messages().map(|message| Declaration {
         name: message.name().to_owned(),
+        origin: None,
         docs: None,
         form: if message.oneofs().all(|oneof| oneof.is_synthetic()) {
             Form::Message
@@ -236,6 +270,7 @@ fn read(descriptors: &DescriptorPool) -> Vec<Declaration> {
     });
     let enums = descriptors.all_enums().map(|values| Declaration {
         name: values.name().to_owned(),
+        origin: None,
         docs: None,
         form: Form::Enum,
         members: (values.values())

@@ -9,6 +9,7 @@
 
 pub mod binding;
 pub mod channel;
+mod compatibility;
 pub mod errors;
 pub mod frame;
 pub mod generate;

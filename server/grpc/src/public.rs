@@ -8,9 +8,10 @@ use std::sync::Arc;
 use cleave_core::wit_interface::Interface;
 use cleave_core::wit_type::FunctionType;
 use prost_reflect::{DescriptorPool, ServiceDescriptor};
-use protocol::{FunctionPath, HandlerName, TypeHash};
+use protocol::{FunctionPath, HandlerName, InterfaceName, TypeHash};
 
 use crate::binding::{Binding, Side, find_service};
+use crate::compatibility::breaking_change;
 use crate::errors::ErrorCases;
 use crate::generate::{self, Changes};
 use crate::proto_file;
@@ -38,6 +39,8 @@ pub struct PublicApi {
     pub interfaces: Vec<PublicInterface>,
     /// The files of the interfaces without a configured one, and those of earlier snapshots.
     pub generated: GeneratedFiles,
+    /// The interfaces that `cleave.toml` lists, whether a handler serves them or not.
+    pub configured: Vec<InterfaceName>,
     by_method: HashMap<String, Arc<PublicFunction>>,
 }
 
@@ -66,9 +69,10 @@ pub struct PublicFunction {
 
 impl PublicApi {
     /// Binds the interfaces. `generated` has the files of the previous snapshot, whose numbers stay valid.
-    pub fn new(listed: &[Listed], generated: GeneratedFiles) -> Self {
+    pub fn new(listed: &[Listed], configured: Vec<InterfaceName>, generated: GeneratedFiles) -> Self {
         let mut api = Self {
             generated,
+            configured,
             ..Self::default()
         };
         for one in listed {
@@ -88,13 +92,38 @@ impl PublicApi {
         api
     }
 
+    /// Adds a note for each function that clients of an earlier snapshot can no longer call. The notes of an interface
+    /// stay until it changes again.
+    pub fn note_breaking_changes(&mut self, before: &Self) {
+        for now in &mut self.interfaces {
+            let mut earlier = before.interfaces.iter();
+            let Some(old) = earlier.find(|old| old.wit.name.is_compatible_with(&now.wit.name)) else {
+                continue;
+            };
+            if old.wit == now.wit {
+                now.notes.clone_from(&old.notes);
+                continue;
+            }
+            for old in &old.functions {
+                let new = now
+                    .functions
+                    .iter()
+                    .find(|new| new.path.function == old.path.function);
+                let reason = new.map_or(Some("it was removed"), |new| breaking_change(&old.ty, &new.ty));
+                now.notes.extend(reason.map(|reason| {
+                    format!("this version breaks existing clients of `{}`: {reason}", old.path)
+                }));
+            }
+        }
+    }
+
     fn generate_service(&mut self, one: &Listed, all: &[Listed]) -> Result<ServiceDescriptor, String> {
         let name = generate::file_name(&one.wit.name);
         let same_file = all.iter().filter(|other| other.descriptors.is_none());
         let same_file = same_file.filter(|other| generate::file_name(&other.wit.name) == name);
         let same_file: Vec<_> = same_file.map(|other| Arc::clone(&other.wit)).collect();
         let previous = self.generated.get(&name).map(String::as_str);
-        let text = generate::proto(&same_file, previous, Changes::Keep);
+        let text = generate::proto(&same_file, &self.configured, previous, Changes::Keep);
         let text = text.map_err(|reason| format!("cannot write `{name}`: {reason}"))?;
         let descriptors = proto_file::compile(&name, &text)?;
         self.generated.insert(name, text);

@@ -169,14 +169,14 @@ impl Service {
     }
 
     async fn add_binding(&self, call: &Call) -> Result<Arc<Binding>, CallError> {
-        let unbound = |reason: String| self.error(call, ErrorCode::NotFound, &reason);
+        let unbound = |reason: String| self.error(call, ErrorCode::NotFound, &reason).unsent();
         let ty = (self.types)(call);
         let ty = ty.ok_or_else(|| unbound("no handler imports the function with this type".to_owned()))?;
         let mut bound = self.bind_function(&call.function.function, &ty);
         if bound.is_err() {
             // A newer version of the server may have the method.
             let reflected = self.reflect(call.deadline).await;
-            reflected.map_err(|failure| self.failed(call, &failure))?;
+            reflected.map_err(|failure| self.failed(call, &failure).unsent())?;
             bound = self.bind_function(&call.function.function, &ty);
         }
         let binding = Arc::new(bound.map_err(unbound)?);

@@ -52,7 +52,7 @@ pub fn from_call_error(error: &CallError) -> Status {
     Status::new(code, &error.message)
 }
 
-/// Returns the error of a call that a service answered with this status. Only UNIMPLEMENTED says that nothing ran.
+/// Returns the error of a call that a service answered with this status.
 pub fn to_call_error(status: &Status) -> CallError {
     let code = match status.code() {
         Code::Unimplemented => ErrorCode::NotFound,

@@ -123,6 +123,7 @@ pub(super) async fn run(args: &CheckArgs) -> Result<(), Error> {
     let report = Report {
         public: &PublicApi::new(
             &sections.select(&exported.collect::<Vec<_>>()),
+            config.public_interfaces(),
             Default::default(),
         ),
         checked: &checked,

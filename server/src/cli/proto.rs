@@ -105,7 +105,12 @@ fn generate_all(args: &ProtoArgs) -> Result<Vec<(PathBuf, String)>, Error> {
     let config = configuration(args.config.as_deref())?;
     let mut files = Vec::new();
     for (path, interfaces) in interfaces_by_file(args, &config)? {
-        let text = generate::proto(&interfaces, previous(&path)?.as_deref(), Changes::Apply);
+        let text = generate::proto(
+            &interfaces,
+            &config.public_interfaces(),
+            previous(&path)?.as_deref(),
+            Changes::Apply,
+        );
         let text =
             text.map_err(|reason| Error::Failed(format!("cannot update `{}`: {reason}", path.display())))?;
         for interface in interfaces {
@@ -145,7 +150,7 @@ fn interfaces_by_file(
             exported.map_err(|rejection| Error::Failed(format!("`{}`: {rejection}", file.display())))?
         {
             let path = match config.public_proto(&interface.name) {
-                None if config.has_public_interfaces() => continue,
+                None if !config.public_interfaces().is_empty() => continue,
                 Some(Some(path)) if read_text(&path).is_ok_and(|text| !generate::is_generated(&text)) => {
                     continue;
                 }

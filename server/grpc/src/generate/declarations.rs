@@ -8,7 +8,7 @@ use cleave_core::wit_interface::{self as wit, Definition, Function, Interface, K
 use cleave_core::wit_type::WitType;
 use heck::{ToShoutySnakeCase as _, ToSnakeCase as _, ToUpperCamelCase as _};
 
-use super::{Declaration, Form, Member, print_docs, service_name};
+use super::{Declaration, Form, Member, method_line, print_docs, service_name};
 
 /// The name, the comment and the type of a member.
 type Part = (String, Option<String>, String);
@@ -20,12 +20,30 @@ pub(super) struct Declarations {
     names: HashMap<String, String>,
     /// Names of services and types, which share a scope.
     taken: HashSet<String>,
+    /// Names in the previous file, by origin.
+    kept: HashMap<String, String>,
+    /// Origins of the declarations, by name.
+    origins: HashMap<String, (String, String)>,
+    /// The WIT package, if other interfaces share its file.
+    shared_package: Option<String>,
 }
 
 impl Declarations {
     /// Returns the text of the services, and the types that they need.
-    pub(super) fn of(interfaces: &[Arc<Interface>]) -> (String, Vec<Declaration>) {
-        let mut all = Self::default();
+    pub(super) fn of(
+        interfaces: &[Arc<Interface>],
+        is_shared: bool,
+        kept: HashMap<String, String>,
+    ) -> (String, Vec<Declaration>) {
+        let package = interfaces
+            .first()
+            .and_then(|first| first.name.as_str().split([':', '/']).nth(1));
+        let mut all = Self {
+            taken: kept.values().cloned().collect(),
+            kept,
+            shared_package: package.filter(|_| is_shared).map(str::to_owned),
+            ..Self::default()
+        };
         let services = interfaces.iter().map(|interface| service_name(&interface.name));
         all.taken.extend(services);
         let mut text = String::new();
@@ -48,16 +66,34 @@ impl Declarations {
     fn method(&mut self, service: &str, function: &Function) -> String {
         let name = function.name.to_upper_camel_case();
         let (ok, err) = function.outcomes();
-        let request = self.reserve(&format!("{name}Request"), service);
-        let response = self.reserve(&format!("{name}Response"), service);
+        let reserve = |all: &mut Self, role: &str| {
+            all.reserve_for(
+                format!("{service}.{name}{role}"),
+                format!("{name}{role}"),
+                service,
+                service,
+            )
+        };
+        let (request, response) = (reserve(self, "Request"), reserve(self, "Response"));
         self.declare(&request, None, Form::Message, |all| all.fields(&function.params));
         self.declare(&response, None, Form::Message, |all| all.wrapped(ok));
         if err.is_some() {
-            let error = self.reserve(&format!("{name}Error"), service);
+            let error = reserve(self, "Error");
             let docs = format!("In the details of the status, if {name} returns its own error.");
             self.declare(&error, Some(docs), Form::Message, |all| all.wrapped(err));
         }
-        format!("rpc {name}({request}) returns ({response});")
+        method_line(&name, &request, &response)
+    }
+
+    /// Returns the name of what `key` stands for. A new name in a shared file begins with `prefix`.
+    fn reserve_for(&mut self, key: String, short: String, prefix: &str, scope: &str) -> String {
+        let name = match self.kept.get(&key) {
+            Some(kept) => kept.clone(),
+            None if self.shared_package.is_some() => self.reserve(&format!("{prefix}{short}"), scope),
+            None => self.reserve(&short, scope),
+        };
+        self.origins.insert(name.clone(), (key, short));
+        name
     }
 
     /// Returns a name that nothing else has. `scope` tells equal names apart.
@@ -88,6 +124,7 @@ impl Declarations {
         });
         let declaration = Declaration {
             name: name.to_owned(),
+            origin: self.origins.remove(name),
             docs,
             form,
             members: members.collect(),
@@ -142,8 +179,21 @@ impl Declarations {
             return name.clone();
         }
         let scope = definition.package();
-        let name = self.reserve(
-            &definition.name.to_upper_camel_case(),
+        let owner = definition
+            .owner
+            .split(['/', '@'])
+            .nth(1)
+            .filter(|owner| *owner != "types");
+        let other_package = Some(scope).filter(|scope| Some(*scope) != self.shared_package.as_deref());
+        let prefix = format!(
+            "{} {}",
+            other_package.unwrap_or_default(),
+            owner.unwrap_or_default()
+        );
+        let name = self.reserve_for(
+            key.clone(),
+            definition.name.to_upper_camel_case(),
+            &prefix.to_upper_camel_case(),
             &scope.to_upper_camel_case(),
         );
         self.names.insert(key, name.clone());

@@ -1,6 +1,6 @@
 //! Tests of the numbers in generated files, over several versions of a record.
 
-use cleave_core::wit_interface::{Kind, Type};
+use cleave_core::wit_interface::{Definition, Function, Kind, Type};
 use cleave_core::wit_type::WitType;
 
 use super::*;
@@ -17,7 +17,7 @@ fn version(fields: &[(&str, WitType)]) -> Arc<Interface> {
 }
 
 fn update(previous: Option<&str>, fields: &[(&str, WitType)]) -> Result<String, String> {
-    proto(&[version(fields)], previous, Changes::Apply)
+    proto(&[version(fields)], &[], previous, Changes::Apply)
 }
 
 #[test]
@@ -65,7 +65,7 @@ fn node_leaves_out_a_function_that_would_break_its_clients() {
                 ..Rules::default()
             },
         };
-        PublicApi::new(&[listed], generated.clone())
+        PublicApi::new(&[listed], Vec::new(), generated.clone())
     };
     let first = deploy(&GeneratedFiles::new(), &[("id", String), ("size", U32)], &[]).generated;
     let outcome = |fields: &[(&str, WitType)], ignored: &[&str]| {
@@ -88,6 +88,133 @@ fn node_leaves_out_a_function_that_would_break_its_clients() {
             .unwrap_err()
             .contains("`Part.id` has the type `string`")
     );
+}
+
+/// Returns an interface of `acme:shop` whose function `get` has these parameters, and returns its own record `entry`.
+fn with_get(name: &str, params: &[(&str, WitType)]) -> Arc<Interface> {
+    let members = || {
+        params
+            .iter()
+            .map(|(name, ty)| member(name, Type::Simple(ty.clone())))
+            .collect()
+    };
+    let owner = format!("acme:shop/{name}@1.0.0");
+    let entry = Definition {
+        name: "entry".into(),
+        owner: owner.clone(),
+        docs: None,
+        kind: Kind::Record(members()),
+    };
+    let result = Some(Type::List(Box::new(Type::Option(Box::new(Type::Named(
+        Box::new(entry),
+    ))))));
+    Arc::new(Interface {
+        name: owner.parse().unwrap(),
+        docs: None,
+        functions: vec![Function {
+            name: "get".into(),
+            docs: None,
+            params: members(),
+            result,
+        }],
+    })
+}
+
+fn serve(interfaces: &[&Arc<Interface>], configured: &[&str], before: &PublicApi) -> PublicApi {
+    let listed = interfaces.iter().map(|wit| Listed {
+        handler: "kit".parse().unwrap(),
+        wit: Arc::clone(wit),
+        descriptors: None,
+        service: None,
+        rules: Rules::default(),
+    });
+    let configured = configured
+        .iter()
+        .map(|name| format!("acme:shop/{name}").parse().unwrap());
+    let mut api = PublicApi::new(
+        &Vec::from_iter(listed),
+        configured.collect(),
+        before.generated.clone(),
+    );
+    api.note_breaking_changes(before);
+    api
+}
+
+/// Returns the names and numbers that a client of a service relies on.
+fn contract(api: &PublicApi, service: &str) -> String {
+    fn describe(message: &prost_reflect::MessageDescriptor) -> String {
+        let fields = message.fields().map(|field| {
+            let inner = field.kind().as_message().map(describe).unwrap_or_default();
+            format!("{}={}{inner}", field.name(), field.number())
+        });
+        format!(" {}({})", message.name(), Vec::from_iter(fields).join(" "))
+    }
+    api.method(&format!("/acme.shop.v1.{service}/Get")).unwrap();
+    let (_, service) = api.services().find(|(_, found)| found.name() == service).unwrap();
+    let method = service.methods().next().unwrap();
+    describe(&method.input()) + &describe(&method.output())
+}
+
+#[test]
+fn contract_depends_neither_on_other_interfaces_nor_on_their_order() {
+    use WitType::{String, U32};
+    let (users, orders) = (
+        with_get("users", &[("id", U32)]),
+        with_get("orders", &[("code", String), ("id", U32)]),
+    );
+    let (none, both) = (PublicApi::default(), ["users", "orders"]);
+    let (users_alone, orders_alone) = (serve(&[&users], &both, &none), serve(&[&orders], &both, &none));
+    for before in [&none, &users_alone, &orders_alone] {
+        for order in [[&users, &orders], [&orders, &users]] {
+            let api = serve(&order, &both, before);
+            assert_eq!(contract(&api, "Users"), contract(&users_alone, "Users"));
+            assert_eq!(contract(&api, "Orders"), contract(&orders_alone, "Orders"));
+        }
+    }
+
+    // A file from the time when `users` was alone keeps its short names, also if `orders` starts first.
+    let first = serve(&[&users], &["users"], &none);
+    let users = with_get("users", &[("tenant", String), ("id", U32)]);
+    let second = serve(&[&users], &["users"], &first);
+    let expected =
+        " GetRequest(id=1 tenant=2) GetResponse(value=1 OptionEntry(value=1 Entry(id=1 tenant=2)))";
+    assert_eq!(contract(&second, "Users"), expected);
+    for configured in [&both[..], &["orders"]] {
+        let api = serve(&[&orders, &users], &both, &serve(&[&orders], configured, &second));
+        assert_eq!(contract(&api, "Users"), expected);
+        assert_eq!(contract(&api, "Orders"), contract(&orders_alone, "Orders"));
+    }
+}
+
+#[test]
+fn version_that_breaks_clients_has_a_note() {
+    use WitType::{String, U32};
+    let optional = WitType::Option(Box::new(U32));
+    let first = serve(
+        &[&with_get("users", &[("id", U32), ("name", String)])],
+        &[],
+        &PublicApi::default(),
+    );
+    for (params, breaks) in [
+        (vec![("name", String), ("id", U32)], false),
+        (vec![("id", U32), ("name", String), ("age", optional)], false),
+        (vec![("id", U32), ("name", String), ("age", U32)], true),
+        (vec![("id", U32)], true),
+        (vec![("id", String), ("name", String)], true),
+    ] {
+        let users = with_get("users", &params);
+        // Another handler is deployed afterwards.
+        let api = serve(
+            &[&users, &with_get("orders", &[])],
+            &[],
+            &serve(&[&users], &[], &first),
+        );
+        let has_note = api.interfaces[0]
+            .notes
+            .iter()
+            .any(|note| note.contains("breaks existing clients"));
+        assert_eq!(has_note, breaks, "{params:?}");
+    }
 }
 
 #[test]

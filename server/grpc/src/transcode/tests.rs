@@ -27,7 +27,7 @@ fn random_types_convert_like_prost_reflect() {
             params,
             Some(Type::Result(Some(Box::new(any_type(random, 3))), None)),
         );
-        let text = generate::proto(std::slice::from_ref(&wit), None, Changes::Apply).unwrap();
+        let text = generate::proto(std::slice::from_ref(&wit), &[], None, Changes::Apply).unwrap();
         let service = proto_file::compile("kit.proto", &text)
             .unwrap()
             .services()

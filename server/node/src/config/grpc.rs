@@ -129,9 +129,11 @@ impl Config {
         (self.public.iter()).any(|section| section.interface.covers(name) || name.covers(&section.interface))
     }
 
-    /// Returns true if any interface is listed as public.
-    pub fn has_public_interfaces(&self) -> bool {
-        !self.public.is_empty()
+    /// Returns the interfaces that are listed as public, in the order of the file.
+    pub fn public_interfaces(&self) -> Vec<InterfaceName> {
+        let mut sections = Vec::from_iter(&self.public);
+        sections.sort_by_key(|section| section.origin.line);
+        sections.iter().map(|section| section.interface.clone()).collect()
     }
 
     /// Returns `None` if an interface is not public, otherwise the path of its `.proto` file if it has one.

@@ -52,7 +52,7 @@ enum Source {
 /// Position of a value in the configuration file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Origin {
-    line: usize,
+    pub(super) line: usize,
     key: String,
     written: Option<String>,
 }

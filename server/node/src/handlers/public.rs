@@ -37,7 +37,11 @@ impl PublicInterfaces {
         let generated = file.exists().then(read).transpose().with_context(unreadable)?;
         Ok(Self {
             sections: config.public_sections()?,
-            api: RwLock::new(Arc::new(PublicApi::new(&[], generated.unwrap_or_default()))),
+            api: RwLock::new(Arc::new(PublicApi::new(
+                &[],
+                config.public_interfaces(),
+                generated.unwrap_or_default(),
+            ))),
             file,
         })
     }
@@ -73,7 +77,8 @@ impl PublicInterfaces {
         if served.eq(listed.iter().map(|Listed { handler, wit, .. }| (handler, wit))) {
             return;
         }
-        let api = PublicApi::new(&listed, before.generated.clone());
+        let mut api = PublicApi::new(&listed, before.configured.clone(), before.generated.clone());
+        api.note_breaking_changes(&before);
         let is_new = |note: &&String| {
             !before
                 .interfaces

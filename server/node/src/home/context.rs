@@ -43,7 +43,7 @@ impl Home {
             ingress_timeout: self.config.ingress.timeout,
             ingress_body_bytes_max: self.config.ingress.body_bytes_max,
             origins: self.config.ingress.origins.clone(),
-            has_public_interfaces: self.config.has_public_interfaces(),
+            has_public_interfaces: !self.config.public_interfaces().is_empty(),
             websockets: Arc::clone(&self.websockets),
         })
     }

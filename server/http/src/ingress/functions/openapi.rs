@@ -22,7 +22,6 @@ pub(super) fn document(api: &PublicApi, outer_prefix: &str) -> Value {
     let mut schemas = Schemas::default();
     schemas.named.insert("Problem".to_owned(), problem(None));
     let (mut paths, mut tags) = (Map::new(), Vec::new());
-    let mut ids = BTreeSet::new();
     for interface in &api.interfaces {
         let tag = interface.wit.name.unversioned();
         tags.push(described(json!({ "name": tag }), interface.wit.docs.as_deref()));
@@ -32,10 +31,13 @@ pub(super) fn document(api: &PublicApi, outer_prefix: &str) -> Value {
             let path = path_of(api, function);
             let mut operation = schemas.operation(declared.expect("it was made from this WIT"), function);
             // Generators name their methods after it.
-            let mut candidates = [&*function.path.function, &path]
-                .into_iter()
-                .map(|id| id.to_lower_camel_case());
-            operation["operationId"] = candidates.find(|id| ids.insert(id.clone())).into();
+            // The configuration decides, so that no deployment gives an id to another function.
+            let is_first = api
+                .configured
+                .first()
+                .is_some_and(|first| first.covers(&interface.wit.name));
+            let id = if is_first && !path.contains('@') { &*function.path.function } else { &path };
+            operation["operationId"] = id.to_lower_camel_case().into();
             operation["tags"] = json!([tag]);
             paths.insert(format!("{PREFIX}{path}"), json!({ "post": operation }));
         }
