@@ -31,12 +31,15 @@ pub fn is_failure(error: &CallError) -> bool {
     )
 }
 
+/// Returns true if an error counts against its callee in breakers and in the choice of replicas. A deadline does so only
+/// if the callee had its usual time. Otherwise one impatient client could lock out all others.
+pub fn counts_against_callee(error: &CallError, had_usual_time: bool) -> bool {
+    is_failure(error) && (had_usual_time || error.code != ErrorCode::Deadline)
+}
+
 /// Returns true if it is certain that no part of a failed call has run.
 pub fn did_not_run(error: &CallError, callee: &HandlerName) -> bool {
-    match error.code {
-        ErrorCode::NotFound => true,
-        // Another server can send `RESOURCE_EXHAUSTED` after it has done a part of the work.
-        ErrorCode::Overloaded if !callee.is_external() => true,
-        _ => error.unsent,
-    }
+    // Another server can send these codes after it has done a part of the work.
+    let is_refusal = matches!(error.code, ErrorCode::NotFound | ErrorCode::Overloaded);
+    error.unsent || (is_refusal && !callee.is_external())
 }

@@ -3,6 +3,7 @@
 //! Nodes exchange these types as JSON, within the policies. Users see `api::canaries`.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -12,6 +13,8 @@ use crate::name::HandlerName;
 
 /// The share that means all calls.
 pub const ALL_PPM: u32 = 1_000_000;
+/// Time without the end of a call after which the running calls of a canary are reported.
+pub const STALLED_AFTER: Duration = Duration::from_secs(5);
 /// Number of leading bits of a latency that its bucket keeps. The middle of a bucket is then within 1.6 % of its values.
 const SIGNIFICANT_BITS: u32 = 6;
 
@@ -51,6 +54,9 @@ pub struct CanaryMetrics {
     pub series: u64,
     pub stable: VersionCounts,
     pub canary: VersionCounts,
+    /// Number of the canary's calls that have not ended, if none has ended for [`STALLED_AFTER`]. Otherwise 0.
+    #[serde(default)]
+    pub stalled: u64,
 }
 
 /// The way in which a call has ended.
@@ -69,15 +75,21 @@ pub enum CallEnd {
 pub struct VersionCounts {
     failed: u64,
     returned_errors: u64,
+    /// Number of calls without a latency, because they met a cold start.
+    cold: u64,
     /// Number of calls by the middle of their bucket.
     latency_ns: BTreeMap<u64, u64>,
 }
 
 impl VersionCounts {
-    /// Counts a call.
-    pub fn record(&mut self, end: CallEnd, ns: u64) {
+    /// Counts a call, with its latency unless it met a cold start.
+    pub fn record(&mut self, end: CallEnd, ns: Option<u64>) {
         self.failed += u64::from(end == CallEnd::Failed);
         self.returned_errors += u64::from(end == CallEnd::ReturnedError);
+        let Some(ns) = ns else {
+            self.cold += 1;
+            return;
+        };
         let width = 1 << (u64::BITS - ns.leading_zeros()).saturating_sub(SIGNIFICANT_BITS);
         *self.latency_ns.entry(ns - ns % width + width / 2).or_default() += 1;
     }
@@ -86,6 +98,7 @@ impl VersionCounts {
     pub fn add(&mut self, other: &Self) {
         self.failed += other.failed;
         self.returned_errors += other.returned_errors;
+        self.cold += other.cold;
         for (ns, count) in &other.latency_ns {
             *self.latency_ns.entry(*ns).or_default() += count;
         }
@@ -93,9 +106,9 @@ impl VersionCounts {
 
     /// Returns the numbers for the API.
     pub fn to_stats(&self, version: &str) -> VersionStats {
-        let calls: u64 = self.latency_ns.values().sum();
+        let timed: u64 = self.latency_ns.values().sum();
         let percentile = |percent: u64| {
-            let (rank, mut below) = ((calls * percent).div_ceil(100), 0);
+            let (rank, mut below) = ((timed * percent).div_ceil(100), 0);
             self.latency_ns.iter().find_map(|(ns, count)| {
                 below += count;
                 (below >= rank).then_some(*ns)
@@ -103,7 +116,7 @@ impl VersionCounts {
         };
         VersionStats {
             version: version.to_owned(),
-            calls,
+            calls: timed + self.cold,
             failed: self.failed,
             returned_errors: self.returned_errors,
             p50_ns: percentile(50),
@@ -126,7 +139,7 @@ mod tests {
                 4..=10 => CallEnd::ReturnedError,
                 _ => CallEnd::Answered,
             };
-            nodes[usize::from(ms % 3 == 0)].record(end, ms * 1_000_000);
+            nodes[usize::from(ms % 3 == 0)].record(end, Some(ms * 1_000_000));
         }
         let [mut all, other] = nodes;
         all.add(&serde_json::from_str(&serde_json::to_string(&other).unwrap()).unwrap());

@@ -20,6 +20,8 @@ pub struct Policies {
     pub edges: Vec<EdgePolicyRoute>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub canaries: Vec<CanaryRoute>,
+    /// Time that the ingress gives a request, by which nodes tell if a caller has shortened a deadline.
+    pub ingress_timeout_ms: u64,
 }
 
 /// The policies that need no settings.

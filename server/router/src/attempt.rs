@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cleave_core::dispatch::{Call, Reply, ReplyFuture, check_result};
+use cleave_core::policy::did_not_run;
 use cleave_core::telemetry::OpenSpan;
-use protocol::{CallError, ErrorCode, Transport};
+use protocol::{CallError, ErrorCode, HandlerName, Transport};
 
 use super::replica::{ChosenReplica, Target};
 use super::table::Route;
@@ -63,17 +64,19 @@ impl Attempt<'_> {
 
     /// Passes a call to its target. This is no `async fn`, because that would add a future that holds the call and is
     /// copied.
-    pub(super) fn send(&self, prepared: Call) -> Result<ReplyFuture<'_>, CallError> {
+    pub(super) fn send(&self, prepared: Call, entered: Instant) -> Result<ReplyFuture<'_>, CallError> {
         prepared.check_args()?;
         let target = self.route.bound_dispatcher.as_ref().unwrap_or(self.target);
+        let deadline = prepared.deadline;
         let reply = target.dispatcher.dispatch(prepared);
         Ok(match self.replica {
             None => reply,
             Some(replica) => {
                 let (in_flight, counters) = (replica.begin_call(), &self.route.counters);
+                let has_usual_time = deadline - entered >= self.route.usual_time;
                 Box::pin(async move {
                     let outcome = reply.await;
-                    if in_flight.end(outcome.as_ref().err()) {
+                    if in_flight.end(outcome.as_ref().err(), has_usual_time) {
                         counters.policy_state().decisions.ejected += 1;
                     }
                     outcome
@@ -123,8 +126,9 @@ impl AttemptResult {
     }
 
     /// Returns true if the target did not serve the call, so that nothing ran.
-    pub(super) fn not_served(&self) -> bool {
-        matches!(&self.outcome, Err(error) if error.code == ErrorCode::NotFound) || self.not_sent()
+    pub(super) fn not_served(&self, callee: &HandlerName) -> bool {
+        let is_unknown = |error: &CallError| error.code == ErrorCode::NotFound && did_not_run(error, callee);
+        self.outcome.as_ref().is_err_and(is_unknown) || self.not_sent()
     }
 
     /// Returns true if the call was never sent.

@@ -71,7 +71,7 @@ impl Router {
         if effects.is_duplicated {
             self.send_copy(&attempt, &call, bound_route, entered);
         }
-        let outcome = match attempt.send(prepared) {
+        let outcome = match attempt.send(prepared, entered) {
             Ok(reply) => reply.await,
             Err(error) => Err(error),
         };

@@ -153,7 +153,7 @@ impl Router {
         // Kept for the span, and for a retry.
         let retained = call.clone();
         let send = attempt.elapsed_if_traced(entered);
-        let outcome = match attempt.send(attempt.prepare_call(call, entered)) {
+        let outcome = match attempt.send(attempt.prepare_call(call, entered), entered) {
             Ok(reply) => reply.await,
             Err(error) => Err(error),
         };
@@ -182,7 +182,7 @@ impl Router {
             let outcome = if prepared.remaining().is_zero() {
                 Err(prepared.deadline_error())
             } else {
-                match attempt.send(prepared) {
+                match attempt.send(prepared, entered) {
                     Ok(reply) => reply.await,
                     Err(error) => Err(error),
                 }
@@ -204,7 +204,7 @@ impl Router {
             return false;
         };
         let is_repeatable = call.body.as_ref().is_none_or(|body| !body.is_taken());
-        if result.not_served() {
+        if result.not_served(&attempt.route.callee) {
             let has_healthy_replica = attempt.mark_down(result);
             return is_repeatable
                 && (self.table.load().version() != attempt.route.version || has_healthy_replica);
@@ -311,6 +311,7 @@ impl Router {
             handler: resolved.handler.clone(),
             replicas: Arc::clone(resolved.replicas),
             timeout: resolved.timeout,
+            usual_time: table.usual_time(resolved.timeout),
             faults,
             policy: table
                 .edge_policy(&call.caller, &call.function.interface)

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use cleave_core::dispatch::{Call, Dispatcher};
-use cleave_core::policy::{Admission, Balancer, Choice, Outcome, is_failure};
+use cleave_core::policy::{Admission, Balancer, Choice, Outcome, counts_against_callee};
 use common::splitmix64;
 use parking_lot::Mutex;
 use protocol::api::placement::REPLICAS_MAX;
@@ -278,10 +278,10 @@ impl<'t> ChosenReplica<'t> {
 
 impl InFlight<'_> {
     /// Records the end of the call. Returns true if that ejects its replica.
-    pub(super) fn end(mut self, error: Option<&CallError>) -> bool {
+    pub(super) fn end(mut self, error: Option<&CallError>, had_usual_time: bool) -> bool {
         self.record(|latency| match error {
             None => Outcome::Answered(latency),
-            Some(error) if is_failure(error) => Outcome::Failed,
+            Some(error) if counts_against_callee(error, had_usual_time) => Outcome::Failed,
             Some(_) => Outcome::Cancelled(latency),
         })
     }

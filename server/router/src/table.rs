@@ -48,6 +48,8 @@ pub(super) struct Route {
     pub(super) faults: Vec<Arc<ActiveFault>>,
     pub(super) policy: Option<Arc<EdgePolicyRoute>>,
     pub(super) timeout: Option<Duration>,
+    /// Time that the callee must have had before a missed deadline counts against it.
+    pub(super) usual_time: Duration,
     pub(super) counters: Arc<EdgeCounters>,
     pub(super) placement: Arc<str>,
     /// Version that the table had when the route was resolved.
@@ -100,6 +102,7 @@ pub struct RouteTable {
     queued: ByEdge<Arc<QueuedRoute>>,
     timeouts: ByEdge<Duration>,
     default_policies: DefaultPolicies,
+    ingress_timeout: Duration,
     edge_policies: ByEdge<Arc<EdgePolicyRoute>>,
     /// Replicas of edges with their own transport settings.
     transport_overrides: Vec<TransportOverride>,
@@ -119,6 +122,7 @@ impl RouteTable {
             version: AtomicU64::new(new_version()),
             placement: Arc::from(routes.placement.as_str()),
             default_policies: routes.policies.0.defaults,
+            ingress_timeout: Duration::from_millis(routes.policies.0.ingress_timeout_ms),
             ..Self::default()
         };
         table.add_handlers(routes, node);
@@ -296,6 +300,11 @@ impl RouteTable {
 
     pub(super) fn default_policies(&self) -> DefaultPolicies {
         self.default_policies
+    }
+
+    /// Returns [`Route::usual_time`]. The callers of an edge have used a part of the request's time, so half of it is enough.
+    pub(super) fn usual_time(&self, timeout: Option<Duration>) -> Duration {
+        timeout.unwrap_or(Duration::MAX).min(self.ingress_timeout / 2)
     }
 
     pub(super) fn edge_policy(

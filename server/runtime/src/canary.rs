@@ -14,7 +14,9 @@ use arc_swap::ArcSwapOption;
 use cleave_core::dispatch::{Call, Reply, ReplyFuture};
 use cleave_core::telemetry::fields;
 use parking_lot::Mutex;
-use protocol::canary::{ALL_PPM, CallEnd, CanaryMetrics, CanaryRoute, StickyKey, VersionCounts};
+use protocol::canary::{
+    ALL_PPM, CallEnd, CanaryMetrics, CanaryRoute, STALLED_AFTER, StickyKey, VersionCounts,
+};
 use protocol::span::Value;
 use protocol::value::Reader;
 use protocol::{HandlerName, Span, encoding_layout, http_call};
@@ -56,6 +58,8 @@ struct Counters {
     position: AtomicU64,
     stable: Mutex<VersionCounts>,
     canary: Mutex<VersionCounts>,
+    /// The number of the canary's running calls, and the time since which none has ended.
+    running: Mutex<(u64, Instant)>,
 }
 
 impl Role {
@@ -162,7 +166,10 @@ fn is_server_error(response: &Reply) -> bool {
 /// A call that is counted when this is dropped. So a version that hangs until its callers leave has failures.
 struct CountedCall {
     counters: Arc<Counters>,
+    version: Arc<Deployed>,
     is_canary: bool,
+    /// [`Deployed::first_calls`] at the start.
+    first_calls: u64,
     began: Instant,
     end: CallEnd,
 }
@@ -177,7 +184,14 @@ impl Drop for CountedCall {
     fn drop(&mut self) {
         let ns = u64::try_from(self.began.elapsed().as_nanos()).unwrap_or(u64::MAX);
         let counts = if self.is_canary { &self.counters.canary } else { &self.counters.stable };
-        counts.lock().record(self.end, ns);
+        // Only the canary has to fill its pool. A version that needs still more instances is slow for its users.
+        let is_cold = self.first_calls < 2 * u64::from(self.version.policy.limits.instances_max)
+            && self.first_calls != self.version.first_calls.load(Ordering::Relaxed);
+        counts.lock().record(self.end, (!is_cold).then_some(ns));
+        if self.is_canary {
+            let mut running = self.counters.running.lock();
+            *running = (running.0 - 1, Instant::now());
+        }
     }
 }
 
@@ -188,13 +202,22 @@ impl Runtime {
         // A function that only the canary has cannot be called before the promotion.
         let is_canary =
             (is_request || stable.function_index(&call.function).is_some()) && canary.takes(&call);
+        let version = if is_canary { Arc::clone(&canary.deployed) } else { stable };
+        if is_canary {
+            let mut running = canary.counters.running.lock();
+            *running = (
+                running.0 + 1,
+                if running.0 == 0 { Instant::now() } else { running.1 },
+            );
+        }
         let counted = CountedCall {
             counters: Arc::clone(&canary.counters),
+            version: Arc::clone(&version),
+            first_calls: version.first_calls.load(Ordering::Relaxed),
             is_canary,
             began: Instant::now(),
             end: CallEnd::Failed,
         };
-        let version = if is_canary { Arc::clone(&canary.deployed) } else { stable };
         let serving = self.serve(version, None, call);
         Box::pin(async move {
             let outcome = serving.await;
@@ -224,6 +247,7 @@ impl Runtime {
                 position: AtomicU64::new(GOLDEN_STEP),
                 stable: Mutex::default(),
                 canary: Mutex::default(),
+                running: Mutex::new((0, Instant::now())),
             };
             (self.link_canary(&stable, artifact)?, Arc::new(counters))
         };
@@ -281,6 +305,10 @@ impl Runtime {
             series: canary.counters.series,
             stable: canary.counters.stable.lock().clone(),
             canary: canary.counters.canary.lock().clone(),
+            stalled: match *canary.counters.running.lock() {
+                (calls, since) if since.elapsed() > STALLED_AFTER => calls,
+                _ => 0,
+            },
         });
         metrics.collect()
     }

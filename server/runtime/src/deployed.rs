@@ -2,7 +2,7 @@
 
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
 
 use cleave_core::dispatch::Dispatcher;
@@ -50,6 +50,8 @@ pub(super) struct Deployed {
     /// The score of recent long or failed calls.
     pub(super) load_score: Arc<LoadScore>,
     pub(super) turns: Turns,
+    /// Grows when the first call of an instance begins, and again when it ends.
+    pub(super) first_calls: AtomicU64,
     /// The pool of shared instances, used instead of `pool` if the component has async functions.
     pub(super) shared: Option<SharedPool>,
     pub(super) executor: Arc<Executor>,
@@ -217,6 +219,7 @@ impl Deployed {
             proxy,
             pool,
             load_score: Arc::default(),
+            first_calls: AtomicU64::new(0),
             shared,
             executor: Arc::clone(link_context.executor),
             router: Arc::clone(link_context.router),

@@ -6,6 +6,7 @@
 
 use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::task::Poll;
 use std::time::{Duration, Instant};
 
@@ -193,6 +194,18 @@ impl Instance {
         self.store.set_epoch_deadline(FIRST_TICKS);
     }
 
+    fn count_use(&mut self, deployed: &Deployed) {
+        self.uses += 1;
+        self.note_first_call(deployed);
+    }
+
+    /// Tells the version if this is the first call, which is slow in interpreters even after a start ahead of time.
+    pub(super) fn note_first_call(&self, deployed: &Deployed) {
+        if self.uses == 1 {
+            deployed.first_calls.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
     /// Calls an exported function. `since` is the time at which the call got this instance, if it is sampled.
     pub(super) async fn call(
         &mut self,
@@ -202,7 +215,7 @@ impl Instance {
         args: impl Arguments,
         since: Option<Instant>,
     ) -> Result<FinishedCall, CallError> {
-        self.uses += 1;
+        self.count_use(deployed);
         let name = &deployed.name;
         let Some(export) = self.instance.get_func(&mut self.store, function.index) else {
             return Err(CallError::new(
@@ -281,7 +294,7 @@ impl Instance {
         since: Option<Instant>,
         answer: impl FnOnce(Result<FinishedCall, CallError>),
     ) -> Result<Result<FinishedCall, CallError>, CallError> {
-        self.uses += 1;
+        self.count_use(deployed);
         let executor = &deployed.executor;
         let name = &deployed.name;
         let proxy = deployed.proxy.as_ref().ok_or_else(|| failure::no_http(name))?;

@@ -306,6 +306,9 @@ impl Checkout {
 
     /// Returns the instance to the pool after a successful call.
     pub(super) fn check_in(mut self) {
+        if let CheckedOut::Instance(instance) = &self.instance {
+            instance.note_first_call(&self.deployed);
+        }
         if let CheckedOut::Instance(instance) = std::mem::replace(&mut self.instance, CheckedOut::Empty)
             && let Some(end) = self.deployed.pool.try_reuse(instance)
         {

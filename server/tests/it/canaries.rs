@@ -372,3 +372,40 @@ fn other_machines_run_a_canary_unless_their_release_is_older() {
     assert!(refused.stderr.contains("older release"), "{refused:?}");
     assert_eq!(ask(&home, 1), 2);
 }
+
+#[test]
+fn first_calls_have_no_latency_and_calls_that_hang_are_shown() {
+    let files = Files::new();
+    let home = files.home().more_rules("[handler.price]\ntimeout = '1m'").start();
+    canary(
+        &home,
+        &["start", "price", &files.path("three"), "--share", "100%"],
+    )
+    .ok();
+    assert_eq!(ask(&home, 1), 3);
+    assert_eq!(
+        wait_canary(&home, |found| found.canary.calls == 1).canary.p99_ns,
+        None
+    );
+    wait_canary(&home, |found| ask(&home, 1) == 3 && found.canary.p99_ns.is_some());
+
+    cleave(&[
+        "fault",
+        "set",
+        "price",
+        "--freeze",
+        "--for",
+        "1h",
+        "--server",
+        &home.url(),
+    ])
+    .ok();
+    std::thread::scope(|scope| {
+        scope.spawn(|| home.call_within("test:canary/price", "version", &json!([1]), Some(60_000)));
+        wait_canary(&home, |found| {
+            found.notes.iter().any(|note| note.contains("1 running call"))
+        });
+        home.api.send(Req::to(&endpoints::CLEAR_FAULTS));
+    });
+    wait_canary(&home, |found| found.notes.is_empty());
+}

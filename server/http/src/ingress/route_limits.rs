@@ -1,7 +1,7 @@
 //! `RouteLimits`: the rate limits of the routes of the ingress. All clients of a route share its limit.
 //!
 //! `/~NAME/` leads to a handler without a route. So that it is no way around a limit, such a request counts against the
-//! lowest limit among the routes of that handler.
+//! lowest limit among the routes of that handler. So does a path that a framework may read as that of another route.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -11,7 +11,7 @@ use http::Uri;
 use parking_lot::Mutex;
 use protocol::api::policies::{ROOT_ROUTE, RouteLimit};
 use protocol::policy::RateLimit;
-use protocol::{CallError, ErrorCode, HandlerName};
+use protocol::{CallError, ErrorCode, HandlerName, url};
 
 use super::routes::{RoutePattern, handler_in_path};
 
@@ -120,12 +120,28 @@ impl RouteLimits {
         let path = Some(uri.path())
             .filter(|path| path.starts_with('/'))
             .unwrap_or("/");
+        let lenient = lenient_path(path);
         let mut state = self.state.lock();
-        let mut routes = state.routes.iter_mut().filter(|route| route.handler == *handler);
-        let route = match handler_in_path(path) {
-            Some(_) => routes.min_by_key(|route| route.limit.map_or(u64::MAX, calls_per_hour)),
-            None => routes.find(|route| route.pattern.strip(host, path).is_some()),
+        let own = || {
+            state
+                .routes
+                .iter()
+                .enumerate()
+                .filter(|(_, route)| route.handler == *handler)
         };
+        let candidates: Vec<_> = match handler_in_path(path) {
+            Some(_) => own().collect(),
+            None => [path, &lenient, &lenient.to_lowercase()]
+                .into_iter()
+                .filter_map(|path| own().find(|(_, route)| route.pattern.strip(host, path).is_some()))
+                .collect(),
+        };
+        let lowest = candidates
+            .into_iter()
+            .min_by_key(|(_, route)| route.limit.map_or(u64::MAX, calls_per_hour));
+        let route = lowest
+            .map(|(index, _)| index)
+            .map(|index| &mut state.routes[index]);
         let Some((limit, route)) = route.and_then(|route| Some((route.limit?, route))) else {
             return Ok(());
         };
@@ -139,6 +155,62 @@ impl RouteLimits {
     }
 }
 
+/// Returns a path without empty and dot segments. WSGI servers also decode `%2F` before an application sees it.
+fn lenient_path(path: &str) -> String {
+    let decoded = path.replace("%2F", "/").replace("%2f", "/");
+    let mut segments = Vec::new();
+    for segment in decoded.split(['/', '\\']) {
+        match url::decode(segment).as_str() {
+            "" | "." => {}
+            ".." => _ = segments.pop(),
+            _ => segments.push(segment),
+        }
+    }
+    format!("/{}", segments.join("/"))
+}
+
 fn calls_per_hour(limit: RateLimit) -> u64 {
     u64::from(limit.calls) * 3_600_000 / limit.period_ms
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_spelling_of_a_path_counts_against_its_limit() {
+        let app = HandlerName::parse("app").unwrap();
+        let second_is_refused = |path: &str| {
+            let limit = RateLimit {
+                calls: 1,
+                period_ms: 3_600_000,
+                burst: 1,
+            };
+            let routes = [
+                (RoutePattern::default(), app.clone(), None),
+                ("/login".parse().unwrap(), app.clone(), Some(limit)),
+            ];
+            let limits = RouteLimits::new(routes.into_iter(), true);
+            let take = |path: &str| limits.try_take(&format!("http://a{path}").parse().unwrap(), "a", &app);
+            take("/login").unwrap();
+            take(path).is_err()
+        };
+        for path in [
+            "//login",
+            "/login//",
+            "/./login",
+            "/a/../login",
+            "/a/%2e%2E/login",
+            "/%6Cogin",
+            "/%2Flogin",
+            "/LOGIN",
+            "/login/../a",
+            "/~app/login",
+        ] {
+            assert!(second_is_refused(path), "{path}");
+        }
+        for path in ["/", "/logins", "/a/login", "/a?next=/../login"] {
+            assert!(!second_is_refused(path), "{path}");
+        }
+    }
 }

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use cleave_core::dispatch::{Call, Dispatch as _, Reply};
+use cleave_core::policy::did_not_run;
 use cleave_core::telemetry::{OpenSpan, redact_error};
 use common::backoff::Backoff;
 use protocol::builtin::websocket::EVENTS;
@@ -155,10 +156,8 @@ impl Events {
             };
             // A client that is refused can ask again. One that is connected cannot know what was lost.
             let is_connected = !Arc::ptr_eq(function, &ON_OPEN);
-            let has_not_run =
-                error.unsent || matches!(error.code, ErrorCode::NotFound | ErrorCode::Overloaded);
             let next = Instant::now() + pauses.next_pause();
-            if !(is_connected && has_not_run && next < deadline) {
+            if !(is_connected && did_not_run(&error, &self.handler) && next < deadline) {
                 return Err(self.redact(error));
             }
             tokio::time::sleep_until(next.into()).await;

@@ -12,7 +12,8 @@ use cleave_core::rejection::Rejection;
 use cleave_runtime::grants;
 use protocol::api::canaries::{Canary, CanaryState, RollbackRule, VersionStats, percent};
 use protocol::api::event_log::EventKind;
-use protocol::canary::{ALL_PPM, CanaryMetrics, CanaryRoute, VersionCounts};
+use protocol::canary::{ALL_PPM, CanaryMetrics, CanaryRoute, STALLED_AFTER, VersionCounts};
+use protocol::format::plural;
 use protocol::{FunctionPath, HandlerName, NodeName};
 
 use super::{HandlerTable, Handlers, Version};
@@ -81,6 +82,13 @@ impl Release {
 
     fn to_api(&self) -> Canary {
         let (stable, canary) = self.stats();
+        let stalled: u64 = self.reports.values().map(|report| report.stalled).sum();
+        let stalled = (stalled > 0 && self.candidate.is_some()).then(|| {
+            format!(
+                "the canary has {} and has ended none for {STALLED_AFTER:?}; they count as failed at their deadline",
+                plural(stalled, "running call", "running calls")
+            )
+        });
         Canary {
             handler: self.route.handler.clone(),
             state: self.state,
@@ -91,7 +99,7 @@ impl Release {
             started_unix_ms: self.started_unix_ms,
             stable,
             canary,
-            notes: self.notes.clone(),
+            notes: self.notes.iter().cloned().chain(stalled).collect(),
         }
     }
 }

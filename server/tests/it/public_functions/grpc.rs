@@ -273,3 +273,38 @@ fn own_proto_file_is_bound_by_name() {
     .ok();
     assert!(checked.stdout.contains(reason), "{}", checked.stdout);
 }
+
+#[test]
+fn only_a_callee_that_had_its_usual_time_opens_a_breaker() {
+    let rules = "[public.'test:graph/work']
+        [edge.'ingress -> test:graph/work']
+        breaker = { failures = 2, pause = '1h' }
+        timeout = '2s'";
+    let home = Home::with(&[])
+        .copies("guests/call-graph", &["users"])
+        .rules(rules)
+        .start();
+    let client = Client::new(&home);
+    let run = |plan: &str, headers: &[(&'static str, &str)]| {
+        let message = [&[0x0a, plan.len() as u8], plan.as_bytes()].concat();
+        let sent = client.send("/test.graph.v0_1.Work/Run", headers, body(&message));
+        sent.map_or_else(|status| status.code(), |_| Code::Ok)
+    };
+    let is_open = || {
+        let args = json!({"plan": ""});
+        super::post(&home, "test:graph/work/run", &args)
+            .text()
+            .contains("breaker")
+    };
+    for _ in 0..3 {
+        assert_eq!(
+            run("sleep.9000()", &[("grpc-timeout", "100m")]),
+            Code::DeadlineExceeded
+        );
+    }
+    assert!(!is_open());
+    for _ in 0..2 {
+        assert_eq!(run("sleep.9000()", &[]), Code::DeadlineExceeded);
+    }
+    assert!(is_open());
+}

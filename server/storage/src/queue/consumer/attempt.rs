@@ -270,26 +270,52 @@ async fn call_handler(context: &AttemptContext, lease: &LeasedMessage, call: Cal
     let (deadline, deadline_error) = (call.deadline, call.deadline_error());
     let called = Arc::clone(&call.function);
     let reply = context.config.dispatcher.dispatch(call);
+    let extend = || context.queues.extend(&context.queue, lease, context.lease);
     tokio::select! {
         biased;
         reply = reply => AttemptOutcome::from_reply(context, lease, &called, reply),
         () = tokio::time::sleep_until(deadline.into()) => AttemptOutcome::from_call_error(deadline_error),
-        () = keep_lease(context, lease) => AttemptOutcome::LeaseLost,
+        () = keep_lease(context.lease, extend) => AttemptOutcome::LeaseLost,
     }
 }
 
-/// Extends a lease again and again. Returns when it is lost.
-async fn keep_lease(context: &AttemptContext, lease: &LeasedMessage) {
-    // With a third of the lease, two more extensions are possible if the engine is slow.
-    let interval = context.lease / 3;
-    let mut ticks = tokio::time::interval_at(tokio::time::Instant::now() + interval, interval);
-    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+/// Extends a lease again and again. Returns when it is lost, or has expired because the engine did not answer. Then
+/// another node may already run the next attempt.
+async fn keep_lease<F: Future<Output = Result<bool, Error>>>(lease: Duration, extend: impl Fn() -> F) {
+    let mut extended_at = tokio::time::Instant::now();
+    let mut tried_at = extended_at;
     loop {
-        ticks.tick().await;
-        match context.queues.extend(&context.queue, lease, context.lease).await {
-            Ok(true) => {}
-            Ok(false) => return,
-            Err(error) => tracing::warn!(message.id = lease.id, %error, "extending a lease failed"),
+        let extended = async {
+            // With a third of the lease, a second try is possible if the engine fails.
+            tokio::time::sleep_until(tried_at + lease / 3).await;
+            tried_at = tokio::time::Instant::now();
+            extend().await
+        };
+        match tokio::time::timeout_at(extended_at + lease, extended).await {
+            Ok(Ok(true)) => extended_at = tried_at,
+            Ok(Ok(false)) | Err(_) => return,
+            Ok(Err(error)) => tracing::warn!(%error, "extending a lease failed"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn attempt_ends_with_the_last_lease_that_its_engine_confirmed() {
+        let (began, lease) = (tokio::time::Instant::now(), Duration::from_secs(30));
+        for is_silent in [true, false] {
+            let started = began.elapsed();
+            let extend = || async move {
+                if began.elapsed() <= started + Duration::from_secs(20) {
+                    return Ok(true);
+                }
+                if is_silent { std::future::pending().await } else { Err(Error::Closed) }
+            };
+            keep_lease(lease, extend).await;
+            assert_eq!(began.elapsed() - started, Duration::from_secs(50));
         }
     }
 }

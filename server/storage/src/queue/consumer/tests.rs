@@ -362,15 +362,17 @@ async fn unavailable_handler_uses_no_tries() {
 }
 
 #[tokio::test]
-async fn service_that_reports_an_overload_may_have_run_and_uses_a_try() {
-    let harness = harness(&[FakeBehavior::Fail(ErrorCode::Overloaded), FakeBehavior::Ok]).await;
-    let message = NewMessage {
-        tries: 1,
-        handler: Some(HandlerName::parse("grpc:mail").unwrap()),
-        ..call_message()
-    };
-    harness.queues().enqueue(message).await.unwrap();
-    harness.wait_for_count(&queue(), MessageState::Dead, 1).await;
+async fn service_that_refuses_a_message_may_have_run_and_uses_a_try() {
+    for code in [ErrorCode::Overloaded, ErrorCode::NotFound] {
+        let harness = harness(&[FakeBehavior::Fail(code), FakeBehavior::Ok]).await;
+        let message = NewMessage {
+            tries: 1,
+            handler: Some(HandlerName::parse("grpc:mail").unwrap()),
+            ..call_message()
+        };
+        harness.queues().enqueue(message).await.unwrap();
+        harness.wait_for_count(&queue(), MessageState::Dead, 1).await;
+    }
 }
 
 #[tokio::test]
