@@ -212,15 +212,11 @@ impl Remote {
 
 /// Runs the command that the arguments name.
 pub fn run() -> ExitCode {
-    let is_unsafe = |text: &str| cleave_core::text::escape(text) != text;
     let matches = help::command().try_get_matches();
     let cli = match matches.and_then(|matches| Cli::from_arg_matches(&matches)) {
         Ok(cli) => cli,
-        // The error repeats arguments as they are.
-        Err(error)
-            if error.use_stderr()
-                && std::env::args_os().any(|argument| is_unsafe(&argument.to_string_lossy())) =>
-        {
+        // The error repeats arguments as they are, with their passwords and control characters.
+        Err(error) if error.use_stderr() && output::to_safe(&error.to_string()) != error.to_string() => {
             output::eprint_line(error.to_string().trim_end());
             return ExitCode::from(2);
         }

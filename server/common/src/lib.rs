@@ -5,6 +5,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod address;
 pub mod backoff;
 pub mod characters;
 pub mod error_chain;

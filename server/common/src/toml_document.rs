@@ -114,7 +114,12 @@ impl<'i> TomlDocument<'i> {
     }
 
     /// Adds a problem.
-    pub fn report(&self, problem: Problem) {
+    pub fn report(&self, mut problem: Problem) {
+        // A reason can repeat a URL of the file, with its password.
+        let is_url = |word: &&str| word.contains("://") && self.text().contains(word);
+        for url in problem.reason.clone().split(['`', ' ']).filter(is_url) {
+            problem.reason = crate::address::Address::new(url).hide_secrets(&problem.reason);
+        }
         self.problems.borrow_mut().push(problem);
     }
 

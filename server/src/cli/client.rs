@@ -6,13 +6,14 @@ use std::sync::LazyLock;
 pub(super) use cleave_client::Client;
 use cleave_client::Credentials;
 use cleave_placement::cluster::Token;
+use common::address::Address;
 use http::Uri;
 
 /// Environment variable with the access token for a node on another machine.
 const TOKEN_VARIABLE: &str = "CLEAVE_TOKEN";
 
 /// Environment variable with the URL of the node.
-const SERVER_VARIABLE: &str = "CLEAVE_SERVER";
+pub(super) const SERVER_VARIABLE: &str = "CLEAVE_SERVER";
 /// URL of a node with the default port.
 pub(super) const LOCAL_SERVER: &str = "http://127.0.0.1:7070";
 
@@ -38,6 +39,7 @@ pub(super) fn server(text: &str) -> Result<String, String> {
 }
 
 fn url(text: &str) -> Result<String, String> {
+    Address::refuse_credentials(text)?;
     let uri: Uri = text
         .parse()
         .map_err(|error| format!("{error}; write http://127.0.0.1:7070"))?;

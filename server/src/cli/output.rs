@@ -6,6 +6,7 @@
 use std::io::Write;
 
 use cleave_core::text::{escape, escape_json, escape_lines};
+use common::address::Address;
 use jiff::Timestamp;
 use jiff::tz::{Offset, TimeZone};
 use protocol::readable::readable;
@@ -16,6 +17,7 @@ use unicode_width::{UnicodeWidthChar as _, UnicodeWidthStr as _};
 
 pub(super) use protocol::format::{duration, size};
 
+use super::client::SERVER_VARIABLE;
 use super::error::Error;
 
 /// Maximum cell width in columns that affects the column width. Longer cells overflow their column.
@@ -64,8 +66,27 @@ pub(super) async fn stdout_closed() {
 
 /// Writes a line to standard error. Errors are ignored, because there is no other place to report them.
 pub(super) fn eprint_line(line: &str) {
-    let line = format!("{}\n", escape_lines(line));
+    let line = format!("{}\n", to_safe(line));
     let _ = std::io::stderr().write_all(line.as_bytes());
+}
+
+/// Escapes an error for the terminal, and hides the secrets of URLs that were given as arguments or as the server.
+pub(super) fn to_safe(text: &str) -> String {
+    let given = std::env::args_os().chain(std::env::var_os(SERVER_VARIABLE));
+    let hidden = given.fold(text.to_owned(), |text, argument| {
+        let argument = argument.to_string_lossy();
+        // The URL of `--server=URL` is repeated without its option.
+        let value = argument
+            .split_once('=')
+            .filter(|(option, _)| option.starts_with('-'));
+        let value = value.map_or(&*argument, |(_, value)| value);
+        if value.contains("://") {
+            Address::new(value).hide_secrets(&text)
+        } else {
+            text
+        }
+    });
+    escape_lines(&hidden).to_string()
 }
 
 /// Table with a heading. Each column is as wide as its widest cell.

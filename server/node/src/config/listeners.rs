@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use cleave_http::IpNetwork;
+use common::address::Address;
 use common::toml_document::Section;
 use common::toml_document::values::text;
 use http::Uri;
@@ -73,6 +74,7 @@ pub(super) fn collide(one: SocketAddr, other: SocketAddr) -> bool {
 
 /// Parses the URL of the UI behind a proxy. Tokens must not be sent without TLS.
 fn url(text: &str) -> Result<String, String> {
+    Address::refuse_credentials(text)?;
     let uri = text.parse::<Uri>().ok();
     let is_valid = uri.is_some_and(|uri| {
         uri.scheme_str() == Some("https") && uri.path_and_query().is_none_or(|path| path.as_str() == "/")

@@ -1,13 +1,9 @@
-//! `EngineAddress`: the engine of a queue as written in `cleave.toml`, and the secrets in its URL.
-//!
-//! An address can contain a password. So it has no `Display`, `Debug` shows only the scheme, and texts of drivers pass
-//! through [`EngineUrl::hide_secrets`] before anyone sees them.
+//! `EngineAddress`: the engine of a queue as written in `cleave.toml`.
 
 use std::env;
-use std::fmt;
 
+use common::address::Address;
 use messaging::EngineKind;
-use protocol::url;
 
 /// URL schemes with their engines.
 const SCHEMES: [(&str, EngineKind); 8] = [
@@ -55,7 +51,7 @@ impl EngineAddress {
         )?;
         Ok(Self::Url(EngineUrl {
             kind: *kind,
-            text: text.to_owned(),
+            address: Address::new(text),
         }))
     }
 
@@ -63,20 +59,17 @@ impl EngineAddress {
     pub(super) fn as_written(&self) -> String {
         match self {
             Self::Sqlite => "sqlite".to_owned(),
-            Self::Url(url) => url.text.clone(),
+            Self::Url(url) => url.as_str().to_owned(),
             Self::Variable(name) => format!("env:{name}"),
         }
     }
 
     /// Returns the value for people, without secrets.
     pub(super) fn shown(&self) -> String {
-        let written = self.as_written();
-        let (Self::Url(url), Some((scheme, rest))) = (self, written.split_once("://")) else {
-            return written;
-        };
-        let hide = |rest: String, secret: &String| rest.replace(secret, "…");
-        let rest = url.secrets().iter().fold(rest.to_owned(), hide);
-        format!("{scheme}://{rest}")
+        match self {
+            Self::Url(url) => url.address.to_string(),
+            _ => self.as_written(),
+        }
     }
 
     /// Returns the scheme, hosts and database of a server, without user and settings. Returns `None` for SQLite.
@@ -86,11 +79,13 @@ impl EngineAddress {
             // Only the environment of the node has the variable.
             Err(_) => return Some(self.shown()),
         };
-        let (scheme, rest) = url.text.split_once("://")?;
-        let address = rest.split('?').next().unwrap_or_default();
-        let path = address.find('/').filter(|_| !url.hosts().is_empty());
-        let path = path.and_then(|start| address.get(start..)).unwrap_or_default();
-        Some(format!("{scheme}://{}{path}", url.hosts()))
+        let (scheme, _) = url.as_str().split_once("://")?;
+        let address = url
+            .address
+            .hosts_and_path()
+            .filter(|(hosts, _)| !hosts.is_empty());
+        let (hosts, path) = address.unwrap_or_default();
+        Some(format!("{scheme}://{hosts}{path}"))
     }
 
     /// Returns true if both values lead to the same engine.
@@ -128,10 +123,10 @@ impl EngineAddress {
 }
 
 /// URL of a server.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EngineUrl {
     kind: EngineKind,
-    text: String,
+    address: Address,
 }
 
 impl EngineUrl {
@@ -141,7 +136,7 @@ impl EngineUrl {
 
     /// Returns the complete URL, only for the driver.
     pub fn as_str(&self) -> &str {
-        &self.text
+        self.address.expose()
     }
 
     /// Returns the engine with its hosts: `Redis at localhost:6379`.
@@ -154,61 +149,12 @@ impl EngineUrl {
 
     /// Returns the hosts, or an empty text if they cannot be told from the password.
     pub(super) fn hosts(&self) -> &str {
-        let (_, rest) = self.text.split_once("://").unwrap_or_default();
-        let (authority, settings) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
-        let hosts = authority.rsplit_once('@').map_or(authority, |(_, hosts)| hosts);
-        // With an unescaped `/` or `?` in the password, the authority would end inside of it.
-        if settings.contains('@') { "" } else { hosts }
+        self.address.hosts_and_path().unwrap_or_default().0
     }
 
-    /// Replaces the URL, if it can have secrets, and the secrets in a text of a driver.
+    /// Replaces the secrets in a text of a driver.
     pub fn hide_secrets(&self, text: &str) -> String {
-        let mut text = if self.text.contains(['@', '?']) {
-            text.replace(&self.text, "the URL")
-        } else {
-            text.to_owned()
-        };
-        for secret in self.secrets() {
-            text = text.replace(&secret, "…");
-        }
-        text
-    }
-
-    /// Returns the password or token, and the values of query parameters, as written and decoded.
-    fn secrets(&self) -> Vec<String> {
-        let (_, rest) = self.text.split_once("://").unwrap_or_default();
-        let (authority, query) = rest.split_once('?').unwrap_or((rest, ""));
-        // The last `@`, because a password can contain an unescaped one, and also a `?`.
-        let user = authority.rsplit_once('@').or_else(|| rest.rsplit_once('@'));
-        let user = user.map(|(user, _)| user);
-        let password = user.and_then(|user| match user.split_once(':') {
-            Some((_, password)) => Some(password),
-            // NATS takes it for a token, and Redis for the password.
-            None => (self.kind != EngineKind::Postgres).then_some(user),
-        });
-        let parameters = query.split('&').filter_map(|pair| {
-            let (name, value) = pair.split_once('=')?;
-            ["pass", "token", "secret"]
-                .iter()
-                .any(|word| name.to_ascii_lowercase().contains(word))
-                .then_some(value)
-        });
-        let written = password
-            .into_iter()
-            .chain(parameters)
-            .filter(|secret| !secret.is_empty());
-        written
-            .flat_map(|secret| {
-                let with_plus = url::decode(&secret.replace('+', "%2B"));
-                [secret.to_owned(), url::decode(secret), with_plus]
-            })
-            .collect()
-    }
-}
-
-impl fmt::Debug for EngineUrl {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} at …", self.kind)
+        self.address.hide_secrets(text)
     }
 }
 
@@ -246,7 +192,7 @@ mod tests {
         let shown = |text: &str| EngineAddress::parse(text).unwrap().shown();
         assert_eq!(shown("redis://me:hunter2@host/1"), "redis://me:…@host/1");
         assert_eq!(shown("valkey://hunter2@host"), "valkey://…@host");
-        assert_eq!(shown("redis://me:hun?ter2@host"), "redis://me:…@host");
+        assert_eq!(shown("redis://me:hun?ter2@host"), "redis://…");
         assert_eq!(shown("nats://t0ken@host"), "nats://…@host");
         for text in [
             "sqlite",

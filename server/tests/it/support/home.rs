@@ -311,6 +311,21 @@ impl Home {
         self.wait_placed(1);
     }
 
+    /// Waits until a node that stands by is home. Returns false if it ends instead.
+    pub(crate) fn becomes_home(&mut self) -> bool {
+        let running = self.running.as_mut().expect("the node runs");
+        let is_home = wait_for("the start or the end", || {
+            let is_home = running.text_after("cleave: ingress  http://").is_some();
+            (is_home || running.exit_status().is_some())
+                .then_some(is_home)
+                .ok_or_else(|| running.tail())
+        });
+        if is_home {
+            self.wait_until_home();
+        }
+        is_home
+    }
+
     /// Starts again with the same data and arguments.
     pub(crate) fn restart(&mut self) {
         self.restart_with(&[]);

@@ -16,6 +16,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::Bytes;
 use cleave_core::clock::Clock;
+use common::address::Address;
 use common::backoff::Backoff;
 use http::header::{CONTENT_TYPE, RETRY_AFTER, USER_AGENT};
 use http::{HeaderValue, Method, Request, Uri};
@@ -83,6 +84,7 @@ enum ExportError {
 
 /// Checks the address of a collector and returns the URL for its traces.
 pub fn parse_endpoint(text: &str) -> Result<Uri, String> {
+    Address::refuse_credentials(text)?;
     let uri: Uri = text
         .parse()
         .map_err(|_| "not a URL; write http://HOST:PORT, such as http://127.0.0.1:4318".to_owned())?;
