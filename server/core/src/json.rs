@@ -6,6 +6,7 @@
 //! string beyond 2^53 (both accepted); `list<u8>` → `{"base64": "…"}` or array; NaN and infinities → strings; char → a
 //! string of one character. Errors contain a JSON pointer.
 
+mod raw_json;
 mod read;
 #[cfg(test)]
 mod tests;
@@ -14,9 +15,12 @@ mod write;
 use bytes::Bytes;
 use protocol::format::plural;
 use protocol::value::{Reader, ValueError};
-use serde_json::{Map, Value};
+use serde::Serialize;
+use serde_json::Value;
+use serde_json::value::{RawValue, to_raw_value};
 
 use super::wit_type::{FunctionType, WitType};
+use raw_json::{Json, Object};
 
 /// The forms that a value can have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,29 +43,28 @@ pub struct JsonError {
 
 /// Encodes arguments from an array by position, an object by parameter name, the value of a single parameter, or `null`
 /// for none.
-pub fn encode_arguments(ty: &FunctionType, json: &Value) -> Result<Bytes, JsonError> {
+pub fn encode_arguments(ty: &FunctionType, json: &impl Serialize) -> Result<Bytes, JsonError> {
     let mut out = Vec::new();
     let mut path = read::JsonPath::new(Style::Lenient);
-    match json {
-        Value::Null if ty.params.is_empty() => {}
-        Value::Array(values) if values.len() == ty.params.len() => {
+    let text = to_text(json);
+    let json = Json(&text);
+    match (json.as_array(), json.as_object()) {
+        _ if json.is_null() && ty.params.is_empty() => {}
+        (Some(values), _) if values.clone().count() == ty.params.len() => {
             for (index, ((_, ty), value)) in ty.params.iter().zip(values).enumerate() {
                 path.descend(&index.to_string(), |path| read::value(ty, value, path, &mut out))?;
             }
         }
-        Value::Object(fields) if is_single_record(ty, fields) => {
+        (_, Some(fields)) => read::fields(named_parts(ty, &fields), &fields, &mut path, &mut out)?,
+        // A single argument needs no array, so that `cleave call … '"id"'` works.
+        (None, None) if ty.params.len() == 1 && !json.is_null() => {
             read::value(&ty.params[0].1, json, &mut path, &mut out)?;
         }
-        Value::Object(fields) => read::fields(&ty.params, fields, &mut path, &mut out)?,
-        // A single argument needs no array, so that `cleave call … '"id"'` works.
-        value if ty.params.len() == 1 && !value.is_array() && !value.is_null() => {
-            read::value(&ty.params[0].1, value, &mut path, &mut out)?;
-        }
-        other => {
-            let found = match other {
-                Value::Array(values) => format!("an array of {}", values.len()),
-                Value::Null => "none".to_owned(),
-                other => format!("`{other}`"),
+        (values, _) => {
+            let found = match values {
+                Some(values) => format!("an array of {}", values.count()),
+                None if json.is_null() => "none".to_owned(),
+                None => format!("`{}`", read::shortened(json)),
             };
             let message = format!(
                 "expected {} for {}, found {found}",
@@ -77,30 +80,39 @@ pub fn encode_arguments(ty: &FunctionType, json: &Value) -> Result<Bytes, JsonEr
     Ok(out.into())
 }
 
-/// Returns true if an object is the value of the only parameter, a record. `{"PARAMETER": …}` names the parameter.
-fn is_single_record(ty: &FunctionType, object: &Map<String, Value>) -> bool {
+fn to_text(json: &impl Serialize) -> Box<RawValue> {
+    to_raw_value(json).expect("the value is JSON")
+}
+
+/// Returns what the names in an object stand for: the parameters, or the fields of the only one if it is a record.
+/// `{"PARAMETER": …}` names that parameter.
+fn named_parts<'t>(ty: &'t FunctionType, object: &Object<'_>) -> &'t [(String, WitType)] {
     match ty.params.as_slice() {
-        [(name, WitType::Record(_))] => object.len() != 1 || !object.contains_key(name),
-        _ => false,
+        [(name, WitType::Record(fields))] if object.len() != 1 || !object.contains_key(name) => fields,
+        params => params,
     }
 }
 
 /// Encodes arguments from an object by parameter name, in the strict style.
-pub fn encode_named_arguments(ty: &FunctionType, json: &Value) -> Result<Bytes, JsonError> {
+pub fn encode_named_arguments(ty: &FunctionType, json: &impl Serialize) -> Result<Bytes, JsonError> {
     let mut out = Vec::new();
     let mut path = read::JsonPath::new(Style::Strict);
+    let text = to_text(json);
+    let json = Json(&text);
     let expected = "an object with the parameters by name";
     let object = json
         .as_object()
         .ok_or_else(|| path.type_mismatch(&expected, json))?;
-    read::fields(&ty.params, object, &mut path, &mut out)?;
+    read::fields(&ty.params, &object, &mut path, &mut out)?;
     Ok(out.into())
 }
 
 /// Encodes a result. A function that returns nothing has `null`.
-pub fn encode_result(ty: &FunctionType, json: &Value) -> Result<Vec<u8>, JsonError> {
+pub fn encode_result(ty: &FunctionType, json: &impl Serialize) -> Result<Vec<u8>, JsonError> {
     let mut out = Vec::new();
     let mut path = read::JsonPath::new(Style::Lenient);
+    let text = to_text(json);
+    let json = Json(&text);
     match &ty.result {
         Some(ty) => read::value(ty, json, &mut path, &mut out)?,
         None if json.is_null() => {}

@@ -4,8 +4,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use protocol::suggest;
 use protocol::value::{put_bytes, put_char, put_leb, put_sleb};
-use serde_json::{Map, Value};
 
+use super::raw_json::{Json, Object};
 use super::{JsonError, Style};
 use crate::wit_type::WitType;
 
@@ -45,26 +45,28 @@ impl JsonPath {
         }
     }
 
-    pub(super) fn type_mismatch(&self, expected: &dyn std::fmt::Display, found: &Value) -> JsonError {
-        let mut found = found.to_string();
-        if found.len() > 60 {
-            let end = (0..=60).rev().find(|at| found.is_char_boundary(*at)).unwrap_or(0);
-            found.truncate(end);
-            found.push('…');
-        }
+    pub(super) fn type_mismatch(&self, expected: &dyn std::fmt::Display, found: Json<'_>) -> JsonError {
+        let found = shortened(found);
         self.error(format!("expected {expected}, found {found}"))
     }
 }
 
+/// Returns the start of a value for an error.
+pub(super) fn shortened(json: Json<'_>) -> String {
+    let (start, rest) = json.text().split_at(json.text().floor_char_boundary(60));
+    let start = Vec::from_iter(start.lines().map(str::trim)).concat();
+    if rest.is_empty() { start } else { start + "…" }
+}
+
 pub(super) fn value(
     ty: &WitType,
-    json: &Value,
+    json: Json<'_>,
     path: &mut JsonPath,
     out: &mut Vec<u8>,
 ) -> Result<(), JsonError> {
     match ty {
         WitType::Bool => out.push(u8::from(
-            json.as_bool().ok_or_else(|| path.type_mismatch(ty, json))?,
+            json.parse::<bool>().ok_or_else(|| path.type_mismatch(ty, json))?,
         )),
         WitType::U8 => out.push(integer::<u8>(ty, json, path)?),
         WitType::U16 => put_leb(out, integer::<u16>(ty, json, path)?.into()),
@@ -77,7 +79,8 @@ pub(super) fn value(
         WitType::F32 => out.extend_from_slice(&(float(ty, json, path)? as f32).to_le_bytes()),
         WitType::F64 => out.extend_from_slice(&float(ty, json, path)?.to_le_bytes()),
         WitType::Char => {
-            let mut characters = json.as_str().unwrap_or_default().chars();
+            let text = json.as_str().unwrap_or_default();
+            let mut characters = text.chars();
             match (characters.next(), characters.next()) {
                 (Some(character), None) => put_char(out, character),
                 _ => return Err(path.type_mismatch(&"a string of one character", json)),
@@ -92,12 +95,12 @@ pub(super) fn value(
             );
         }
         WitType::List(element) => list(element, json, path, out)?,
-        WitType::Record(parts) => match json {
-            Value::Object(object) => fields(parts, object, path, out)?,
-            _ => return Err(path.type_mismatch(ty, json)),
+        WitType::Record(parts) => match json.as_object() {
+            Some(object) => fields(parts, &object, path, out)?,
+            None => return Err(path.type_mismatch(ty, json)),
         },
         WitType::Tuple(types) => match json.as_array() {
-            Some(values) if values.len() == types.len() => {
+            Some(values) if values.clone().count() == types.len() => {
                 for (index, (ty, json)) in types.iter().zip(values).enumerate() {
                     path.descend(&index.to_string(), |path| value(ty, json, path, out))?;
                 }
@@ -120,7 +123,7 @@ pub(super) fn value(
 /// An unknown name is reported first, because it may be a misspelled required one.
 pub(super) fn fields(
     parts: &[(String, WitType)],
-    object: &Map<String, Value>,
+    object: &Object<'_>,
     path: &mut JsonPath,
     out: &mut Vec<u8>,
 ) -> Result<(), JsonError> {
@@ -135,7 +138,7 @@ pub(super) fn fields(
     }
     for (name, ty) in parts {
         match object.get(name) {
-            Some(json) => path.descend(name, |path| value(ty, json, path, out))?,
+            Some(json) => path.descend(name, |path| value(ty, *json, path, out))?,
             None if matches!(ty, WitType::Option(_)) => out.push(0),
             None => return Err(path.error(format!("`{name}` is missing; its type is {ty}"))),
         }
@@ -143,49 +146,52 @@ pub(super) fn fields(
     Ok(())
 }
 
-fn integer<T: TryFrom<i128>>(ty: &WitType, json: &Value, path: &JsonPath) -> Result<T, JsonError> {
+fn integer<T: TryFrom<i128>>(ty: &WitType, json: Json<'_>, path: &JsonPath) -> Result<T, JsonError> {
     let is_text = path.is_strict && matches!(ty, WitType::U64 | WitType::S64);
-    let number = match json {
-        Value::String(text) if is_text => text
+    let number = match json.as_str() {
+        Some(text) if is_text => text
             .parse()
             .ok()
             .filter(|number: &i128| number.to_string() == *text),
         _ if is_text => return Err(path.type_mismatch(&format!("{ty} as a string, such as \"12\""), json)),
+        Some(text) => text.parse().ok().filter(|_| !path.is_strict),
         // In JSON Schema, `1.0` is an integer.
-        Value::Number(number) if path.is_strict => {
-            let whole = number.as_f64().filter(|number| number.fract() == 0.0);
+        None if path.is_strict => {
+            let whole = json
+                .text()
+                .parse()
+                .ok()
+                .filter(|number: &f64| number.fract() == 0.0);
             whole.map(|number| number as i128)
         }
-        Value::Number(number) => number.as_i128(),
-        Value::String(text) if !path.is_strict => text.parse().ok(),
-        _ => None,
+        None => json.text().parse().ok(),
     };
     let number = number.and_then(|number| T::try_from(number).ok());
     number.ok_or_else(|| path.type_mismatch(ty, json))
 }
 
-fn float(ty: &WitType, json: &Value, path: &JsonPath) -> Result<f64, JsonError> {
-    match json {
-        Value::Number(number) => number.as_f64().ok_or_else(|| path.type_mismatch(ty, json)),
-        Value::String(text) if text == "NaN" => Ok(f64::NAN),
-        Value::String(text) if text == "Infinity" => Ok(f64::INFINITY),
-        Value::String(text) if text == "-Infinity" => Ok(f64::NEG_INFINITY),
-        _ => Err(path.type_mismatch(ty, json)),
-    }
+fn float(ty: &WitType, json: Json<'_>, path: &JsonPath) -> Result<f64, JsonError> {
+    let number = match json.as_str().as_deref() {
+        Some("NaN") => Some(f64::NAN),
+        Some("Infinity") => Some(f64::INFINITY),
+        Some("-Infinity") => Some(f64::NEG_INFINITY),
+        _ => json.text().parse().ok().filter(|number: &f64| number.is_finite()),
+    };
+    number.ok_or_else(|| path.type_mismatch(ty, json))
 }
 
-fn list(element: &WitType, json: &Value, path: &mut JsonPath, out: &mut Vec<u8>) -> Result<(), JsonError> {
+fn list(element: &WitType, json: Json<'_>, path: &mut JsonPath, out: &mut Vec<u8>) -> Result<(), JsonError> {
     let base64 = if path.is_strict {
         Some(json)
     } else {
-        json.get("base64").filter(|text| text.is_string())
+        json.as_object().and_then(|mut object| object.remove("base64"))
     };
     if let (WitType::U8, Some(text)) = (element, base64) {
         let text = text
             .as_str()
             .ok_or_else(|| path.type_mismatch(&"a string in base64", json))?;
         let bytes = STANDARD
-            .decode(text)
+            .decode(&*text)
             .map_err(|error| path.error(format!("not base64: {error}")))?;
         put_bytes(out, &bytes);
         return Ok(());
@@ -193,8 +199,8 @@ fn list(element: &WitType, json: &Value, path: &mut JsonPath, out: &mut Vec<u8>)
     let Some(values) = json.as_array() else {
         return Err(path.type_mismatch(&format!("list<{element}>"), json));
     };
-    put_leb(out, values.len() as u64);
-    for (index, json) in values.iter().enumerate() {
+    put_leb(out, values.clone().count() as u64);
+    for (index, json) in values.enumerate() {
         path.descend(&index.to_string(), |path| value(element, json, path, out))?;
     }
     Ok(())
@@ -203,18 +209,16 @@ fn list(element: &WitType, json: &Value, path: &mut JsonPath, out: &mut Vec<u8>)
 fn variant(
     ty: &WitType,
     cases: &[(String, Option<WitType>)],
-    json: &Value,
+    json: Json<'_>,
     path: &mut JsonPath,
     out: &mut Vec<u8>,
 ) -> Result<(), JsonError> {
-    let (name, payload) = match json {
-        Value::String(name) => (name, None),
-        Value::Object(object) if object.len() == 1 => {
-            let (name, payload) = object.iter().next().ok_or_else(|| path.type_mismatch(ty, json))?;
-            (name, Some(payload))
-        }
+    let (name, payload) = match (json.as_str(), json.as_entry()) {
+        (Some(name), _) => (name.into_owned(), None),
+        (_, Some((name, payload))) => (name, Some(payload)),
         _ => return Err(path.type_mismatch(ty, json)),
     };
+    let name = &name;
     let Some(case) = cases.iter().position(|(known, _)| known == name) else {
         let known: Vec<_> = cases.iter().map(|(name, _)| name.as_str()).collect();
         return Err(path.error(format!("no case `{name}`; cases are {}", known.join(", "))));
@@ -222,7 +226,7 @@ fn variant(
     put_leb(out, case as u64);
     match (&cases[case].1, payload) {
         (None, None) => Ok(()),
-        (None, Some(Value::Null)) if !path.is_strict => Ok(()),
+        (None, Some(payload)) if payload.is_null() && !path.is_strict => Ok(()),
         (Some(ty), Some(payload)) => path.descend(name, |path| value(ty, payload, path, out)),
         (Some(ty), None) => Err(path.error(format!(
             "the case `{name}` has a payload of type {ty}: write {{\"{name}\": …}}"
@@ -231,15 +235,15 @@ fn variant(
     }
 }
 
-fn position(names: &[String], json: &Value, path: &JsonPath) -> Result<usize, JsonError> {
+fn position(names: &[String], json: Json<'_>, path: &JsonPath) -> Result<usize, JsonError> {
     let name = json.as_str();
     names
         .iter()
-        .position(|known| Some(known.as_str()) == name)
+        .position(|known| Some(known.as_str()) == name.as_deref())
         .ok_or_else(|| path.type_mismatch(&format!("one of {}", names.join(", ")), json))
 }
 
-fn option(inner: &WitType, json: &Value, path: &mut JsonPath, out: &mut Vec<u8>) -> Result<(), JsonError> {
+fn option(inner: &WitType, json: Json<'_>, path: &mut JsonPath, out: &mut Vec<u8>) -> Result<(), JsonError> {
     if json.is_null() {
         out.push(0);
         return Ok(());
@@ -249,7 +253,7 @@ fn option(inner: &WitType, json: &Value, path: &mut JsonPath, out: &mut Vec<u8>)
         let object = json
             .as_object()
             .filter(|object| object.len() == 1 || !path.is_strict);
-        let Some(some) = object.and_then(|object| object.get("some")) else {
+        let Some(some) = object.and_then(|mut object| object.remove("some")) else {
             return Err(path.type_mismatch(&"null or {\"some\": …}", json));
         };
         return path.descend("some", |path| value(inner, some, path, out));
@@ -261,30 +265,29 @@ fn result(
     ty: &WitType,
     ok: Option<&WitType>,
     err: Option<&WitType>,
-    json: &Value,
+    json: Json<'_>,
     path: &mut JsonPath,
     out: &mut Vec<u8>,
 ) -> Result<(), JsonError> {
-    let object = json.as_object().filter(|object| object.len() == 1);
-    let (name, payload, case) = match object.and_then(|object| object.iter().next()) {
+    let (name, payload, case) = match json.as_entry() {
         Some((name, payload)) if name == "ok" => (name, payload, (0, ok)),
         Some((name, payload)) if name == "err" => (name, payload, (1, err)),
         _ => return Err(path.type_mismatch(ty, json)),
     };
     out.push(case.0);
     match case.1 {
-        Some(ty) => path.descend(name, |path| value(ty, payload, path, out)),
+        Some(ty) => path.descend(&name, |path| value(ty, payload, path, out)),
         None if payload.is_null() => Ok(()),
         None => Err(path.error(format!("`{name}` has no payload: write {{\"{name}\": null}}"))),
     }
 }
 
-fn flags(names: &[String], json: &Value, path: &mut JsonPath, out: &mut Vec<u8>) -> Result<(), JsonError> {
+fn flags(names: &[String], json: Json<'_>, path: &mut JsonPath, out: &mut Vec<u8>) -> Result<(), JsonError> {
     let Some(set) = json.as_array() else {
         return Err(path.type_mismatch(&format!("an array of {}", names.join(", ")), json));
     };
     let mut bytes = vec![0_u8; names.len().div_ceil(8)];
-    for (index, name) in set.iter().enumerate() {
+    for (index, name) in set.enumerate() {
         let flag = path.descend(&index.to_string(), |path| position(names, name, path))?;
         bytes[flag / 8] |= 1 << (flag % 8);
     }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use axum::Json;
-use axum::extract::State;
+use axum::extract::{Request, State};
 use cleave_core::dispatch::{Call, Dispatch};
 use cleave_core::json;
 use cleave_core::telemetry::{OpenSpan, redact_error, redact_json};
@@ -18,7 +18,9 @@ use protocol::api::handlers::Export;
 use protocol::{CallError, HandlerName, InterfaceName, SpanKind, SpanStatus, TraceContext, TraceId, suggest};
 use serde_json::Value;
 
-use super::extract::{FunctionParam, JsonBody};
+use serde_json::value::RawValue;
+
+use super::extract::{FunctionParam, parse_json, read_json};
 use super::handlers::handler_not_found;
 use super::{AppState, single_page};
 use crate::error::Failure;
@@ -31,9 +33,11 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(300);
 pub(super) async fn call(
     State(shared): State<AppState>,
     FunctionParam { interface, function }: FunctionParam,
-    JsonBody(request): JsonBody<CallRequest>,
+    request: Request,
 ) -> Result<Json<CallReply>, Failure> {
     let context = &shared.context;
+    // The arguments stay text, so their number needs no limit.
+    let request: CallRequest<Option<Box<RawValue>>> = parse_json(read_json(request).await?.as_bytes())?;
     let function = find_remotable(context, &interface, &function)?;
     let timeout = timeout(&request)?;
     let args = json::encode_arguments(&function.ty, &request.args);
@@ -133,7 +137,7 @@ fn open_span(context: &Context, head: &TraceContext, function: &CallableFunction
     )
 }
 
-fn timeout(request: &CallRequest) -> Result<Duration, Failure> {
+fn timeout<Args>(request: &CallRequest<Args>) -> Result<Duration, Failure> {
     let timeout = request.timeout_ms.map_or(TIMEOUT_DEFAULT, Duration::from_millis);
     if timeout.is_zero() || timeout > TIMEOUT_MAX {
         let detail = format!(

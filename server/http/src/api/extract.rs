@@ -21,6 +21,8 @@ use crate::request_guard::{self, APPLICATION_JSON, APPLICATION_WASM};
 /// Maximum size of a JSON body in bytes. Arguments have at most 16 MiB in the wire encoding, which is shorter than
 /// JSON.
 const JSON_BYTES_MAX: usize = 32 << 20;
+/// Maximum number of values in a JSON body. A parsed value can be a hundred times as large as its text.
+const JSON_VALUES_MAX: usize = 200_000;
 /// Timeout for receiving a body.
 const BODY_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -110,11 +112,16 @@ where
     type Rejection = Failure;
 
     async fn from_request(request: Request, _state: &S) -> Result<Self, Failure> {
-        let bytes = read_typed_body(request, APPLICATION_JSON, JSON_BYTES_MAX).await?;
-        let json = text::decode(&bytes).map_err(|error| Failure::invalid(error.to_string()))?;
-        let json = if json.is_empty() { "{}" } else { &json };
+        let json = read_json(request).await?;
+        check_value_count(&json)?;
         parse_json(json.as_bytes()).map(Self)
     }
+}
+
+pub(super) async fn read_json(request: Request) -> Result<String, Failure> {
+    let bytes = read_typed_body(request, APPLICATION_JSON, JSON_BYTES_MAX).await?;
+    let json = text::decode(&bytes).map_err(|error| Failure::invalid(error.to_string()))?;
+    Ok(if json.is_empty() { "{}".to_owned() } else { json.into() })
 }
 
 /// A JSON body without fields, for requests whose path says everything.
@@ -122,8 +129,23 @@ where
 #[serde(deny_unknown_fields)]
 pub(super) struct EmptyBody {}
 
+/// Refuses a text with too many values, without parsing it. Each value follows one of three characters.
+fn check_value_count(json: &str) -> Result<(), Failure> {
+    let (mut values, mut is_text, mut is_escaped) = (0, false, false);
+    for byte in json.bytes() {
+        is_text ^= byte == b'"' && !is_escaped;
+        is_escaped = byte == b'\\' && !is_escaped;
+        values += usize::from(!is_text && matches!(byte, b',' | b'[' | b'{'));
+    }
+    if values > JSON_VALUES_MAX {
+        let detail = format!("the body has more than {JSON_VALUES_MAX} values; send less at a time");
+        return Err(Failure::invalid(detail));
+    }
+    Ok(())
+}
+
 /// Parses JSON. The error has a pointer to an invalid value.
-fn parse_json<T: DeserializeOwned>(json: &[u8]) -> Result<T, Failure> {
+pub(super) fn parse_json<T: DeserializeOwned>(json: &[u8]) -> Result<T, Failure> {
     let unreadable = |error: &serde_json::Error| Failure::invalid(error.to_string());
     let mut reader = serde_json::Deserializer::from_slice(json);
     let value = serde_path_to_error::deserialize(&mut reader).map_err(|error| {

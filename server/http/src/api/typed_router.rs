@@ -11,6 +11,7 @@ use axum::response::Response;
 use axum::routing::{MethodFilter, MethodRouter, on};
 use axum::{Json, Router};
 use http::{Method, StatusCode};
+use protocol::api::calls::CallRequest;
 use protocol::api::endpoint::{Endpoint, Route, Wasm};
 use protocol::api::heatmap::HeatmapQuery;
 use protocol::api::placement::Placement;
@@ -81,6 +82,7 @@ impl<Q> Reads<Q, Placement> for JsonBody<PlacementRequest> {}
 impl<Q> Reads<Q, SendRequest> for JsonBody<Messages> {}
 impl<Q> Reads<Q, Wasm> for WasmBody {}
 impl<Q> Reads<Q, serde_json::Value> for Request {}
+impl<Q> Reads<Q, CallRequest> for Request {}
 
 /// A result that is the response `R`.
 pub(super) trait Responds<R> {}

@@ -9,10 +9,10 @@ use crate::trace::{SpanId, TraceId};
 /// Body of the request.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct CallRequest {
+pub struct CallRequest<Args = Value> {
     /// Arguments: an array by position, or an object by parameter name. Absent for a function without parameters.
     #[serde(default)]
-    pub args: Value,
+    pub args: Args,
     /// Timeout in ms, at most 300,000. Defaults to the `timeout` of the handler.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeout_ms: Option<u64>,

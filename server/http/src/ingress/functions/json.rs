@@ -17,7 +17,7 @@ use http::{HeaderMap, HeaderValue, Method, Response, StatusCode};
 use http_body_util::Full;
 use percent_encoding::percent_decode_str;
 use protocol::{CallError, ErrorCode, SpanStatus, suggest};
-use serde_json::Value;
+use serde_json::value::RawValue;
 
 use super::{Answer, Exchange, REQUEST_BYTES_MAX, convert, openapi};
 use crate::error::{Failure, PROBLEM_JSON, WRONG_METHOD};
@@ -184,7 +184,7 @@ async fn call(
 fn arguments(function: &PublicFunction, body: &[u8]) -> Result<Bytes, Failure> {
     // Editors on Windows begin files with a byte-order mark.
     let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);
-    let parsed: Value = match body {
+    let parsed: &RawValue = match body {
         [] if function.ty.params.is_empty() => return Ok(Bytes::new()),
         [] => {
             return Err(Failure::invalid(

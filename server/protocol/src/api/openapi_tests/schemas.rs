@@ -183,6 +183,8 @@ impl Schemas {
             "String" | "str" => json!({ "type": "string" }),
             name if STRING_TYPES.contains(&name) => json!({ "type": "string" }),
             "Value" if origin == "serde_json" => json!({}),
+            // The parameter of `CallRequest`, which stands for any JSON.
+            "Args" => json!({}),
             "Box" | "Arc" | "Cow" | "EventStream" | "JsonLines" => content(),
             "Option" => json!({ "anyOf": [content(), { "type": "null" }] }),
             "Vec" | "BTreeSet" => json!({ "type": "array", "items": content() }),

@@ -22,6 +22,8 @@ const GZIP: [u8; 2] = [0x1f, 0x8b];
 const READ_BYTES: usize = 4 << 20;
 /// Maximum number of elements of a list.
 const ELEMENTS_MAX: usize = 4 << 20;
+/// Elements that are together shorter than this cannot be spans. They share an entry, which is larger than each of them.
+const SMALL_BYTES: usize = 32;
 
 /// One JSON document.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -227,7 +229,8 @@ impl LongList {
         let Some(mut rest) = list.strip_prefix(b"[") else {
             return Ok(None);
         };
-        let (mut elements, mut traces) = (Vec::new(), HashMap::new());
+        let mut elements: Vec<(usize, Range<usize>)> = Vec::new();
+        let mut traces = HashMap::new();
         loop {
             let mut stream = Deserializer::from_slice(rest).into_iter::<IgnoredAny>();
             let Some(Ok(IgnoredAny)) = stream.next() else {
@@ -245,7 +248,12 @@ impl LongList {
                 .flatten()
                 .map_or(own, |span| *traces.entry(span.trace_id).or_insert(own));
             let start = element.as_ptr().addr() - buffer.as_ptr().addr();
-            elements.push((group, start..start + element.len()));
+            match elements.last_mut() {
+                Some((_, last)) if start + element.len() - last.start < SMALL_BYTES => {
+                    last.end = start + element.len()
+                }
+                _ => elements.push((group, start..start + element.len())),
+            }
             // Skips the comma, or the end of the list.
             rest = after.trim_ascii_start().get(1..).unwrap_or_default();
         }
