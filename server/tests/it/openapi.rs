@@ -1,5 +1,7 @@
 //! The responses of a node fit the OpenAPI document that it serves, and deprecated names keep working.
 
+mod restart;
+
 use std::collections::BTreeSet;
 
 use protocol::api::endpoint::{Endpoint, Route};

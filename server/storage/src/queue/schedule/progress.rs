@@ -6,7 +6,7 @@ use protocol::api::schedules;
 use super::{Destination, Schedule};
 use crate::queue::Queues;
 
-/// Progress of a schedule since the start of this node.
+/// Progress of a schedule.
 #[derive(Debug, Clone, Default)]
 pub(in crate::queue) struct ScheduleProgress {
     /// Time of the last message that was sent, in ms since the Unix epoch.

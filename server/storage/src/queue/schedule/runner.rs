@@ -34,11 +34,17 @@ pub struct ScheduleRunner {
 impl ScheduleRunner {
     /// Creates a runner. `file` remembers the last time of each schedule.
     pub fn new(queues: Queues, recorder: Arc<Recorder>, sampler: Arc<Sampler>, file: &Path) -> Self {
+        let sent = SentTimes::read(file);
+        for schedule in &queues.settings().schedules {
+            if let Some(time_ms) = sent.last_sent(schedule) {
+                queues.record_scheduled(&schedule.name, time_ms, None);
+            }
+        }
         Self {
             queues,
             recorder,
             sampler,
-            sent: SentTimes::read(file),
+            sent,
             logged_failures: BTreeMap::new(),
         }
     }

@@ -68,10 +68,17 @@ impl SentTimes {
                 "the last message of schedule `{}` was not sent, because the node was down for more than a day after its time",
                 schedule.name
             );
-            self.record(schedule, last_ms);
+            self.record(schedule, now_ms);
             return None;
         }
         Some(last_ms)
+    }
+
+    /// Returns the time of the last message that was sent. Other records have the time of the clock, not of the schedule.
+    pub(super) fn last_sent(&self, schedule: &Schedule) -> Option<i64> {
+        let handled = self.schedules.get(&schedule.name)?;
+        let last_ms = schedule.last_time(handled.until_ms);
+        last_ms.filter(|last_ms| *last_ms == handled.until_ms && handled.times == schedule.times())
     }
 
     /// Records that all times of a schedule up to this one were handled.
