@@ -3,6 +3,7 @@
 //! There is one file per resource. Its functions parse the request, call another module and convert the result. Every
 //! error is a problem document, also for unknown paths and methods. All requests pass `access_guard` first.
 
+pub(super) mod attention;
 mod call_measurements;
 mod calls;
 mod canaries;
@@ -42,11 +43,10 @@ use axum::http::Method;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Json, Router};
-use cleave_core::text::escape;
 use http::HeaderValue;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use protocol::api::handlers::HandlerAction;
-use protocol::api::{Page, Status, StoreFault, endpoints};
+use protocol::api::{Page, Status, endpoints};
 
 use super::access_guard::{self, AccessGuard};
 use super::error::Failure;
@@ -82,7 +82,7 @@ pub(super) fn routes(hub: Arc<Hub>) -> Router<AppState> {
         .nest("/tempo", tempo::router())
         .route("/metrics", get(metrics::show))
         .route("/healthz", get(async || "ok\n"))
-        .route("/readyz", get(ready))
+        .route("/readyz", get(attention::ready))
         .merge(login::routes())
 }
 
@@ -90,6 +90,7 @@ fn node_routes() -> Router<AppState> {
     let control = |action| async move |state, name, body| handlers::control(action, state, name, body);
     TypedRouter::default()
         .serve(endpoints::STATUS, status)
+        .serve(endpoints::ATTENTION, attention::list)
         .serve(endpoints::EVENT_LOG, event_log::list)
         .serve(endpoints::LOGS, logs::list)
         .serve(endpoints::OPENAPI, openapi)
@@ -230,27 +231,6 @@ async fn status(State(shared): State<AppState>) -> Json<Status> {
 async fn openapi(_: State<AppState>) -> Response {
     let document = include_str!("../../../docs/reference/openapi.json");
     ([(CONTENT_TYPE, APPLICATION_JSON)], document).into_response()
-}
-
-/// Reports whether requests should be sent to this node.
-async fn ready(State(shared): State<AppState>) -> Result<String, Failure> {
-    if !shared.context.home.is_ready() {
-        return Err(Failure::not_ready());
-    }
-    let faults = shared.context.home.status().store_faults;
-    // All nodes that share a server lose it together. If they became unready, nothing would serve the requests that do
-    // not need its queues.
-    let (servers, databases): (Vec<_>, Vec<_>) = faults.into_iter().partition(|fault| fault.is_server);
-    if !databases.is_empty() {
-        return Err(Failure::store_unhealthy(&databases));
-    }
-    let mut text = "ready\n".to_owned();
-    for StoreFault { store, reason, .. } in servers {
-        let line = format!("degraded: {store}: {reason}");
-        text.push_str(&escape(&line));
-        text.push('\n');
-    }
-    Ok(text)
 }
 
 /// Returns a short list as its only page.

@@ -314,6 +314,12 @@ impl Failure {
         Self::new(StatusCode::SERVICE_UNAVAILABLE, "not-ready", "Not ready", detail)
     }
 
+    /// Returns 503 if the node has handlers, but none of them serves.
+    pub(super) fn all_rejected() -> Self {
+        let detail = "all handlers were rejected; see `cleave status`";
+        Self::new(StatusCode::SERVICE_UNAVAILABLE, "not-ready", "Not ready", detail)
+    }
+
     /// Returns 503 if databases of this node cannot be written.
     pub(super) fn store_unhealthy(faults: &[StoreFault]) -> Self {
         let faults: Vec<String> = faults

@@ -80,6 +80,7 @@ use cleave_traces::logs::Logs;
 use futures_util::future::{BoxFuture, join_all};
 use hyper::body::Incoming;
 use hyper_util::service::TowerToHyperService;
+use protocol::api::attention::Concern;
 use protocol::api::canaries::{Canary, CanarySettings};
 use protocol::api::doctor::TestedConnection;
 use protocol::api::edges::{Delivery, Edge};
@@ -242,6 +243,9 @@ pub trait HomeApi: Send + Sync + 'static {
 
     /// Changes the delivery of an edge until the node restarts.
     fn set_delivery(&self, edge: &EdgeName, delivery: Delivery) -> Result<(), Rejection>;
+
+    /// Returns the problems that no other list shows: those of the disk, of databases, migrations and instances.
+    fn concerns(&self) -> BoxFuture<'_, Vec<Concern>>;
 
     /// Returns a summary of the node.
     fn status(&self) -> Status;

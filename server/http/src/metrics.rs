@@ -10,14 +10,18 @@ mod openmetrics;
 mod policies;
 mod queues;
 
+use std::collections::BTreeMap;
+
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use cleave_router::edges::Latencies;
 use cleave_traces::Exemplar;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue};
+use protocol::api::attention::Concern;
 use protocol::api::nodes::NodeState;
 
+use super::api::attention::concerns;
 use super::state::AppState;
 use openmetrics::{Format, MetricKind, MetricsWriter};
 
@@ -59,7 +63,9 @@ pub(super) async fn show(State(shared): State<AppState>, headers: HeaderMap) -> 
     rejections(&mut text, &shared);
     edges(&mut text, &shared);
     policies::write(&mut text, &shared);
-    queues::write(&mut text, &shared).await;
+    // Both wait for servers that do not answer.
+    let (concerns, ()) = tokio::join!(concerns(&shared.context), queues::write(&mut text, &shared));
+    attention(&mut text, concerns);
     handlers(&mut text, &shared);
     canaries::write(&mut text, &shared);
     websockets(&mut text, &shared);
@@ -130,6 +136,18 @@ fn node(text: &mut MetricsWriter, shared: &AppState) {
                 value as f64,
             );
         }
+    }
+}
+
+fn attention(text: &mut MetricsWriter, concerns: Vec<Concern>) {
+    let help = "Number of entries about an object in the list of `cleave status`.";
+    text.family("cleave_attention", MetricKind::Gauge, "", help);
+    let mut counts = BTreeMap::new();
+    for concern in concerns {
+        *counts.entry((concern.kind, concern.name)).or_default() += 1.0;
+    }
+    for ((kind, name), count) in counts {
+        text.sample("", &[("kind", &kind), ("name", &name)], count);
     }
 }
 

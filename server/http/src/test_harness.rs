@@ -327,6 +327,10 @@ impl HomeApi for FakeHome {
         Box::pin(async move { Ok(wanted == name("till")) })
     }
 
+    fn concerns(&self) -> BoxFuture<'_, Vec<Concern>> {
+        Box::pin(std::future::ready(Vec::new()))
+    }
+
     fn status(&self) -> Status {
         Status {
             version: "0.0.0".into(),

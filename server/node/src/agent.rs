@@ -12,7 +12,7 @@ mod tests;
 mod watchdog;
 
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
@@ -40,7 +40,7 @@ use self::membership::{JoinFailure, Membership};
 use self::processes::{AgentSettings, Processes};
 use super::data_lock::DataLock;
 use crate::agent::args::JoinArgs;
-use crate::cluster::machine_monitor::MachineMonitor;
+use crate::cluster::machine_monitor::{MachineMonitor, disk_problem};
 use crate::cluster::{CONNECTIONS_MAX, clean_socket_directory, node_ports, unusable_address};
 
 /// Pauses between attempts to reach home.
@@ -159,6 +159,7 @@ struct Agent {
     membership: Membership,
     processes: Arc<Processes>,
     monitor: MachineMonitor,
+    data: PathBuf,
     /// The endpoint, which owns this agent.
     quic: OnceLock<Weak<PeerTransport>>,
     /// True once home has taken control.
@@ -196,6 +197,7 @@ impl Agent {
             membership,
             processes: Processes::new(process_settings(listen, data, tasks)?)?,
             monitor: MachineMonitor::new(clock),
+            data: data.to_owned(),
             quic: OnceLock::new(),
             has_home: watch::Sender::new(false),
             is_leaving: AtomicBool::new(false),
@@ -333,9 +335,10 @@ impl Agent {
         if leaving {
             self.farewells.send_modify(|sent| *sent += 1);
         }
+        let problem = self.problem.lock().clone().or_else(|| self.processes.problem());
         MachineReply::Status(Box::new(MachineStatus {
             leaving,
-            problem: self.problem.lock().clone().or_else(|| self.processes.problem()),
+            problem: problem.or_else(|| disk_problem(&self.data)),
             processes: self.processes.usage(),
             ..self.monitor.status()
         }))

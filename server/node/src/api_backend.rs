@@ -20,6 +20,7 @@ use cleave_traces::Traces;
 use common::error_chain;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
+use protocol::api::attention::Concern;
 use protocol::api::canaries::Canary;
 use protocol::api::edges::Delivery;
 use protocol::api::event_log::{EventKind, EventLogQuery, LifecycleEvent};
@@ -28,7 +29,7 @@ use protocol::api::handlers::{Handler, HandlerAction, HandlerDetail, HandlerStat
 use protocol::api::nodes::{Node, NodeState, UsageHistory};
 use protocol::api::{Page, Status};
 use protocol::control::RejectionCounters;
-use protocol::{EdgeName, FunctionPath, HandlerName, InterfaceName, NodeName};
+use protocol::{EdgeName, FunctionPath, HandlerName, InterfaceName, MachineName, NodeName};
 use tokio::sync::watch;
 
 use super::handlers::Handlers;
@@ -36,6 +37,7 @@ use super::local_node::LocalNode;
 use super::nodes::NodeRegistry;
 use super::otlp::OtlpEndpoints;
 use crate::cluster::home::ClusterHome;
+use crate::cluster::machine_monitor::disk_problem;
 use crate::demo::labs;
 
 /// Timeout for loading, compiling and placing an uploaded handler.
@@ -401,6 +403,16 @@ impl HomeApi for ApiBackend {
 
     fn set_delivery(&self, edge: &EdgeName, delivery: Delivery) -> Result<(), Rejection> {
         self.handlers.set_delivery(edge, delivery)
+    }
+
+    fn concerns(&self) -> BoxFuture<'_, Vec<Concern>> {
+        async move {
+            let disk = disk_problem(&self.data).map(|text| Concern::new("disk", MachineName::home(), text));
+            let databases = self.handlers.databases.concerns().await;
+            let instances = self.nodes.dropped_instances();
+            disk.into_iter().chain(databases).chain(instances).collect()
+        }
+        .boxed()
     }
 
     fn status(&self) -> Status {

@@ -15,6 +15,8 @@ use cleave_core::rejection::Rejection;
 use cleave_core::shutdown::Tasks;
 use cleave_sql::Error;
 use cleave_sql::migrations::Migrations;
+use futures_util::future::join_all;
+use protocol::api::attention::Concern;
 use protocol::builtin::settings::DatabaseSettings;
 use protocol::{DatabaseName, HandlerName};
 use tokio::sync::Mutex;
@@ -43,6 +45,10 @@ struct Database {
     migrating: Mutex<()>,
     /// True while a task waits for the server.
     is_awaited: AtomicBool,
+    /// True once a handler has needed it.
+    is_used: AtomicBool,
+    /// Why the last migration has failed, until one succeeds.
+    failure: parking_lot::Mutex<Option<String>>,
 }
 
 impl Databases {
@@ -54,6 +60,8 @@ impl Databases {
                 settings,
                 migrating: Mutex::default(),
                 is_awaited: AtomicBool::new(false),
+                is_used: AtomicBool::new(false),
+                failure: Default::default(),
             };
             Some((name, Arc::new(database)))
         };
@@ -87,6 +95,12 @@ impl Databases {
             }
         }
         Ok(())
+    }
+
+    /// Returns the problems of the databases that handlers use, and of their migrations.
+    pub(crate) async fn concerns(&self) -> impl Iterator<Item = Concern> {
+        let concerns = self.databases.values().map(|database| database.concern());
+        join_all(concerns).await.into_iter().flatten()
     }
 
     /// Remembers across restarts that the databases were ready for a version of a handler.
@@ -140,8 +154,32 @@ impl Databases {
 }
 
 impl Database {
+    async fn concern(&self) -> Option<Concern> {
+        let name = &self.settings.name;
+        if self.is_used.load(Ordering::Relaxed)
+            && let Err(error) = Box::pin(cleave_sql::probe(&self.settings)).await
+        {
+            return Some(Concern::new("database", name, error));
+        }
+        let text = match self.migrating.try_lock() {
+            Ok(_) => format!(
+                "{}; then deploy one of its handlers again",
+                self.failure.lock().as_ref()?
+            ),
+            Err(_) => "running, or waiting for a lock; see the node's log".to_owned(),
+        };
+        Some(Concern::new("migration", name, text))
+    }
+
     async fn migrate(&self) -> Result<(), Error> {
         let _migrating = self.migrating.lock().await;
+        let outcome = self.apply_folder().await;
+        *self.failure.lock() = outcome.as_ref().err().map(ToString::to_string);
+        self.is_used.store(true, Ordering::Relaxed);
+        outcome
+    }
+
+    async fn apply_folder(&self) -> Result<(), Error> {
         let name = &self.settings.name;
         let folder = self.migrations.clone();
         let read = spawn_blocking(move || {

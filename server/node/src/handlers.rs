@@ -217,7 +217,7 @@ pub(super) struct Handlers {
     compilations: CompileQueue,
     /// Permits to read files.
     reads: Semaphore,
-    databases: Databases,
+    pub(crate) databases: Databases,
     grpc_services: Arc<GrpcServices>,
     public: PublicInterfaces,
 }

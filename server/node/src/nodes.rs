@@ -20,6 +20,7 @@ use cleave_placement::{Child, ChildEvent, Children, NodeEvent, NodeManager, Node
 use cleave_transport::{CertificateAuthority, ControlMessage, PeerTransport};
 use common::procfs::{self, ProcessStat};
 use parking_lot::Mutex;
+use protocol::api::attention::Concern;
 use protocol::api::event_log::EventKind;
 use protocol::api::nodes::{Node, NodeState};
 use protocol::control::{
@@ -365,6 +366,12 @@ impl NodeRegistry {
         let mut totals = self.instance_totals.lock();
         totals.add(&NodeName::home(), &self.local_node.runtime.instance_stats());
         totals.totals.clone()
+    }
+
+    /// Returns the handlers that lose instances again and again.
+    pub(super) fn dropped_instances(&self) -> Vec<Concern> {
+        self.count_instances();
+        self.instance_totals.lock().concerns()
     }
 
     /// Returns the number of a child's current process, counted from 1. Zero if there is no child.

@@ -67,6 +67,7 @@ impl HomePolicies {
         let PolicySwitches { is_enabled, defaults } = *self.switches.lock();
         Policies {
             canaries: Vec::new(),
+            ingress_timeout_ms: self.config.ingress.timeout.as_millis() as u64,
             defaults: if is_enabled { defaults } else { DefaultPolicies::OFF },
             edges: if is_enabled { resolved.edges } else { Vec::new() },
         }
@@ -76,6 +77,8 @@ impl HomePolicies {
     pub(crate) async fn follow_decisions(self: Arc<Self>) {
         loop {
             tokio::time::sleep(activity::INTERVAL).await;
+            // Home sends itself no reports, but the times of dropped instances need one each second.
+            self.nodes.count_instances();
             let decisions = self.nodes.local_node.router.decisions();
             self.activity.lock().observe(&decisions, &self.nodes.event_log);
         }

@@ -12,7 +12,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
 use crate::connection::{Connection, Connector};
-use crate::{Error, System};
+use crate::{Error, Statement, System, sqlite};
 
 /// Time for which a statement waits for a connection of its handler, or for the lock of a SQLite file.
 pub(crate) const WAIT_MAX: Duration = Duration::from_secs(5);
@@ -50,6 +50,26 @@ impl Pools {
             permits: Arc::new(Semaphore::new(settings.connections_max as usize)),
         }
     }
+}
+
+/// Checks with a connection of its own that a database can be used.
+pub async fn probe(settings: &DatabaseSettings) -> Result<(), Error> {
+    let connector = Connector::new(settings);
+    let ask = async {
+        let mut connection = connector.connect(settings).await?;
+        if connector.system() == System::Sqlite {
+            // Opening a file reads nothing.
+            let statement = Statement::new(sqlite::store::READ_SCHEMA, System::Sqlite);
+            connection.execute(settings, &statement, Vec::new()).await?;
+        }
+        Ok(())
+    };
+    let late = |_| {
+        Error::Unreachable(format!(
+            "it has not answered within {ANSWER_MAX:?}; check its server"
+        ))
+    };
+    timeout(ANSWER_MAX, ask).await.map_err(late)?
 }
 
 /// The idle connections to one database.

@@ -273,6 +273,7 @@ fn describe(manifest: &Manifest, note: &str) -> String {
         plural(content.objects, "object", "objects"),
     ];
     parts.extend(content.has_queues.then(|| "state and queues".to_owned()));
+    parts.extend((manifest.format > 1).then(|| "the databases and data folders of handlers".to_owned()));
     parts.extend(content.has_traces.then(|| "traces and log lines".to_owned()));
     let (bytes, created) = (size(content.bytes), time(manifest.created_unix_ms.cast_signed()));
     format!("{} ({bytes} unpacked) as of {created}\n{note}", parts.join(", "))

@@ -115,7 +115,7 @@ pub(super) fn handlers(handlers: &[Handler]) -> String {
         let metrics = &handler.stats;
         table.row([
             handler.display_name().to_owned(),
-            state(handler),
+            handler.state_text(),
             list(&handler.nodes),
             handler.version.clone(),
             size(handler.size_bytes),
@@ -163,24 +163,6 @@ fn non_default_policy(handler: &Handler) -> String {
 /// Formats a note about a handler, printed below the table.
 fn note(handler: &Handler, text: &str) -> String {
     format!("{}: {}\n", escape(handler.display_name()), escape(text))
-}
-
-pub(super) fn state(handler: &Handler) -> String {
-    match (&handler.state, &handler.compiling) {
-        (HandlerState::Loading, Some(progress)) => progress.to_string(),
-        (HandlerState::Loading, None) => "loading".to_owned(),
-        (HandlerState::Serving, Some(progress)) => format!("serving ({progress})"),
-        (HandlerState::Serving, None) if handler.refused.is_some() => {
-            "serving (newer file rejected)".to_owned()
-        }
-        (HandlerState::Serving, None) if !handler.missing.is_empty() => {
-            let missing = handler.missing.iter().map(|missing| missing.interface.as_str());
-            format!("serving without {}", list(missing))
-        }
-        (HandlerState::Serving, None) => "serving".to_owned(),
-        (HandlerState::Rejected { .. }, _) => "rejected".to_owned(),
-        (HandlerState::Down { reason }, _) => format!("down: {reason}"),
-    }
 }
 
 pub(super) fn nodes(nodes: &[Node]) -> String {
@@ -334,7 +316,7 @@ pub(super) fn queues(queues: &[Queue]) -> String {
             engine.clone(),
         ];
         table.row(cells.into_iter().take(columns));
-        for obstacle in obstacles(queue) {
+        for obstacle in queue.obstacles() {
             notes.push_str(&format!("{}: {}\n", queue.name, escape(&obstacle)));
         }
     }
@@ -356,29 +338,6 @@ fn engine(queue: &Queue) -> String {
         engine.durability,
         problem.unwrap_or_default()
     )
-}
-
-/// Returns everything that prevents the queue from accepting or processing messages, with the remedies.
-pub(super) fn obstacles(queue: &Queue) -> Vec<String> {
-    let mut obstacles = Vec::new();
-    if queue.paused {
-        obstacles.push(format!(
-            "paused; continue with `cleave queue resume {}`",
-            queue.name
-        ));
-    }
-    match &queue.consumer_problem {
-        Some(problem) => obstacles.push(format!("no consumer: {problem}")),
-        // Servers of earlier versions do not send the reason.
-        None if queue.without_consumer => obstacles.push("no consumer".to_owned()),
-        None => {}
-    }
-    let stored = queue.ready + queue.delayed + queue.leased + queue.dead;
-    // Servers of earlier versions do not send the maximum.
-    if queue.messages_max > 0 && stored >= queue.messages_max {
-        obstacles.push("full: new messages are refused; delete some, or raise `max_messages`".to_owned());
-    }
-    obstacles
 }
 
 #[cfg(test)]

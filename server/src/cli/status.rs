@@ -2,19 +2,15 @@
 
 use cleave_core::clock::Clock;
 use cleave_core::text::escape;
-use protocol::api::canaries::{Canary, CanaryState};
-use protocol::api::faults::HandlerFault;
-use protocol::api::handlers::{Handler, HandlerState};
-use protocol::api::nodes::{Node, NodeState};
+use protocol::api::handlers::HandlerState;
 use protocol::api::placement::PlacementStatus;
-use protocol::api::queues::Queue;
 use protocol::api::{Status, endpoints};
 use protocol::format::{age, plural};
 use serde::Serialize;
 
+use super::Remote;
 use super::error::Error;
-use super::output::{enum_name, print, print_json};
-use super::{Remote, ls};
+use super::output::{print, print_json};
 
 /// Arguments of `cleave status`.
 #[derive(Debug, clap::Args)]
@@ -38,7 +34,8 @@ struct Summary {
     handlers: usize,
     handlers_serving: usize,
     nodes: usize,
-    queues: usize,
+    /// `None` if that is not known.
+    queues: Option<usize>,
     /// Problems, and temporary states that are easy to forget.
     attention: Vec<String>,
 }
@@ -49,18 +46,13 @@ pub(super) async fn run(args: &StatusArgs) -> Result<(), Error> {
     let placement = client.fetch(&endpoints::PLACEMENT).await?;
     let handlers = client.fetch(&endpoints::HANDLERS).await?.items;
     let nodes = client.fetch(&endpoints::NODES).await?.items;
-    let queues = client.fetch(&endpoints::QUEUES).await?.items;
-    let faults = client.fetch(&endpoints::FAULTS).await?.items;
-    let canaries = client.fetch(&endpoints::CANARIES).await?.items;
-    let stores = status.store_faults.iter();
-    let attention = (stores.map(|fault| format!("store {}: {}", fault.store, fault.reason)))
-        .chain(about_placement(&placement))
-        .chain(handlers.iter().filter_map(about_handler))
-        .chain(nodes.iter().filter_map(about_node))
-        .chain(queues.iter().flat_map(about_queue))
-        .chain(faults.iter().map(about_fault))
-        .chain(canaries.iter().filter_map(about_canary))
-        .collect();
+    // This fails if no engine answers, which the list below says.
+    let queues = client.fetch(&endpoints::QUEUES).await.ok();
+    let attention = match client.fetch(&endpoints::ATTENTION).await {
+        Ok(concerns) => concerns.items.iter().map(ToString::to_string).collect(),
+        // A node of an earlier release has no such list.
+        Err(error) => vec![format!("the state of the node is not known: {error}")],
+    };
     let serving = handlers
         .iter()
         .filter(|handler| matches!(handler.state, HandlerState::Serving));
@@ -68,7 +60,7 @@ pub(super) async fn run(args: &StatusArgs) -> Result<(), Error> {
         handlers: handlers.len(),
         handlers_serving: serving.count(),
         nodes: nodes.len(),
-        queues: queues.len(),
+        queues: queues.map(|queues| queues.items.len()),
         status,
         placement,
         attention,
@@ -93,7 +85,9 @@ fn text(summary: &Summary, server: &str) -> String {
         summary.handlers_serving,
         summary.handlers,
         plural(summary.nodes as u64, "node", "nodes"),
-        summary.queues,
+        summary
+            .queues
+            .map_or_else(|| "?".to_owned(), |count| count.to_string()),
         status.sampling,
     );
     text.push_str(if summary.attention.is_empty() {
@@ -105,50 +99,4 @@ fn text(summary: &Summary, server: &str) -> String {
         text.push_str(&format!("  {}\n", escape(line)));
     }
     text
-}
-
-fn about_placement(placement: &PlacementStatus) -> Option<String> {
-    let state = placement.error.as_deref().unwrap_or("in progress");
-    (placement.generation != placement.actual_generation || placement.error.is_some())
-        .then(|| format!("placement {}: {state}; see `cleave place`", placement.desired))
-}
-
-fn about_handler(handler: &Handler) -> Option<String> {
-    let (name, state) = (handler.display_name(), ls::state(handler));
-    (state != "serving").then(|| {
-        format!(
-            "handler {name}: {state}; see `cleave handler show {}`",
-            handler.name
-        )
-    })
-}
-
-fn about_node(node: &Node) -> Option<String> {
-    let (name, state) = (&node.name, enum_name(&node.state));
-    (node.state != NodeState::Ready).then(|| format!("node {name}: {state}; see `cleave node show {name}`"))
-}
-
-fn about_queue(queue: &Queue) -> Vec<String> {
-    let name = &queue.name;
-    let dead = plural(queue.dead, "dead message", "dead messages");
-    let dead = (queue.dead > 0).then(|| format!("{dead}; see `cleave queue show {name} --state dead`"));
-    let problems = ls::obstacles(queue).into_iter().chain(dead);
-    problems
-        .map(|problem| format!("queue {name}: {problem}"))
-        .collect()
-}
-
-fn about_fault(fault: &HandlerFault) -> String {
-    format!(
-        "fault {}: {}; end it with `cleave fault rm {}`",
-        fault.target(),
-        fault.fault,
-        fault.handler
-    )
-}
-
-fn about_canary(canary: &Canary) -> Option<String> {
-    let name = &canary.handler;
-    (canary.state == CanaryState::Running)
-        .then(|| format!("canary {name}: running; see `cleave canary show {name}`"))
 }

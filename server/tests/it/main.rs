@@ -9,10 +9,13 @@
     reason = "a failed test prints the log of its home node"
 )]
 
+mod addresses;
 mod apart;
 mod api;
 mod async_functions;
+mod attention;
 mod backup;
+mod bodies;
 mod browser;
 mod call_graphs;
 mod call_measurements;

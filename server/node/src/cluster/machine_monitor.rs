@@ -14,6 +14,8 @@ use protocol::machine::MachineStatus;
 
 /// Time over which the CPU usage is averaged.
 const CPU_INTERVAL: Duration = Duration::from_secs(1);
+/// A disk is almost full if less than this is free, and less than 5 %.
+const DISK_FREE_BYTES_MIN: u64 = 1 << 30;
 
 /// Measures the machine between two requests.
 #[derive(Debug)]
@@ -65,6 +67,16 @@ impl MachineMonitor {
             processes: Vec::new(),
         }
     }
+}
+
+/// Describes the disk of a folder if it is almost full.
+pub(crate) fn disk_problem(folder: &Path) -> Option<String> {
+    let disk = rustix::fs::statvfs(folder).ok()?;
+    let free = disk.f_bavail.saturating_mul(disk.f_frsize);
+    (free < DISK_FREE_BYTES_MIN && disk.f_bavail < disk.f_blocks / 20).then(|| {
+        let (folder, free) = (folder.display(), protocol::format::size(free));
+        format!("the disk of `{folder}` has only {free} free; make room")
+    })
 }
 
 /// Reduces the total and the free memory to what the cgroups of a process and their parents allow. `cgroups` is the

@@ -1,12 +1,20 @@
 //! `InstanceTotals`: the instances that all nodes have created for each handler since the start of home.
 //!
 //! A node forgets its counts when it ends or no longer serves the handler. The totals never decrease, as the counters
-//! of the metrics require.
+//! of the metrics require. It also notices a handler whose instances are dropped again and again.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
+use std::time::{Duration, Instant};
 
+use protocol::api::attention::Concern;
 use protocol::control::InstanceMetrics;
 use protocol::{HandlerName, NodeName};
+
+/// Number of instances that a handler must lose within [`DROPS_PERIOD`] to need attention.
+const DROPS_MIN: usize = 10;
+const DROPS_PERIOD: Duration = Duration::from_secs(60);
+/// The reasons that a user can remove. A cancelled call and a failed callee are not the handler's fault.
+const DROP_REASONS: [&str; 5] = ["start", "memory", "trap", "result", "deadline"];
 
 /// Counts of one handler.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -21,6 +29,8 @@ pub(super) struct InstanceTotals {
     /// The last report of each node.
     reported: BTreeMap<NodeName, BTreeMap<HandlerName, InstanceMetrics>>,
     pub(super) totals: BTreeMap<HandlerName, CreatedInstances>,
+    /// Time and reason of the last instances that each handler has lost.
+    drops: BTreeMap<HandlerName, VecDeque<(Instant, &'static str)>>,
 }
 
 impl InstanceTotals {
@@ -36,7 +46,28 @@ impl InstanceTotals {
             let total = self.totals.entry(handler.clone()).or_default();
             total.all += now.created - before.created;
             total.cold += now.cold_starts.saturating_sub(before.cold_starts);
+            let drops = self.drops.entry(handler.clone()).or_default();
+            for ((reason, now), (_, before)) in
+                now.ended.by_reason().into_iter().zip(before.ended.by_reason())
+            {
+                if DROP_REASONS.contains(&reason) {
+                    drops.extend((before..now).take(DROPS_MIN).map(|_| (Instant::now(), reason)));
+                }
+            }
+            drops.drain(..drops.len().saturating_sub(DROPS_MIN));
         }
+    }
+
+    /// Returns the handlers that lose instances again and again.
+    pub(super) fn concerns(&self) -> Vec<Concern> {
+        let concerns = self.drops.iter().filter_map(|(name, drops)| {
+            let ((oldest, _), (_, reason)) = (drops.front()?, drops.get(DROPS_MIN - 1)?);
+            let text = format!(
+                "{DROPS_MIN} or more were dropped in the last minute, the last for the reason `{reason}`; see `cleave logs {name}`"
+            );
+            (oldest.elapsed() < DROPS_PERIOD).then(|| Concern::new("instances", name, text))
+        });
+        concerns.collect()
     }
 }
 

@@ -59,6 +59,8 @@ endpoints! {
     ["Node"]
     /// Returns a summary of the node.
     STATUS: GET "/status", View => Status;
+    /// Lists what needs attention. It asks the databases of the handlers, which can take two seconds.
+    ATTENTION: GET "/attention", View => Page<attention::Concern>;
     /// Streams snapshots and new traces as server-sent events.
     EVENTS: GET "/events", View => EventStream<events::Event>;
     /// Lists lifecycle events of nodes, handlers and the placement.

@@ -252,6 +252,25 @@ impl Handler {
         self.file.as_deref().unwrap_or(self.name.as_str())
     }
 
+    /// Describes the state in a few words. It is `serving` if all is well.
+    pub fn state_text(&self) -> String {
+        match (&self.state, &self.compiling) {
+            (HandlerState::Loading, Some(progress)) => progress.to_string(),
+            (HandlerState::Loading, None) => "loading".to_owned(),
+            (HandlerState::Serving, Some(progress)) => format!("serving ({progress})"),
+            (HandlerState::Serving, None) if self.refused.is_some() => {
+                "serving (newer file rejected)".to_owned()
+            }
+            (HandlerState::Serving, None) if !self.missing.is_empty() => {
+                let missing = self.missing.iter().map(|missing| missing.interface.as_str());
+                format!("serving without {}", Vec::from_iter(missing).join(", "))
+            }
+            (HandlerState::Serving, None) => "serving".to_owned(),
+            (HandlerState::Rejected { .. }, _) => "rejected".to_owned(),
+            (HandlerState::Down { reason }, _) => format!("down: {reason}"),
+        }
+    }
+
     /// Returns the handlers that provide its imports, one for each import.
     pub fn providers(&self) -> impl Iterator<Item = &HandlerName> {
         self.imports.iter().filter_map(|import| import.served_by.as_ref())

@@ -86,6 +86,31 @@ pub struct Queue {
     pub uncounted: bool,
 }
 
+impl Queue {
+    /// Returns what keeps the queue from taking or processing messages.
+    pub fn obstacles(&self) -> Vec<String> {
+        let mut obstacles = Vec::new();
+        if self.paused {
+            obstacles.push(format!(
+                "paused; continue with `cleave queue resume {}`",
+                self.name
+            ));
+        }
+        match &self.consumer_problem {
+            Some(problem) => obstacles.push(format!("no consumer: {problem}")),
+            // Servers of earlier versions do not send the reason.
+            None if self.without_consumer => obstacles.push("no consumer".to_owned()),
+            None => {}
+        }
+        let stored = self.ready + self.delayed + self.leased + self.dead;
+        // Servers of earlier versions do not send the maximum.
+        if self.messages_max > 0 && stored >= self.messages_max {
+            obstacles.push("full: new messages are refused; delete some, or raise `max_messages`".to_owned());
+        }
+        obstacles
+    }
+}
+
 /// Engine of a queue with its promise.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Engine {

@@ -8,6 +8,8 @@ use crate::migrations::MIGRATIONS_TABLE;
 const PAGE_BYTES: u64 = 4_096;
 /// Size to which the write-ahead log shrinks after a large transaction.
 const WAL_BYTES_KEPT: u64 = 16 << 20;
+/// Fails if the start of the file is damaged.
+pub(crate) const READ_SCHEMA: &str = "SELECT count(*) FROM sqlite_schema";
 
 fn settings_of_all(settings: &DatabaseSettings) -> String {
     format!(

@@ -1,7 +1,11 @@
 //! Cards below the map: latest traces, problems and events.
 
+use std::time::Duration;
+
 use leptos::prelude::*;
+use leptos::task::spawn_local;
 use protocol::HandlerName;
+use protocol::api::attention::Concern;
 use protocol::api::endpoints;
 use protocol::api::traces::{TracePage, TraceQuery, TraceSummary};
 
@@ -10,7 +14,7 @@ use super::first_steps::FirstSteps;
 use crate::activity::Subject;
 use crate::app::components::hold::Hold;
 use crate::app::components::{async_state, prose};
-use crate::app::live::{FetchState, Live, store_result};
+use crate::app::live::{FetchState, Live, fetch_repeatedly, store_result};
 use crate::app::pages::traces::summary_row;
 use crate::app::{api, shell};
 use crate::backlog::Backlog;
@@ -18,6 +22,7 @@ use crate::headlines::{self, HealthIssue};
 use crate::map::history;
 use crate::route::Route;
 
+const CONCERNS_INTERVAL: Duration = Duration::from_secs(5);
 /// Maximum number of traces.
 const TRACES_MAX: usize = 6;
 /// Number of traces that are fetched, because pages load many files.
@@ -69,7 +74,17 @@ pub fn events(view: MapState) -> AnyView {
 
 /// Returns the list of problems, or the message that there are none.
 pub fn health_card(live: Live, issues: Memo<Vec<HealthIssue>>) -> AnyView {
-    let is_healthy = Memo::new(move |_| issues.with(Vec::is_empty));
+    let concerns = poll_concerns();
+    let is_healthy = Memo::new(move |_| issues.with(Vec::is_empty) && concerns.with(Vec::is_empty));
+    let list = move || {
+        let items = concerns.get().into_iter().map(|concern| {
+            view! { <li><b>{concern.kind}" "{concern.name}": "</b>{prose::with_code(&concern.text)}</li> }
+        });
+        let items: Vec<_> = items.collect();
+        (!items.is_empty()).then(|| {
+            view! { <div class="ailment" data-attention=""><h2 class="warn">"Needs attention"</h2><ul class="small soft">{items}</ul></div> }
+        })
+    };
     let keys = move || {
         issues.with(|issues| {
             let keys = issues
@@ -82,9 +97,25 @@ pub fn health_card(live: Live, issues: Memo<Vec<HealthIssue>>) -> AnyView {
         <section class="card" aria-live="polite">
             {move || is_healthy.get().then(|| no_issues(live))}
             <For each=keys key=Clone::clone children=move |(handler, is_failing)| health_issue(issues, handler, is_failing) />
+            {list}
         </section>
     }
     .into_any()
+}
+
+/// Follows the list of `cleave status`, without failing calls, which have entries with links.
+fn poll_concerns() -> Memo<Vec<Concern>> {
+    let fetched = RwSignal::new(FetchState::Loading);
+    let read =
+        move || spawn_local(async move { store_result(fetched, api::fetch(&endpoints::ATTENTION).await) });
+    fetch_repeatedly(read, CONCERNS_INTERVAL);
+    Memo::new(move |_| {
+        let all = fetched.with(|page| page.ready().map(|page| page.items.clone()));
+        all.into_iter()
+            .flatten()
+            .filter(|concern| concern.kind != "calls")
+            .collect()
+    })
 }
 
 /// Returns the problem of a handler. Its figures are updated in place.

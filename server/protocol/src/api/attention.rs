@@ -1,0 +1,31 @@
+//! `attention`: what an operator has to look at.
+
+use serde::{Deserialize, Serialize};
+
+/// A problem, or a temporary state that is easy to forget.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Concern {
+    /// One of `store`, `disk`, `machine`, `database`, `migration`, `placement`, `node`, `handler`, `calls`, `instances`,
+    /// `queue`, `fault` and `canary`. Later versions can have more.
+    pub kind: String,
+    /// Name of the machine, the queue or what else it is about.
+    pub name: String,
+    /// What is wrong, with the next step.
+    pub text: String,
+}
+
+impl Concern {
+    pub fn new(kind: &str, name: impl ToString, text: impl ToString) -> Self {
+        Self {
+            kind: kind.to_owned(),
+            name: name.to_string(),
+            text: text.to_string(),
+        }
+    }
+}
+
+impl std::fmt::Display for Concern {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(out, "{} {}: {}", self.kind, self.name, self.text)
+    }
+}
