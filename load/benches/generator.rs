@@ -16,10 +16,10 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use common::procfs::{self, ProcessStat};
 use load::experiments::run::{self, Options};
-use load::model::scenario::Scenario;
-use load::model::schedule::Arrivals;
 use load::reports::report::Report;
-use load::stop;
+use load_generator::stop;
+use load_model::scenario::Scenario;
+use load_model::schedule::Arrivals;
 use serde_json::{Value, json};
 
 /// Requests per second, unless given.
@@ -190,7 +190,7 @@ fn send(scenario: &str, url: &str, rate: f64) -> anyhow::Result<()> {
         thresholds: Vec::new(),
     };
     let (_handle, stop) = stop::channel();
-    let sink: load::generator::progress::Sink = Arc::new(|_| {});
+    let sink: load_generator::progress::Sink = Arc::new(|_| {});
     let duration = Duration::from_secs(SECONDS);
     let report = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)

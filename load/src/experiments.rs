@@ -1,14 +1,13 @@
-//! What `cleave load` and `cleave predict` do.
+//! What `cleave load` does.
 //!
 //! `run` does one run. `compare` measures several placements, and `scale` several numbers of replicas. `peak` measures
-//! a load peak, `faults` failing handlers, and `verify` compares answers instead of speed. `predict` estimates a
-//! placement before it runs. `runs` stores and repeats them.
+//! a load peak, `faults` failing handlers, and `verify` compares answers instead of speed. `runs`
+//! stores and repeats them.
 
 pub mod compare;
 pub mod faults;
 pub mod focus;
 pub mod peak;
-pub mod predict;
 pub mod run;
 pub mod runs;
 pub mod scale;

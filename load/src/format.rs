@@ -1,12 +1,9 @@
 //! Formats numbers for people, identically in text, HTML and progress output.
 
-pub use protocol::format::{count, duration, duration_f64, noun, plural, significant, size, size_f64};
 use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 
-/// Formats a duration in ns, or a dash if it was not measured.
-pub fn measured_duration(ns: Option<u64>) -> String {
-    ns.map_or_else(|| "—".to_owned(), duration)
-}
+pub use load_generator::progress::measured_duration;
+pub use protocol::format::{count, duration, duration_f64, noun, plural, significant, size, size_f64};
 
 /// Formats a round duration in ns for the mark of an axis: `1 ms`, not `1.00 ms`.
 pub fn round_duration(ns: f64) -> String {

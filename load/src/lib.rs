@@ -1,11 +1,9 @@
-//! Load generator: measures the speed of a target, and the cost of one placement against another.
+//! Measures the speed of a target, and the cost of one placement against another.
 //!
-//! The groups of modules are layers: each imports only those before it. The package does not link wasmtime. Arguments
+//! The groups of modules are layers: each imports only those before it, `load-model` and `load-generator`.
+//! The package does not link wasmtime. Arguments
 //! and printing belong to the command line.
 
-pub mod model;
-
-pub mod generator;
 pub mod node;
 
 pub mod statistics;
@@ -14,7 +12,6 @@ pub mod reports;
 
 pub mod experiments;
 
-mod format;
-pub mod stop;
+pub mod format;
 #[cfg(test)]
-mod test_server;
+mod open_loop_tests;

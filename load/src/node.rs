@@ -1,13 +1,13 @@
 //! The node under test: its API, its placement, its resource usage and the calls between its handlers.
 
-pub(crate) mod api;
+pub mod api;
 pub(crate) mod edges;
 pub mod floor;
 pub(crate) mod machine;
 pub mod placement;
 pub(crate) mod policies;
-pub(crate) mod process;
+pub mod process;
 pub(crate) mod query_counter;
-pub(crate) mod server_stats;
+pub mod server_stats;
 
 pub use api::serves;

@@ -8,5 +8,5 @@ pub mod focus;
 pub mod peak;
 pub mod plan;
 pub mod report;
-pub(crate) mod shared_tables;
+pub mod shared_tables;
 pub mod threshold;

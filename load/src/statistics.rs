@@ -2,11 +2,11 @@
 //!
 //! Not here: intervals and verdicts, which `common::statistics` calculates.
 
-pub(crate) mod bottleneck;
+pub mod bottleneck;
 pub(crate) mod distribution;
 pub mod knee;
 pub mod rounds;
 pub mod statements;
 pub(crate) mod timeline;
-pub(crate) mod totals;
+pub mod totals;
 pub mod traced_calls;

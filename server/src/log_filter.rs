@@ -1,7 +1,7 @@
 //! Translates the target `server` of a log filter, which stands for all crates of the server.
 
 /// The crate of each module below `server::`. A module with the name of its crate is the root of it.
-const CRATES: [(&str, &[&str]); 9] = [
+const CRATES: [(&str, &[&str]); 10] = [
     ("cleave_db", &["db"]),
     ("cleave_transport", &["transport"]),
     ("cleave_runtime", &["runtime"]),
@@ -9,7 +9,8 @@ const CRATES: [(&str, &[&str]); 9] = [
     ("cleave_placement", &["placement", "cluster"]),
     ("cleave_storage", &["queue", "state", "transactions"]),
     ("cleave_traces", &["traces", "logs", "otlp"]),
-    ("cleave_http", &["http", "https", "load_tests", "map"]),
+    ("cleave_ingress", &["https"]),
+    ("cleave_api", &["load_tests", "map"]),
     ("cleave_node", &["node", "config"]),
 ];
 
@@ -17,6 +18,14 @@ const CRATES: [(&str, &[&str]); 9] = [
 pub fn translate(filter: &str) -> String {
     let directives = filter.split(',').map(|directive| {
         let (target, rest) = directive.split_at(directive.find(['=', '[']).unwrap_or(directive.len()));
+        // One name stands for both listeners.
+        if let Some(below) = ["cleave_http", "server::http"]
+            .iter()
+            .find_map(|name| target.strip_prefix(name))
+            && (below.is_empty() || below.starts_with("::"))
+        {
+            return format!("cleave_ingress{below}{rest},cleave_api{below}{rest}");
+        }
         match target.strip_prefix("server::") {
             Some(path) => real_target(path) + rest,
             None if target == "server" => format!("cleave{rest}"),
@@ -60,7 +69,7 @@ mod tests {
             ("server::clock=off", "cleave_core::clock=off"),
             (
                 "debug,cleave_http=info,servers=off",
-                "debug,cleave_http=info,servers=off",
+                "debug,cleave_ingress=info,cleave_api=info,servers=off",
             ),
         ] {
             assert_eq!(translate(given), real);

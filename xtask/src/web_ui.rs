@@ -2,7 +2,7 @@
 //!
 //! Compiles the package to a module and runs `web-ui/bundler` on it. The bundler is a separate program, so its
 //! WebAssembly libraries are compiled only when the UI changes.
-//! Not here: serving the files (`assets.rs` of `cleave-http`).
+//! Not here: serving the files (`assets.rs` of `cleave-api`).
 
 use std::path::PathBuf;
 

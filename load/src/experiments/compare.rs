@@ -14,12 +14,13 @@ mod report;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
+use load_generator::open_loop::{self, OpenLoopPlan};
+use load_generator::progress::{Event, Sink};
+use load_generator::stop::Stop;
+use load_generator::worker_thread;
+use load_model::schedule::Arrivals;
 
 use crate::experiments::run::{Options, Prepared, prepare};
-use crate::generator::open_loop::{self, OpenLoopPlan};
-use crate::generator::progress::{Event, Sink};
-use crate::generator::worker_thread;
-use crate::model::schedule::Arrivals;
 use crate::node::api::Api;
 use crate::node::placement::{PlacementSwitch, Side, with_restore_error};
 use crate::node::policies::FallbackCounter;
@@ -33,7 +34,6 @@ use crate::reports::threshold::Threshold;
 use crate::statistics::knee::{self, Slo};
 use crate::statistics::rounds::{self, Block, ComparisonTiming, RoundPlan};
 use crate::statistics::totals::PlacementTotals;
-use crate::stop::Stop;
 
 /// Time reserved for the last responses, the restore and the report.
 const RESERVE: Duration = Duration::from_secs(4);

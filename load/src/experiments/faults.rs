@@ -16,19 +16,19 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
+use load_generator::progress::{Event, Sink};
+use load_generator::stop::Stop;
+use load_model::scenario::Scenario;
 use protocol::api::handlers::HandlerState;
 use protocol::api::placement::{Mode, Placement};
 use protocol::{HandlerName, suggest};
 
 use crate::experiments::run::{Options, Prepared, prepare};
 use crate::format::plural;
-use crate::generator::progress::{Event, Sink};
-use crate::model::scenario::Scenario;
 use crate::node::api::Api;
 use crate::node::placement::{PlacementSwitch, with_restore_error};
 use crate::node::policies::{PolicySwitch, side_name};
 use crate::reports::report::warnings::busy_machine;
-use crate::stop::Stop;
 
 pub use impact::{Impact, OperationImpact};
 pub use injection::FaultKind;

@@ -7,13 +7,13 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
+use load_model::scenario::Scenario;
+use load_model::schedule::splitmix64;
 use protocol::HandlerName;
 use protocol::api::traces::TraceDetail;
 
 use crate::experiments::run::{Options, prepare};
 use crate::experiments::runs::calls::perform;
-use crate::model::scenario::Scenario;
-use crate::model::schedule::splitmix64;
 use crate::node::api::Api;
 use crate::node::placement::Side;
 use crate::reports::focus::{Focus, process_of};

@@ -12,15 +12,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::ensure;
+use load_generator::open_loop::{self, OpenLoopOutcome, OpenLoopPlan};
+use load_generator::progress::{Event, Sink};
+use load_generator::stop::Stop;
+use load_generator::timeline::SLICES_MAX;
+use load_generator::worker_thread;
+use load_generator::workload::Workload;
+use load_model::scenario::Scenario;
 
 use crate::experiments::run::{Options, Prepared, ServerAccess, check_thresholds, prepare};
 use crate::format;
-use crate::generator::open_loop::{self, OpenLoopOutcome, OpenLoopPlan};
-use crate::generator::progress::{Event, Sink};
-use crate::generator::timeline::SLICES_MAX;
-use crate::generator::worker_thread;
-use crate::generator::workload::Workload;
-use crate::model::scenario::Scenario;
 use crate::node::api::Api;
 use crate::node::edges;
 use crate::node::policies::{FallbackCounter, PolicySwitch, side_name};
@@ -31,7 +32,6 @@ use crate::reports::plan::{Measurement, PeakPlan, RunPlan};
 use crate::reports::report::{PlacementResult, Report};
 use crate::statistics::bottleneck::Generator;
 use crate::statistics::totals::PlacementTotals;
-use crate::stop::Stop;
 use queue_depth::QueueReader;
 
 /// Shortest time between two readings of the queues.

@@ -6,17 +6,18 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use cleave_client::Client;
+use load_generator::client::Target;
+use load_generator::open_loop::{self, OpenLoopPlan};
+use load_generator::progress::{Event, Sink};
+use load_generator::recorder::nanos;
+use load_generator::stop::Stop;
+use load_generator::variables::VariableValues;
+use load_generator::worker_thread;
+use load_generator::workload::Workload;
+use load_model::scenario::Scenario;
+use load_model::schedule::Arrivals;
+use load_model::secrets;
 
-use crate::generator::client::Target;
-use crate::generator::open_loop::{self, OpenLoopPlan};
-use crate::generator::progress::{Event, Sink};
-use crate::generator::recorder::nanos;
-use crate::generator::variables::VariableValues;
-use crate::generator::worker_thread;
-use crate::generator::workload::Workload;
-use crate::model::scenario::Scenario;
-use crate::model::schedule::Arrivals;
-use crate::model::secrets;
 use crate::node::api::{Api, serves};
 use crate::node::edges;
 use crate::node::machine::Machine;
@@ -28,7 +29,6 @@ use crate::reports::report::{PlacementResult, Report, SCHEMA, UNKNOWN_SAMPLING};
 use crate::reports::threshold::Threshold;
 use crate::statistics::bottleneck::Generator;
 use crate::statistics::totals::PlacementTotals;
-use crate::stop::Stop;
 
 /// Options that every run has.
 #[derive(Debug, Clone)]
@@ -53,7 +53,7 @@ pub struct Options {
 
 impl Options {
     /// Returns an open loop that records `duration` after a `warmup`.
-    pub(crate) fn open_loop(
+    pub fn open_loop(
         &self,
         work: &Arc<Workload>,
         label: &str,
@@ -187,14 +187,14 @@ pub async fn run(
 }
 
 /// Everything that a run needs before its first request.
-pub(crate) struct Prepared {
-    pub(crate) work: Arc<Workload>,
-    pub(crate) operations: Vec<String>,
-    pub(crate) machine: Machine,
+pub struct Prepared {
+    pub work: Arc<Workload>,
+    pub operations: Vec<String>,
+    pub machine: Machine,
 }
 
 /// Describes the idle machine, resolves the target, reads variable values from its pages, and tries the setup.
-pub(crate) async fn prepare(options: &Options) -> anyhow::Result<Prepared> {
+pub async fn prepare(options: &Options) -> anyhow::Result<Prepared> {
     let target = Target::resolve(&options.target)
         .await
         .context("find the target")?;

@@ -21,16 +21,16 @@ pub use dedicated::DedicatedCores;
 pub use report::{CpuShare, ScaleComparison, ScaleReport, ThroughputRatio, VariantResult};
 
 use crate::experiments::run::{Options, Prepared, prepare};
-use crate::generator::capacity::{self, CapacityPlan};
-use crate::generator::progress::{Event, Sink};
-use crate::generator::worker_thread;
 use crate::node::api::Api;
 use crate::node::placement::{PlacementSwitch, Side, with_restore_error};
 use crate::node::process::MachineTime;
 use crate::node::server_stats::StatsReader;
 use crate::statistics::rounds;
-use crate::stop::Stop;
 use cpu_usage::{CpuUsage, NodeProcesses};
+use load_generator::capacity::{self, CapacityPlan};
+use load_generator::progress::{Event, Sink};
+use load_generator::stop::Stop;
+use load_generator::worker_thread;
 
 /// Time reserved for restoring the placement.
 const RESERVE: Duration = Duration::from_secs(3);

@@ -19,18 +19,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
+use load_generator::progress::{Event, Sink};
+use load_generator::stop::Stop;
+use load_generator::workload::Workload;
 
 use self::analysis::{Observations, REPLAYS};
 use self::replay::{Exchange, Replay, ReplayPlan, Visitors};
 use self::report::VerifyReport;
 use crate::experiments::run::{Options, prepare};
 use crate::format::{plural, size};
-use crate::generator::progress::{Event, Sink};
-use crate::generator::workload::Workload;
 use crate::node::api::Api;
 use crate::node::placement::{PlacementSwitch, Side, with_restore_error};
 use crate::statistics::statements::TracedStatements;
-use crate::stop::Stop;
 
 /// Shortest and longest time between two requests.
 const INTERVAL_MIN: Duration = Duration::from_millis(1);

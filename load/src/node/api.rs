@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use cleave_client::Client;
+use load_generator::stop::Stop;
 use protocol::api::edge_costs::EdgeCosts;
 use protocol::api::endpoint::Endpoint;
 use protocol::api::handlers::Handler;
@@ -17,8 +18,6 @@ use protocol::api::policies::PolicyChange;
 use protocol::api::{Status, endpoints};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
-
-use crate::stop::Stop;
 
 pub use ingress::serves;
 

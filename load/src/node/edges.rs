@@ -7,11 +7,11 @@ use std::collections::HashMap;
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
+use load_generator::recorder::StepIndex;
+use load_model::scenario::Scenario;
 use protocol::span::SpanStatus;
 use protocol::{ErrorCode, TraceId};
 
-use crate::generator::recorder::StepIndex;
-use crate::model::scenario::Scenario;
 use crate::node::api::Api;
 use crate::statistics::statements::TracedStatements;
 use crate::statistics::traced_calls::{TracedCalls, TracedRequest};

@@ -8,9 +8,8 @@ use std::net::{Ipv4Addr, UdpSocket};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use load_generator::recorder::nanos;
 use rustix::time::{ClockId, clock_gettime};
-
-use crate::generator::recorder::nanos;
 
 /// Number of threads that answer.
 pub const CALLEES: usize = 6;

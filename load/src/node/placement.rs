@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
+use load_generator::progress::{Event, Sink};
+use load_generator::stop;
+use load_generator::stop::Stop;
 use protocol::api::placement::{Mode, Placement};
 use protocol::{EdgeName, TransportOptions};
 use serde::{Deserialize, Serialize};
 
-use crate::generator::progress::{Event, Sink};
 use crate::node::api::Api;
-use crate::stop::{self, Stop};
 
 /// Timeout of a placement change.
 const SWITCH_MAX: Duration = Duration::from_secs(60);

@@ -7,13 +7,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use common::procfs::ProcessStat;
+use load_generator::meter::Meter;
 use protocol::NodeName;
 use protocol::api::handlers::Handler;
 use protocol::api::nodes::Node;
 
-use crate::generator::meter::Meter;
 use crate::node::api::Api;
-use crate::node::process::{self, MachineTime, Memory};
+use crate::node::process;
+use crate::node::process::{MachineTime, Memory};
 
 /// Usage of the server at one moment.
 #[derive(Debug, Clone, Default)]

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use load_model::scenario::Scenario;
 use protocol::HandlerName;
 use protocol::api::placement::{Mode, Placement};
 use serde::{Deserialize, Serialize};
 
 use crate::format;
-use crate::model::scenario::Scenario;
 
 /// What a comparison spends its time on.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

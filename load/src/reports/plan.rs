@@ -4,10 +4,10 @@
 //! itself is not stored: it follows from the seed, and its hash shows if another version creates a different one.
 
 use common::splitmix64::mix;
+use load_model::scenario::Scenario;
+use load_model::schedule::{Arrivals, Peak, Schedule};
 use serde::{Deserialize, Serialize};
 
-use crate::model::scenario::Scenario;
-use crate::model::schedule::{Arrivals, Peak, Schedule};
 use crate::node::placement::Side;
 use crate::reports::focus::Focus;
 use crate::statistics::rounds::schedule_seed;

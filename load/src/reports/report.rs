@@ -20,17 +20,17 @@ mod quality;
 mod queries;
 mod shed;
 mod summary;
-pub(crate) mod warnings;
+pub mod warnings;
 
 use std::collections::BTreeMap;
 
 use hdrhistogram::Histogram;
+use load_generator::recorder::OperationRecord;
+use load_model::schedule::Arrivals;
 use protocol::api::load_tests::LoadSummary;
 use serde::{Deserialize, Serialize};
 
 use crate::format;
-use crate::generator::recorder::OperationRecord;
-use crate::model::schedule::Arrivals;
 use crate::node::machine::Machine;
 use crate::reports::calls::OperationCalls;
 use crate::reports::diff::RunDiff;
@@ -294,7 +294,7 @@ impl PlacementResult {
         let mut errors_by_kind = BTreeMap::new();
         for (failure, count) in &recorder.failures {
             let kind = match failure {
-                crate::generator::client::Failure::Status(_) => failure.to_string(),
+                load_generator::client::Failure::Status(_) => failure.to_string(),
                 other => other.kind().to_owned(),
             };
             errors_by_kind.insert(kind, *count);
@@ -500,7 +500,7 @@ pub(crate) fn is_zero(count: &u64) -> bool {
 }
 
 /// Formats any report as indented JSON that ends with a newline.
-pub(crate) fn indented_json(report: &impl Serialize) -> String {
+pub fn indented_json(report: &impl Serialize) -> String {
     let mut text = serde_json::to_string_pretty(report).expect("a report is plain data");
     text.push('\n');
     text

@@ -5,7 +5,7 @@ use crate::reports::document::{Section, Table};
 use crate::statistics::statements::SharedTable;
 
 /// Says what a shared table means, and how to avoid it. `user` is what uses tables, such as `handler`.
-pub(crate) fn meaning(user: &str) -> String {
+pub fn meaning(user: &str) -> String {
     format!(
         "The split works, but its sides are not independent: they need the same database, and a change of such a table \
          concerns both. To separate them, let one {user} own the table, and let the others call it."
@@ -13,13 +13,13 @@ pub(crate) fn meaning(user: &str) -> String {
 }
 
 /// Counts the shared tables of a placement, if it has any.
-pub(crate) fn sentence(placement: &str, tables: &[SharedTable]) -> Option<String> {
+pub fn sentence(placement: &str, tables: &[SharedTable]) -> Option<String> {
     let count = format::plural(tables.len() as u64, "table", "tables");
     (!tables.is_empty()).then(|| format!("In {placement}, handlers in different processes share {count}."))
 }
 
 /// Lists who reads and who writes each shared table.
-pub(crate) fn section(placement: &str, tables: &[SharedTable]) -> Option<Section> {
+pub fn section(placement: &str, tables: &[SharedTable]) -> Option<Section> {
     let mut table = Table::new(&["database", "table", "handler", "node", "access", "#seen in"]);
     for shared in tables {
         for user in &shared.users {

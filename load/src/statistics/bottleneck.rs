@@ -2,12 +2,12 @@
 
 use cleave_core::open_files;
 use hdrhistogram::Histogram;
+use load_generator::client::Failure;
+use load_generator::recorder::Recorder;
+use load_generator::worker_thread::BUSY_SHARE;
 use serde::{Deserialize, Serialize};
 
 use crate::format;
-use crate::generator::client::Failure;
-use crate::generator::recorder::Recorder;
-use crate::generator::worker_thread::BUSY_SHARE;
 use crate::statistics::distribution::Distribution;
 use crate::statistics::totals::{BlockTotals, PlacementTotals};
 
@@ -67,7 +67,7 @@ impl Generator {
 
     /// Returns the stats over all placements. The limits are checked for each placement separately.
     pub fn assess(placements: &[PlacementTotals], threads: usize, users: usize) -> Self {
-        let mut error = crate::generator::recorder::histogram();
+        let mut error = load_generator::recorder::histogram();
         for totals in placements {
             error
                 .add(&totals.recorder.schedule_error)
@@ -220,9 +220,9 @@ mod tests {
     use std::time::Instant;
 
     use super::*;
-    use crate::generator::open_loop::{Due, OpenLoopOutcome};
-    use crate::generator::recorder::histogram;
     use crate::node::server_stats::ServerStats;
+    use load_generator::open_loop::{Due, OpenLoopOutcome};
+    use load_generator::recorder::histogram;
 
     fn histogram_of(values: &[(u64, u64)]) -> Histogram<u64> {
         let mut histogram = histogram();

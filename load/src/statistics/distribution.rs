@@ -68,7 +68,7 @@ mod tests {
             Self(groups.map(|equal| (equal[0], equal.len() as u64)).collect())
         }
     }
-    use crate::generator::recorder::histogram;
+    use load_generator::recorder::histogram;
 
     #[test]
     fn pooled_quantile_equals_that_of_the_merged_histogram() {

@@ -10,10 +10,10 @@
 use std::fmt;
 
 use common::statistics::{Difference, Estimate, Test};
+use load_generator::recorder::quantile_of_timed;
 use serde::{Deserialize, Serialize};
 
 use crate::format;
-use crate::generator::recorder::quantile_of_timed;
 use crate::statistics::distribution::Distribution;
 use crate::statistics::totals::PlacementTotals;
 

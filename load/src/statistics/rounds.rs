@@ -9,8 +9,8 @@
 use std::time::Duration;
 
 use common::statistics::{Difference, LOOKS_MAX, OBSERVATIONS_MIN, Test};
+use load_model::schedule::splitmix64;
 
-use crate::model::schedule::splitmix64;
 use crate::statistics::distribution::{Distribution, has_quantile};
 use crate::statistics::totals::BlockTotals;
 

@@ -2,9 +2,9 @@
 //!
 //! A report joins the blocks of a comparison, and merges slices until they have enough requests for a percentile.
 
+use load_generator::timeline::{SLICES_MAX, Slice, Timeline};
 use serde::{Deserialize, Serialize};
 
-use crate::generator::timeline::{SLICES_MAX, Slice, Timeline};
 use crate::statistics::distribution::Distribution;
 
 /// Average number of requests that a slice of a report should have.

@@ -2,12 +2,12 @@
 
 use std::ops::Add;
 
+use load_generator::capacity::CapacityOutcome;
+use load_generator::open_loop::{Due, OpenLoopOutcome, PARTS};
+use load_generator::recorder::Recorder;
+use load_generator::worker_thread::BUSY_SHARE;
 use serde::{Deserialize, Serialize};
 
-use crate::generator::capacity::CapacityOutcome;
-use crate::generator::open_loop::{Due, OpenLoopOutcome, PARTS};
-use crate::generator::recorder::Recorder;
-use crate::generator::worker_thread::BUSY_SHARE;
 use crate::node::edges::TracedPeriod;
 use crate::node::process::MachineTime;
 use crate::node::query_counter::QueryCounts;

@@ -8,12 +8,11 @@ use std::collections::BTreeMap;
 
 use cleave_core::telemetry::fields::{ARGS_BYTES, VALUE_BYTES};
 use cleave_core::telemetry::percentiles::median;
+use load_generator::recorder::StepIndex;
 use protocol::api::traces::TraceDetail;
 use protocol::span::Stages;
 use protocol::{NodeName, SpanKind, Transport};
 use serde::{Deserialize, Serialize};
-
-use crate::generator::recorder::StepIndex;
 
 /// Calls in the traced requests of a placement.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -219,4 +218,4 @@ fn grouped<K: Ord, V>(pairs: impl IntoIterator<Item = (K, V)>) -> BTreeMap<K, Ve
 }
 
 #[cfg(test)]
-pub(crate) mod tests;
+pub mod tests;

@@ -10,14 +10,14 @@ use std::time::{Duration, Instant};
 
 use load::experiments::run::{Options, USERS};
 use load::experiments::runs::diff::TOLERANCE;
-use load::generator::progress::Sink;
-use load::model::scenario::Scenario;
-use load::model::schedule::Arrivals;
 use load::node::placement::Side;
 use load::reports::plan::{ComparisonPlan, Load};
 use load::reports::report::{Comparison, PlacementResult, Report};
 use load::statistics::rounds::ComparisonTiming;
-use load::stop;
+use load_generator::progress::Sink;
+use load_generator::stop;
+use load_model::scenario::Scenario;
+use load_model::schedule::Arrivals;
 use protocol::format::{duration_f64, significant};
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;

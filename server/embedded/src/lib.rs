@@ -3,7 +3,7 @@
 //! The files are in the repository and listed by `build.rs`, so building Cleave needs no WASM toolchain. Those in the
 //! folders of this package are stored compressed and decompressed on each use.
 //!
-//! Not here: serving the UI (`cleave-http`), starting the shop or the labs (`cleave demo`), rendering templates
+//! Not here: serving the UI (`cleave-api`), starting the shop or the labs (`cleave demo`), rendering templates
 //! (`cleave new`) and creating the files (`cargo xtask build`).
 
 use std::borrow::Cow;

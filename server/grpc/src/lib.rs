@@ -5,7 +5,7 @@
 //! - A function is bound only if no value is lost unnoticed. Otherwise the binding fails with the reason.
 //! - Conversion takes time and memory in proportion to the bytes, and its depth does not depend on them.
 //!
-//! Not here: the listener (`cleave-http`), and the keys of `cleave.toml` (`cleave-node`).
+//! Not here: the listener (`cleave-ingress`), and the keys of `cleave.toml` (`cleave-node`).
 
 pub mod binding;
 pub mod channel;

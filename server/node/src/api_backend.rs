@@ -9,10 +9,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use cleave_api::{CanaryCommand, FaultFilter, HomeApi};
 use cleave_core::rejection::Rejection;
 use cleave_core::telemetry::Sampling;
 use cleave_grpc::public::PublicApi;
-use cleave_http::{CallableFunction, CanaryCommand, FaultFilter, HomeApi};
+use cleave_ingress::{CallableFunction, HomeState};
 use cleave_placement::PlacementController;
 use cleave_router::edges::Edges;
 use cleave_runtime::load_component::check_size;
@@ -229,32 +230,7 @@ fn is_serving(handler: &Handler) -> bool {
     }
 }
 
-impl HomeApi for ApiBackend {
-    fn handlers(&self) -> Vec<Handler> {
-        self.add_live_stats(self.handlers.list())
-    }
-
-    fn public_api(&self) -> Arc<PublicApi> {
-        self.handlers.public_api()
-    }
-
-    fn handler(&self, name: &HandlerName) -> Option<HandlerDetail> {
-        let handler = self
-            .handlers()
-            .into_iter()
-            .find(|handler| handler.name == *name)?;
-        let version = self.handlers.version(name);
-        let accepted = version.map(|version| version.accepted);
-        let (wit, interfaces) = accepted
-            .map(|accepted| (accepted.wit.clone(), accepted.interfaces.clone()))
-            .unwrap_or_default();
-        Some(HandlerDetail {
-            handler,
-            wit,
-            interfaces,
-        })
-    }
-
+impl HomeState for ApiBackend {
     fn function(
         &self,
         handler: Option<&HandlerName>,
@@ -289,6 +265,68 @@ impl HomeApi for ApiBackend {
                 path: Arc::clone(&found.path),
                 ty: found.ty.clone(),
             })
+        })
+    }
+
+    fn handlers(&self) -> Vec<Handler> {
+        self.add_live_stats(self.handlers.list())
+    }
+
+    fn public_api(&self) -> Arc<PublicApi> {
+        self.handlers.public_api()
+    }
+
+    fn status(&self) -> Status {
+        let folder = self.data.join("handlers");
+        // Fails only if the working directory was deleted.
+        let folder = std::path::absolute(&folder).unwrap_or(folder);
+        Status {
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            data: self.data.display().to_string(),
+            handlers_folder: folder.display().to_string(),
+            ui: self.ui.to_string(),
+            ingress: self.ingress.to_string(),
+            ui_url: self.ui_url.clone(),
+            ingress_url: self.ingress_url.clone(),
+            cluster: self.nodes.cluster_address.map(|address| address.to_string()),
+            sampling: self.sampling.to_string(),
+            started_unix_ms: self.nodes.started_unix_ms,
+            start_id: self.start_id.clone(),
+            spans: self.traces.counts(),
+            otlp: self.otlp.status().map(Box::new),
+            store_faults: self.otlp.store_faults(),
+        }
+    }
+
+    fn is_ready(&self) -> bool {
+        // Handlers that are added later do not make the node unready.
+        self.is_ready.load(Ordering::Acquire) || {
+            let is_ready = self.handlers.is_initial_scan_done() && self.placement.is_placed();
+            self.is_ready.fetch_or(is_ready, Ordering::AcqRel);
+            is_ready
+        }
+    }
+
+    fn changes(&self) -> watch::Receiver<u64> {
+        self.handlers.changes()
+    }
+}
+
+impl HomeApi for ApiBackend {
+    fn handler(&self, name: &HandlerName) -> Option<HandlerDetail> {
+        let handler = self
+            .handlers()
+            .into_iter()
+            .find(|handler| handler.name == *name)?;
+        let version = self.handlers.version(name);
+        let accepted = version.map(|version| version.accepted);
+        let (wit, interfaces) = accepted
+            .map(|accepted| (accepted.wit.clone(), accepted.interfaces.clone()))
+            .unwrap_or_default();
+        Some(HandlerDetail {
+            handler,
+            wit,
+            interfaces,
         })
     }
 
@@ -413,40 +451,5 @@ impl HomeApi for ApiBackend {
             disk.into_iter().chain(databases).chain(instances).collect()
         }
         .boxed()
-    }
-
-    fn status(&self) -> Status {
-        let folder = self.data.join("handlers");
-        // Fails only if the working directory was deleted.
-        let folder = std::path::absolute(&folder).unwrap_or(folder);
-        Status {
-            version: env!("CARGO_PKG_VERSION").to_owned(),
-            data: self.data.display().to_string(),
-            handlers_folder: folder.display().to_string(),
-            ui: self.ui.to_string(),
-            ingress: self.ingress.to_string(),
-            ui_url: self.ui_url.clone(),
-            ingress_url: self.ingress_url.clone(),
-            cluster: self.nodes.cluster_address.map(|address| address.to_string()),
-            sampling: self.sampling.to_string(),
-            started_unix_ms: self.nodes.started_unix_ms,
-            start_id: self.start_id.clone(),
-            spans: self.traces.counts(),
-            otlp: self.otlp.status().map(Box::new),
-            store_faults: self.otlp.store_faults(),
-        }
-    }
-
-    fn is_ready(&self) -> bool {
-        // Handlers that are added later do not make the node unready.
-        self.is_ready.load(Ordering::Acquire) || {
-            let is_ready = self.handlers.is_initial_scan_done() && self.placement.is_placed();
-            self.is_ready.fetch_or(is_ready, Ordering::AcqRel);
-            is_ready
-        }
-    }
-
-    fn changes(&self) -> watch::Receiver<u64> {
-        self.handlers.changes()
     }
 }

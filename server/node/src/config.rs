@@ -32,7 +32,7 @@ use std::time::Duration;
 use cleave_core::telemetry::Sampling;
 use cleave_core::text;
 use cleave_db::Synchronous;
-use cleave_http::IpNetwork;
+use cleave_ingress::IpNetwork;
 use cleave_runtime::files::FolderSources;
 use cleave_runtime::host::blobstore::service as blobs;
 use cleave_storage::queue::QueueSettings;
@@ -90,7 +90,7 @@ pub struct Config {
     /// `[public."INTERFACE"]`. Use [`Config::public_sections`], which reads their files.
     public: Vec<grpc::PublicSection>,
     pub ingress: Ingress,
-    pub websocket: cleave_http::WebsocketLimits,
+    pub websocket: cleave_ingress::WebsocketLimits,
     pub ui: Ui,
     pub otlp: Otlp,
     pub traces: Traces,

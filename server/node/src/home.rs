@@ -18,13 +18,14 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
+use cleave_api::serve_ui;
 use cleave_core::clock::Clock;
 use cleave_core::console::{self, print_line};
 use cleave_core::dispatch::Dispatcher;
 use cleave_core::shutdown::Tasks;
 use cleave_core::shutdown_signals::ShutdownSignals;
 use cleave_core::telemetry::Sampler;
-use cleave_http as http;
+use cleave_ingress::{Listener, WebsocketService, serve_ingress};
 use cleave_placement::cluster::ClusterStore;
 use cleave_placement::cluster::access::Access;
 use cleave_placement::{ChildEvent, PlacementController};
@@ -34,6 +35,7 @@ use cleave_runtime::folder::Folder;
 use cleave_storage::queue::{ConsumerConfig, Consumers, QueueEdge, ScheduleRunner};
 use cleave_transport::CertificateAuthority;
 use common::error_chain;
+use failover::Standby;
 use futures_util::FutureExt as _;
 use futures_util::future::LocalBoxFuture;
 use protocol::NodeName;
@@ -62,8 +64,6 @@ use crate::cluster::{ClusterConfig, open_cluster_store};
 use crate::config::{self, Config};
 use crate::policies::HomePolicies;
 use args::UpArgs;
-
-use failover::Standby;
 
 /// Maximum time for listeners to finish requests in progress.
 const LISTENER_DRAIN_MAX: Duration = Duration::from_secs(10);
@@ -198,7 +198,7 @@ impl HomeConfig {
         .await?;
         let opening = async {
             home.start_access().await?;
-            let ui = http::Listener {
+            let ui = Listener {
                 proxy_socket,
                 ..home.ui_listener(self.ui, ui_certificate)?
             };
@@ -224,7 +224,7 @@ pub(super) struct Home {
     sampler: Arc<Sampler>,
     edges: Arc<Edges>,
     queue_edge: Arc<QueueEdge>,
-    websockets: Arc<http::WebsocketService>,
+    websockets: Arc<WebsocketService>,
     local_node: Arc<LocalNode>,
     handlers: Arc<Handlers>,
     nodes: Arc<NodeRegistry>,
@@ -390,22 +390,26 @@ impl Home {
 
     async fn open(
         self: &Arc<Self>,
-        ui: http::Listener,
-        ingress: http::Listener,
+        ui: Listener,
+        ingress: Listener,
         otlp: OtlpListeners,
     ) -> anyhow::Result<()> {
         let folder_path = self.data.join("handlers");
         let mut folder = Folder::open(&folder_path)
             .with_context(|| format!("cannot watch `{}`", folder_path.display()))?;
-        let context = self.http_context();
+        let context = self.api_context();
         // The listeners start first. While handlers load, the UI shows the progress, and the ingress replies that the
         // node is starting.
         self.listener_tasks.spawn(
             "ingress",
-            http::serve_ingress(ingress, Arc::clone(&context), self.listener_tasks.clone()),
+            serve_ingress(
+                ingress,
+                self.ingress_context(&context),
+                self.listener_tasks.clone(),
+            ),
         );
         self.listener_tasks
-            .spawn("ui", http::serve_ui(ui, context, self.listener_tasks.clone()));
+            .spawn("ui", serve_ui(ui, context, self.listener_tasks.clone()));
         otlp.serve(&self.otlp.receiver, &self.listener_tasks);
         // Before the first handlers are placed.
         self.start_machine_placement();

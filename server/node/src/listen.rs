@@ -4,8 +4,8 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 
 use anyhow::{Context as _, anyhow, bail};
-use cleave_http::https::{self, CertificateFiles, CertificateSource, TlsListener};
-use cleave_http::{IpNetwork, Listener};
+use cleave_ingress::https::{self, CertificateFiles, CertificateSource, TlsListener};
+use cleave_ingress::{IpNetwork, Listener};
 use tokio::net::TcpListener;
 
 use crate::config::{CertificatePaths, Config};

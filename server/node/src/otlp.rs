@@ -3,9 +3,9 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use cleave_api::{OtlpReceiver, serve_otlp};
 use cleave_core::clock::Clock;
 use cleave_core::shutdown::Tasks;
-use cleave_http::{OtlpReceiver, serve_otlp};
 use cleave_storage::queue::Queues;
 use cleave_traces::ExportSubscription;
 use cleave_traces::otlp::SpanConverter;

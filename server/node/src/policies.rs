@@ -10,7 +10,8 @@ mod resolve;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cleave_http::{PolicyApi, RouteLimits};
+use cleave_api::PolicyApi;
+use cleave_ingress::RouteLimits;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
@@ -23,6 +24,7 @@ use protocol::policy::{DefaultPolicies, Fallback, Policies};
 use protocol::{HandlerName, format};
 
 use self::activity::Activity;
+
 pub use self::resolve::{ResolvedPolicies, resolve_policies};
 use crate::config::{Config, EdgeName, PolicySwitches, Via};
 use crate::handlers::Handlers;

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use cleave_core::dispatch::{Call, Dispatch, Dispatcher, ReplyFuture};
-use cleave_http::WebsocketService;
+use cleave_ingress::WebsocketService;
 use cleave_runtime::host::blobstore::service::{self as blobs, BlobDispatch};
 use cleave_runtime::host::service_functions;
 use cleave_runtime::host::settings::service::SettingsDispatch;

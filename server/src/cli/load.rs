@@ -31,19 +31,20 @@ use clap::{Arg, Args, Subcommand};
 use cleave_core::clock::Clock;
 use load::experiments::run::{Options, USERS};
 use load::experiments::runs::diff::Baseline;
-use load::generator::open_loop::USERS_MAX;
-use load::generator::progress::Sink;
-use load::model::scenario::Scenario;
-use load::model::schedule::Arrivals;
 use load::node::placement::Side;
 use load::reports::diff::RunDiff;
 use load::reports::plan::{Measurement, RunPlan};
 use load::reports::report::Report;
 use load::reports::threshold::Threshold;
 use load::statistics::knee::Slo;
-use load::stop;
+use load_generator::open_loop::USERS_MAX;
+use load_generator::progress::Sink;
+use load_generator::stop;
+use load_model::scenario::Scenario;
+use load_model::schedule::Arrivals;
 
 use self::arg_values::side;
+
 pub(super) use self::arg_values::{measured_time, rate, time, url};
 use self::checks::CheckArgs;
 use self::demo_shop::ShopArgs;

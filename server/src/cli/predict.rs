@@ -13,11 +13,11 @@ use std::time::Duration;
 use clap::Args;
 use cleave_core::clock::Clock;
 use cleave_node::config;
-use load::experiments::predict::{Load, Places, Predict, Traffic, document};
 use load::experiments::run::{Options, USERS};
-use load::generator::progress::Sink;
-use load::model::schedule::Arrivals;
-use load::stop;
+use load_generator::progress::Sink;
+use load_generator::stop;
+use load_model::schedule::Arrivals;
+use load_predict::{Load, Places, Predict, Traffic, document};
 use protocol::HandlerName;
 use protocol::api::placement::Placement;
 
@@ -211,7 +211,7 @@ async fn predict_placement(args: &PredictArgs, mut predict: Predict) -> Result<(
     let (handle, stop) = stop::channel();
     let sink = progress_sink(args.remote.json);
     let report = tokio::select! {
-        report = load::experiments::predict::run(&predict, &stop, &sink) => report,
+        report = load_predict::run(&predict, &stop, &sink) => report,
         never = stop_on_ctrl_c(handle) => match never {},
     };
     let report = report.map_err(|error| Error::Failed(format!("{error:#}")))?;
@@ -269,7 +269,7 @@ pub(super) async fn predict_stored(
     let predict = other_placement(&args, &Deployment::read(&args.remote.client()).await?)?;
     let (_handle, stop) = stop::channel();
     let sink: Sink = Arc::new(|_| {});
-    let report = Box::pin(load::experiments::predict::run(&predict, &stop, &sink)).await;
+    let report = Box::pin(load_predict::run(&predict, &stop, &sink)).await;
     let report = report.map_err(|error| Error::Failed(format!("{error:#}")))?;
     Ok(report.to_json())
 }

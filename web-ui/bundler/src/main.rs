@@ -4,7 +4,7 @@
 //! them forever. The same input gives the same bytes. Unchanged files are not written again, and obsolete files are
 //! removed.
 //!
-//! Not here: compiling the module (`cargo xtask build --ui`), and serving the files (`server/http/src/assets.rs`).
+//! Not here: compiling the module (`cargo xtask build --ui`), and serving the files (`server/api/src/assets.rs`).
 #![expect(
     clippy::print_stdout,
     reason = "a command line tool: its output is its result"

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use anyhow::bail;
+use load_generator::capacity::{self, CapacityPlan};
+use load_generator::progress::Event;
 
 use super::Run;
 use crate::format::plural;
-use crate::generator::capacity::{self, CapacityPlan};
-use crate::generator::progress::Event;
 
 impl Run<'_> {
     /// Runs the closed loop of every side twice, in ABBA order. Returns the smallest capacity, or 0 if it is unknown.

@@ -1,9 +1,9 @@
 //! Remarks that limit the validity of a comparison, beside its warnings.
 
 use common::statistics::OBSERVATIONS_MIN;
+use load_generator::recorder::SHED_SHARE_MAX;
 
 use crate::format;
-use crate::generator::recorder::SHED_SHARE_MAX;
 use crate::reports::report::Report;
 
 /// Returns the reasons to distrust the result.

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use anyhow::bail;
 use common::statistics::Test;
+use load_generator::open_loop::{self, OpenLoopPlan};
+use load_generator::progress::Event;
 
 use super::{DRAIN_MAX, Run};
-use crate::generator::open_loop::{self, OpenLoopPlan};
-use crate::generator::progress::Event;
 use crate::reports::plan::Load;
 use crate::reports::report::levels;
 use crate::statistics::bottleneck::Generator;

@@ -1,11 +1,11 @@
 //! Evaluates the rounds of a comparison: whether its answer is precise, and its report.
 
 use common::statistics::Test;
+use load_generator::recorder::nanos;
 
 use super::Run;
 use super::caveats::caveats;
 use crate::experiments::run::check_thresholds;
-use crate::generator::recorder::nanos;
 use crate::node::edges;
 use crate::reports::plan::{ComparisonPlan, Load, Measurement, RunPlan};
 use crate::reports::report::levels::{self, Level};

@@ -3,17 +3,17 @@
 use std::sync::Arc;
 
 use common::polling::eventually;
+use load_generator::stop;
+use load_generator::test_server::{Behaviour, ClosedPort, TestServer};
+use load_model::scenario::Scenario;
+use load_model::schedule::Arrivals;
+use protocol::api::placement::{Mode, Placement};
 
 use super::*;
 use crate::experiments::run::USERS;
-use crate::model::scenario::Scenario;
-use crate::model::schedule::Arrivals;
 use crate::reports::plan::Measurement;
 use crate::reports::report::PlacementResult;
-use crate::stop;
-use crate::test_server::{Behaviour, ClosedPort, TestServer};
 use parking_lot::Mutex;
-use protocol::api::placement::{Mode, Placement};
 
 const MS: fn(u64) -> Duration = Duration::from_millis;
 

@@ -1,5 +1,6 @@
 //! The effect of one fault on the visitors.
 
+use load_generator::client::Failure;
 use protocol::HandlerName;
 use protocol::api::placement::Mode;
 use serde::Serialize;
@@ -7,7 +8,6 @@ use serde::Serialize;
 use super::FaultKind;
 use super::traffic::{Attempt, Observation};
 use crate::format;
-use crate::generator::client::Failure;
 use crate::node::policies::side_name;
 
 /// Most names in a list.

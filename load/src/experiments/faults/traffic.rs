@@ -7,13 +7,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use common::splitmix64::{INCREMENT, mix};
+use load_generator::client::Failure;
+use load_generator::session::Session;
+use load_generator::workload::Workload;
+use load_model::schedule::Arrival;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
-
-use crate::generator::client::Failure;
-use crate::generator::session::Session;
-use crate::generator::workload::Workload;
-use crate::model::schedule::Arrival;
 
 /// One operation of a visitor.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -140,10 +139,10 @@ mod tests {
     use common::polling::eventually;
 
     use super::*;
-    use crate::generator::client::Target;
-    use crate::generator::variables::VariableValues;
-    use crate::model::scenario::Scenario;
-    use crate::test_server::{Behaviour, TestServer};
+    use load_generator::client::Target;
+    use load_generator::test_server::{Behaviour, TestServer};
+    use load_generator::variables::VariableValues;
+    use load_model::scenario::Scenario;
 
     const PAGE: &str =
         "name = \"page\"\n[[operations]]\nname = \"page\"\nsteps = [{ method = \"GET\", path = \"/\" }]";

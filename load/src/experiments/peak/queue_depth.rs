@@ -5,12 +5,12 @@
 
 use std::time::{Duration, Instant};
 
+use load_generator::stop::Stop;
 use protocol::api::endpoints;
 use protocol::api::queues::Queue;
 
 use crate::node::api::Api;
 use crate::reports::peak::QueueDepth;
-use crate::stop::Stop;
 
 /// Longest time to wait until the queues are empty.
 const EMPTY_TIMEOUT: Duration = Duration::from_secs(600);

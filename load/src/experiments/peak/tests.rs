@@ -1,9 +1,10 @@
 //! Peaks against a server that answers one request at a time.
 
+use load_generator::stop;
+use load_generator::test_server::{Behaviour, TestServer};
+use load_model::schedule::Arrivals;
+
 use super::*;
-use crate::model::schedule::Arrivals;
-use crate::stop;
-use crate::test_server::{Behaviour, TestServer};
 
 const TWO_PAGES: &str = r#"
 name = "pages"

@@ -1,8 +1,9 @@
 //! Runs against a fake shop, and against no server.
 
+use load_generator::stop;
+use load_generator::test_server::{Behaviour, ClosedPort, TestServer};
+
 use super::*;
-use crate::stop;
-use crate::test_server::{Behaviour, ClosedPort, TestServer};
 
 fn options(fake: &TestServer, server: &str) -> Options {
     Options {

@@ -6,15 +6,15 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use load_generator::session::Session;
+use load_generator::stop::Stop;
+use load_generator::workload::Workload;
+use load_model::scenario::Operation;
 use protocol::{HandlerName, SpanKind, TraceId};
 
 use crate::experiments::run::{Options, prepare};
-use crate::generator::session::Session;
-use crate::generator::workload::Workload;
-use crate::model::scenario::Operation;
 use crate::node::api::Api;
 use crate::reports::calls::{EdgeCalls, OperationCalls};
-use crate::stop::Stop;
 
 /// Selects the values of all variables.
 const DRAW: u64 = 0;

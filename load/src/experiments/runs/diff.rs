@@ -7,10 +7,10 @@
 use common::statistics::{
     Difference, Estimate, OBSERVATIONS_MIN, Series, Test, Verdict, mean, standard_deviation,
 };
+use load_generator::open_loop::PARTS;
 use protocol::HandlerName;
 
 use crate::format;
-use crate::generator::open_loop::PARTS;
 use crate::reports::calls::OperationCalls;
 use crate::reports::diff::{CallsDiff, Change, Metric, MetricDiff, PlacementDiff, RunDiff};
 use crate::reports::report::{PlacementResult, Report};

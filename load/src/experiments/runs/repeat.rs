@@ -3,21 +3,21 @@
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
+use load_generator::open_loop::USERS_MAX;
+use load_generator::progress::Sink;
+use load_generator::stop::Stop;
+use load_model::scenario::Scenario;
+use load_model::secrets;
 
 use crate::experiments::compare::{self, Compare};
 use crate::experiments::peak;
 use crate::experiments::run::{self, Options};
-use crate::generator::open_loop::USERS_MAX;
-use crate::generator::progress::Sink;
-use crate::model::scenario::Scenario;
-use crate::model::secrets;
 use crate::reports::plan::{ComparisonPlan, Load, Measurement, RunPlan, schedule_hash};
 use crate::reports::report::Report;
 use crate::reports::report::levels;
 use crate::reports::threshold::Threshold;
 use crate::statistics::knee::Slo;
 use crate::statistics::rounds::ComparisonTiming;
-use crate::stop::Stop;
 
 /// Limits of a plan, which can come from any file. Cleave itself writes smaller ones.
 const RATE_MAX: f64 = 1_000_000.0;

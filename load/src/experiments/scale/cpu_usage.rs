@@ -6,9 +6,8 @@ use std::time::Instant;
 
 use anyhow::bail;
 use common::procfs::ProcessStat;
+use load_generator::stop::Stop;
 use protocol::api::nodes::Node;
-
-use crate::stop::Stop;
 
 /// Name of the home node, which serves no handlers of a split application.
 pub(super) const HOME: &str = "home";

@@ -1,12 +1,12 @@
 //! Measurements against a fake shop and a fake API.
 
+use load_generator::stop;
+use load_generator::test_server::{Behaviour, TestServer};
+use load_model::scenario::Scenario;
+use load_model::schedule::Arrivals;
 use parking_lot::Mutex;
 
 use super::*;
-use crate::model::scenario::Scenario;
-use crate::model::schedule::Arrivals;
-use crate::stop;
-use crate::test_server::{Behaviour, TestServer};
 
 const MS: fn(u64) -> Duration = Duration::from_millis;
 

@@ -6,12 +6,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use load_generator::workload::Workload;
+
 use super::answer::{self, AnswerChange, AnswerResult, Comparison};
 use super::calls::CallCounts;
 use super::finding::{AffectedRequests, Finding, FindingKind};
 use super::replay::{Replay, ReplayPlan, describe_request};
 use crate::format::plural;
-use crate::generator::workload::Workload;
 
 /// Smallest number of complete traces per placement that shows whether a number of calls is stable.
 const TRACES_MIN: usize = 2;

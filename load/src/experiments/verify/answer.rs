@@ -9,10 +9,11 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use http::header::HeaderMap;
+use load_generator::client;
+use load_generator::client::{Failure, Response};
 
 use super::finding::FindingKind;
 use super::tokens::{self, Hunk};
-use crate::generator::client::{self, Failure, Response};
 
 /// Number of bytes of a body that are compared.
 pub(super) const BODY_BYTES_MAX: usize = 64 << 10;
@@ -121,9 +122,9 @@ fn header_lines(headers: &HeaderMap) -> String {
 }
 
 fn describe_binary(body: &[u8]) -> String {
-    let mut hash = crate::model::schedule::splitmix64(0, body.len() as u64);
+    let mut hash = load_model::schedule::splitmix64(0, body.len() as u64);
     for byte in body {
-        hash = crate::model::schedule::splitmix64(hash, u64::from(*byte));
+        hash = load_model::schedule::splitmix64(hash, u64::from(*byte));
     }
     format!("binary-{hash:016x} of {} bytes", body.len())
 }

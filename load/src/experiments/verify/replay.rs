@@ -6,19 +6,19 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use load_generator::client::Response;
+use load_generator::session::Session;
+use load_generator::stop::Stop;
+use load_generator::variables::Draw;
+use load_generator::workload::Workload;
+use load_model::scenario::{Scenario, Source, Value};
+use load_model::schedule::splitmix64;
+use load_model::secrets::Secrets;
 use protocol::TraceId;
 use tokio::time::MissedTickBehavior;
 
 use super::answer::{AnswerResult, ComparableAnswer};
 use super::calls::CallCounts;
-use crate::generator::client::Response;
-use crate::generator::session::Session;
-use crate::generator::variables::Draw;
-use crate::generator::workload::Workload;
-use crate::model::scenario::{Scenario, Source, Value};
-use crate::model::schedule::splitmix64;
-use crate::model::secrets::Secrets;
-use crate::stop::Stop;
 
 /// Results of all requests, in order.
 pub(super) type Replay = Vec<Exchange>;

@@ -154,7 +154,7 @@ fn trace_back(history: &[Vec<usize>], shift: usize, end: (usize, usize)) -> Vec<
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::schedule::splitmix64;
+    use load_model::schedule::splitmix64;
 
     #[test]
     fn ids_times_and_numbers_are_one_word() {

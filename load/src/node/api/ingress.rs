@@ -4,11 +4,11 @@
 use anyhow::{Context, bail};
 use bytes::Bytes;
 use http::Request;
+use load_generator::client::{Connection, Target};
 use protocol::api::{START_ID_HEADER, Status};
 use protocol::{SpanId, TraceContext, TraceId};
 
 use super::{Api, TIMEOUT};
-use crate::generator::client::{Connection, Target};
 
 impl Api {
     /// Fails if requests to the target do not reach this Cleave. `target` is a URL.

@@ -1,9 +1,9 @@
 //! `Comparison`: the metrics of two placements over the rounds that both completed, with verdicts.
 
 use common::statistics::{Difference, Test, Verdict};
+use load_generator::recorder::SHED_SHARE_MAX;
 use serde::{Deserialize, Serialize};
 
-use crate::generator::recorder::SHED_SHARE_MAX;
 use crate::statistics::rounds;
 use crate::statistics::totals::{BlockTotals, PlacementTotals, pairs};
 

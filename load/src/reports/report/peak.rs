@@ -3,9 +3,10 @@
 
 use std::time::Duration;
 
+use load_generator::recorder::nanos;
+
 use super::{Report, over_time};
 use crate::format;
-use crate::generator::recorder::nanos;
 use crate::reports::document::{Section, Series, Style, Table};
 use crate::reports::peak::{PeakReport, PeakSide};
 use crate::statistics::timeline::TimeSlice;

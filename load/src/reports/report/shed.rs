@@ -3,9 +3,10 @@
 //! A target that sheds requests answers the others sooner, and uses little CPU time for a refusal. Neither may make it
 //! look better.
 
+use load_generator::recorder::{SHED_SHARE_MAX, quantile_of_timed};
+
 use super::{PlacementResult, Report};
 use crate::format;
-use crate::generator::recorder::{SHED_SHARE_MAX, quantile_of_timed};
 
 impl PlacementResult {
     pub(crate) fn shed_share(&self) -> f64 {

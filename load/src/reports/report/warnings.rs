@@ -21,7 +21,7 @@ impl Report {
     }
 
     /// Returns the warnings. `needs_headroom` is true if the times are of use only while the target keeps up.
-    pub(crate) fn warnings_for(&self, needs_headroom: bool) -> Vec<LoadWarning> {
+    pub fn warnings_for(&self, needs_headroom: bool) -> Vec<LoadWarning> {
         let shares = self.placements.iter();
         let shares = shares.filter_map(|placement| placement.cores.other_processes_share);
         let mut warnings = Vec::from_iter(busy_machine(&self.machine, shares.reduce(f64::max)));
@@ -92,7 +92,7 @@ pub(crate) fn busy_machine(machine: &Machine, others_share: Option<f64>) -> Opti
 }
 
 /// Returns the headline of a report, which says so if a warning spoils the run.
-pub(crate) fn headline(result: String, warnings: &[LoadWarning]) -> String {
+pub fn headline(result: String, warnings: &[LoadWarning]) -> String {
     if warnings.iter().any(|warning| warning.spoils) {
         format!("{}. This run is not reliable.", result.trim_end_matches('.'))
     } else {
@@ -101,7 +101,7 @@ pub(crate) fn headline(result: String, warnings: &[LoadWarning]) -> String {
 }
 
 /// Returns the sentences that stand below a headline.
-pub(crate) fn texts(warnings: &[LoadWarning]) -> Vec<String> {
+pub fn texts(warnings: &[LoadWarning]) -> Vec<String> {
     warnings.iter().map(|warning| warning.text.clone()).collect()
 }
 

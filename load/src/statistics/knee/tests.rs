@@ -1,10 +1,10 @@
 //! Searches on a simulated server with a known knee.
 
+use load_generator::timeline::Timeline;
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{RngCore, SeedableRng};
 
 use super::*;
-use crate::generator::timeline::Timeline;
 use crate::reports::report::levels;
 use crate::statistics::timeline::BlockTimeline;
 use crate::statistics::totals::BlockTotals;

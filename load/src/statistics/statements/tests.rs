@@ -5,7 +5,6 @@ use protocol::span::Value;
 use protocol::{SpanId, SpanKind, SpanStatus, Transport};
 
 use super::*;
-use crate::statistics::traced_calls;
 
 pub(crate) const ITEM: &str = "SELECT name FROM items WHERE id = ?";
 
@@ -52,7 +51,7 @@ fn analyse(traces: Vec<Vec<Span>>) -> TracedStatements {
             self_ns: 0,
             critical: Vec::new(),
         };
-        let mut request = traced_calls::tests::trace(Vec::new());
+        let mut request = load_generator::test_server::traces::trace(Vec::new());
         request.summary.trace_id = TraceId(id);
         request.summary.spans = spans.len() as u32;
         request.spans = spans.into_iter().map(row).collect();

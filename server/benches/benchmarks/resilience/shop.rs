@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 
 use cleave_client::Client;
 use load::experiments::run::{self, Options};
-use load::generator::progress::{Event, Sink};
-use load::model::scenario::Scenario;
-use load::model::schedule::Arrivals;
 use load::reports::report::PlacementResult;
+use load_generator::progress::{Event, Sink};
+use load_model::scenario::Scenario;
+use load_model::schedule::Arrivals;
 use protocol::api::endpoints;
 use protocol::api::handlers::Handler;
 use protocol::api::policies::PolicyChange;
@@ -152,7 +152,7 @@ impl<'e> Shop<'e> {
         };
         options.scenario.timeout = PATIENCE;
         let [warmup, duration] = [load.warmup_s, load.duration_s].map(Duration::from_secs);
-        let (handle, stop) = load::stop::channel();
+        let (handle, stop) = load_generator::stop::channel();
         let start = Arc::new(OnceLock::new());
         let seen_start = Arc::clone(&start);
         let sink: Sink = Arc::new(move |event| {

@@ -4,8 +4,8 @@
 //! promotion is an ordinary deployment of its file, during which it keeps serving.
 
 use bytes::Bytes;
+use cleave_api::CanaryCommand;
 use cleave_core::rejection::Rejection;
-use cleave_http::CanaryCommand;
 use protocol::api::canaries::{Canary, CanarySettings, CanaryState};
 use protocol::control::Routes;
 use protocol::{HandlerName, NodeName};

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use cleave_http::{IngressRoutes, IpNetwork, Origins, RouteLimits, RoutePattern};
+use cleave_ingress::{IngressRoutes, IpNetwork, Origins, RouteLimits, RoutePattern};
 use common::toml_document::values::{string, text};
 use common::toml_document::{Item, Located, Section};
 use protocol::HandlerName;

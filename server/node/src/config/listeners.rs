@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use cleave_http::IpNetwork;
+use cleave_ingress::IpNetwork;
 use common::address::Address;
 use common::toml_document::Section;
 use common::toml_document::values::text;

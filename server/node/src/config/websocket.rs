@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cleave_http::WebsocketLimits;
+use cleave_ingress::WebsocketLimits;
 use common::toml_document::Section;
 use common::toml_document::values::{integer, text};
 

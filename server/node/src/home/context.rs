@@ -3,16 +3,34 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use cleave_http as http;
-use cleave_http::load_tests::LoadTests;
+use cleave_api::load_tests::LoadTests;
 
 use super::Home;
 use crate::api_backend::ApiBackend;
 
 impl Home {
-    /// Returns the shared state of the listeners.
-    pub(super) fn http_context(&self) -> Arc<http::Context> {
-        Arc::new(http::Context {
+    /// Returns the shared state of the ingress, which has the same view of home as the API.
+    pub(super) fn ingress_context(&self, api: &cleave_api::Context) -> Arc<cleave_ingress::Context> {
+        Arc::new(cleave_ingress::Context {
+            router: Arc::clone(&api.router),
+            recorder: Arc::clone(&api.recorder),
+            sampler: Arc::clone(&api.sampler),
+            queues: api.queues.clone(),
+            home: Arc::clone(&api.home) as _,
+            websockets: Arc::clone(&api.websockets),
+            ingress_routes: self.config.ingress_routes(),
+            admission: cleave_ingress::Admission::new(Arc::clone(&self.policies.route_limits)),
+            ingress_timeout: self.config.ingress.timeout,
+            ingress_body_bytes_max: self.config.ingress.body_bytes_max,
+            origins: self.config.ingress.origins.clone(),
+            has_public_interfaces: !self.config.public_interfaces().is_empty(),
+        })
+    }
+
+    /// Returns the shared state of the API.
+    pub(super) fn api_context(&self) -> Arc<cleave_api::Context> {
+        Arc::new(cleave_api::Context {
+            policies: Arc::clone(&self.policies) as _,
             router: Arc::clone(&self.local_node.router),
             recorder: Arc::clone(&self.stores.recorder),
             sampler: Arc::clone(&self.sampler),
@@ -34,16 +52,9 @@ impl Home {
             machines: self
                 .machines
                 .clone()
-                .map(|machines| machines as Arc<dyn http::MachineApi>),
+                .map(|machines| machines as Arc<dyn cleave_api::MachineApi>),
             access: self.access.get().cloned(),
             otlp: Arc::clone(&self.otlp.receiver),
-            ingress_routes: self.config.ingress_routes(),
-            admission: http::Admission::new(Arc::clone(&self.policies.route_limits)),
-            policies: Arc::clone(&self.policies) as _,
-            ingress_timeout: self.config.ingress.timeout,
-            ingress_body_bytes_max: self.config.ingress.body_bytes_max,
-            origins: self.config.ingress.origins.clone(),
-            has_public_interfaces: !self.config.public_interfaces().is_empty(),
             websockets: Arc::clone(&self.websockets),
         })
     }

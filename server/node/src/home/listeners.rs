@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use cleave_core::console::print_line;
-use cleave_http::Listener;
-use cleave_http::https::{self, CertificateSource, HOME_NAME, IssuedCertificates, IssuedPem};
+use cleave_ingress::Listener;
+use cleave_ingress::https::{self, CertificateSource, HOME_NAME, IssuedCertificates, IssuedPem};
+use cleave_placement::cluster;
+use cleave_placement::cluster::ClusterStore;
 use cleave_placement::cluster::access::Access;
-use cleave_placement::cluster::{self, ClusterStore};
 
 use super::Home;
 use crate::cluster::cluster_document;

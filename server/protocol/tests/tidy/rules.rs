@@ -23,7 +23,7 @@ const SQL: [&str; 9] = [
     "WITH RECURSIVE ",
 ];
 
-/// HTTP statuses that are not failures. Only `error.rs` of `cleave-http` chooses the others.
+/// HTTP statuses that are not failures. Only `error.rs` of `cleave-ingress` chooses the others.
 const STATUSES_OF_SUCCESS: [&str; 12] = [
     "OK",
     "CREATED",
@@ -226,14 +226,18 @@ fn check_confined_code(file: &File, report: &mut Report) {
                 "SQL is allowed only in `*/store.rs` and `server/db`",
             );
         }
-        if !["server/http/src/error.rs", "server/http/src/error/conversions.rs"].contains(&file.path.as_str())
+        if ![
+            "server/ingress/src/error.rs",
+            "server/ingress/src/error/conversions.rs",
+        ]
+        .contains(&file.path.as_str())
             && let Some(status) = failure_status(code)
         {
             report.add(
                 file,
                 line,
                 "status",
-                format!("`{status}`: only server/http/src/error.rs chooses a failure status"),
+                format!("`{status}`: only server/ingress/src/error.rs chooses a failure status"),
             );
         }
         if file.path != "server/core/src/clock.rs" && code.contains("SystemTime::now") {
@@ -321,8 +325,8 @@ fn reports_code_confined_to_another_file() {
     assert_eq!(violations("server/traces/src/tree.rs", sql), [(2, "sql")]);
     assert_eq!(violations("server/traces/src/store.rs", sql), []);
     let status = "//! Head.\nlet a = StatusCode::OK;\nlet b = StatusCode::BAD_REQUEST;\n";
-    assert_eq!(violations("server/http/src/api.rs", status), [(3, "status")]);
-    assert_eq!(violations("server/http/src/error.rs", status), []);
+    assert_eq!(violations("server/api/src/api.rs", status), [(3, "status")]);
+    assert_eq!(violations("server/ingress/src/error.rs", status), []);
     let clock = "//! Head.\nlet now = SystemTime::now();\n";
     assert_eq!(violations("server/router/src/lib.rs", clock), [(2, "clock")]);
 }

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use cleave_core::text;
 use cleave_node::config::CONFIG_BYTES_MAX;
-use load::generator::client::Target;
 use load::node::placement::Side;
+use load_generator::client::Target;
 
 /// Most requests per second.
 const RATE_MAX: f64 = 1_000_000.0;

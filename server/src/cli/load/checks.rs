@@ -6,9 +6,9 @@ use anyhow::Context;
 use clap::Args;
 use load::experiments::runs::diff::{Baseline, TOLERANCE};
 use load::experiments::runs::{Store, junit};
-use load::model::scenario::Scenario;
 use load::reports::plan::Measurement;
 use load::reports::report::Report;
+use load_model::scenario::Scenario;
 
 use super::LoadArgs;
 use super::saving::{FolderArgs, is_file};

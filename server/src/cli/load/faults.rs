@@ -6,8 +6,8 @@ use std::time::Duration;
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use load::experiments::faults::{FAULT_TIME_MAX, FaultKind, FaultPlan, RATE_MAX};
-use load::model::scenario::Scenario;
-use load::stop;
+use load_generator::stop;
+use load_model::scenario::Scenario;
 use protocol::HandlerName;
 
 use super::write_document::write_document;

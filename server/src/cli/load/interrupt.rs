@@ -1,7 +1,7 @@
 //! Stops a run when the user or the system interrupts it.
 
 use cleave_core::shutdown_signals::ShutdownSignals;
-use load::stop::StopHandle;
+use load_generator::stop::StopHandle;
 
 use crate::cli::error::INTERRUPTED;
 use crate::cli::output::eprint_line;

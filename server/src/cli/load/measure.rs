@@ -7,11 +7,11 @@ use std::time::Duration;
 use load::experiments::compare::Compare;
 use load::experiments::run::{Options, active_faults};
 use load::experiments::runs::calls;
-use load::generator::progress::Event;
-use load::model::scenario::Scenario;
 use load::reports::report::Report;
 use load::statistics::rounds::ComparisonTiming;
-use load::stop::Stop;
+use load_generator::progress::Event;
+use load_generator::stop::Stop;
+use load_model::scenario::Scenario;
 
 use super::{LoadArgs, RATE, options};
 use crate::cli::client;

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use clap::Args;
-use load::model::scenario::Scenario;
 use load::reports::plan::PeakPlan;
+use load_model::scenario::Scenario;
 
 /// Largest peak, as a multiple of the usual load.
 const FACTOR_MAX: f64 = 1_000.0;

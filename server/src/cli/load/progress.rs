@@ -4,7 +4,7 @@ use std::io::IsTerminal;
 use std::sync::Arc;
 
 use clap::{Args, ValueEnum};
-use load::generator::progress::{Event, Sink};
+use load_generator::progress::{Event, Sink};
 use protocol::api::load_tests::{LoadProgress, LoadTestSecond};
 
 use crate::cli::output::eprint_line;

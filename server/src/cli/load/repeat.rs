@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use load::model::scenario::Scenario;
+use load_model::scenario::Scenario;
 
 use super::arg_values::url;
 use super::demo_shop::ShopArgs;

@@ -6,8 +6,8 @@ use std::time::Duration;
 use clap::Args;
 use cleave_placement::plan::CHILDREN_MAX;
 use load::experiments::scale::{Scale, ScaleTiming};
-use load::model::scenario::Scenario;
-use load::stop;
+use load_generator::stop;
+use load_model::scenario::Scenario;
 use protocol::HandlerName;
 
 use super::write_document::write_document;

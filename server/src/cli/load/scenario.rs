@@ -6,11 +6,12 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use cleave_core::text;
-use load::model::scenario::convert::{Converted, convert};
+use load_model::scenario::convert::{Converted, convert};
 use protocol::format::shell_word;
 
 use crate::cli::error::Error;
-use crate::cli::output::{self, eprint_line};
+use crate::cli::output;
+use crate::cli::output::eprint_line;
 
 /// Largest recording. A HAR file has the content of all pictures and scripts.
 const RECORDING_BYTES_MAX: u64 = 256 << 20;

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use cleave_core::text;
 use cleave_node::config::CONFIG_BYTES_MAX;
-use load::model::scenario::{Inputs, Problems, Scenario};
+use load_model::scenario::{Inputs, Problems, Scenario};
 
 use super::arg_values::read;
 

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use load::generator::client::Target;
+use load_generator::client::Target;
 use protocol::api::endpoints;
 
 use crate::cli::client::{self, LOCAL_SERVER};

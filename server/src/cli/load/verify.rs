@@ -4,9 +4,9 @@ use std::process::ExitCode;
 
 use clap::Args;
 use load::experiments::verify::Verify;
-use load::model::scenario::Scenario;
 use load::node::placement::Side;
-use load::stop;
+use load_generator::stop;
+use load_model::scenario::Scenario;
 
 use super::write_document::write_document;
 use super::{FAILED, LoadArgs, fail, options, side, stop_on_ctrl_c};

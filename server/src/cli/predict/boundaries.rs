@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use cleave_client::Error as ApiError;
 use cleave_core::clock::Clock;
-use load::experiments::predict::advice::{Advice, advise};
-use load::experiments::predict::boundaries::{Refused, SpanSet, describe, predict_files};
-use load::stop;
+use load_generator::stop;
+use load_predict::advice::{Advice, advise};
+use load_predict::boundaries::{Refused, SpanSet, describe, predict_files};
 use protocol::api::endpoints;
 use protocol::api::predictions::{Prediction, PredictionRequest};
 

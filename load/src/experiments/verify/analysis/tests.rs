@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
+use load_generator::client::{Failure, Target};
+use load_generator::test_server::ClosedPort;
+use load_generator::variables::VariableValues;
+use load_model::scenario::Scenario;
+use load_model::schedule::splitmix64;
+
 use super::super::answer::tests::page;
 use super::super::replay::{self, Exchange};
 use super::*;
-use crate::generator::client::{Failure, Target};
-use crate::generator::variables::VariableValues;
-use crate::model::scenario::Scenario;
-use crate::model::schedule::splitmix64;
-use crate::test_server::ClosedPort;
 
 const SCENARIO: &str = r#"
 name = "tickets"

@@ -1,9 +1,9 @@
 //! Comparisons of pages with changing parts.
 
 use http::StatusCode;
+use load_model::schedule::splitmix64;
 
 use super::*;
-use crate::model::schedule::splitmix64;
 
 /// Returns an answer with this text.
 pub(in crate::experiments::verify) fn page(text: &str) -> AnswerResult {

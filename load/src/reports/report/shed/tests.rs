@@ -3,9 +3,9 @@
 use std::time::{Duration, Instant};
 
 use common::statistics::Test;
+use load_generator::client::Failure;
+use load_generator::recorder::Sample;
 
-use crate::generator::client::Failure;
-use crate::generator::recorder::Sample;
 use crate::reports::report::{Comparison, PlacementResult, Report};
 use crate::reports::threshold::Threshold;
 use crate::statistics::knee::{Knee, Slo};

@@ -1,6 +1,6 @@
 //! Changes of the cluster that the API offers: draining and removing machines, and the tokens with which others join.
 
-use cleave_http::MachineApi;
+use cleave_api::MachineApi;
 use cleave_placement::cluster::{Error, NewToken, Role, TokenRecord};
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;

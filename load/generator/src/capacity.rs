@@ -1,0 +1,196 @@
+//! Closed-loop run that measures capacity.
+//!
+//! Each user sends its next request as soon as the previous one is answered. The result is the highest throughput with
+//! that many requests in flight. It says nothing about latency, and reports label it closed-loop.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::Context;
+use load_model::schedule::{Arrivals, Schedule, splitmix64};
+use parking_lot::Mutex;
+use tokio::task::JoinSet;
+use tokio::time::MissedTickBehavior;
+
+use crate::meter::Meter;
+use crate::progress::{Event, Sink, Window};
+use crate::recorder::Recorder;
+use crate::session::Session;
+use crate::stop::Stop;
+use crate::worker_thread::{self, WorkerThread};
+use crate::workload::Workload;
+
+/// Pause that keeps a user whose requests fail at once from spinning.
+const PAUSE_AFTER_FAILURE: Duration = Duration::from_millis(20);
+
+/// One closed-loop run.
+#[derive(Debug, Clone)]
+pub struct CapacityPlan {
+    /// The scenario and its target.
+    pub work: Arc<Workload>,
+    /// Seed of the users' operations.
+    pub seed: u64,
+    /// Time before the measurement, not counted.
+    pub warmup: Duration,
+    /// Time that is counted.
+    pub duration: Duration,
+    /// Number of users, and so of requests in flight.
+    pub users: usize,
+    /// Number of generator threads.
+    pub threads: usize,
+    /// Label in progress output.
+    pub label: String,
+}
+
+/// Result of a closed-loop run.
+#[derive(Debug)]
+pub struct CapacityOutcome<R> {
+    /// Successful requests per second.
+    pub per_s: f64,
+    /// The recorded requests.
+    pub recorder: Recorder,
+    /// Reading of the meter at the end of the warm-up.
+    pub before: R,
+    /// Reading of the meter at the end of the run.
+    pub after: R,
+    /// Number of users that ran, at least [`CapacityPlan::users`].
+    pub users: usize,
+}
+
+/// Runs the plan to its end, or until `stop`.
+pub async fn run<M: Meter>(
+    plan: &CapacityPlan,
+    meter: &mut M,
+    stop: &Stop,
+    sink: &Sink,
+) -> anyhow::Result<CapacityOutcome<M::Reading>> {
+    let operations = plan.work.scenario.operations.len();
+    plan.work
+        .set_up_threads(plan.users, plan.threads, stop, sink)
+        .await?;
+    let window = Window::default();
+    let start = Instant::now();
+    let measured = start + plan.warmup;
+    let mut workers = JoinSet::new();
+    for index in 0..plan.threads {
+        workers.spawn(spawn_thread(plan, index, start, &window, stop)?.join());
+    }
+    let mut before = None;
+    let mut recorder = Recorder::new(operations);
+    let mut ticks = tokio::time::interval_at((start + Duration::from_secs(1)).into(), Duration::from_secs(1));
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
+    loop {
+        tokio::select! {
+            worker = workers.join_next() => match worker {
+                Some(worker) => recorder.merge(&worker.context("join a load thread")??),
+                None => break,
+            },
+            _ = tokio::time::sleep_until(measured.into()), if before.is_none() => before = Some(meter.read().await),
+            _ = ticks.tick() => {
+                let now = Instant::now();
+                sink(&Event::Second(window.take(&plan.label, now.saturating_duration_since(start), now < measured)));
+            }
+        }
+    }
+    let seconds = Instant::now()
+        .saturating_duration_since(measured)
+        .min(plan.duration)
+        .as_secs_f64();
+    let after = meter.read_at_end().await;
+    let done = (recorder.requests - recorder.errors) as f64;
+    let per_s = if seconds > 0.0 { done / seconds } else { 0.0 };
+    let before = before.unwrap_or_else(|| after.clone());
+    Ok(CapacityOutcome {
+        per_s,
+        recorder,
+        before,
+        after,
+        users: worker_thread::users_per_thread(plan.users, plan.threads) * plan.threads,
+    })
+}
+
+/// Not `async`, so that the work of the thread is compiled in this crate, which is optimized.
+fn spawn_thread(
+    plan: &CapacityPlan,
+    index: usize,
+    start: Instant,
+    window: &Window,
+    stop: &Stop,
+) -> anyhow::Result<WorkerThread<Recorder>> {
+    let users = worker_thread::users_per_thread(plan.users, plan.threads);
+    let (plan, window, stop) = (plan.clone(), window.clone(), stop.clone());
+    WorkerThread::spawn(index, move || run_thread(plan, index, users, start, window, stop))
+}
+
+async fn run_thread(
+    plan: CapacityPlan,
+    index: usize,
+    users: usize,
+    start: Instant,
+    window: Window,
+    stop: Stop,
+) -> anyhow::Result<Recorder> {
+    let recorder = Arc::new(Mutex::new(Recorder::new(plan.work.scenario.operations.len())));
+    let mut loops = JoinSet::new();
+    for user in 0..users {
+        let id = (user * plan.threads + index) as u64;
+        let user = User {
+            work: Arc::clone(&plan.work),
+            session: Session::new(id),
+            schedule: Schedule::new(
+                splitmix64(plan.seed, id),
+                Arrivals::Constant,
+                1.0,
+                &plan.work.scenario.weights(),
+            ),
+            from: start + plan.warmup,
+            to: start + plan.warmup + plan.duration,
+            window: window.clone(),
+            recorder: Arc::clone(&recorder),
+        };
+        loops.spawn(user.run(stop.clone()));
+    }
+    loops.join_all().await;
+    let recorder = recorder.lock().clone();
+    Ok(recorder)
+}
+
+/// A virtual user without think time.
+struct User {
+    work: Arc<Workload>,
+    session: Session,
+    schedule: Schedule,
+    from: Instant,
+    to: Instant,
+    window: Window,
+    recorder: Arc<Mutex<Recorder>>,
+}
+
+impl User {
+    async fn run(mut self, mut stop: Stop) {
+        let mut samples = Vec::new();
+        while Instant::now() < self.to && !stop.is_stopped() {
+            let Some(arrival) = self.schedule.next() else {
+                return;
+            };
+            samples.clear();
+            let now = Instant::now();
+            let performing = self.work.perform(&mut self.session, &arrival, now, &mut samples);
+            // An operation that is in flight at the end is completed but not counted. Aborting it would cause errors in
+            // the server.
+            tokio::select! {
+                () = performing => {}
+                () = stop.stopped() => return,
+            }
+            for sample in &samples {
+                self.window.record(sample);
+                if sample.end >= self.from && sample.end < self.to {
+                    self.recorder.lock().record(sample);
+                }
+            }
+            if samples.iter().any(|sample| sample.outcome.is_err()) {
+                tokio::time::sleep(PAUSE_AFTER_FAILURE).await;
+            }
+        }
+    }
+}

@@ -1,0 +1,418 @@
+//! Records requests in histograms of fixed size, so memory does not grow with the length of a run.
+//!
+//! *response* = end − intended (what a user experiences), *service* = end − sent, *lag* = sent − intended. Latencies
+//! include successful requests and timeouts. A timeout counts with the time until it was aborted; without timeouts, a
+//! server that hangs would look fast. A request that was never sent is a timeout without service time. Other failures
+//! are only counted, because a fast error page is not a fast response.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
+use std::time::{Duration, Instant};
+
+use hdrhistogram::Histogram;
+use protocol::TraceId;
+
+use crate::client::Failure;
+use crate::timeline::Timeline;
+
+/// Longest recorded duration: one hour. Longer ones are recorded as this.
+const NANOS_MAX: u64 = 3_600_000_000_000;
+const DIGITS: u8 = 3;
+/// Largest number of requests whose trace ids are kept, the newest ones.
+const TRACE_IDS_MAX: usize = 20_000;
+/// Largest share of shed requests with which the times of the others are compared.
+pub const SHED_SHARE_MAX: f64 = 0.01;
+
+/// Returns an empty histogram of nanoseconds: 1 ns to 1 h, 3 significant digits, 270 KB.
+pub fn histogram() -> Histogram<u64> {
+    Histogram::new_with_bounds(1, NANOS_MAX, DIGITS).expect("the bounds are constants that HDR accepts")
+}
+
+/// A completed request.
+#[derive(Debug, Clone)]
+pub struct Sample {
+    /// Index of its operation.
+    pub operation: usize,
+    /// True for the first request of an operation. Later requests are intended for the end of the previous one, so they
+    /// are never late.
+    pub first: bool,
+    /// Intended send time.
+    pub intended: Instant,
+    /// Actual send time.
+    pub sent: Instant,
+    /// Time at which the response was complete.
+    pub end: Instant,
+    /// Number of attempts after the first one.
+    pub retries: u32,
+    /// Success, or the reason of the failure, of the last attempt.
+    pub outcome: Result<(), Failure>,
+    /// Trace of a successful request to a Cleave. The server may not have stored it.
+    pub trace_id: Option<TraceId>,
+}
+
+/// The step of an operation that a request belongs to, by their indexes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct StepIndex {
+    pub operation: usize,
+    pub step: usize,
+}
+
+/// Stats of the requests of one operation.
+#[derive(Debug, Clone)]
+pub struct OperationRecord {
+    /// Completed requests, including failed ones.
+    pub requests: u64,
+    /// Failed requests.
+    pub errors: u64,
+    /// Response times, in ns.
+    pub response: Histogram<u64>,
+    /// Times of whole operations in ns, from the intended start to the end of the last response.
+    pub duration: Histogram<u64>,
+}
+
+/// Requests that ended within the recorded time, whenever they were due.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct WindowCounts {
+    /// Successful requests.
+    pub answered: u64,
+    /// Operations whose last request ended, successful or not.
+    pub operations: u64,
+}
+
+impl WindowCounts {
+    /// Adds one completed operation.
+    pub fn add(&mut self, samples: &[Sample], window: &Range<Instant>) {
+        let ended = |sample: &&Sample| window.contains(&sample.end);
+        let answered = samples
+            .iter()
+            .filter(ended)
+            .filter(|sample| sample.outcome.is_ok());
+        self.answered += answered.count() as u64;
+        self.operations += u64::from(samples.last().is_some_and(|last| ended(&last)));
+    }
+}
+
+/// Recorded requests of a run, or of one thread of it.
+#[derive(Debug, Clone)]
+pub struct Recorder {
+    /// Completed requests, including failed ones.
+    pub requests: u64,
+    /// Failed requests.
+    pub errors: u64,
+    /// Attempts after the first one of each request.
+    pub retries: u64,
+    /// Number of failures by reason. Each status has its own entry.
+    pub failures: BTreeMap<Failure, u64>,
+    /// Requests that ended within the recorded time, including those of the warm-up. Only an open loop counts them.
+    pub window: WindowCounts,
+    /// Operations that waited for a free user because the limit was reached.
+    pub queued: u64,
+    /// End − intended, in ns.
+    pub response: Histogram<u64>,
+    /// End − sent, in ns.
+    pub service: Histogram<u64>,
+    /// End − sent, in ns, of requests that began while most users were idle, also in the warm-up.
+    pub unloaded_service: Histogram<u64>,
+    /// Largest number of users of a block. Only an open loop counts them.
+    pub users: usize,
+    /// Traces of the newest successful requests of a block.
+    pub trace_ids: VecDeque<(TraceId, StepIndex)>,
+    /// Sent − intended, in ns, of first requests only.
+    pub queue_delay: Histogram<u64>,
+    /// Lateness caused by the generator itself, in ns, without the wait for a free user.
+    pub schedule_error: Histogram<u64>,
+    /// Largest share of the recorded time in which a thread of the generator ran or waited for a CPU. `None` if it was
+    /// not measured.
+    pub busy: Option<f64>,
+    /// Stats per operation, by index.
+    pub operations: Vec<OperationRecord>,
+    /// Latency over time. Only an open loop records it.
+    pub timeline: Option<Timeline>,
+}
+
+impl Recorder {
+    /// Returns the number of requests that were sent and not refused. Costs per request are relative to these. Every
+    /// unexpected status counts as a refusal, because an application can report a shed call with any.
+    pub fn served(&self) -> u64 {
+        let failures = self.failures.iter();
+        let unserved = failures.filter(|(failure, _)| {
+            matches!(failure, Failure::Unsent | Failure::OpenFiles | Failure::Status(_))
+        });
+        self.requests - unserved.map(|(_, count)| count).sum::<u64>()
+    }
+
+    /// Returns the number of requests that the target has refused.
+    pub fn shed(&self) -> u64 {
+        let shed = self.failures.iter().filter(|(failure, _)| failure.is_shed());
+        shed.map(|(_, count)| count).sum()
+    }
+
+    pub fn shed_share(&self) -> f64 {
+        self.shed() as f64 / self.requests.max(1) as f64
+    }
+
+    /// Describes why requests failed, for an error message.
+    pub fn failure_text(&self) -> String {
+        let failures: Vec<String> = self.failures.keys().map(ToString::to_string).collect();
+        if failures.is_empty() {
+            "none was answered in time".to_owned()
+        } else {
+            failures.join(", ")
+        }
+    }
+
+    /// Creates an empty recorder for the given number of operations.
+    pub fn new(operations: usize) -> Self {
+        let operation = OperationRecord {
+            requests: 0,
+            errors: 0,
+            response: histogram(),
+            duration: histogram(),
+        };
+        Self {
+            requests: 0,
+            errors: 0,
+            retries: 0,
+            failures: BTreeMap::new(),
+            window: WindowCounts::default(),
+            queued: 0,
+            response: histogram(),
+            service: histogram(),
+            unloaded_service: histogram(),
+            users: 0,
+            trace_ids: VecDeque::new(),
+            queue_delay: histogram(),
+            schedule_error: histogram(),
+            busy: None,
+            operations: vec![operation; operations],
+            timeline: None,
+        }
+    }
+
+    /// Also records latency over time, for requests that are due in `window`.
+    #[must_use]
+    pub fn with_timeline(mut self, window: &Range<Instant>) -> Self {
+        self.timeline = Some(Timeline::new(window));
+        self
+    }
+
+    /// Records the requests of one operation.
+    pub fn record_operation(&mut self, samples: &[Sample]) {
+        for (step, sample) in samples.iter().enumerate() {
+            self.record(sample);
+            let operation = sample.operation;
+            self.trace_ids
+                .extend(sample.trace_id.map(|id| (id, StepIndex { operation, step })));
+            if self.trace_ids.len() > TRACE_IDS_MAX {
+                self.trace_ids.pop_front();
+            }
+        }
+        if let (Some(first), Some(last)) = (samples.first(), samples.last())
+            && is_timed(&last.outcome)
+        {
+            let duration = last.end.saturating_duration_since(first.intended);
+            self.operations[first.operation]
+                .duration
+                .saturating_record(nanos(duration));
+        }
+    }
+
+    /// Records one request.
+    pub fn record(&mut self, sample: &Sample) {
+        let response = nanos(sample.end.saturating_duration_since(sample.intended));
+        let operation = &mut self.operations[sample.operation];
+        self.requests += 1;
+        self.retries += u64::from(sample.retries);
+        operation.requests += 1;
+        if sample.first {
+            self.queue_delay
+                .saturating_record(nanos(sample.sent.saturating_duration_since(sample.intended)));
+        }
+        if let Err(failure) = &sample.outcome {
+            self.errors += 1;
+            operation.errors += 1;
+            *self.failures.entry(failure.clone()).or_default() += 1;
+        }
+        if is_timed(&sample.outcome) {
+            self.response.saturating_record(response);
+            operation.response.saturating_record(response);
+        }
+        if let Some(timeline) = &mut self.timeline {
+            let timed = is_timed(&sample.outcome).then_some(response);
+            timeline.record(sample.intended, sample.outcome.is_err(), timed);
+        }
+        if is_timed(&sample.outcome) && sample.outcome != Err(Failure::Unsent) {
+            self.service
+                .saturating_record(nanos(sample.end.saturating_duration_since(sample.sent)));
+        }
+    }
+
+    /// Records the generator's lateness for one operation.
+    pub fn record_schedule_error(&mut self, late: Duration) {
+        self.schedule_error.saturating_record(nanos(late));
+    }
+
+    /// Adds the records of another recorder of the same scenario, without its timeline, its traces and its use of a CPU.
+    pub fn merge(&mut self, other: &Self) {
+        self.requests += other.requests;
+        self.errors += other.errors;
+        self.retries += other.retries;
+        self.queued += other.queued;
+        self.window.answered += other.window.answered;
+        self.window.operations += other.window.operations;
+        for (failure, count) in &other.failures {
+            *self.failures.entry(failure.clone()).or_default() += count;
+        }
+        add(&mut self.response, &other.response);
+        add(&mut self.service, &other.service);
+        add(&mut self.unloaded_service, &other.unloaded_service);
+        self.users = self.users.max(other.users);
+        add(&mut self.queue_delay, &other.queue_delay);
+        add(&mut self.schedule_error, &other.schedule_error);
+        for (mine, theirs) in self.operations.iter_mut().zip(&other.operations) {
+            mine.requests += theirs.requests;
+            mine.errors += theirs.errors;
+            add(&mut mine.response, &theirs.response);
+            add(&mut mine.duration, &theirs.duration);
+        }
+    }
+
+    /// Adds the records of another thread of the same block.
+    pub fn merge_thread(&mut self, other: &Self) {
+        let users = self.users + other.users;
+        self.merge(other);
+        self.users = users;
+        self.trace_ids.extend(&other.trace_ids);
+        self.busy = self.busy.into_iter().chain(other.busy).reduce(f64::max);
+        if let Some(theirs) = &other.timeline {
+            match &mut self.timeline {
+                Some(mine) => mine.merge(theirs),
+                None => self.timeline = Some(theirs.clone()),
+            }
+        }
+    }
+}
+
+/// Returns true if the latency of a request counts.
+pub fn is_timed(outcome: &Result<(), Failure>) -> bool {
+    matches!(outcome, Ok(()) | Err(Failure::Timeout | Failure::Unsent))
+}
+
+/// Converts a quantile of all requests to one of those with a latency. Shed requests count as the slowest ones. Returns
+/// `None` if the quantile is one of them.
+pub fn quantile_of_timed(quantile: f64, shed_share: f64) -> Option<f64> {
+    Some(quantile / (1.0 - shed_share)).filter(|quantile| *quantile <= 1.0)
+}
+
+/// Converts a duration to whole nanoseconds.
+pub fn nanos(duration: Duration) -> u64 {
+    u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
+}
+
+fn add(mine: &mut Histogram<u64>, theirs: &Histogram<u64>) {
+    mine.add(theirs).expect("all histograms have the same bounds");
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn sample(base: Instant, sent_ms: u64, end_ms: u64, outcome: Result<(), Failure>) -> Sample {
+        let at = |ms| base + Duration::from_millis(ms);
+        Sample {
+            operation: 0,
+            first: true,
+            intended: base,
+            sent: at(sent_ms),
+            end: at(end_ms),
+            retries: 0,
+            outcome,
+            trace_id: None,
+        }
+    }
+
+    fn close(histogram: &Histogram<u64>, quantile: f64, ms: u64) {
+        let found = histogram.value_at_quantile(quantile);
+        assert!(
+            histogram.equivalent(found, ms * 1_000_000),
+            "{found} ns is not {ms} ms"
+        );
+    }
+
+    #[test]
+    fn response_time_starts_at_intended_send() {
+        let mut recorder = Recorder::new(1);
+        recorder.record(&sample(Instant::now(), 30, 40, Ok(())));
+        close(&recorder.response, 1.0, 40);
+        close(&recorder.service, 1.0, 10);
+        close(&recorder.queue_delay, 1.0, 30);
+    }
+
+    #[test]
+    fn only_timeouts_count_as_latency() {
+        let mut recorder = Recorder::new(1);
+        let base = Instant::now();
+        recorder.record(&sample(base, 0, 1, Err(Failure::Status(500))));
+        recorder.record(&sample(base, 0, 1, Err(Failure::Connect)));
+        recorder.record(&sample(base, 0, 500, Err(Failure::Timeout)));
+        assert_eq!(
+            (recorder.requests, recorder.errors, recorder.response.len()),
+            (3, 3, 1)
+        );
+        close(&recorder.response, 0.0, 500);
+        assert_eq!(recorder.failures[&Failure::Status(500)], 1);
+    }
+
+    #[test]
+    fn operation_ends_with_its_last_response() {
+        let base = Instant::now();
+        let first = sample(base, 1, 10, Ok(()));
+        let last = |outcome| Sample {
+            first: false,
+            intended: first.end,
+            ..sample(base, 10, 25, outcome)
+        };
+        let mut recorder = Recorder::new(1);
+        recorder.record_operation(&[first.clone(), last(Ok(()))]);
+        // The time of a failed operation says nothing.
+        recorder.record_operation(&[first.clone(), last(Err(Failure::Status(500)))]);
+        let operation = &recorder.operations[0];
+        assert_eq!((operation.requests, operation.duration.len()), (4, 1));
+        close(&operation.duration, 1.0, 25);
+        close(&operation.response, 1.0, 15);
+    }
+
+    #[test]
+    fn merge_equals_single_recorder() {
+        let base = Instant::now();
+        let (mut all, mut left, mut right) = (Recorder::new(1), Recorder::new(1), Recorder::new(1));
+        for ms in 1..100 {
+            let outcome = if ms % 10 == 0 { Err(Failure::Body) } else { Ok(()) };
+            let sample = sample(base, ms / 2, ms, outcome);
+            all.record(&sample);
+            if ms % 2 == 0 { left.record(&sample) } else { right.record(&sample) }
+        }
+        left.merge(&right);
+        assert_eq!(
+            (left.requests, left.errors, &left.failures),
+            (all.requests, all.errors, &all.failures)
+        );
+        assert_eq!(left.response, all.response);
+        assert_eq!(left.service, all.service);
+        assert_eq!(left.queue_delay, all.queue_delay);
+    }
+
+    #[test]
+    fn memory_is_constant() {
+        let mut histogram = histogram();
+        let before = histogram.distinct_values();
+        for value in 0..200_000u64 {
+            histogram.saturating_record(scramble(value));
+        }
+        assert_eq!(histogram.distinct_values(), before);
+    }
+
+    fn scramble(value: u64) -> u64 {
+        load_model::schedule::splitmix64(value, 1) >> 20
+    }
+}

@@ -1,0 +1,374 @@
+//! A fake shop and a fake Cleave API on one loopback port, with configurable delays and errors.
+
+#![expect(clippy::unwrap_used, reason = "only tests use it")]
+
+pub mod traces;
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+
+use bytes::Bytes;
+use http::{Method, Request, Response, StatusCode};
+use http_body_util::{BodyExt, Full};
+use hyper::body::Incoming;
+use hyper::service::service_fn;
+use hyper_util::rt::TokioIo;
+use protocol::api::START_ID_HEADER;
+use protocol::api::placement::{Mode, Placement};
+use protocol::{TraceId, Transport};
+use serde_json::json;
+use tokio::net::{TcpListener, TcpSocket};
+use tokio::task::JoinSet;
+
+use traces::{call, trace};
+
+/// Behaviour of the fake server.
+#[derive(Debug, Clone, Default)]
+pub struct Behaviour {
+    /// Delay of every response in the placement `together`.
+    pub together: Duration,
+    /// Delay of every response in the placement `apart`.
+    pub apart: Duration,
+    /// Index of a request, and the time from then on in which no response is sent.
+    pub stall: Option<(u64, Duration)>,
+    /// Time in which the shop serves one request. Others wait, first come, first served.
+    pub service_time: Duration,
+    /// Interval of slow responses, and their additional delay.
+    pub slow_every: Option<(u64, Duration)>,
+    /// Interval of failures: every n-th shop request returns status 500.
+    pub fail_every: Option<u64>,
+    /// Interval of failures: every n-th shop request closes the connection without a response.
+    pub close_every: Option<u64>,
+    /// True if the API names another address than that of the shop, as behind a proxy.
+    pub is_behind_proxy: bool,
+    /// True if the placement never settles.
+    pub never_settles: bool,
+    /// True if the API has a trace of each request.
+    pub has_traces: bool,
+    /// Names of the deployed handlers.
+    pub handlers: Vec<&'static str>,
+}
+
+/// A port that refuses connections. No other process can listen on it while this exists.
+pub struct ClosedPort {
+    pub url: String,
+    pub address: SocketAddr,
+    _socket: TcpSocket,
+}
+
+impl ClosedPort {
+    pub fn reserve() -> Self {
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+        let address = socket.local_addr().unwrap();
+        Self {
+            url: format!("http://{address}"),
+            address,
+            _socket: socket,
+        }
+    }
+}
+
+/// A running fake server. Dropping it stops it.
+pub struct TestServer {
+    pub url: String,
+    pub state: Arc<State>,
+    _listener: JoinSet<()>,
+}
+
+pub struct State {
+    behaviour: Behaviour,
+    address: SocketAddr,
+    placement: Mutex<(u64, Placement)>,
+    stalled_until: Mutex<Option<Instant>>,
+    /// Time from which the shop can serve the next request.
+    free_from: Mutex<Instant>,
+    /// Modes of all requested placements, in order.
+    pub puts: Mutex<Vec<Mode>>,
+    /// Whether the policies were on at the start, and after each change.
+    pub policies: Mutex<Vec<bool>>,
+    /// Number of shop requests so far.
+    pub requests: AtomicU64,
+    in_flight: AtomicUsize,
+    /// Largest number of concurrent shop requests.
+    pub in_flight_max: AtomicUsize,
+    quic_bytes: AtomicU64,
+    started: Instant,
+    /// Start of each shop request on the server's clock, and the mode then. The index is the id of its trace, minus 1.
+    traces: Mutex<Vec<(u64, Mode)>>,
+}
+
+/// Time of the start on the fake server's clock.
+const STARTED_UNIX_MS: u64 = 1_000_000;
+
+impl TestServer {
+    pub async fn start(behaviour: Behaviour) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let url = format!("http://{address}");
+        let state = Arc::new(State {
+            behaviour,
+            address,
+            placement: Mutex::new((
+                1,
+                Placement {
+                    mode: Mode::Together,
+                    ..Placement::default()
+                },
+            )),
+            stalled_until: Mutex::new(None),
+            free_from: Mutex::new(Instant::now()),
+            puts: Mutex::new(Vec::new()),
+            policies: Mutex::new(vec![true]),
+            requests: AtomicU64::new(0),
+            in_flight: AtomicUsize::new(0),
+            in_flight_max: AtomicUsize::new(0),
+            quic_bytes: AtomicU64::new(0),
+            started: Instant::now(),
+            traces: Mutex::default(),
+        });
+        let mut tasks = JoinSet::new();
+        tasks.spawn(accept(listener, Arc::clone(&state)));
+        Self {
+            url,
+            state,
+            _listener: tasks,
+        }
+    }
+
+    pub fn requests(&self) -> u64 {
+        self.state.requests.load(Ordering::SeqCst)
+    }
+
+    pub fn puts(&self) -> Vec<Mode> {
+        self.state.puts.lock().clone()
+    }
+}
+
+async fn accept(listener: TcpListener, state: Arc<State>) {
+    let mut connections = JoinSet::new();
+    while let Ok((stream, _)) = listener.accept().await {
+        stream.set_nodelay(true).unwrap();
+        let state = Arc::clone(&state);
+        connections.spawn(async move {
+            let serve = service_fn(|request| {
+                let state = Arc::clone(&state);
+                // An error closes the connection.
+                async move { state.respond(request).await.ok_or("closed on purpose") }
+            });
+            // A client may close its connection at any time.
+            let _ = hyper::server::conn::http1::Builder::new()
+                .serve_connection(TokioIo::new(stream), serve)
+                .await;
+        });
+    }
+}
+
+fn text(status: StatusCode, body: impl Into<Bytes>) -> Response<Full<Bytes>> {
+    Response::builder()
+        .status(status)
+        .body(Full::new(body.into()))
+        .unwrap()
+}
+
+impl State {
+    async fn respond(&self, request: Request<Incoming>) -> Option<Response<Full<Bytes>>> {
+        let (method, path) = (request.method().clone(), request.uri().path().to_owned());
+        if path.starts_with("/api/") {
+            if let Some(id) = path
+                .strip_prefix("/api/v1/traces")
+                .filter(|_| self.behaviour.has_traces)
+            {
+                let traces = self.traces(id, request.uri().query().unwrap_or_default());
+                return Some(text(StatusCode::OK, traces.to_string()));
+            }
+            let body = request.into_body().collect().await.unwrap().to_bytes();
+            return Some(self.api(&method, &path, &body));
+        }
+        if path.starts_with("/~ingress/traces/") {
+            return Some(self.redirect_to_trace());
+        }
+        let number = self.requests.fetch_add(1, Ordering::SeqCst) + 1;
+        let trace_id = {
+            let mut traces = self.traces.lock();
+            traces.push((self.now_unix_ms(), self.mode()));
+            TraceId(traces.len() as u128)
+        };
+        let now = self.in_flight.fetch_add(1, Ordering::SeqCst) + 1;
+        self.in_flight_max.fetch_max(now, Ordering::SeqCst);
+        self.wait(number).await;
+        self.in_flight.fetch_sub(1, Ordering::SeqCst);
+        let is_nth = |every: Option<u64>| every.is_some_and(|every| number.is_multiple_of(every));
+        if is_nth(self.behaviour.close_every) {
+            return None;
+        }
+        if is_nth(self.behaviour.fail_every) {
+            return Some(text(StatusCode::INTERNAL_SERVER_ERROR, "broken"));
+        }
+        let mut response = match (&method, path.as_str()) {
+            (&Method::GET, "/") => text(StatusCode::OK, r#"<a data-product="lamp"><a data-product="mug">"#),
+            (&Method::GET, "/product/lamp" | "/product/mug" | "/cart") => text(StatusCode::OK, "here"),
+            (&Method::POST, "/currency" | "/cart") => text(StatusCode::SEE_OTHER, ""),
+            (&Method::POST, "/cart/checkout") => text(StatusCode::OK, "ordered"),
+            _ => text(StatusCode::NOT_FOUND, "no such page"),
+        };
+        if self.behaviour.has_traces {
+            response
+                .headers_mut()
+                .insert("x-trace-id", trace_id.to_string().parse().unwrap());
+        }
+        Some(response)
+    }
+
+    async fn wait(&self, number: u64) {
+        let delay = match self.mode() {
+            Mode::Together => self.behaviour.together,
+            _ => {
+                self.quic_bytes.fetch_add(500, Ordering::SeqCst);
+                self.behaviour.apart
+            }
+        };
+        let slow = self.behaviour.slow_every;
+        let slow = slow.filter(|(every, _)| number.is_multiple_of(*every));
+        let delay = delay + slow.map_or(Duration::ZERO, |(_, more)| more);
+        if !delay.is_zero() {
+            tokio::time::sleep(delay).await;
+        }
+        if !self.behaviour.service_time.is_zero() {
+            // A late timer delays a response, but not the next ones, so the capacity is exact.
+            let end = {
+                let mut free_from = self.free_from.lock();
+                *free_from = (*free_from).max(Instant::now()) + self.behaviour.service_time;
+                *free_from
+            };
+            tokio::time::sleep_until(end.into()).await;
+        }
+        let until = {
+            let mut until = self.stalled_until.lock();
+            if let Some((_, stall)) = self.behaviour.stall.filter(|(from, _)| *from == number) {
+                *until = Some(Instant::now() + stall);
+            }
+            *until
+        };
+        if let Some(until) = until {
+            tokio::time::sleep_until(until.into()).await;
+        }
+    }
+
+    fn redirect_to_trace(&self) -> Response<Full<Bytes>> {
+        let mut response = text(StatusCode::TEMPORARY_REDIRECT, "");
+        // The port differs between the servers of a test.
+        let start_id = self.address.port().into();
+        response.headers_mut().insert(START_ID_HEADER, start_id);
+        response
+    }
+
+    fn mode(&self) -> Mode {
+        self.placement.lock().1.mode
+    }
+
+    fn api(&self, method: &Method, path: &str, body: &[u8]) -> Response<Full<Bytes>> {
+        let response = match (method, path) {
+            (&Method::GET, "/api/v1/status") => {
+                let ingress = if self.behaviour.is_behind_proxy {
+                    "127.0.0.1:1".to_owned()
+                } else {
+                    self.address.to_string()
+                };
+                json!({
+                    "version": "0", "data": "", "ui": self.address, "ingress": ingress, "sampling": "100/s",
+                    "started_unix_ms": 0, "start_id": self.address.port().to_string(),
+                    "spans": { "finished": 0, "recorded": 0, "dropped": 0, "stored_bytes": 0 },
+                })
+            }
+            (&Method::GET, "/api/v1/edges/bill") => {
+                json!({ "now_unix_ms": self.now_unix_ms(), "requests": 0, "calls": 0, "edges": [] })
+            }
+            (&Method::GET, "/api/v1/handlers") => json!({ "items": [] }),
+            // One message for each request that waits for its response.
+            (&Method::GET, "/api/v1/queues") => json!({ "items": [{
+                "name": "orders", "ready": self.in_flight.load(Ordering::SeqCst), "delayed": 0, "leased": 0,
+                "dead": 0, "done": 0, "failed_attempts": 0, "oldest_ready_ms": 1, "enqueue_rate_per_s": 0.0,
+                "done_rate_per_s": 0.0, "tries": 3, "paused": false,
+            }] }),
+            (_, "/api/v1/policies") => {
+                let change: serde_json::Value = serde_json::from_slice(body).unwrap_or_default();
+                let mut settings = self.policies.lock();
+                settings.extend(change["enabled"].as_bool());
+                json!({ "enabled": settings.last(), "edges": [], "routes": [] })
+            }
+            (&Method::GET, "/api/v1/nodes") => json!({ "items": [self.home()] }),
+            (&Method::GET, "/api/v1/placement") => {
+                let (generation, placement) = self.placement.lock().clone();
+                let settled = !self.behaviour.never_settles;
+                let place = json!({ "desired_node": "home", "state": "serving" });
+                let handlers = self.behaviour.handlers.iter();
+                let handlers: BTreeMap<_, _> = handlers.map(|name| (*name, &place)).collect();
+                json!({
+                    "generation": generation, "actual_generation": generation, "desired": placement,
+                    "actual": placement, "settled": settled, "file": placement, "handlers": handlers,
+                })
+            }
+            (&Method::PUT, "/api/v1/placement") => {
+                let placement: Placement = serde_json::from_slice(body).unwrap();
+                self.puts.lock().push(placement.mode);
+                let mut current = self.placement.lock();
+                *current = (current.0 + 1, placement);
+                json!({ "generation": current.0 })
+            }
+            _ => return text(StatusCode::NOT_FOUND, "{}"),
+        };
+        text(StatusCode::OK, response.to_string())
+    }
+
+    fn now_unix_ms(&self) -> u64 {
+        STARTED_UNIX_MS + self.started.elapsed().as_millis() as u64
+    }
+
+    /// Returns one trace, or lists those of a period. Each has one call, whose overhead is 1 µs in `together` and 900 µs
+    /// otherwise.
+    fn traces(&self, id: &str, query: &str) -> serde_json::Value {
+        let traces = self.traces.lock();
+        let detail = |index: usize| {
+            let (transport, overhead_ns) = match traces[index].1 {
+                Mode::Together => (Transport::Direct, 1_000),
+                _ => (Transport::Quic, 900_000),
+            };
+            let mut detail = trace(vec![call("frontend", "catalog", transport, overhead_ns)]);
+            detail.summary.trace_id = TraceId(index as u128 + 1);
+            detail
+        };
+        if let Some(id) = id.strip_prefix('/') {
+            return json!(detail(id.parse::<TraceId>().unwrap().0 as usize - 1));
+        }
+        let number = |name: &str| -> u64 {
+            let mut parts = query.split('&');
+            parts
+                .find_map(|part| part.strip_prefix(name))
+                .unwrap()
+                .parse()
+                .unwrap()
+        };
+        let found = (0..traces.len())
+            .rev()
+            .filter(|index| (number("from=")..number("to=")).contains(&traces[*index].0));
+        let found = found
+            .take(number("limit=") as usize)
+            .map(|index| detail(index).summary);
+        json!({ "items": found.collect::<Vec<_>>() })
+    }
+
+    fn home(&self) -> serde_json::Value {
+        let bytes = self.quic_bytes.load(Ordering::SeqCst);
+        json!({
+            "name": "home", "state": "ready", "pid": std::process::id(), "incarnation": 1, "handlers": [],
+            "started_unix_ms": 0, "cpu_seconds": 0.0, "resident_bytes": 0,
+            "quic_bytes_sent": bytes, "quic_bytes_received": bytes / 2,
+        })
+    }
+}

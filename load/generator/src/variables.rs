@@ -1,0 +1,172 @@
+//! Gives the scenario's variables their values. Some are read from pages of the target.
+
+use std::fmt::Write;
+use std::hash::{BuildHasher, RandomState};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use anyhow::{Context, bail, ensure};
+use load_model::scenario::{Discovery, SHOP, Scenario, Source, Value, Variable};
+use load_model::schedule::splitmix64;
+
+use crate::client::Target;
+use crate::session::Session;
+use crate::workload::Workload;
+
+/// Limit of values read from one page.
+const DISCOVERED_MAX: usize = 10_000;
+/// Number of times that a page is requested while it fails. A target may fail only some of its requests.
+const TRIES: usize = 10;
+
+/// Selects the values of variables.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Draw {
+    /// The random number of an arrival. The same number always selects the same values.
+    Arrival(u64),
+    /// In a setup, users take the entries of a list in order, so that each has its own account.
+    Setup,
+}
+
+/// The values that were found on pages, by the index of their variable.
+#[derive(Debug, Clone, Default)]
+pub struct VariableValues(Vec<Vec<Value>>);
+
+impl VariableValues {
+    /// Reads the pages that the scenario names.
+    pub async fn load(scenario: &Scenario, target: &Target) -> anyhow::Result<Self> {
+        let mut all = Self(vec![Vec::new(); scenario.variables.len()]);
+        for discovery in &scenario.discoveries {
+            let work = Workload {
+                target: target.clone(),
+                scenario: Arc::new(scenario.clone()),
+                values: Arc::new(all.clone()),
+            };
+            let values = discover(&work, discovery).await;
+            all.0[discovery.variable] = if scenario.source == SHOP {
+                values?
+            } else {
+                values.with_context(|| {
+                    format!(
+                        "find the values of `{{{}}}`",
+                        scenario.variables[discovery.variable].name
+                    )
+                })?
+            };
+        }
+        Ok(all)
+    }
+
+    /// Gives a variable a new value. `index` is its index, and `user` the number of the user.
+    pub fn draw(&self, index: usize, variable: &Variable, user: u64, draw: Draw, value: &mut Value) {
+        let (random, position) = match draw {
+            Draw::Arrival(draw) => (splitmix64(draw, variable.definition as u64), None),
+            Draw::Setup => (splitmix64(user, variable.definition as u64), Some(user)),
+        };
+        let list = match &variable.source {
+            Source::Values(values) => values,
+            Source::Discovered => self.0[index].as_slice(),
+            Source::Counter(next) => return set_number(value, next.fetch_add(1, Ordering::Relaxed)),
+            Source::Random(range) => {
+                let count = range.end().abs_diff(*range.start()).saturating_add(1);
+                return set_number(value, range.start().wrapping_add_unsigned(random % count));
+            }
+            Source::Uuid => return set_uuid(value),
+            Source::User => return set_number(value, user),
+            Source::Captured => return,
+        };
+        // A list is empty only while its page is read.
+        if let Some(at) = position.unwrap_or(random).checked_rem(list.len() as u64) {
+            let chosen: &Value = &list[at as usize];
+            value.set(&chosen.text, chosen.is_json);
+        }
+    }
+}
+
+fn set_number(value: &mut Value, number: impl std::fmt::Display) {
+    value.set("", true);
+    write!(value.text, "{number}").expect("a string takes every text");
+}
+
+/// The seed must not decide a UUID. All placements of a round have the same one, and the second would send known keys.
+fn set_uuid(value: &mut Value) {
+    let random = RandomState::new();
+    let [high, low] = [0, 1].map(|half| u128::from(random.hash_one(half)));
+    let (version, variant) = (0x4 << 76, 0b10 << 62);
+    let bits = ((high << 64 | low) & !(0xf << 76 | 0b11 << 62)) | version | variant;
+    value.set("", false);
+    for digit in 0..32 {
+        if matches!(digit, 8 | 12 | 16 | 20) {
+            value.text.push('-');
+        }
+        value
+            .text
+            .extend(char::from_digit((bits >> (124 - 4 * digit)) as u32 & 0xf, 16));
+    }
+}
+
+async fn discover(work: &Workload, discovery: &Discovery) -> anyhow::Result<Vec<Value>> {
+    let Discovery { attribute, step, .. } = discovery;
+    let url = format!("{}{}", work.target.url(), discovery.path);
+    if discovery.is_after_setup {
+        work.set_up_first_user().await?;
+    }
+    let mut session = Session::new(0);
+    let mut tries = 1..TRIES;
+    let status = loop {
+        match work.exchange(&mut session, step, 0).await {
+            Ok(response) if response.status.is_server_error() && tries.next().is_some() => {}
+            Ok(response) => break response.status,
+            Err(failure) => bail!("`{url}`: {failure}; is the target running? --target names another one"),
+        }
+    };
+    ensure!(
+        !status.is_server_error(),
+        "`{url}` answers {status}, but the scenario needs values from this page"
+    );
+    let values = attribute_values(&String::from_utf8_lossy(&session.body), attribute);
+    let reason = match (status.is_success(), values.is_empty()) {
+        (true, false) => return Ok(values.into_iter().map(Value::text).collect()),
+        (true, true) => format!("`{url}` has no attribute `{attribute}=\"…\"`"),
+        (false, _) => format!("`{url}` answers {status}"),
+    };
+    if work.scenario.source == SHOP {
+        bail!(
+            "the default requests are for the demo shop, but the target is another application: {reason}\n\
+             Name its requests with `--scenario FILE`. `cleave load scenario --from RECORDING` writes that file from a \
+             HAR file of a browser or from `curl` commands."
+        );
+    }
+    bail!("{reason}; list the values in the scenario instead")
+}
+
+/// Returns the distinct values of an attribute, in page order. This is no HTML parser: the pages are expected to write
+/// the attribute as `name="value"`.
+fn attribute_values(page: &str, attribute: &str) -> Vec<String> {
+    let marker = format!(" {attribute}=\"");
+    let mut values: Vec<String> = Vec::new();
+    for after in page.split(marker.as_str()).skip(1) {
+        let Some((value, _)) = after.split_once('"') else {
+            continue;
+        };
+        if !value.is_empty() && values.len() < DISCOVERED_MAX && !values.iter().any(|known| known == value) {
+            values.push(value.into());
+        }
+    }
+    values
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn extracts_unique_attribute_values_in_order() {
+        let page = r#"<a data-product="lamp" href="/product/lamp">Lamp</a> <li class="x" data-product="mug"> <b data-product="lamp">"#;
+        let found = attribute_values(page, "data-product");
+        assert_eq!(
+            found.iter().map(AsRef::as_ref).collect::<Vec<&str>>(),
+            ["lamp", "mug"]
+        );
+        assert!(attribute_values(page, "data-other").is_empty());
+    }
+}

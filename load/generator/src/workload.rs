@@ -1,0 +1,158 @@
+//! Performs an operation as one virtual user: its steps in order, each checked and timed.
+
+mod grpc;
+mod inspect;
+mod setup;
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use bytes::Bytes;
+use http::{HeaderValue, Request, Uri};
+use load_model::scenario::{Scenario, Step, Template, Value};
+use load_model::schedule::Arrival;
+
+use crate::client::{Connection, Failure, Response, Target};
+use crate::recorder::Sample;
+use crate::session::Session;
+use crate::variables::{Draw, VariableValues};
+
+pub use setup::CONCURRENT_USERS;
+
+/// The scenario and its target, shared by all threads of a run.
+#[derive(Debug, Clone)]
+pub struct Workload {
+    pub target: Target,
+    pub scenario: Arc<Scenario>,
+    /// Possible values of the scenario's variables.
+    pub values: Arc<VariableValues>,
+}
+
+impl Workload {
+    /// Performs the operation of an arrival and appends a sample for each request. The first failure ends the
+    /// operation.
+    pub async fn perform(
+        &self,
+        session: &mut Session,
+        arrival: &Arrival,
+        intended: Instant,
+        samples: &mut Vec<Sample>,
+    ) {
+        let mut intended = intended;
+        for (index, step) in self.scenario.operations[arrival.operation]
+            .steps
+            .iter()
+            .enumerate()
+        {
+            let sent = Instant::now();
+            let mut retries = 0;
+            let outcome = loop {
+                match self.request(session, step, Draw::Arrival(arrival.draw)).await {
+                    Err(failure) if retries < self.scenario.retries && failure.is_transient() => retries += 1,
+                    outcome => break outcome,
+                }
+            };
+            let end = Instant::now();
+            let (first, has_failed) = (index == 0, outcome.is_err());
+            samples.push(Sample {
+                operation: arrival.operation,
+                first,
+                intended,
+                sent,
+                end,
+                retries,
+                trace_id: outcome.as_ref().ok().and_then(Response::trace_id),
+                outcome: outcome.map(drop),
+            });
+            if has_failed {
+                return;
+            }
+            intended = end;
+        }
+    }
+
+    /// Sends the request of a step, and checks its response.
+    async fn request(&self, session: &mut Session, step: &Step, draw: Draw) -> Result<Response, Failure> {
+        let response = self.send(session, step, draw, step.reads_body()).await?;
+        if !step.expect.allows(response.code()) {
+            return Err(Failure::Status(response.code()));
+        }
+        match &step.expect.contains {
+            Some(text) if !contains(&session.body, text.as_bytes()) => Err(Failure::Body),
+            _ => self.inspect(step, &response, session).map(|()| response),
+        }
+    }
+
+    /// Sends the request of a step and returns its response, whatever its status and text. Its body is in the session.
+    /// A failed check of a field or a failed capture is an error. The steps of an operation must come in order.
+    pub async fn exchange(&self, session: &mut Session, step: &Step, draw: u64) -> Result<Response, Failure> {
+        let response = self.send(session, step, Draw::Arrival(draw), true).await?;
+        if step.expect.allows(response.code()) {
+            self.inspect(step, &response, session)?;
+        }
+        Ok(response)
+    }
+
+    async fn send(
+        &self,
+        session: &mut Session,
+        step: &Step,
+        draw: Draw,
+        needs_body: bool,
+    ) -> Result<Response, Failure> {
+        let variables = &self.scenario.variables;
+        if !std::mem::replace(&mut session.has_begun, true) {
+            if draw != Draw::Setup {
+                session.resume(&self.scenario.users);
+            }
+            session.state.values.resize(variables.len(), Value::default());
+        }
+        for &index in &step.draws {
+            let value = &mut session.state.values[index];
+            self.values
+                .draw(index, &variables[index], session.id, draw, value);
+        }
+        let mut request = self.build(step, &session.state.values)?;
+        if let Some(call) = &step.grpc {
+            // Boxed, so that it does not enlarge the future of HTTP requests.
+            return Box::pin(self.send_grpc(session, (step, call), request, needs_body)).await;
+        }
+        session.state.add_cookies(request.headers_mut());
+        let sending = Connection::send(&mut session.connection, &self.target, &request, &mut session.body);
+        // Dropping a request closes its connection.
+        let response = session.timeout.apply(self.scenario.timeout, sending).await;
+        let response = response.ok_or(Failure::Timeout)??;
+        session.state.store_cookies(&response.headers);
+        Ok(response)
+    }
+
+    fn build(&self, step: &Step, values: &[Value]) -> Result<Request<Bytes>, Failure> {
+        let mut request = Request::new(self.render(step, &step.body, values)?);
+        *request.method_mut() = step.method.clone();
+        // The path is already encoded, so only its length can be invalid.
+        let path = self.render(step, &step.path, values)?;
+        *request.uri_mut() = Uri::from_maybe_shared(path).map_err(|_| Failure::Address)?;
+        for (name, value) in &step.headers {
+            let value = HeaderValue::from_maybe_shared(self.render(step, value, values)?);
+            request.headers_mut().insert(
+                name,
+                value.expect("a template of a header has no control characters"),
+            );
+        }
+        Ok(request)
+    }
+
+    fn render(&self, step: &Step, template: &Template, values: &[Value]) -> Result<Bytes, Failure> {
+        template.render(values).map_err(|unusable| {
+            let name = &self.scenario.variables[unusable.variable].name;
+            Failure::Step(format!("`{name}` in {} {}", step.label, unusable.reason).into())
+        })
+    }
+}
+
+fn contains(body: &[u8], text: &[u8]) -> bool {
+    text.is_empty() || body.windows(text.len()).any(|window| window == text)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,373 @@
+//! Writes the text of a scenario: names its captures, secrets and operations, and says what the user still has to do.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use toml::{Table, Value};
+
+use super::group::{is_login, is_logout, keep_needed_cookies, operations, setup};
+use super::links::{self, Links, Origin};
+use super::step::{self, StepText, Usage};
+use super::{Body, Converted, Field, Recorded};
+use crate::scenario::parse::ENTRIES_MAX;
+use crate::secrets::redact;
+
+/// Shortest secret value that is recognised under other names. Shorter ones occur there by chance.
+const SECRET_BYTES_MIN: usize = 8;
+
+/// Writes the scenario of at least one request.
+pub(super) fn scenario(mut requests: Vec<Recorded>, name: &str, mut notes: Vec<String>) -> Converted {
+    let origin = requests[0].origin.clone();
+    if requests.iter().any(is_login) && requests.extract_if(.., |request| is_logout(request)).count() > 0 {
+        notes.push("left out the logout, because users log in only once".to_owned());
+    }
+    let login = requests.iter().position(is_login);
+    keep_needed_cookies(&mut requests, login.is_some());
+    let links = links::find(&requests);
+    let setup = setup(&links, login);
+    let secret_values = secret_values(&requests);
+    let mut writer = Writer {
+        requests: &requests,
+        links: &links,
+        login,
+        secret_values,
+        ..Writer::default()
+    };
+    let operations = operations(&requests, &links, &setup);
+    let setup = writer.steps(&Vec::from_iter(setup), true);
+    let mut operations: Vec<_> = operations
+        .iter()
+        .map(|indexes| writer.steps(indexes, false))
+        .collect();
+    let headers = writer.take_common_headers(&mut operations);
+    let mut blocks = writer.blocks(&setup, &operations, &mut notes);
+    if writer.secrets.len() > ENTRIES_MAX {
+        notes.push(format!(
+            "the secret values after the first {ENTRIES_MAX} share one variable; replace it by captures or a CSV file"
+        ));
+    }
+    if !writer.secrets.is_empty() {
+        let lines = writer
+            .secrets
+            .values()
+            .map(|name| format!("{name} = \"env:LOAD_{}\"\n", name.to_uppercase()));
+        blocks.insert(
+            0,
+            format!(
+                "[variables]\n{}",
+                lines.collect::<BTreeSet<_>>().into_iter().collect::<String>()
+            ),
+        );
+    }
+    let headers = (!headers.is_empty()).then(|| format!("headers = {}\n", inline(&headers.into())));
+    blocks.insert(
+        0,
+        format!("name = {}\n{}", quoted(name), headers.unwrap_or_default()),
+    );
+    let toml = blocks.join("\n");
+    let inputs = redact(&toml).names;
+    let environment = inputs
+        .iter()
+        .filter_map(|name| name.strip_prefix("env:"))
+        .map(str::to_owned)
+        .collect();
+    notes.extend(advice(&requests, &links, login));
+    Converted {
+        toml,
+        origin,
+        environment,
+        notes,
+    }
+}
+
+/// Returns the values that are secret in one place and so in all others.
+fn secret_values(requests: &[Recorded]) -> BTreeSet<String> {
+    let mut values = BTreeSet::new();
+    for request in requests {
+        step::build(request, &mut |usage| {
+            values.extend(
+                (usage.is_secret && usage.value.len() >= SECRET_BYTES_MIN).then(|| usage.value.to_owned()),
+            );
+            None
+        });
+    }
+    values
+}
+
+/// Returns what the user has to do before the scenario works.
+fn advice(requests: &[Recorded], links: &[Links], login: Option<usize>) -> Vec<String> {
+    let files = requests.iter().flat_map(|request| match &request.body {
+        Body::File(file) => vec![file],
+        Body::Multipart(fields) => {
+            let files =
+                fields.iter().filter_map(
+                    |(_, field)| {
+                        if let Field::File(file) = field { Some(file) } else { None }
+                    },
+                );
+            files.collect()
+        }
+        _ => Vec::new(),
+    });
+    let files: BTreeSet<_> = files.collect();
+    let mut notes: Vec<_> = files
+        .iter()
+        .map(|file| format!("put the file `{file}` beside the scenario"))
+        .collect();
+    let is_basic = |request: &Recorded| {
+        request
+            .headers
+            .get("authorization")
+            .is_some_and(|it| it.starts_with("Basic "))
+    };
+    if requests.iter().any(is_basic) {
+        notes.push("the value of `basic_auth` is `USER:PASSWORD` in Base64".to_owned());
+    }
+    let Some(login) = login else { return notes };
+    let is_used = links
+        .iter()
+        .flat_map(Links::values)
+        .any(|origin| origin.request == login);
+    match &requests[login].response {
+        None => notes.push("commands have no responses; if the login returns a token, add a `capture` for it".to_owned()),
+        Some(response) if !is_used && response.headers.get("set-cookie").is_none() => notes.push(
+            "no request uses a token or a cookie of the login; if the browser has removed them, export the HAR file with \
+             sensitive data"
+                .to_owned(),
+        ),
+        Some(_) => {}
+    }
+    notes
+}
+
+/// A step with the index of its request.
+type Step = (usize, StepText);
+
+#[derive(Debug, Default)]
+struct Writer<'w> {
+    requests: &'w [Recorded],
+    links: &'w [Links],
+    login: Option<usize>,
+    setup: Vec<usize>,
+    secret_values: BTreeSet<String>,
+    /// The captures of each request.
+    captures: BTreeMap<usize, Table>,
+    /// Names of the variables for secret values, by value.
+    secrets: BTreeMap<String, String>,
+    /// Names that all operations know, and those of the current one.
+    names: BTreeSet<String>,
+    local_names: BTreeSet<String>,
+    /// Names of all operations.
+    all_local_names: BTreeSet<String>,
+}
+
+impl Writer<'_> {
+    fn steps(&mut self, indexes: &[usize], is_setup: bool) -> Vec<Step> {
+        if is_setup {
+            self.setup = indexes.to_vec();
+        }
+        self.local_names.clear();
+        let (requests, links) = (self.requests, self.links);
+        let step = |index: &usize| {
+            let text = step::build(&requests[*index], &mut |usage| {
+                let is_known = |origin: &&Origin| {
+                    self.setup.contains(&origin.request) || indexes.contains(&origin.request)
+                };
+                match links[*index].get(&usage.key()).filter(is_known) {
+                    Some(origin) => Some((self.capture(origin), origin.is_number)),
+                    None => Some((self.secret(&usage)?, false)),
+                }
+            });
+            (*index, text)
+        };
+        indexes.iter().map(step).collect()
+    }
+
+    /// Returns the name of the variable that captures a value.
+    fn capture(&mut self, origin: &Origin) -> String {
+        let capture = Value::from(origin.capture.clone());
+        let mut known = self.captures.get(&origin.request).into_iter().flatten();
+        if let Some((name, _)) = known.find(|(_, known)| **known == capture) {
+            return name.clone();
+        }
+        let name = self.new_name(&origin.name, self.setup.contains(&origin.request));
+        self.captures
+            .entry(origin.request)
+            .or_default()
+            .insert(name.clone(), capture);
+        name
+    }
+
+    /// Returns the name of the variable for a value if that is secret.
+    fn secret(&mut self, usage: &Usage<'_>) -> Option<String> {
+        if !usage.is_secret && !self.secret_values.contains(usage.value) {
+            return None;
+        }
+        if let Some(name) = self.secrets.get(usage.value) {
+            return Some(name.clone());
+        }
+        // Later secrets share the last variable, because a scenario cannot have more.
+        let last = self
+            .secrets
+            .values()
+            .next()
+            .filter(|_| self.secrets.len() >= ENTRIES_MAX)
+            .cloned();
+        let name = last.unwrap_or_else(|| self.new_name(usage.name, true));
+        self.secrets.insert(usage.value.to_owned(), name.clone());
+        Some(name)
+    }
+
+    fn new_name(&mut self, wanted: &str, is_shared: bool) -> String {
+        let words: Vec<&str> = wanted
+            .split(|char: char| !char.is_ascii_alphanumeric())
+            .filter(|word| !word.is_empty())
+            .collect();
+        let wanted = Some(words.join("_").to_ascii_lowercase()).filter(|name| !name.is_empty());
+        let wanted = wanted.unwrap_or_else(|| "value".to_owned());
+        let others = if is_shared { &self.all_local_names } else { &self.local_names };
+        let mut names =
+            std::iter::once(wanted.clone()).chain((2..).map(|number| format!("{wanted}_{number}")));
+        let name =
+            names.find(|name| name != "session" && !self.names.contains(name) && !others.contains(name));
+        let name = name.expect("there are endless numbers");
+        if is_shared {
+            self.names.insert(name.clone())
+        } else {
+            self.local_names.insert(name.clone()) | self.all_local_names.insert(name.clone())
+        };
+        name
+    }
+
+    /// Removes and returns the headers that all of several steps have.
+    fn take_common_headers(&self, operations: &mut [Vec<Step>]) -> Table {
+        let mut steps: Vec<&mut StepText> = operations.iter_mut().flatten().map(|(_, step)| step).collect();
+        let mut common = steps.get(1).map(|step| step.headers.clone()).unwrap_or_default();
+        common.retain(|name, value| {
+            !name.eq_ignore_ascii_case("content-type")
+                && steps.iter().all(|step| step.headers.get(name) == Some(&*value))
+        });
+        steps
+            .iter_mut()
+            .for_each(|step| step.headers.retain(|name, _| !common.contains_key(name)));
+        common
+    }
+
+    /// Returns the tables of the setup and of the operations. Equal operations become one with a higher weight.
+    fn blocks(&self, setup: &[Step], operations: &[Vec<Step>], notes: &mut Vec<String>) -> Vec<String> {
+        let mut blocks: Vec<String> = setup.iter().map(|step| self.step("setup", step)).collect();
+        let mut merged: Vec<(String, usize, String)> = Vec::new();
+        let (mut left_out, mut routes) = (0, BTreeMap::new());
+        for steps in operations {
+            let texts: Vec<String> = steps
+                .iter()
+                .map(|step| self.step("operations.steps", step))
+                .collect();
+            let text = texts.join("\n");
+            if let Some((_, weight, _)) = merged.iter_mut().find(|(_, _, known)| *known == text) {
+                *weight += 1;
+            } else if merged.len() == ENTRIES_MAX {
+                left_out += steps.len();
+            } else {
+                let (index, step) = steps
+                    .iter()
+                    .find(|(index, _)| !self.requests[*index].is_read())
+                    .unwrap_or(&steps[0]);
+                let route = format!(
+                    "{} {}",
+                    self.requests[*index].method,
+                    step.path.split('?').next().unwrap_or_default()
+                );
+                let count = routes.entry(route.clone()).or_insert(0);
+                *count += 1;
+                merged.push((
+                    if *count > 1 { format!("{route} ({count})") } else { route },
+                    1,
+                    text,
+                ));
+            }
+        }
+        if left_out > 0 {
+            notes.push(format!(
+                "left out requests after the first {ENTRIES_MAX} operations: {left_out}"
+            ));
+        }
+        for (name, weight, steps) in merged {
+            blocks.push(format!(
+                "[[operations]]\nname = {}\nweight = {weight}\n\n{steps}",
+                quoted(&name)
+            ));
+        }
+        blocks
+    }
+
+    fn step(&self, table: &str, (index, step): &Step) -> String {
+        let request = &self.requests[*index];
+        // After the setup, a request from before the login can have another answer. Users have no cache.
+        let is_early = self
+            .login
+            .is_some_and(|login| *index < login && !self.setup.contains(index));
+        let status =
+            request.response.as_ref().map(
+                |response| {
+                    if response.status == 304 { 200 } else { response.status }
+                },
+            );
+        let keys = [
+            (request.method != "GET").then(|| ("method", request.method.as_str().into())),
+            Some(("path", step.path.as_str().into())),
+            (!step.headers.is_empty()).then(|| ("headers", step.headers.clone().into())),
+            step.body.clone(),
+            status
+                .filter(|_| !is_early)
+                .map(|status| ("status", i64::from(status).into())),
+            self.captures
+                .get(index)
+                .map(|captures| ("capture", captures.clone().into())),
+        ];
+        let lines = keys
+            .into_iter()
+            .flatten()
+            .map(|(key, value): (&str, Value)| format!("{key} = {}\n", inline(&value)));
+        format!("[[{table}]]\n{}", lines.collect::<String>())
+    }
+}
+
+/// Returns a value as TOML in one line.
+fn inline(value: &Value) -> String {
+    let field = |(key, value): (&String, &Value)| {
+        let is_bare = !key.is_empty()
+            && key
+                .chars()
+                .all(|char| char.is_ascii_alphanumeric() || "_-".contains(char));
+        format!(
+            "{} = {}",
+            if is_bare { key.clone() } else { quoted(key) },
+            inline(value)
+        )
+    };
+    match value {
+        Value::String(text) => quoted(text),
+        Value::Array(items) => format!("[{}]", items.iter().map(inline).collect::<Vec<_>>().join(", ")),
+        Value::Table(fields) if !fields.is_empty() => {
+            format!(
+                "{{ {} }}",
+                fields.iter().map(field).collect::<Vec<_>>().join(", ")
+            )
+        }
+        other => other.to_string(),
+    }
+}
+
+/// Returns a TOML string with only visible characters, so that it can be read, and printed in a terminal unchanged.
+fn quoted(text: &str) -> String {
+    let is_invisible = |char: char| char.is_control() || char.escape_debug().len() > 2;
+    if text.contains(['"', '\\']) && !text.contains(|char| char == '\'' || is_invisible(char)) {
+        return format!("'{text}'");
+    }
+    let escaped = |char: char| match char {
+        '"' | '\\' | '\n' | '\r' | '\t' => char.escape_default().to_string(),
+        _ if is_invisible(char) => format!("\\U{:08X}", u32::from(char)),
+        _ => char.to_string(),
+    };
+    format!("\"{}\"", text.chars().map(escaped).collect::<String>())
+}

@@ -1,0 +1,151 @@
+//! Reads a step with its method, path and headers.
+
+use std::collections::BTreeSet;
+
+use common::toml_document::Section;
+use http::header::{ACCEPT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, TRANSFER_ENCODING};
+use http::{HeaderName, Method};
+
+use super::Reader;
+use super::values::{non_empty, scalar};
+use crate::scenario::template::{self, Place};
+use crate::scenario::{Step, Template};
+
+const KEYS: [&str; 12] = [
+    "grpc",
+    "method",
+    "path",
+    "headers",
+    "json",
+    "form",
+    "multipart",
+    "body",
+    "status",
+    "contains",
+    "check",
+    "capture",
+];
+const METHODS: [&str; 7] = ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"];
+
+impl Reader<'_> {
+    pub(super) fn step(&mut self, table: Section<'_, '_>, name: &str) -> Step {
+        let table = table.owned_by(name.to_owned());
+        table.check_keys(&KEYS, "");
+        let mut step = Step {
+            label: name.to_owned(),
+            headers: self.headers(&table),
+            expect: self.expect(&table),
+            ..Step::default()
+        };
+        let media_type = if table.has("grpc") {
+            step.grpc = self.grpc_call(&table, &mut step).map(Into::into);
+            None
+        } else {
+            self.http_request(&table, &mut step)
+        };
+        self.complete(&mut step, media_type);
+        step.captures = self.captures(&table);
+        if step.grpc.is_none() && step.reads_body() && accepts_compression(&step) {
+            table.report("cannot examine a compressed response; remove the header `Accept-Encoding`");
+        }
+        step
+    }
+
+    /// Reads method, path and body. Returns the media type if the headers of all steps may replace it.
+    fn http_request(&mut self, table: &Section<'_, '_>, step: &mut Step) -> Option<&'static str> {
+        let method = table
+            .item("method")
+            .and_then(|item| item.read(|value| Ok(method(&non_empty(value)?)?)));
+        step.method = method.unwrap_or_default();
+        if let Some(item) = table.required("path")
+            && let Some(path) = item.read(non_empty)
+        {
+            if !path.starts_with(['/', '{']) || path.starts_with("{{") {
+                item.report("must start with `/`; --target names the host");
+            }
+            // A query may have a secret.
+            let shown = path.split('?').next().unwrap_or_default();
+            step.label = format!("{} ({} {shown})", step.label, step.method);
+            self.append(&mut step.path, &path, Place::Path, &item);
+        }
+        self.body(table, step)
+    }
+
+    /// Adds the headers of all steps and the default type of the body, and finds the variables that need a value.
+    pub(super) fn complete(&mut self, step: &mut Step, media_type: Option<&str>) {
+        let fields = step.expect.fields.iter().map(|(_, expected)| expected);
+        let templates = step.headers.iter().map(|(_, value)| value).chain(fields);
+        let own = templates
+            .chain([&step.path, &step.body])
+            .flat_map(Template::variables);
+        let own: BTreeSet<usize> = own.collect();
+        let media_type = media_type.map(|text| (CONTENT_TYPE, Template::literal(text, Place::Header)));
+        for (name, value) in self.headers.iter().chain(&media_type) {
+            let is_replaced = step.headers.iter().any(|(own, _)| own == name)
+                || (step.grpc.is_some() && name == CONTENT_TYPE);
+            if !is_replaced && value.variables().all(|variable| self.is_available(variable)) {
+                step.headers.push((name.clone(), value.clone()));
+            }
+        }
+        step.headers.retain(|(_, value)| !value.is_empty());
+        let of_headers = step.headers.iter().flat_map(|(_, value)| value.variables());
+        let used = own.iter().copied().chain(of_headers);
+        step.draws = used
+            .filter(|variable| self.scope.known.insert(*variable))
+            .collect();
+        self.scope.of_headers.extend(&step.draws);
+        self.scope.of_headers.retain(|variable| !own.contains(variable));
+    }
+
+    /// Reads the key `headers` of a table.
+    pub(super) fn headers(&mut self, table: &Section<'_, '_>) -> Vec<(HeaderName, Template)> {
+        let table = table.item("headers").and_then(|item| item.section());
+        let mut headers: Vec<(HeaderName, Template)> = Vec::new();
+        for (name, item) in table.iter().flat_map(Section::items) {
+            // An invalid name is not quoted, because it can be a whole header with its secret.
+            let name = header_name(name).map_err(|reason| self.report(item.line(), reason));
+            let Ok(name) = name else { continue };
+            let Some(value) = item.read(scalar) else { continue };
+            if name == CONTENT_LENGTH || name == TRANSFER_ENCODING {
+                item.report("follows from the body; remove it");
+            } else if headers.iter().any(|(known, _)| *known == name) {
+                item.report("is given twice; remove one");
+            } else if let Err(reason) = template::encode(&value, Place::Header, &mut Vec::new()) {
+                item.report(format!("{reason}; remove it"));
+            }
+            let mut template = Template::default();
+            self.append(&mut template, &value.text, Place::Header, &item);
+            headers.push((name, template));
+        }
+        headers
+    }
+}
+
+pub(super) fn header_name(name: &str) -> Result<HeaderName, String> {
+    name.parse()
+        .map_err(|_| "the name of a header may have only letters, digits and hyphens".to_owned())
+}
+
+/// Reads any method, but no usual one in lower case or with swapped letters.
+fn method(text: &str) -> Result<Method, String> {
+    let letters = |name: &str| {
+        let mut letters = name.to_ascii_uppercase().into_bytes();
+        letters.sort_unstable();
+        letters
+    };
+    let meant = METHODS
+        .iter()
+        .find(|known| **known != text && letters(known) == letters(text));
+    let hint = match (meant, text.parse()) {
+        (None, Ok(method)) => return Ok(method),
+        (Some(meant), _) => format!("did you mean `{meant}`?"),
+        (None, Err(_)) => "write one word, such as `POST`".to_owned(),
+    };
+    Err(format!("`{text}` is not an HTTP method; {hint}"))
+}
+
+fn accepts_compression(step: &Step) -> bool {
+    let identity = Template::literal("identity", Place::Header);
+    let mut headers = step.headers.iter();
+    headers.any(|(name, value)| name == ACCEPT_ENCODING && *value != identity)
+}

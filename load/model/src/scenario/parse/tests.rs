@@ -1,0 +1,248 @@
+//! Valid scenario files, and the problems reported for invalid ones.
+
+use common::splitmix64::mix;
+
+use super::*;
+
+fn scenario(text: &str) -> Result<Scenario, Problems> {
+    Scenario::parse(text)
+}
+
+struct Files;
+
+impl Inputs for Files {
+    fn bytes(&self, _: &str) -> Result<Vec<u8>, String> {
+        Err("no such file".to_owned())
+    }
+
+    fn text(&self, file: &str) -> Result<String, String> {
+        Ok(if file == "bad.csv" {
+            "a,b\n1\n"
+        } else {
+            "user;password;n\nann;x;1\nbo;y;1,5\n"
+        }
+        .to_owned())
+    }
+
+    fn environment(&self, _: &str) -> Result<String, String> {
+        Err("it is not set".to_owned())
+    }
+}
+
+/// Returns the first scenario of the manual.
+fn documented() -> &'static str {
+    let manual = include_str!("../../../../../docs/measure/scenarios.md");
+    manual
+        .split("```toml\n")
+        .nth(1)
+        .unwrap()
+        .split("```")
+        .next()
+        .unwrap()
+}
+
+#[test]
+fn reports_all_problems_with_lines() {
+    let text = r#"nmae = "x"
+timeout = "soon"
+[variables.product]
+values = []
+[[operations]]
+name = "one"
+weight = 0
+steps = [{ method = "GTE", path = "product/{prodct}" }]
+[[operations]]
+name = "one"
+steps = [{ path = "/", form = { a = "b" }, status = 700 }]
+[[operations]]
+name = "two"
+"#;
+    let problems = scenario(text).unwrap_err();
+    let found: Vec<(usize, String)> = problems.0.iter().map(|p| (p.line, p.to_string())).collect();
+    let expected = [
+        (1, "`nmae`"),
+        (2, "soon"),
+        (4, "no values"),
+        (7, "`weight` of operation `one`"),
+        (8, "`GTE`"),
+        (8, "must start with `/`"),
+        (8, "did you mean `product`?"),
+        (9, "two operations are named `one`"),
+        (11, "sends a form with GET"),
+        (
+            11,
+            "`status` of step 1 of `one`: expected a whole number, 100 to 599",
+        ),
+        (12, "no `steps`"),
+    ];
+    for (line, part) in expected {
+        // The parser starts a table's span either at its header or at its first key.
+        assert!(
+            found
+                .iter()
+                .any(|(at, text)| at.abs_diff(line) <= 1 && text.contains(part)),
+            "no problem with {part} near line {line} in {found:#?}"
+        );
+    }
+    assert_eq!(found.len(), expected.len(), "{found:#?}");
+}
+
+/// A variable, keys of a step, and the line and a part of the problem.
+const MISTAKES: &[(&str, &str, usize, &str)] = &[
+    (
+        "a = { csv = 'bad.csv' }",
+        "json = '{a.b}'",
+        2,
+        "`bad.csv`, line 2: the row has 1 of the 2 columns",
+    ),
+    (
+        "a = { csv = 'a.csv' }",
+        "json = ['{a.n:number}']",
+        7,
+        "`a.csv`, line 3: a value of `a.n` is not a number",
+    ),
+    (
+        "a = { csv = 'a.csv' }",
+        "body = '{a.usr}'",
+        7,
+        "did you mean `a.user`?",
+    ),
+    (
+        "a = 'env:A'",
+        "body = '{a}'",
+        2,
+        "cannot read the environment variable `A`: it is not set",
+    ),
+    ("a = 'hunter2'", "", 2, "must be \"env:NAME\", or a table"),
+    ("a = { uuid = true, pasword = 'hunter2' }", "", 2, "unknown key"),
+    (
+        "",
+        "headers = { 'a: hunter2' = [] }",
+        7,
+        "letters, digits and hyphens",
+    ),
+    ("a = { random = [5, 1] }", "", 2, "such as `[1, 10]`"),
+    ("a = { counter = -1 }", "", 2, "the first number"),
+    ("a = { uuid = true, counter = 1 }", "", 2, "exactly one of"),
+    (
+        "a = { uuid = true }",
+        "capture = { a = { regex = 'x' } }",
+        7,
+        "choose another name",
+    ),
+    (
+        "a = { uuid = true }",
+        "body = '{a:number}'",
+        7,
+        "whole string in `json`",
+    ),
+    ("", "body = { file = 'x' }", 7, "cannot read `x`: no such file"),
+    ("", "body = '{\"password\": \"hunter2\"}'", 7, "use `json`"),
+    ("", "body = 'hunter2{'", 7, "write `{{`"),
+    ("", "json = '{\"a\": {n}}'", 7, "put variables in quotes"),
+    ("", "json = { a = inf }", 7, "write it as a string"),
+    ("", "json = {}\nbody = ''", 7, "both `json` and `body`"),
+    ("", "method = 'post'", 7, "did you mean `POST`?"),
+    ("", "headers = { 'a b' = '1' }", 7, "letters, digits and hyphens"),
+    ("", "headers = { a = \"hunter2\\n\" }", 7, "line break"),
+    ("", "headers = { Content-Length = 3 }", 7, "follows from the body"),
+    (
+        "",
+        "check = { '$.data.items[0]' = 1 }",
+        7,
+        "write `\"/data/items/0\"`",
+    ),
+    ("", "capture = { a = '/token' }", 7, "{ json = "),
+    ("", "capture = { a = { regex = '(' } }", 7, "unclosed group"),
+    (
+        "",
+        "contains = 'a'\nheaders = { Accept-Encoding = 'gzip' }",
+        5,
+        "compressed",
+    ),
+    (
+        "",
+        "capture = { a = { regex = 'x' } }\n[[operations]]\nname = 'y'\nsteps = [{ path = '/{a}' }]",
+        10,
+        "capture it in `setup`",
+    ),
+    (
+        "",
+        "capture = { token = { regex = 'x' } }\n[headers]\na = '{tokn}'",
+        9,
+        "did you mean `token`?",
+    ),
+];
+
+#[test]
+fn each_mistake_gives_one_problem_with_line_and_remedy() {
+    for &(variables, step, line, expected) in MISTAKES {
+        let text = format!(
+            "[variables]\n{variables}\n[[operations]]\nname = 'x'\n[[operations.steps]]\npath = '/'\n{step}\n"
+        );
+        let problems = Scenario::parse_with(&text, &Files).unwrap_err();
+        let [problem] = problems.0.as_slice() else {
+            panic!("{text}{problems}")
+        };
+        assert!(
+            problem.line == line && problem.reason.contains(expected),
+            "{text}{problem}"
+        );
+        assert!(!problem.to_string().contains("hunter2"), "{problem}");
+    }
+}
+
+#[test]
+fn scenario_without_inputs_reads_nothing() {
+    let text = r#"
+variables = { a = { csv = "a.csv" }, b = "env:HOME" }
+[[operations]]
+name = "x"
+steps = [{ path = "/{env:PATH}", body = { file = "c" } }, { method = "PUT", path = "/", multipart = { d = { file = "d" } } }]
+"#;
+    let problems = scenario(text).unwrap_err().to_string();
+    assert_eq!(problems.matches("only a scenario file").count(), 5, "{problems}");
+}
+
+#[test]
+fn changed_text_never_panics() {
+    let example = Scenario::parse_with(documented(), &Files).unwrap();
+    assert_eq!((example.setup.len(), example.operations.len()), (1, 2));
+    let pieces = [
+        "{", "}", "\"", "é", "[]", "\n", "=", ".", ":number", "-", ",", ";", "{token}", "",
+    ];
+    for seed in 0..1_000 {
+        let mut chars: Vec<String> = documented().chars().map(String::from).collect();
+        for change in 0..1 + seed % 3 {
+            let random = mix(seed * 4 + change) as usize;
+            let at = random % chars.len();
+            pieces[(random >> 32) % pieces.len()].clone_into(&mut chars[at]);
+        }
+        let text = chars.concat();
+        let lines = 1..=text.lines().count() + 1;
+        let problems = Scenario::parse_with(&text, &Files)
+            .err()
+            .map(|problems| problems.0);
+        let mut problems = problems
+            .into_iter()
+            .flatten()
+            .chain(crate::scenario::csv::parse(&text).err());
+        assert!(problems.all(|problem| lines.contains(&problem.line)), "{text}");
+    }
+}
+
+#[test]
+fn broken_toml_names_the_line() {
+    let problems = scenario("name = \"x\"\n[[operations]\n").unwrap_err();
+    assert!(problems.0.iter().any(|problem| problem.line == 2), "{problems}");
+}
+
+#[test]
+fn empty_file_names_missing_keys() {
+    assert!(
+        scenario("")
+            .unwrap_err()
+            .to_string()
+            .contains("`operations` is missing")
+    );
+}

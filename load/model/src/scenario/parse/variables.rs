@@ -1,0 +1,363 @@
+//! Reads the definitions of variables, and finds the variables of templates.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use common::toml_document::values::InvalidValue;
+use common::toml_document::{Item, Section};
+use toml::de::DeValue;
+
+use super::values::{json, non_empty, scalar};
+use super::{ENTRIES_MAX, Reader};
+use crate::scenario::template::{self, Piece, Place};
+use crate::scenario::{Discovery, Inputs, Source, Step, Template, Value, Variable, csv, suggestion_text};
+
+/// Built-in variable with the number of the virtual user.
+const SESSION: &str = "session";
+/// Start of the name of an environment variable.
+const ENVIRONMENT: &str = "env:";
+const SOURCES: [&str; 6] = ["values", "csv", "counter", "random", "uuid", "discover"];
+
+/// The variables that are known so far.
+#[derive(Debug, Default)]
+pub(super) struct Definitions {
+    pub(super) variables: Vec<Variable>,
+    indexes: BTreeMap<String, usize>,
+    /// Names whose definition has a problem. Their uses report no second one.
+    invalid: BTreeSet<String>,
+    /// Variables that any step captures.
+    captured: BTreeSet<usize>,
+    /// Name of the CSV file of a definition, and the lines of its rows.
+    files: BTreeMap<usize, (String, Vec<usize>)>,
+    /// Variables and places whose values are known to fit.
+    checked: Vec<(usize, Place)>,
+    /// Variable, path and attribute of each `discover`.
+    pages: Vec<(usize, String, String)>,
+}
+
+impl Definitions {
+    fn add(&mut self, name: &str, source: Source, definition: usize) -> usize {
+        let name = name.to_owned();
+        self.indexes.insert(name.clone(), self.variables.len());
+        self.variables.push(Variable {
+            name,
+            source,
+            definition,
+        });
+        self.variables.len() - 1
+    }
+
+    fn is_captured(&self, variable: usize) -> bool {
+        matches!(self.variables[variable].source, Source::Captured)
+    }
+
+    /// Returns the problem of a name that is no variable.
+    fn unknown(&self, name: &str) -> String {
+        let is_plain = |char: char| char.is_alphanumeric() || "_-.: ".contains(char);
+        if name.is_empty() || !name.chars().all(is_plain) {
+            return "braces enclose something that is no variable; write `{{` and `}}` for braces, or use `json`".to_owned();
+        }
+        let known: Vec<&str> = self
+            .indexes
+            .keys()
+            .map(String::as_str)
+            .filter(|known| *known != name)
+            .collect();
+        format!(
+            "`{{{name}}}` is not a variable; {}",
+            suggestion_text(name, &known)
+        )
+    }
+}
+
+impl Reader<'_> {
+    pub(super) fn variables(&mut self, root: &Section<'_, '_>) {
+        let table = root.item("variables").and_then(|item| item.section());
+        for (definition, (name, item)) in table.iter().flat_map(Section::items).enumerate() {
+            if definition == ENTRIES_MAX {
+                item.report(format!("more than {ENTRIES_MAX} variables; split the scenario"));
+                break;
+            }
+            if name == SESSION {
+                item.report("`session` is built in; choose another name for the variable");
+            }
+            if self.define(name, &item, definition).is_none() {
+                self.definitions.invalid.insert(name.to_owned());
+            }
+        }
+        self.definitions.add(SESSION, Source::User, 0);
+    }
+
+    fn define(&mut self, name: &str, item: &Item<'_, '_>, definition: usize) -> Option<()> {
+        let environment = item
+            .value()
+            .as_str()
+            .and_then(|text| text.strip_prefix(ENVIRONMENT));
+        if let Some(environment) = environment {
+            let source = self.environment(environment, item)?;
+            self.definitions.add(name, source, definition);
+            return Some(());
+        }
+        let table = item.value().as_table().and_then(|_| item.section());
+        let mut sources = SOURCES
+            .iter()
+            .filter_map(|key| Some((*key, table.as_ref()?.item(key)?)));
+        if let Some(table) = &table {
+            table.check_keys(&[&SOURCES[..], &["secret"]].concat(), "");
+            if let Some(secret) = table.item("secret")
+                && secret.value().as_bool() != Some(true)
+            {
+                secret.report("can only be `true`");
+            }
+        }
+        let (Some((key, item)), None) = (sources.next(), sources.next()) else {
+            let keys = SOURCES.join("`, `");
+            item.report(format!(
+                "must be \"env:NAME\", or a table with exactly one of `{keys}`"
+            ));
+            return None;
+        };
+        let source = match key {
+            "csv" => return self.columns(name, &item, definition),
+            "values" => values(&item)?,
+            "discover" => self.discover(&item.section()?)?,
+            _ => item.read(|value| generated(key, value))?,
+        };
+        self.definitions.add(name, source, definition);
+        Some(())
+    }
+
+    fn discover(&mut self, table: &Section<'_, '_>) -> Option<Source> {
+        table.check_keys(&["path", "attribute"], "");
+        let path = table.required("path")?.read(non_empty)?;
+        let attribute = table.required("attribute")?.read(non_empty)?;
+        if !path.starts_with('/') {
+            table.report(format!("path `{path}` must start with `/`"));
+        }
+        let variable = self.definitions.variables.len();
+        self.definitions.pages.push((variable, path, attribute));
+        Some(Source::Discovered)
+    }
+
+    /// Returns the requests for the pages of `discover`. The scope is that after the setup.
+    pub(super) fn discoveries(&mut self) -> Vec<Discovery> {
+        let pages = std::mem::take(&mut self.definitions.pages);
+        let after_setup = self.scope.clone();
+        let is_after_setup = !pages.iter().any(|page| after_setup.known.contains(&page.0));
+        let discovery = |(variable, path, attribute): (usize, String, String)| {
+            if !is_after_setup {
+                self.scope = Default::default();
+            }
+            let mut step = Step {
+                label: format!("the request for `{}`", self.definitions.variables[variable].name),
+                path: Template::literal(&path, Place::Path),
+                ..Step::default()
+            };
+            self.complete(&mut step, None);
+            self.scope = after_setup.clone();
+            Discovery {
+                variable,
+                attribute,
+                path,
+                step,
+                is_after_setup,
+            }
+        };
+        pages.into_iter().map(discovery).collect()
+    }
+
+    /// Defines a variable for each column of a CSV file.
+    fn columns(&mut self, name: &str, at: &Item<'_, '_>, definition: usize) -> Option<()> {
+        let file = at.read(non_empty)?;
+        let text = self.input(at, &format!("`{file}`"), |inputs| inputs.text(&file))?;
+        let table = csv::parse(&text).map_err(|problem| at.report(format!("`{file}`, {problem}")));
+        let table = table.ok()?;
+        for (column, values) in table.columns {
+            let source = Source::Values(values.into_iter().map(Value::text).collect());
+            self.definitions
+                .add(&format!("{name}.{column}"), source, definition);
+        }
+        self.definitions.files.insert(definition, (file, table.lines));
+        Some(())
+    }
+
+    fn environment(&self, name: &str, at: &Item<'_, '_>) -> Option<Source> {
+        let what = format!("the environment variable `{name}`");
+        let value = self.input(at, &what, |inputs| inputs.environment(name))?;
+        Some(Source::Values([Value::text(value)].into()))
+    }
+
+    /// Reads a file or an environment variable, if the scenario may do that.
+    pub(super) fn input<T>(
+        &self,
+        at: &Item<'_, '_>,
+        what: &str,
+        read: impl FnOnce(&dyn Inputs) -> Result<T, String>,
+    ) -> Option<T> {
+        let refused =
+            || Err("only a scenario file that is given to `cleave load --scenario` may do that".to_owned());
+        let result = self.inputs.map_or_else(refused, read);
+        result
+            .map_err(|reason| self.report(at.line(), format!("cannot read {what}: {reason}")))
+            .ok()
+    }
+
+    /// Returns the variable for a capture of this name.
+    pub(super) fn capture_into(&mut self, name: &str, at: &Item<'_, '_>) -> usize {
+        let known = self.definitions.indexes.get(name).copied();
+        let variable = known.unwrap_or_else(|| self.definitions.add(name, Source::Captured, 0));
+        if !self.definitions.is_captured(variable) {
+            at.report(format!(
+                "`{name}` is already a variable; choose another name for the capture"
+            ));
+        }
+        self.definitions.captured.insert(variable);
+        variable
+    }
+
+    /// Returns true if a variable can be used in the next step.
+    pub(super) fn is_available(&self, variable: usize) -> bool {
+        !self.definitions.is_captured(variable) || self.scope.known.contains(&variable)
+    }
+
+    /// Reports the names in the headers of all steps that are neither defined nor captured.
+    pub(super) fn report_uncaptured(&self, mut names: BTreeMap<usize, usize>) {
+        names.retain(|variable, _| !self.definitions.captured.contains(variable));
+        for (variable, line) in names {
+            let name = &self.definitions.variables[variable].name;
+            self.report(line, self.definitions.unknown(name));
+        }
+    }
+
+    /// Appends a text with variables to a template.
+    pub(super) fn append(&mut self, out: &mut Template, text: &str, place: Place, at: &Item<'_, '_>) {
+        let pieces = template::split(text).map_err(|reason| at.report(reason));
+        for piece in pieces.unwrap_or_default() {
+            match piece {
+                Piece::Text(text) => out.push_text(&text, place),
+                Piece::Variable(name) if place == Place::Path && out.is_empty() => {
+                    self.append_variable(out, name, Place::Address, at);
+                }
+                Piece::Variable(name) => self.append_variable(out, name, place, at),
+            }
+        }
+    }
+
+    pub(super) fn append_variable(
+        &mut self,
+        out: &mut Template,
+        name: &str,
+        place: Place,
+        at: &Item<'_, '_>,
+    ) {
+        match self.find(name, at) {
+            Ok(Some(variable)) => {
+                self.check_values(variable, place, at);
+                out.push_variable(variable, place);
+            }
+            Ok(None) => {}
+            Err(reason) => at.report(reason),
+        }
+    }
+
+    /// Returns the variable of a name, or `None` if its problem is already reported.
+    fn find(&mut self, name: &str, at: &Item<'_, '_>) -> Result<Option<usize>, String> {
+        if let Some(variable) = self.definitions.indexes.get(name).copied() {
+            return if self.is_available(variable) || self.uncaptured.is_some() {
+                Ok(Some(variable))
+            } else {
+                Err(format!(
+                    "`{{{name}}}` has no value yet; capture it in `setup` or in an earlier step of the same operation"
+                ))
+            };
+        }
+        let table = name.split_once('.').map_or(name, |(table, _)| table);
+        if [name, table]
+            .iter()
+            .any(|name| self.definitions.invalid.contains(*name))
+        {
+            return Ok(None);
+        }
+        if let Some(environment) = name.strip_prefix(ENVIRONMENT) {
+            let source = self.environment(environment, at);
+            return Ok(source.map(|source| self.definitions.add(name, source, 0)));
+        }
+        if name.ends_with(":number") || name.ends_with(":string") {
+            return Err(format!(
+                "`{{{name}}}` has a type, so it must be a whole string in `json` or `check`"
+            ));
+        }
+        let uncaptured = self
+            .uncaptured
+            .as_mut()
+            .ok_or_else(|| self.definitions.unknown(name))?;
+        let variable = self.definitions.add(name, Source::Captured, 0);
+        uncaptured.insert(variable, at.line());
+        Ok(Some(variable))
+    }
+
+    /// Reports the first value of a list that does not fit a place.
+    fn check_values(&mut self, variable: usize, place: Place, at: &Item<'_, '_>) {
+        let can_fail = matches!(place, Place::Address | Place::Header | Place::JsonNumber);
+        if !can_fail || self.definitions.checked.contains(&(variable, place)) {
+            return;
+        }
+        self.definitions.checked.push((variable, place));
+        let Variable {
+            name,
+            source,
+            definition,
+        } = &self.definitions.variables[variable];
+        let Source::Values(values) = source else { return };
+        let mut reasons = values
+            .iter()
+            .map(|value| template::encode(value, place, &mut Vec::new()));
+        let Some((index, reason)) = (0..)
+            .zip(&mut reasons)
+            .find_map(|(index, fit)| Some((index, fit.err()?)))
+        else {
+            return;
+        };
+        let file = self
+            .definitions
+            .files
+            .get(definition)
+            .filter(|_| name.contains('.'));
+        let line =
+            file.and_then(|(file, lines)| Some(format!("`{file}`, line {}: ", lines.get::<usize>(index)?)));
+        let line = line.unwrap_or_default();
+        at.report(format!("{line}a value of `{name}` {reason}; correct it"));
+    }
+}
+
+fn values(item: &Item<'_, '_>) -> Option<Source> {
+    let list = item.list("an array")?;
+    if list.is_empty() {
+        item.report("has no values; list at least one");
+    }
+    Some(Source::Values(
+        list.iter().filter_map(|item| item.read(scalar)).collect(),
+    ))
+}
+
+fn generated(key: &str, value: &DeValue<'_>) -> Result<Source, InvalidValue> {
+    let json = json(value)?;
+    let (source, expected) = match key {
+        "counter" => {
+            let first = json.as_u64().map(|first| Source::Counter(Arc::new(first.into())));
+            (first, "the first number, such as `1`")
+        }
+        "random" => {
+            let range = serde_json::from_value(json)
+                .ok()
+                .filter(|(low, high)| low <= high);
+            let range = range.map(|(low, high)| Source::Random(low..=high));
+            (
+                range,
+                "the lowest and the highest whole number, such as `[1, 10]`",
+            )
+        }
+        _ => ((json == true).then_some(Source::Uuid), "`true`"),
+    };
+    source.ok_or_else(|| format!("expected {expected}").into())
+}

@@ -1,0 +1,374 @@
+//! Finds the secret values of a scenario, and replaces them in everything that is stored.
+//!
+//! A value is secret if its name says so (`password`, `api_key`), or its place: a header that is not known to be
+//! harmless, a text body, or anything that the setup sends. A variable is secret if it is used in such a place. Files
+//! and environment variables are never stored. A value that is hidden needlessly costs only a `--scenario` for a repeat.
+
+use std::collections::BTreeSet;
+use std::hash::{BuildHasher, RandomState};
+use std::sync::LazyLock;
+
+use regex::{Captures, Regex};
+use toml::{Table, Value};
+
+use crate::scenario;
+use crate::scenario::{Piece, Scenario, split};
+
+/// Replaces a secret value.
+const REDACTED: &str = "[redacted]";
+
+/// Words in the names of secret values.
+const SECRET_WORDS: [&str; 28] = [
+    "apikey",
+    "auth",
+    "authorization",
+    "bearer",
+    "cookie",
+    "cookies",
+    "credential",
+    "credentials",
+    "csrf",
+    "jwt",
+    "key",
+    "otp",
+    "pass",
+    "passcode",
+    "passphrase",
+    "passwd",
+    "password",
+    "passwords",
+    "pin",
+    "pw",
+    "pwd",
+    "secret",
+    "secrets",
+    "sessionid",
+    "signature",
+    "token",
+    "tokens",
+    "xsrf",
+];
+
+/// Beginnings of the names of headers without secrets.
+const HARMLESS_HEADERS: [&str; 10] = [
+    "accept",
+    "cache-control",
+    "content-",
+    "host",
+    "if-",
+    "origin",
+    "prefer",
+    "range",
+    "user-agent",
+    "x-requested-with",
+];
+
+/// A scenario without secret values.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct RedactedScenario {
+    /// The scenario, without comments.
+    pub toml: String,
+    /// Names of the replaced values, and of the files and environment variables that it reads.
+    pub names: Vec<String>,
+}
+
+/// Replaces the secret values of a scenario. Text that is not TOML becomes empty.
+pub fn redact(scenario: &str) -> RedactedScenario {
+    let (table, found) = Found::search(scenario);
+    RedactedScenario {
+        toml: toml::to_string(&table).unwrap_or_default(),
+        names: found.names.into_iter().collect(),
+    }
+}
+
+/// Returns true if a stored scenario equals a file, except for the values that were replaced.
+pub fn is_original(file: &str, stored: &str) -> bool {
+    fn matches(file: &Value, stored: &Value) -> bool {
+        match (file, stored) {
+            (Value::Table(file), Value::Table(stored)) => {
+                file.keys().eq(stored.keys())
+                    && file.values().zip(stored.values()).all(|(a, b)| matches(a, b))
+            }
+            (Value::Array(file), Value::Array(stored)) => {
+                file.len() == stored.len() && file.iter().zip(stored).all(|(a, b)| matches(a, b))
+            }
+            (_, Value::String(stored)) if stored == REDACTED => true,
+            (Value::String(file), Value::String(stored)) if stored.contains(REDACTED) => {
+                let known: Vec<String> = stored.split(REDACTED).map(regex::escape).collect();
+                Regex::new(&format!("^{}$", known.join("[^&]*"))).is_ok_and(|known| known.is_match(file))
+            }
+            _ => file == stored,
+        }
+    }
+    let [file, stored] = [file, stored].map(|text| Value::Table(text.parse().unwrap_or_default()));
+    matches(&file, &stored)
+}
+
+/// The secrets that were found in a scenario.
+#[derive(Debug, Default)]
+struct Found {
+    /// As in [`RedactedScenario::names`].
+    names: BTreeSet<String>,
+    /// Names of secret variables.
+    variables: BTreeSet<String>,
+    /// The replaced literal text.
+    literals: BTreeSet<String>,
+}
+
+impl Found {
+    /// Returns the scenario without its secrets, and these.
+    fn search(scenario: &str) -> (Table, Self) {
+        let (mut root, mut found) = (scenario.parse::<Table>().unwrap_or_default(), Self::default());
+        found.step(&mut root, false);
+        found.input(root.get("proto"));
+        tables(root.get_mut("setup")).for_each(|step| found.step(step, true));
+        for operation in tables(root.get_mut("operations")) {
+            tables(operation.get_mut("steps")).for_each(|step| found.step(step, false));
+        }
+        for (name, definition) in entries(root.get_mut("variables")) {
+            found.variable(name, definition);
+        }
+        (root, found)
+    }
+
+    fn step(&mut self, step: &mut Table, is_setup: bool) {
+        for (key, value) in step.iter_mut() {
+            match (key.as_str(), value) {
+                ("path", Value::String(path)) => self.query(path, is_setup),
+                ("headers", headers) => {
+                    for (name, value) in entries(Some(headers)) {
+                        let lower = name.to_ascii_lowercase();
+                        self.value(
+                            name,
+                            value,
+                            !HARMLESS_HEADERS.iter().any(|start| lower.starts_with(start)),
+                        );
+                    }
+                }
+                ("capture", captures) if is_setup => {
+                    self.variables
+                        .extend(entries(Some(captures)).map(|(name, _)| name.clone()));
+                }
+                ("body", Value::Table(body)) => self.input(body.get("file")),
+                ("body", body) => self.value(key, body, true),
+                ("multipart", fields) => {
+                    for (name, field) in entries(Some(fields)) {
+                        tables(Some(field)).for_each(|upload| self.input(upload.get("file")));
+                        self.value(name, field, is_setup);
+                    }
+                }
+                ("json" | "form" | "check" | "contains", value) => self.value(key, value, is_setup),
+                _ => {}
+            }
+        }
+    }
+
+    fn variable(&mut self, name: &str, definition: &mut Value) {
+        if definition.is_str() || definition.get("secret").is_some() || is_secret_name(name) {
+            self.variables.insert(name.to_owned());
+        }
+        self.input(definition.get("csv").or(Some(definition)));
+        if let Some(Value::String(path)) = definition
+            .get_mut("discover")
+            .and_then(|page| page.get_mut("path"))
+        {
+            self.query(path, false);
+        }
+        let values = definition.get_mut("values").and_then(Value::as_array_mut);
+        for value in values.into_iter().flatten() {
+            if self.variables.contains(name) || value.as_str().is_some_and(has_secret) {
+                self.variables.insert(name.to_owned());
+                self.names.insert(name.to_owned());
+                *value = REDACTED.into();
+            }
+        }
+    }
+
+    /// Notes the name of a file or an environment variable.
+    fn input(&mut self, name: Option<&Value>) {
+        self.names.extend(name.and_then(Value::as_str).map(str::to_owned));
+    }
+
+    /// Replaces the secrets in a value. `is_secret` is true if all of it is secret, whatever its name.
+    fn value(&mut self, name: &str, value: &mut Value, is_secret: bool) {
+        let is_secret = is_secret || is_secret_name(name);
+        match value {
+            Value::Table(table) => table
+                .iter_mut()
+                .for_each(|(name, value)| self.value(name, value, is_secret)),
+            Value::Array(values) => values
+                .iter_mut()
+                .for_each(|value| self.value(name, value, is_secret)),
+            Value::String(text) if is_secret || has_secret(text) => self.secret_text(name, text),
+            Value::String(text) => self.environment(text),
+            _ if is_secret => {
+                self.names.insert(name.to_owned());
+                self.literals
+                    .insert(std::mem::replace(value, REDACTED.into()).to_string());
+            }
+            _ => {}
+        }
+    }
+
+    /// Makes the variables of a text secret, and replaces it unless it has nothing else.
+    fn secret_text(&mut self, name: &str, text: &mut String) {
+        self.environment(text);
+        self.variables.extend(variable_names(text));
+        let pieces = split(text).unwrap_or_else(|_| vec![Piece::Text(text.clone())]);
+        let literal = |piece| match piece {
+            Piece::Text(text) => Some(
+                text.trim_start_matches("Bearer ")
+                    .trim_start_matches("Basic ")
+                    .to_owned(),
+            ),
+            // These are the braces of JSON text.
+            Piece::Variable(name) => name.contains('"').then(|| name.to_owned()),
+        };
+        let literals: Vec<String> = pieces
+            .into_iter()
+            .filter_map(literal)
+            .filter(|text| !text.is_empty())
+            .collect();
+        if !literals.is_empty() {
+            self.literals.extend(literals);
+            self.names.insert(name.to_owned());
+            REDACTED.clone_into(text);
+        }
+    }
+
+    /// Notes the environment variables of a text.
+    fn environment(&mut self, text: &str) {
+        for name in variable_names(text).filter(|name| name.starts_with("env:")) {
+            self.names.insert(name.clone());
+            self.variables.insert(name);
+        }
+    }
+
+    /// Replaces secret parameters in the query of a path. `is_secret` is true if all of them are secret.
+    fn query(&mut self, text: &mut String, is_secret: bool) {
+        self.environment(text);
+        let Some((path, query)) = text.split_once('?') else {
+            return;
+        };
+        let parameters = query.split('&').map(|parameter| match parameter.split_once('=') {
+            Some((name, value)) if is_secret || is_secret_name(name) || has_secret(value) => {
+                let mut value = value.to_owned();
+                self.secret_text(name, &mut value);
+                format!("{name}={value}")
+            }
+            _ => parameter.to_owned(),
+        });
+        let parameters: Vec<String> = parameters.collect();
+        *text = format!("{path}?{}", parameters.join("&"));
+    }
+}
+
+/// Hides the secrets of a scenario in responses and paths that a report quotes.
+#[derive(Debug)]
+pub struct Secrets {
+    found: Found,
+    /// Indexes of the secret variables.
+    variables: Vec<usize>,
+}
+
+impl Secrets {
+    pub fn of(scenario: &Scenario) -> Self {
+        let (_, found) = Found::search(&scenario.source);
+        let is_secret = |index: &usize| {
+            let name = scenario.variables[*index].name.as_str();
+            let table = name.split_once('.').map_or(name, |(table, _)| table);
+            is_secret_name(name) || found.variables.contains(name) || found.variables.contains(table)
+        };
+        let variables = (0..scenario.variables.len()).filter(is_secret).collect();
+        Self { found, variables }
+    }
+
+    pub fn has_variable(&self, index: usize) -> bool {
+        self.variables.contains(&index)
+    }
+
+    pub fn hide_in_path(&self, path: &str) -> String {
+        let mut path = path.to_owned();
+        Found::default().query(&mut path, false);
+        self.hide(&path, &[])
+    }
+
+    /// Hides the secret values of a user, and long values with a secret name. Different ones of the latter stay
+    /// different, so that responses can still be compared.
+    pub fn hide(&self, text: &str, values: &[scenario::Value]) -> String {
+        static NAMED: LazyLock<Regex> = LazyLock::new(|| {
+            Regex::new(r#"([A-Za-z0-9_-]+)("? ?[:=] ?"?)([A-Za-z0-9_.+/=%-]{16,})"#)
+                .expect("the expression is valid")
+        });
+        static SALT: LazyLock<RandomState> = LazyLock::new(RandomState::new);
+        let current = self
+            .variables
+            .iter()
+            .filter_map(|index| Some(&values.get(*index)?.text));
+        let secrets = current.chain(&self.found.literals).map(String::as_str);
+        let text = common::secrets::Secrets::new(secrets).replace(text, REDACTED);
+        let hide = |named: &Captures<'_>| {
+            if is_secret_name(&named[1]) {
+                format!(
+                    "{}{}[redacted{:08x}]",
+                    &named[1],
+                    &named[2],
+                    SALT.hash_one(&named[3]) as u32
+                )
+            } else {
+                named[0].to_owned()
+            }
+        };
+        NAMED.replace_all(&text, hide).into_owned()
+    }
+}
+
+/// Returns a table, or the tables of an array.
+fn tables(value: Option<&mut Value>) -> impl Iterator<Item = &mut Table> {
+    let values = value.map(|value| match value {
+        Value::Array(values) => values.as_mut_slice(),
+        value => std::slice::from_mut(value),
+    });
+    values.into_iter().flatten().filter_map(Value::as_table_mut)
+}
+
+fn entries(value: Option<&mut Value>) -> impl Iterator<Item = (&String, &mut Value)> {
+    tables(value).flat_map(Table::iter_mut)
+}
+
+/// Returns the names of the variables in a text, also in JSON text.
+fn variable_names(text: &str) -> impl Iterator<Item = String> {
+    let names = text
+        .split('{')
+        .skip(1)
+        .filter_map(|rest| Some(rest.split_once('}')?.0));
+    let names = names.filter(|name| !name.contains('"'));
+    names.map(|name| {
+        name.trim_end_matches(":number")
+            .trim_end_matches(":string")
+            .to_owned()
+    })
+}
+
+/// Returns true if a text has a JSON Web Token, or names and values of its own of which one may be secret.
+pub(crate) fn has_secret(text: &str) -> bool {
+    text.contains("eyJ") || (text.contains([':', '=']) && is_secret_name(text))
+}
+
+/// Returns true if one of the words of a name says that its value is secret: `X-API-Key`, `accessToken`, `csrf_token`.
+pub(crate) fn is_secret_name(name: &str) -> bool {
+    let mut words = vec![String::new()];
+    let mut was_lowercase = false;
+    for char in name.chars() {
+        if !char.is_alphanumeric() || (char.is_uppercase() && was_lowercase) {
+            words.push(String::new());
+        }
+        was_lowercase = char.is_lowercase();
+        let current = words.last_mut().expect("there is always a word");
+        current.extend(char.to_lowercase().filter(|char| char.is_alphanumeric()));
+    }
+    words.iter().any(|word| SECRET_WORDS.contains(&word.as_str()))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,335 @@
+//! `Advice`: ranks the boundaries between the handlers of a node, and proposes a placement for a number of processes.
+//!
+//! Each candidate gets the same estimate as a single prediction. Handlers that cannot be separated form one unit.
+//! Handlers without a stored call stay at home, because nothing is known about their cost.
+
+mod partition;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use anyhow::bail;
+use load::format::plural;
+use load::node::api::Api;
+use load::statistics::statements::SharedTable;
+use load_generator::progress::{Event, Sink};
+use load_generator::stop::Stop;
+use protocol::api::placement::{Mode, Placement};
+use protocol::api::predictions::{
+    CommonTable, LatencyQuantiles, PredictedOperation, Prediction, PredictionRequest, RankedBoundary,
+};
+use protocol::{HandlerName, NodeName, Transport};
+
+use super::boundaries::{P99_VALUES_MIN, SpanSet, precise};
+use super::estimate::{Estimate, Input};
+use super::report::{Quantiles, Row};
+use super::request::Request;
+use super::source::Source;
+use super::traces::Stored;
+use super::{Places, Predict, REQUESTS_MIN, Traffic, notes, too_few};
+
+/// What to advise on.
+#[derive(Debug, Clone)]
+pub struct Advice {
+    /// The node and its current placement. The target is the current placement too.
+    pub predict: Predict,
+    /// Maximum age of the stored requests.
+    pub age_max: Duration,
+    /// Pairs of handlers whose calls cannot leave the process.
+    pub bound: Vec<[HandlerName; 2]>,
+    /// Number of processes of the proposal, including home.
+    pub processes: Option<usize>,
+}
+
+/// The stored requests, and the handlers that they call.
+struct Advisor<'a> {
+    input: Input<'a>,
+    /// Handlers that must share a process, if a stored request calls one of them.
+    units: Vec<BTreeSet<&'a HandlerName>>,
+}
+
+/// Ranks the boundaries from stored requests. Changes and sends nothing.
+pub async fn advise(advice: &Advice, stop: &Stop, sink: &Sink) -> anyhow::Result<Prediction> {
+    let predict = &advice.predict;
+    let mut source = Source::new(predict, Api::new(&predict.options.server), stop, sink);
+    let (mut stored, usage) = source.stored(advice.age_max).await?;
+    if stop.is_stopped() {
+        bail!("stopped before the prediction");
+    }
+    if stored.requests.len() < REQUESTS_MIN {
+        bail!(
+            "{}",
+            too_few(&stored, Traffic::Stored(advice.age_max)).replace(", or add `--run`", "")
+        );
+    }
+    let costs = source.costs(&stored.requests).await?;
+    sink(&Event::Phase("replaying the requests".to_owned()));
+    let input = Input {
+        requests: &stored.requests,
+        current: &predict.current,
+        target: &predict.current,
+        costs: &costs,
+        usage,
+        seed: predict.options.seed,
+    };
+    let advisor = Advisor::new(input, &advice.bound);
+    let mut prediction = without_latencies(&stored, predict.options.seed)?;
+    let mut transports = BTreeSet::new();
+    prediction.merges = advisor.rank(advisor.merges(), &mut transports);
+    prediction.splits = advisor.rank(advisor.splits(), &mut transports);
+    let proposal = advice.processes.map(|processes| advisor.propose(processes));
+    let (proposal, is_best) = proposal.transpose()?.unzip();
+    let target = proposal.as_ref().unwrap_or(&predict.current);
+    let mut estimate = advisor.estimate(target);
+    estimate.transports.extend(transports);
+    prediction.notes = notes(&stored, &estimate, &costs, target);
+    prediction.notes.extend(advisor.notes(is_best != Some(false)));
+    prediction.total = operation(&estimate.total, proposal.is_some());
+    let operations = estimate.operations.iter();
+    prediction.operations = operations.map(|row| operation(row, proposal.is_some())).collect();
+    // `cleave place` keeps the replicas and the settings of edges if a file has none.
+    prediction.placement = proposal.as_ref().map(|target| Placement {
+        replicas: BTreeMap::new(),
+        edges: BTreeMap::new(),
+        ..target.placement.clone()
+    });
+    prediction.headline = headline(&prediction, target);
+    let sides = proposal.unwrap_or_else(|| advisor.with_groups(advisor.units.clone()));
+    stored.statements.move_handlers(&sides.nodes);
+    let tables = stored.statements.shared_tables();
+    prediction.shared_tables = tables.into_iter().map(common_table).collect();
+    Ok(prediction)
+}
+
+/// Returns edges, loops, cycles and gaps, as for any traces. Latencies need the stages of the calls.
+fn without_latencies(stored: &Stored, seed: u64) -> anyhow::Result<Prediction> {
+    let request = PredictionRequest {
+        seed,
+        ..PredictionRequest::default()
+    };
+    let mut spans = SpanSet::new(&request)?;
+    spans.add(&stored.spans);
+    Ok(Prediction {
+        request,
+        no_number: None,
+        call_cost: None,
+        modules: Vec::new(),
+        attributes: Vec::new(),
+        ..spans.predict()?
+    })
+}
+
+impl<'a> Advisor<'a> {
+    fn new(input: Input<'a>, bound: &'a [[HandlerName; 2]]) -> Self {
+        let mut units = Vec::from_iter(
+            input
+                .current
+                .nodes
+                .keys()
+                .map(|handler| BTreeSet::from([handler])),
+        );
+        for pair in bound {
+            let joined = units.extract_if(.., |unit| pair.iter().any(|handler| unit.contains(handler)));
+            let joined = joined.flatten().collect();
+            units.push(joined);
+        }
+        let calls = input.requests.iter().flat_map(Request::calls_with_messages);
+        let called: BTreeSet<&HandlerName> =
+            calls.flat_map(|call| [&call.edge.caller, &call.callee]).collect();
+        units.retain(|unit| !unit.is_disjoint(&called));
+        units.sort_unstable();
+        Self { input, units }
+    }
+
+    fn estimate(&self, target: &Places) -> Estimate {
+        Input { target, ..self.input }.estimate()
+    }
+
+    /// Returns the current placement with some handlers on another node.
+    fn moved(&self, handlers: &BTreeSet<&HandlerName>, node: &NodeName) -> Places {
+        let mut places = self.input.current.clone();
+        places
+            .nodes
+            .extend(handlers.iter().map(|handler| ((*handler).clone(), node.clone())));
+        places
+    }
+
+    /// Returns the placement with a process for each group, and all other handlers at home.
+    fn with_groups(&self, groups: Vec<BTreeSet<&HandlerName>>) -> Places {
+        let mut places = self.moved(&self.input.current.nodes.keys().collect(), &NodeName::home());
+        for (index, group) in groups.iter().enumerate() {
+            places
+                .nodes
+                .extend(group.iter().map(|handler| ((*handler).clone(), new_node(index))));
+        }
+        places.placement.mode = if groups.is_empty() { Mode::Together } else { Mode::Groups };
+        places.placement.groups = groups
+            .into_iter()
+            .map(|group| group.into_iter().cloned().collect())
+            .collect();
+        places
+    }
+
+    fn handlers_on(&self, node: &NodeName) -> BTreeSet<&'a HandlerName> {
+        let handlers = self.input.current.nodes.iter();
+        handlers
+            .filter(|(_, other)| *other == node)
+            .map(|(handler, _)| handler)
+            .collect()
+    }
+
+    /// Returns each unit that shares its process, in a process of its own.
+    fn splits(&self) -> Vec<(Vec<String>, Places)> {
+        let is_alone = |unit: &BTreeSet<&HandlerName>| {
+            let mut nodes = unit.iter().map(|handler| &self.input.current.nodes[*handler]);
+            nodes.any(|node| *node != NodeName::home() && self.handlers_on(node) == *unit)
+        };
+        let units = self.units.iter().filter(|unit| !is_alone(unit));
+        units
+            .map(|unit| {
+                (
+                    unit.iter().map(ToString::to_string).collect(),
+                    self.moved(unit, &new_node(0)),
+                )
+            })
+            .collect()
+    }
+
+    /// Returns each pair of processes that call each other, as one process.
+    fn merges(&self) -> Vec<(Vec<String>, Places)> {
+        let calls = self.input.requests.iter().flat_map(Request::calls_with_messages);
+        let pairs = calls
+            .map(|call| self.input.current.nodes_of(call))
+            .filter(|[caller, callee]| caller != callee);
+        let home_first = |mut pair: [NodeName; 2]| {
+            pair.sort_by_key(|node| (*node != NodeName::home(), node.clone()));
+            pair
+        };
+        let merge = |pair: [NodeName; 2]| {
+            let target = self.moved(&self.handlers_on(&pair[1]), &pair[0]);
+            (pair.iter().map(ToString::to_string).collect(), target)
+        };
+        BTreeSet::from_iter(pairs.map(home_first))
+            .into_iter()
+            .map(merge)
+            .collect()
+    }
+
+    /// Estimates each candidate. Adds the transports whose costs are used.
+    fn rank(
+        &self,
+        candidates: Vec<(Vec<String>, Places)>,
+        transports: &mut BTreeSet<Transport>,
+    ) -> Vec<RankedBoundary> {
+        let mut rows = Vec::new();
+        for (names, target) in candidates {
+            let estimate = self.estimate(&target);
+            rows.push(self.row(names, &target, &estimate));
+            transports.extend(estimate.transports);
+        }
+        rows.sort_by_key(|row| row.mean_change_ns);
+        rows
+    }
+
+    fn row(&self, names: Vec<String>, target: &Places, estimate: &Estimate) -> RankedBoundary {
+        let calls = self.input.requests.iter().flat_map(Request::calls_with_messages);
+        let changed =
+            calls.filter(|call| self.input.current.route(call).is_remote() != target.route(call).is_remote());
+        RankedBoundary {
+            names,
+            calls_per_request: changed.count() as f64 / self.input.requests.len() as f64,
+            mean_change_ns: Some(estimate.mean_change_ns.round() as i64),
+            predicted_ns: operation(&estimate.total, true).predicted_ns,
+        }
+    }
+
+    /// Returns the placement with the fewest calls between its processes, and true if the search was complete.
+    fn propose(&self, processes: usize) -> anyhow::Result<(Places, bool)> {
+        // Unit 0 is home itself, with the ingress, the queues and the state.
+        let count = self.units.len() + 1;
+        if !(1..=count).contains(&processes) {
+            bail!(
+                "{processes} processes are impossible: the stored requests call {} that can be separated, so choose 1 to {count}",
+                plural(self.units.len() as u64, "handler or group", "handlers or groups")
+            );
+        }
+        let apart = self.with_groups(self.units.clone());
+        let units: BTreeMap<NodeName, usize> = (1..count).map(|unit| (new_node(unit - 1), unit)).collect();
+        let mut calls = vec![vec![0; count]; count];
+        for call in self.input.requests.iter().flat_map(Request::calls_with_messages) {
+            let [caller, callee] = apart
+                .nodes_of(call)
+                .map(|node| units.get(&node).copied().unwrap_or(0));
+            calls[caller][callee] += 1;
+            calls[callee][caller] += 1;
+        }
+        let (division, is_best) = partition::best(&calls, processes);
+        let mut groups = vec![BTreeSet::new(); processes];
+        for (unit, process) in self.units.iter().zip(&division[1..]) {
+            groups[*process].extend(unit.iter().copied());
+        }
+        groups.remove(0);
+        groups.sort_unstable();
+        Ok((self.with_groups(groups), is_best))
+    }
+
+    fn notes(&self, is_best: bool) -> Vec<String> {
+        let handlers = self.input.current.nodes.keys();
+        let unknown = handlers.filter(|handler| !self.units.iter().any(|unit| unit.contains(handler)));
+        let unknown = Vec::from_iter(unknown.map(HandlerName::as_str)).join(", ");
+        let unknown = (!unknown.is_empty())
+            .then(|| format!("no stored request calls {unknown}, so their cost is unknown"));
+        let partial = (!is_best)
+            .then(|| "there are too many placements to try all, so a better one may exist".to_owned());
+        unknown.into_iter().chain(partial).collect()
+    }
+}
+
+/// Returns a name for a node that does not exist yet.
+fn new_node(index: usize) -> NodeName {
+    NodeName::parse(&format!("proposed-{index}")).expect("a word and a number are a name")
+}
+
+fn operation(row: &Row, is_predicted: bool) -> PredictedOperation {
+    let latency = |Quantiles { p50, p99 }| LatencyQuantiles {
+        p50,
+        p99: (row.count >= P99_VALUES_MIN).then_some(p99),
+    };
+    PredictedOperation {
+        name: row.name.clone(),
+        service: String::new(),
+        count: row.count as u64,
+        affected: row.is_affected,
+        current_ns: Some(latency(row.current)),
+        predicted_ns: (is_predicted && row.count >= REQUESTS_MIN).then(|| latency(row.predicted)),
+    }
+}
+
+fn common_table(shared: SharedTable) -> CommonTable {
+    let users = |writes: bool| {
+        let users = shared.users.iter().filter(|user| user.writes == writes);
+        users.map(|user| user.handler.to_string()).collect()
+    };
+    let (readers, writers) = (users(false), users(true));
+    CommonTable {
+        database: shared.database,
+        table: shared.table,
+        readers,
+        writers,
+    }
+}
+
+fn headline(prediction: &Prediction, target: &Places) -> String {
+    let total = &prediction.total;
+    if let (Some(placement), Some(now), Some(then)) =
+        (&prediction.placement, total.current_ns, total.predicted_ns)
+    {
+        let processes = plural(target.processes() as u64, "process", "processes");
+        let (then, now) = (precise(then.p50), precise(now.p50));
+        return format!(
+            "Best for {processes}: {placement}. A request takes {then} instead of {now} (p50, predicted)."
+        );
+    }
+    super::boundaries::ranking_headline(prediction)
+        .unwrap_or_else(|| "The stored requests call no handler.".to_owned())
+}

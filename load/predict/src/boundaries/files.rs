@@ -1,0 +1,122 @@
+//! Predicts from trace files, which several threads read. A damaged file is named and skipped.
+
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
+
+use anyhow::bail;
+use cleave_core::clock::Clock;
+use cleave_traces::otlp::files::paths;
+use cleave_traces::otlp::{Ingested, SpanConverter};
+use load::format::{count, plural};
+use load_generator::progress::{Event, Sink};
+use parking_lot::Mutex;
+use protocol::api::predictions::{Prediction, PredictionRequest};
+
+use super::span_set::SpanSet;
+
+/// Maximum number of threads. Each holds a part of a file in memory.
+const THREADS_MAX: usize = 4;
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
+
+/// What the threads have read.
+struct Read {
+    spans: SpanSet,
+    count: u64,
+    rejected: u64,
+    /// The reason for a rejected span.
+    rejection: Option<String>,
+    skipped: Vec<String>,
+    reported: Instant,
+}
+
+/// Answers a request from files and folders. The error is a [`super::Refused`] if the request is at fault.
+pub fn predict_files(
+    paths: &[PathBuf],
+    request: &PredictionRequest,
+    sink: &Sink,
+) -> anyhow::Result<Prediction> {
+    let spans = SpanSet::new(request)?;
+    let found = paths::find(paths);
+    let read = Mutex::new(Read {
+        spans,
+        count: 0,
+        rejected: 0,
+        rejection: None,
+        skipped: found.errors.iter().map(ToString::to_string).collect(),
+        reported: Instant::now(),
+    });
+    let (converter, next) = (SpanConverter::new(Clock::system()), AtomicUsize::new(0));
+    let work = || {
+        while let Some(path) = found.files.get(next.fetch_add(1, Ordering::Relaxed)) {
+            let mut used = 0;
+            let result = paths::read_spans(path, &converter, &mut |part| {
+                used += part.spans.len() as u64;
+                read.lock()
+                    .add(&part, [next.load(Ordering::Relaxed), found.files.len()], sink);
+            });
+            if let Err(error) = result {
+                let before =
+                    (used > 0).then(|| format!(" (used before that: {})", plural(used, "span", "spans")));
+                read.lock()
+                    .skipped
+                    .push(format!("{error}{}", before.unwrap_or_default()));
+            }
+        }
+    };
+    let threads = std::thread::available_parallelism().map_or(1, usize::from);
+    std::thread::scope(|scope| {
+        for _ in 1..threads.min(THREADS_MAX).min(found.files.len()) {
+            scope.spawn(work);
+        }
+        work();
+    });
+    let mut read = read.into_inner();
+    read.skipped.sort_unstable();
+    if read.count == 0 {
+        let reason = read.skipped.first().or(read.rejection.as_ref());
+        let reason = reason.map_or(
+            "pass files of OTLP, Jaeger or Zipkin as JSON, or their folders",
+            String::as_str,
+        );
+        bail!(
+            "found no spans in {}: {reason}",
+            plural(found.files.len() as u64, "file", "files")
+        );
+    }
+    sink(&Event::Phase(format!(
+        "replaying {}",
+        plural(read.count, "span", "spans")
+    )));
+    let mut prediction = read.spans.predict()?;
+    prediction.skipped_files = read.skipped;
+    if let Some(reason) = read.rejection {
+        prediction.notes.push(format!(
+            "Left out: {}, because {reason}.",
+            plural(read.rejected, "span", "spans")
+        ));
+    }
+    if found.ignored > 0 {
+        let files = plural(found.ignored as u64, "file", "files");
+        prediction
+            .notes
+            .push(format!("Not read: {files} without the ending of a trace file."));
+    }
+    Ok(prediction)
+}
+
+impl Read {
+    fn add(&mut self, part: &Ingested, [begun, files]: [usize; 2], sink: &Sink) {
+        self.spans.add(&part.spans);
+        self.count += part.spans.len() as u64;
+        self.rejected += part.rejected;
+        self.rejection = self.rejection.take().or_else(|| part.reasons.first().cloned());
+        if self.reported.elapsed() >= PROGRESS_INTERVAL {
+            self.reported = Instant::now();
+            let [begun, files, spans] = [begun.min(files) as u64, files as u64, self.count].map(count);
+            sink(&Event::Phase(format!(
+                "reading file {begun} of {files}: {spans} spans"
+            )));
+        }
+    }
+}

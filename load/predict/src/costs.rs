@@ -1,0 +1,168 @@
+//! Costs of calls over each transport, from stored calls or from the server's estimate.
+//!
+//! A replay draws calls to processes that had been idle for about as long. It takes consecutive ones, because a busy
+//! moment slows down all calls of a request. With only an estimate, all calls cost the same, so the predicted tail is
+//! too short.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use load_model::schedule::splitmix64;
+use protocol::Transport;
+use protocol::api::edge_costs::EdgeCosts;
+use serde::Serialize;
+
+use super::idle::{IdleClass, classify};
+use super::request::Request;
+
+/// Minimum number of stored calls over a transport. Fewer are not representative.
+const CALLS_MIN: usize = 30;
+/// Minimum number of stored calls after similar pauses. With fewer, those after other pauses are used.
+const CLASS_CALLS_MIN: usize = 10;
+
+/// Source of a cost.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Basis {
+    /// Stored calls over the same transport on this machine.
+    Calls,
+    /// The server's estimate from few calls or its built-in benchmark, because not enough calls are stored.
+    Estimate,
+}
+
+/// Costs of calls over one transport.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TransportCosts {
+    pub basis: Basis,
+    /// Time that each call travelled, in ns.
+    calls: CallTimes,
+}
+
+/// Times of calls by [`IdleClass`], in the order of the calls.
+type CallTimes = [Vec<u64>; IdleClass::COUNT];
+
+/// Costs of calls by transport.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct Costs {
+    by_transport: BTreeMap<Transport, TransportCosts>,
+}
+
+impl Costs {
+    /// Collects the costs of stored requests. Each source has those of one placement, and the most similar one comes
+    /// first. `estimates` has the costs of transports without enough calls.
+    pub fn new(sources: &[&[Request]], estimates: &EdgeCosts) -> Self {
+        let mut stored: BTreeMap<Transport, CallTimes> = BTreeMap::new();
+        for requests in sources {
+            for (transport, found) in call_times(requests) {
+                let known = stored.entry(transport).or_default();
+                for (known, found) in known.iter_mut().zip(found) {
+                    if known.len() < CLASS_CALLS_MIN {
+                        known.extend(found);
+                    }
+                }
+            }
+        }
+        let mut by_transport = estimated_costs(estimates);
+        for (transport, calls) in stored {
+            let costs = TransportCosts {
+                basis: Basis::Calls,
+                calls,
+            };
+            if costs.count() >= CALLS_MIN {
+                by_transport.insert(transport, costs);
+            }
+        }
+        Self { by_transport }
+    }
+
+    /// Returns the costs of calls over a transport.
+    pub fn over(&self, transport: Transport) -> Option<&TransportCosts> {
+        self.by_transport.get(&transport)
+    }
+}
+
+impl TransportCosts {
+    /// Returns the cost of a call in ns. `draw` selects the first call of a request, `index` counts its calls.
+    pub fn draw(&self, idle: IdleClass, draw: u64, index: usize) -> u64 {
+        let calls = self.similar(idle);
+        // The same share of each class, so that its calls belong to about the same time.
+        let start = (u128::from(splitmix64(draw, 0)) * calls.len() as u128) >> 64;
+        calls
+            .get((start as usize + index) % calls.len().max(1))
+            .copied()
+            .unwrap_or_default()
+    }
+
+    /// Returns true if enough calls to processes are stored that had been idle for at least about as long.
+    pub fn covers(&self, idle: IdleClass) -> bool {
+        let calls = self.calls[idle.index()..].iter();
+        calls.map(Vec::len).sum::<usize>() >= CLASS_CALLS_MIN
+    }
+
+    /// Returns the calls after the most similar pauses of which there are enough.
+    fn similar(&self, idle: IdleClass) -> &[u64] {
+        let classes = self.calls.iter().enumerate();
+        let nearest = classes
+            .filter(|(_, calls)| !calls.is_empty())
+            .min_by_key(|(index, calls)| {
+                let is_rare = calls.len() < CLASS_CALLS_MIN;
+                (is_rare, index.abs_diff(idle.index()), Reverse(*index))
+            });
+        match nearest {
+            Some((_, calls)) => calls,
+            None => &[],
+        }
+    }
+
+    /// Returns the number of calls.
+    pub fn count(&self) -> usize {
+        self.calls.iter().map(Vec::len).sum()
+    }
+
+    /// Returns the median time on the way to the callee and back, in ns.
+    pub fn round_trip_p50_ns(&self) -> u64 {
+        median(self.calls.concat())
+    }
+}
+
+/// Returns the times of the calls of one placement.
+fn call_times(requests: &[Request]) -> BTreeMap<Transport, CallTimes> {
+    let classes = classify(requests, |call| call.nodes.clone());
+    let mut times: BTreeMap<Transport, CallTimes> = BTreeMap::new();
+    let calls = requests
+        .iter()
+        .zip(&classes)
+        .flat_map(|(request, classes)| request.calls().zip(classes));
+    for (call, idle) in calls.filter(|(call, _)| call.transport != Transport::Queue) {
+        times.entry(call.transport).or_default()[idle.index()].push(call.round_trip_ns);
+    }
+    times
+}
+
+/// Returns the server's estimate for each transport. It includes the time to copy arguments and results, so that of the
+/// cheapest edge is closest to the transport's own cost.
+fn estimated_costs(costs: &EdgeCosts) -> BTreeMap<Transport, TransportCosts> {
+    let mut cheapest: BTreeMap<Transport, u64> = BTreeMap::new();
+    for estimate in costs.edges.iter().flat_map(|edge| &edge.transport_costs) {
+        let cost = cheapest.entry(estimate.transport.transport()).or_insert(u64::MAX);
+        *cost = estimate.overhead_ns.min(*cost);
+    }
+    let costs = |round_trip_ns| {
+        let mut calls = CallTimes::default();
+        calls[IdleClass::IN_USE.index()].push(round_trip_ns);
+        TransportCosts {
+            basis: Basis::Estimate,
+            calls,
+        }
+    };
+    cheapest
+        .into_iter()
+        .map(|(transport, ns)| (transport, costs(ns)))
+        .collect()
+}
+
+/// Returns the median, or 0 if there are no values.
+fn median(mut values: Vec<u64>) -> u64 {
+    values.sort_unstable();
+    values.get(values.len() / 2).copied().unwrap_or_default()
+}

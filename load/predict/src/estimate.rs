@@ -1,0 +1,273 @@
+//! Estimates latencies in another placement by replaying stored requests. Pure.
+//!
+//! Each call that travels in another way gets the cost of a stored call over its new transport, to a process that had
+//! been idle for about as long. The higher or lower CPU load slows down or speeds up the work, in busy moments more
+//! than in others.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use common::splitmix64::to_unit_f64;
+use load_model::schedule::splitmix64;
+use protocol::{EdgeName, HandlerName, Transport};
+
+use super::costs::{Basis, Costs, TransportCosts};
+use super::idle::{IdleClass, classify};
+use super::names::OperationNames;
+use super::places::{Places, Route};
+use super::queueing::Usage;
+use super::report::{EdgeRow, Quantiles, Row};
+use super::request::{Call, Replay, Request};
+
+/// Minimum number of replays. With fewer stored requests, each is replayed several times with other costs.
+pub(super) const REPLAYS_MIN: usize = 10_000;
+/// CPU time of a call between processes, relative to the time that it travels. Both processes also work after the answer.
+/// Measured with the demo shop over QUIC, where it was between 0.9 and 1.9.
+const CPU_SHARE: f64 = 1.3;
+
+/// What a prediction depends on.
+#[derive(Debug, Clone, Copy)]
+pub struct Input<'i> {
+    /// Requests in the current placement.
+    pub requests: &'i [Request],
+    /// The current placement.
+    pub current: &'i Places,
+    /// The placement to predict.
+    pub target: &'i Places,
+    /// Costs of calls by transport.
+    pub costs: &'i Costs,
+    /// Use of the machine during the requests. `None` leaves the effect of a higher load out.
+    pub usage: Option<Usage>,
+    /// Seed of the random costs.
+    pub seed: u64,
+}
+
+/// Predicted latencies.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Estimate {
+    pub total: Row,
+    /// Change of the mean duration of all requests, in ns.
+    pub mean_change_ns: f64,
+    /// Requests by name, the most frequent first.
+    pub operations: Vec<Row>,
+    /// Calls by edge, those that change a request most first.
+    pub edges: Vec<EdgeRow>,
+    /// Transports whose costs were used.
+    pub transports: BTreeSet<Transport>,
+    /// Predicted use of the machine.
+    pub usage: Option<Usage>,
+    /// Share of the requests with calls to processes that would be idle for longer than those of the stored calls.
+    pub uncertain: f64,
+}
+
+/// Recorded and predicted durations, in ns.
+#[derive(Debug, Clone, Default)]
+struct Durations {
+    current: Vec<f64>,
+    predicted: Vec<f64>,
+    is_affected: bool,
+}
+
+/// Durations of calls, and their current and predicted route. Several handlers can serve one interface, so an edge is
+/// known by its callee too.
+type Edges<'i> = BTreeMap<(&'i EdgeName, &'i HandlerName), (Durations, Route, Route)>;
+
+/// A call with its routes in both placements.
+struct Change<'i> {
+    call: &'i Call,
+    from: Route,
+    to: Route,
+    /// For how long the callee's process would have been idle.
+    idle: IdleClass,
+    /// Costs over the new transport. `None` if the transport stays the same.
+    costs: Option<&'i TransportCosts>,
+}
+
+impl<'i> Input<'i> {
+    /// Replays all requests.
+    pub fn estimate(&self) -> Estimate {
+        let usage = self
+            .usage
+            .map(|usage| usage.with_cpu_per_request(self.extra_cpu_ns()));
+        let names = OperationNames::new(self.requests.iter().map(|request| request.name.as_str()));
+        let mut total = Durations::default();
+        let mut operations: BTreeMap<String, Durations> = BTreeMap::new();
+        let mut edges = Edges::new();
+        let mut transports = BTreeSet::new();
+        let mut uncertain = 0;
+        let classes = classify(self.requests, |call| self.target.nodes_of(call));
+        for (index, (request, classes)) in self.requests.iter().zip(classes).enumerate() {
+            let calls = request.calls().zip(classes);
+            let changes: Vec<Change<'i>> = calls.map(|(call, idle)| self.change(call, idle)).collect();
+            uncertain += usize::from(changes.iter().any(Change::is_uncertain));
+            let duration = request.duration_ns() as f64;
+            let operation = operations.entry(names.operation(&request.name)).or_default();
+            operation.current.push(duration);
+            total.current.push(duration);
+            operation.is_affected |= changes.iter().any(Change::has_other_route);
+            total.is_affected |= operation.is_affected;
+            let mut replay = |request: &Request, changes: &[Change<'i>]| {
+                let replays: Vec<Replay> = self.replays(request, index, changes, usage).collect();
+                for (at, change) in changes.iter().enumerate() {
+                    let Change { call, from, to, .. } = *change;
+                    let (durations, ..) = edges
+                        .entry((&call.edge, &call.callee))
+                        .or_insert_with(|| (Durations::default(), from, to));
+                    durations.current.push(call.duration_ns as f64);
+                    durations.is_affected |= change.has_other_route();
+                    durations
+                        .predicted
+                        .extend(replays.iter().map(|replay| replay.calls[at]));
+                    transports.extend((from.transport != to.transport).then_some(to.transport));
+                }
+                replays
+            };
+            for replay in replay(request, &changes) {
+                operation.predicted.push(replay.duration);
+                total.predicted.push(replay.duration);
+            }
+            for message in &request.messages {
+                let changes = message.calls().map(|call| self.change(call, IdleClass::IN_USE));
+                replay(message, &changes.collect::<Vec<_>>());
+            }
+        }
+        Estimate {
+            mean_change_ns: total.mean_change(),
+            total: total.row("all requests"),
+            operations: operation_rows(operations),
+            edges: edge_rows(edges, self.requests.len()),
+            transports,
+            usage,
+            uncertain: uncertain as f64 / self.requests.len().max(1) as f64,
+        }
+    }
+
+    /// Replays one request several times, each time with other costs and at another moment. `usage` is the predicted
+    /// use of the machine.
+    fn replays(
+        &self,
+        request: &Request,
+        index: usize,
+        changes: &[Change<'_>],
+        usage: Option<Usage>,
+    ) -> impl Iterator<Item = Replay> {
+        let repeats = REPLAYS_MIN.div_ceil(self.requests.len().max(1));
+        (0..repeats).map(move |repeat| {
+            let draw = splitmix64(self.seed, (index * repeats + repeat) as u64);
+            let moment = to_unit_f64(splitmix64(draw, 1));
+            let slowdown = match (self.usage, usage) {
+                (Some(before), Some(after)) => after.slowdown(moment) / before.slowdown(moment),
+                _ => 1.0,
+            };
+            let extra: Vec<f64> = changes
+                .iter()
+                .enumerate()
+                .map(|(index, change)| change.extra_ns(slowdown, draw, index))
+                .collect();
+            request.replay(slowdown, &extra)
+        })
+    }
+
+    fn change(&self, call: &'i Call, idle: IdleClass) -> Change<'i> {
+        let (from, to) = (self.current.route(call), self.target.route(call));
+        let is_other = from.transport != to.transport;
+        Change {
+            call,
+            from,
+            to,
+            idle,
+            costs: is_other.then(|| self.costs.over(to.transport)).flatten(),
+        }
+    }
+
+    /// Returns the additional CPU time of an average request, in ns.
+    fn extra_cpu_ns(&self) -> f64 {
+        let mut sum = 0.0;
+        let medians: BTreeMap<Transport, f64> = Transport::ALL
+            .into_iter()
+            .filter_map(|transport| Some((transport, self.costs.over(transport)?.round_trip_p50_ns() as f64)))
+            .collect();
+        let cpu = |route: &Route| {
+            if route.is_remote() {
+                medians.get(&route.transport).copied().unwrap_or_default() * CPU_SHARE
+            } else {
+                0.0
+            }
+        };
+        for call in self.requests.iter().flat_map(Request::calls_with_messages) {
+            sum += cpu(&self.target.route(call)) - cpu(&self.current.route(call));
+        }
+        sum / self.requests.len().max(1) as f64
+    }
+}
+
+impl Change<'_> {
+    /// Returns the additional time of the call, in ns. `draw` has the random number of the request and the index of the
+    /// call.
+    fn extra_ns(&self, slowdown: f64, draw: u64, index: usize) -> f64 {
+        let emulated = self.to.emulated_ns() - self.from.emulated_ns();
+        let Some(costs) = self.costs else { return emulated };
+        let old = match self.call.transport {
+            // The time to store the message in a queue, which stays.
+            Transport::Queue if !self.from.is_remote() => 0,
+            _ => self.call.round_trip_ns,
+        };
+        // The replay slows down the old cost too.
+        (costs.draw(self.idle, draw, index) as f64 - old as f64) * slowdown + emulated
+    }
+
+    fn has_other_route(&self) -> bool {
+        self.from != self.to
+    }
+
+    /// Returns true if no stored call went to a process that had been idle for as long.
+    fn is_uncertain(&self) -> bool {
+        let stored = self.costs.filter(|costs| costs.basis == Basis::Calls);
+        stored.is_some_and(|costs| !costs.covers(self.idle))
+    }
+}
+
+impl Durations {
+    fn mean_change(&self) -> f64 {
+        let mean = |times: &[f64]| times.iter().sum::<f64>() / times.len().max(1) as f64;
+        mean(&self.predicted) - mean(&self.current)
+    }
+
+    fn row(mut self, name: &str) -> Row {
+        Row {
+            name: name.to_owned(),
+            count: self.current.len(),
+            is_affected: self.is_affected,
+            current: Quantiles::from_durations(&mut self.current),
+            predicted: Quantiles::from_durations(&mut self.predicted),
+            measured: None,
+        }
+    }
+}
+
+fn operation_rows(operations: BTreeMap<String, Durations>) -> Vec<Row> {
+    let rows = operations
+        .into_iter()
+        .map(|(name, durations)| durations.row(&name));
+    let mut rows: Vec<Row> = rows.collect();
+    rows.sort_by_key(|row| std::cmp::Reverse(row.count));
+    rows
+}
+
+fn edge_rows(edges: Edges<'_>, requests: usize) -> Vec<EdgeRow> {
+    let rows = edges
+        .into_iter()
+        .map(|((edge, callee), (durations, from, to))| EdgeRow {
+            caller: edge.caller.clone(),
+            callee: callee.clone(),
+            calls_per_request: durations.current.len() as f64 / requests.max(1) as f64,
+            transport: from.transport.as_str(),
+            predicted_transport: to.transport.as_str(),
+            row: durations.row(&edge.to_string()),
+        });
+    let mut rows: Vec<EdgeRow> = rows.collect();
+    rows.sort_by(|a, b| b.change_per_request_ns().total_cmp(&a.change_per_request_ns()));
+    rows
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,220 @@
+//! Requests behind a prediction: stored ones, or own ones that are sent now. Also measures the predicted placement.
+
+use std::ops::Range;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, bail};
+use load::experiments::run::prepare;
+use load::node::api::Api;
+use load::node::placement::{PlacementSwitch, Side, with_restore_error};
+use load::node::process;
+use load::node::server_stats::StatsReader;
+use load::reports::report::{PlacementResult, Report};
+use load::statistics::bottleneck::Generator;
+use load::statistics::totals::PlacementTotals;
+use load_generator::open_loop::{self};
+use load_generator::progress::{Event, Sink};
+use load_generator::stop::Stop;
+use protocol::HandlerName;
+use protocol::api::edge_costs::EdgeCosts;
+use protocol::api::endpoints;
+use protocol::api::load_tests::LoadWarning;
+
+use super::costs::Costs;
+use super::queueing::Usage;
+use super::request::{Call, Request};
+use super::traces::{self, REQUESTS_MAX, Stored};
+use super::{Load, Predict};
+
+/// Number of past placements that are searched for calls between processes.
+const PERIODS_MAX: usize = 12;
+/// Number of requests that are read for each of them.
+const PERIOD_REQUESTS_MAX: usize = 300;
+/// Time in which the current use of the CPU is measured.
+const USAGE_TIME: Duration = Duration::from_secs(1);
+/// Time for the last spans to be stored. Children send them to home in batches.
+const STORE_TIME: Duration = Duration::from_millis(1_500);
+/// Lowest rate of requests at which the use of the CPU says something about them.
+const RATE_MIN: f64 = 1.0;
+
+/// Provides requests.
+pub(super) struct Source<'p> {
+    predict: &'p Predict,
+    api: Api,
+    stop: &'p Stop,
+    sink: &'p Sink,
+    /// Reasons to distrust the requests that were sent so far, each kind once.
+    pub(super) warnings: Vec<LoadWarning>,
+}
+
+impl<'p> Source<'p> {
+    pub(super) fn new(predict: &'p Predict, api: Api, stop: &'p Stop, sink: &'p Sink) -> Self {
+        Self {
+            predict,
+            api,
+            stop,
+            sink,
+            warnings: Vec::new(),
+        }
+    }
+
+    /// Reads the stored requests of the current placement, and measures the use of the CPU now.
+    pub(super) async fn stored(&mut self, age_max: Duration) -> anyhow::Result<(Stored, Option<Usage>)> {
+        let now = (self.predict.now_ms)();
+        let current = traces::periods(&self.api, now).await?.into_iter().next();
+        let oldest = now.saturating_sub(age_max.as_millis() as u64);
+        let start = current.map_or(oldest, |current| current.times.start.max(oldest));
+        let stored = self.read(&(start..now), REQUESTS_MAX).await?;
+        let edges = self
+            .api
+            .fetch(&endpoints::EDGES)
+            .await
+            .context("list the edges")?;
+        let requests = edges
+            .items
+            .iter()
+            .filter(|edge| edge.caller == HandlerName::ingress());
+        let requests_per_s: f64 = requests.map(|edge| edge.rate_per_s).sum();
+        if requests_per_s < RATE_MIN {
+            return Ok((stored, None));
+        }
+        let meter = UsageMeter::start(&self.api);
+        tokio::time::sleep(USAGE_TIME).await;
+        Ok((stored, meter.usage(requests_per_s)))
+    }
+
+    /// Sends requests and reads their traces.
+    pub(super) async fn send(&mut self, load: Load, label: &str) -> anyhow::Result<(Stored, Option<Usage>)> {
+        let options = &self.predict.options;
+        let prepared = prepare(options).await?;
+        let plan = options.open_loop(
+            &prepared.work,
+            label,
+            load.rate_per_s,
+            (load.warmup, load.duration),
+        );
+        prepared
+            .work
+            .set_up_threads(plan.users, plan.threads, self.stop, self.sink)
+            .await?;
+        let meter = UsageMeter::start(&self.api);
+        let start = (self.predict.now_ms)() + load.warmup.as_millis() as u64;
+        let mut stats = StatsReader::new(Api::new(&options.server));
+        let outcome = open_loop::run(&plan, &mut stats, self.stop, self.sink).await?;
+        let recorder = &outcome.recorder;
+        if recorder.requests > 0 && recorder.errors == recorder.requests {
+            bail!(
+                "no request to `{}` succeeded: {}",
+                options.target,
+                recorder.failure_text()
+            );
+        }
+        let usage = meter.usage(load.rate_per_s);
+        let end = (self.predict.now_ms)();
+        let mut totals = PlacementTotals::new(&format!("the {label}"), prepared.operations.len());
+        totals.add_block(&outcome, 0);
+        let run = Report {
+            placements: vec![PlacementResult::new(&totals, &prepared.operations)],
+            generator: Generator::assess(&[totals], plan.threads, options.users),
+            machine: prepared.machine,
+            ..Report::default()
+        };
+        let mut warnings = run.warnings_for(true);
+        warnings.retain(|new| self.warnings.iter().all(|known| known.kind != new.kind));
+        self.warnings.extend(warnings);
+        tokio::time::sleep(STORE_TIME).await;
+        Ok((self.read(&(start..end), REQUESTS_MAX).await?, usage))
+    }
+
+    /// Applies the predicted placement, sends the same requests, and restores the original placement. Returns `None` if
+    /// the user stopped the run.
+    pub(super) async fn measure(&mut self, load: Load) -> anyhow::Result<Option<Stored>> {
+        if self.stop.is_stopped() {
+            return Ok(None);
+        }
+        let side = Side {
+            name: "predicted placement".to_owned(),
+            placement: self.predict.target.placement.clone(),
+        };
+        (self.sink)(&Event::Phase(format!("applying {}", side.placement)));
+        let found = self.predict.current.placement.clone();
+        let mut placements = PlacementSwitch::new(std::slice::from_ref(&side), found);
+        let measured = match placements.apply(0, &self.api, self.stop).await {
+            Ok(true) => self.send(load, &side.name).await.map(|(stored, _)| Some(stored)),
+            Ok(false) => Ok(None),
+            Err(error) => Err(error),
+        };
+        let restored = placements.restore(&self.api, self.sink).await;
+        let measured = with_restore_error(measured, &restored)?;
+        restored.context("restore the original placement")?;
+        Ok(measured.filter(|_| !self.stop.is_stopped()))
+    }
+
+    /// Learns the costs of calls from the current placement and from past ones. Those that are most similar to the
+    /// predicted one count first: a call costs more if many other calls cross processes.
+    pub(super) async fn costs(&mut self, requests: &[Request]) -> anyhow::Result<Costs> {
+        let estimates: EdgeCosts = self
+            .api
+            .fetch(&endpoints::EDGE_COSTS)
+            .await
+            .context("read the costs of edges")?;
+        let periods = traces::periods(&self.api, (self.predict.now_ms)()).await?;
+        let periods = periods.iter().skip(1).filter(|period| !period.is_emulated);
+        let mut past = Vec::new();
+        for period in periods.take(PERIODS_MAX) {
+            past.push(self.read(&period.times, PERIOD_REQUESTS_MAX).await?.requests);
+        }
+        let target = &self.predict.target;
+        let wanted = remote_calls(requests, |call| target.route(call).is_remote());
+        let distance = |source: &[Request]| {
+            let found = remote_calls(source, |call| call.is_remote);
+            (found.max(0.1) / wanted.max(0.1)).ln().abs()
+        };
+        let sources = past.iter().map(Vec::as_slice).chain([requests]);
+        let mut sources: Vec<(f64, &[Request])> = sources.map(|source| (distance(source), source)).collect();
+        sources.sort_by(|a, b| a.0.total_cmp(&b.0));
+        let sources: Vec<&[Request]> = sources.into_iter().map(|(_, source)| source).collect();
+        Ok(Costs::new(&sources, &estimates))
+    }
+
+    async fn read(&mut self, times: &Range<u64>, requests_max: usize) -> anyhow::Result<Stored> {
+        (self.sink)(&Event::Phase("reading traces".to_owned()));
+        traces::read(&self.api, times, requests_max, self.stop).await
+    }
+}
+
+/// Returns the average number of calls between processes per request.
+fn remote_calls(requests: &[Request], is_remote: impl Fn(&Call) -> bool) -> f64 {
+    let calls = requests.iter().flat_map(Request::calls);
+    calls.filter(|call| is_remote(call)).count() as f64 / requests.len().max(1) as f64
+}
+
+/// Measures the use of the CPU cores from its start.
+struct UsageMeter {
+    start: Instant,
+    busy_seconds: Option<f64>,
+}
+
+impl UsageMeter {
+    fn start(api: &Api) -> Self {
+        let busy_seconds = if api.is_remote() {
+            None
+        } else {
+            process::machine_time().map(|time| time.busy_seconds)
+        };
+        Self {
+            start: Instant::now(),
+            busy_seconds,
+        }
+    }
+
+    /// Returns the average use since the start. Returns `None` without `/proc`, and if the server is on another machine.
+    fn usage(&self, requests_per_s: f64) -> Option<Usage> {
+        let busy = process::machine_time()?.busy_seconds - self.busy_seconds?;
+        Some(Usage {
+            cores: std::thread::available_parallelism().map_or(1, usize::from),
+            busy_cores: busy / self.start.elapsed().as_secs_f64(),
+            requests_per_s,
+        })
+    }
+}

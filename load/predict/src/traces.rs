@@ -1,0 +1,124 @@
+//! Reads stored requests and past placements from Cleave's API, the newest first.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::time::Instant;
+
+use anyhow::Context;
+use load::node::api::Api;
+use load::statistics::statements::TracedStatements;
+use load_generator::stop::Stop;
+use protocol::api::endpoints;
+use protocol::api::event_log::{ENTRIES_MAX, EventKind, LifecycleEvent};
+use protocol::{Span, TransportOptions};
+
+use super::request::{Request, Unusable};
+
+/// Maximum number of requests. More would not change an estimate, but each is one request to the API.
+pub const REQUESTS_MAX: usize = 1_500;
+
+/// Stored requests, and the number of traces that are not used.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct Stored {
+    pub requests: Vec<Request>,
+    pub unusable: BTreeMap<Unusable, usize>,
+    /// Statements of all traces, also of those that are not used.
+    pub statements: TracedStatements,
+    /// Spans of the traces of all requests.
+    pub spans: Vec<Span>,
+}
+
+/// Time in which one placement was active, in ms since the Unix epoch.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Period {
+    pub times: Range<u64>,
+    /// True if the placement added delays to its network.
+    pub is_emulated: bool,
+}
+
+/// Reads at most `requests_max` requests that started within these times. `stop` ends the reading early.
+pub async fn read(api: &Api, times: &Range<u64>, requests_max: usize, stop: &Stop) -> anyhow::Result<Stored> {
+    let mut stored = Stored::default();
+    let mut cursor: Option<String> = None;
+    loop {
+        let page = api.request_traces(times, requests_max, cursor.as_deref()).await?;
+        for summary in &page.items {
+            if stored.requests.len() >= requests_max || stop.is_stopped() {
+                return Ok(stored);
+            }
+            let path = endpoints::TRACE.at(summary.trace_id);
+            // A trace can be deleted in the meantime.
+            let Ok(trace) = api.fetch(&path).await else {
+                *stored.unusable.entry(Unusable::Incomplete).or_default() += 1;
+                continue;
+            };
+            let mut messages = api.message_traces(&trace, Instant::now()).await;
+            stored.statements.add_request(&trace, &messages);
+            for request in Request::all_of(&trace) {
+                match request {
+                    // A long trace of a caller can continue in the next placement.
+                    Ok(request) if request.start_unix_ns / 1_000_000 > times.end => {}
+                    Ok(mut request) => {
+                        // Only their sum matters, so the first request of a trace gets all.
+                        let messages = messages.drain(..);
+                        request.messages = messages
+                            .filter_map(|trace| Request::from_tree(&trace.spans))
+                            .collect();
+                        stored.requests.push(request);
+                    }
+                    Err(reason) => *stored.unusable.entry(reason).or_default() += 1,
+                }
+            }
+            stored.spans.extend(trace.spans.into_iter().map(|row| row.span));
+        }
+        cursor = page.next;
+        if cursor.is_none() {
+            return Ok(stored);
+        }
+    }
+}
+
+/// Returns the periods since the start of the home node, the newest first. The first one ends at `now_ms`.
+pub async fn periods(api: &Api, now_ms: u64) -> anyhow::Result<Vec<Period>> {
+    let path = endpoints::EVENT_LOG.with("limit", ENTRIES_MAX);
+    let events = api.fetch(&path).await.context("read the past placements")?;
+    let mut end = now_ms;
+    let placed = events
+        .items
+        .iter()
+        .filter(|event| event.kind == EventKind::Placed);
+    let period = |event: &LifecycleEvent| Period {
+        times: event.unix_ms..std::mem::replace(&mut end, event.unix_ms),
+        is_emulated: is_emulated(&event.text),
+    };
+    Ok(placed.map(period).collect())
+}
+
+/// Returns true if the placement in `placement 3 (apart+uds+2ms) is active` has network emulation, or is unknown.
+fn is_emulated(event: &str) -> bool {
+    let name = event.split_once('(').and_then(|(_, rest)| rest.split_once(')'));
+    let Some((name, _)) = name else { return true };
+    let options = name
+        .split('+')
+        .skip(1)
+        .try_fold(TransportOptions::default(), TransportOptions::with_suffix_part);
+    options.map_or(true, TransportOptions::has_emulation)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn finds_network_emulation_of_past_placements() {
+        for (text, emulated) in [
+            ("placement 1 (together) is active", false),
+            ("placement 3 (apart+uds) is active", false),
+            ("placement 3 (groups+uds+2ms) is active", true),
+            ("placement 3 (groups+1%) is active", true),
+            ("something else", true),
+        ] {
+            assert_eq!(is_emulated(text), emulated, "{text}");
+        }
+    }
+}

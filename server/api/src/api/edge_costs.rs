@@ -1,0 +1,121 @@
+//! `edges/costs`: the cost report of all edges. The report of the newest requests is cached for all clients.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Json;
+use axum::extract::State;
+use cleave_ingress::blocking::run_blocking;
+use cleave_ingress::error::Failure;
+use cleave_router::edges::{EdgeKey, costs};
+use cleave_traces::RequestSample;
+use protocol::api::edge_costs::{EdgeCosts, EdgeCostsQuery};
+use protocol::api::edges::Edge;
+use protocol::api::foreign_edges::ForeignEdgesQuery;
+use protocol::{HandlerName, edge_name};
+use tokio::time::Instant;
+
+use super::AppState;
+use super::extract::QueryParams;
+use crate::Context;
+use crate::edge_list::edge_list;
+
+/// Time for which a report is reused. Computing it reads some thousand spans.
+const CACHE_TTL: Duration = Duration::from_secs(2);
+/// Maximum time to wait for the newest spans. If the store is slower, the report goes without them.
+const WRITER_TIMEOUT: Duration = Duration::from_secs(1);
+
+pub(super) async fn show(
+    State(shared): State<AppState>,
+    QueryParams(query): QueryParams<EdgeCostsQuery>,
+) -> Result<Json<EdgeCosts>, Failure> {
+    let EdgeCostsQuery { since, until } = query;
+    // This also checks the period.
+    let foreign = shared
+        .foreign_edges
+        .get(&shared.context, ForeignEdgesQuery { since, until })
+        .await?;
+    Ok(Json(EdgeCosts {
+        foreign: (!foreign.services.is_empty()).then_some(foreign),
+        ..Arc::unwrap_or_clone(of_handlers(&shared, query).await?)
+    }))
+}
+
+async fn of_handlers(shared: &AppState, query: EdgeCostsQuery) -> Result<Arc<EdgeCosts>, Failure> {
+    // One report is computed at a time.
+    let mut newest = shared.cost_report.lock().await;
+    if query != EdgeCostsQuery::default() {
+        return Ok(Arc::new(compute_for_period(&shared.context, query).await?));
+    }
+    let placed_ms = shared.context.edges.placed_since_unix_ns().div_ceil(1_000_000);
+    let fresh = newest
+        .as_ref()
+        .filter(|(computed, report)| computed.elapsed() < CACHE_TTL && report.now_unix_ms > placed_ms);
+    if let Some((_, report)) = fresh {
+        return Ok(Arc::clone(report));
+    }
+    let report = Arc::new(compute(&shared.context).await?);
+    *newest = Some((Instant::now(), Arc::clone(&report)));
+    Ok(report)
+}
+
+async fn compute(context: &Context) -> Result<EdgeCosts, Failure> {
+    // Read first, so that the report is older than a change of the placement that it may have missed.
+    let now_unix_ms = context.recorder.clock().now_ms();
+    let since_unix_ns = context.edges.placed_since_unix_ns();
+    let listed = edge_list(context).await;
+    // Spans are stored in batches. Without this, an edge that was just called would have calls, but no sample.
+    let _ = tokio::time::timeout(WRITER_TIMEOUT, context.traces.wait_for_writer()).await;
+    let requests = context.traces.request_samples(search_keys(&listed)).await?;
+    let costs = run_blocking(move || costs::cost_report(listed, &stored(requests), since_unix_ns)).await?;
+    Ok(EdgeCosts { now_unix_ms, ..costs })
+}
+
+/// Returns the name of each edge, with its callee if the name alone also stands for other edges. The index of the
+/// traces has no external callees.
+fn search_keys(edges: &[Edge]) -> Vec<(String, Option<HandlerName>)> {
+    let mut callees: BTreeMap<String, Vec<&HandlerName>> = BTreeMap::new();
+    for edge in edges {
+        let name = edge_name(&edge.caller, &edge.interface);
+        callees.entry(name).or_default().push(&edge.callee);
+    }
+    let keys = callees.iter().flat_map(|(name, callees)| {
+        let callees = callees
+            .iter()
+            .map(|callee| (callees.len() > 1 && !callee.is_external()).then(|| (*callee).clone()));
+        callees.map(|callee| (name.clone(), callee))
+    });
+    keys.collect()
+}
+
+async fn compute_for_period(context: &Context, query: EdgeCostsQuery) -> Result<EdgeCosts, Failure> {
+    let listed = edge_list(context).await;
+    let requests = context
+        .traces
+        .requests_of_period(query.since, query.until)
+        .await?;
+    let report = run_blocking(move || costs::cost_report_for_period(listed, &stored(requests)));
+    let mut costs = report.await?;
+    for edge in &mut costs.edges {
+        let key = EdgeKey {
+            caller: edge.caller.clone(),
+            callee: edge.callee.clone(),
+            interface: edge.interface.clone(),
+        };
+        edge.period_rate_per_s = context.edges.rate_between(&key, query.since, query.until);
+    }
+    costs.now_unix_ms = context.recorder.clock().now_ms();
+    Ok(costs)
+}
+
+fn stored(requests: Vec<RequestSample>) -> Vec<costs::Request> {
+    let convert = |request: RequestSample| costs::Request {
+        start_unix_ns: request.start_unix_ns,
+        duration_ns: request.duration_ns,
+        is_continuation: request.is_continuation,
+        calls: request.calls,
+        awaited: request.awaited,
+    };
+    requests.into_iter().map(convert).collect()
+}

@@ -1,0 +1,197 @@
+//! Extractors for path parameters, queries and bodies. Invalid input leads to a problem document.
+
+use std::fmt::Display;
+use std::str::FromStr;
+
+use axum::extract::{FromRequest, FromRequestParts, Path, Query, Request};
+use bytes::Bytes;
+use cleave_core::rejection::FILE_BYTES_MAX;
+use cleave_core::text;
+use cleave_ingress::body;
+use cleave_ingress::error::Failure;
+use http::request::Parts;
+use protocol::QueueName;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_path_to_error::Segment;
+use tokio::time::{Duration, Instant};
+
+use crate::request_guard::{APPLICATION_JSON, APPLICATION_WASM};
+
+/// Maximum size of a JSON body in bytes. Arguments have at most 16 MiB in the wire encoding, which is shorter than
+/// JSON.
+const JSON_BYTES_MAX: usize = 32 << 20;
+/// Maximum number of values in a JSON body. A parsed value can be a hundred times as large as its text.
+const JSON_VALUES_MAX: usize = 200_000;
+/// Timeout for receiving a body.
+const BODY_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The only path parameter, parsed.
+pub(super) struct PathParam<T>(pub(super) T);
+
+impl<S, T> FromRequestParts<S> for PathParam<T>
+where
+    S: Send + Sync,
+    T: FromStr<Err: Display> + Send,
+{
+    type Rejection = Failure;
+
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Failure> {
+        let path = Path::<String>::from_request_parts(parts, state).await;
+        let Path(text) = path.map_err(|rejection| Failure::invalid(rejection.body_text()))?;
+        text.parse()
+            .map(Self)
+            .map_err(|error: T::Err| Failure::invalid(error.to_string()))
+    }
+}
+
+/// A function in the path: the last segment is its name, the others are the interface. Each segment is decoded
+/// separately.
+pub(super) struct FunctionParam {
+    pub(super) interface: String,
+    pub(super) function: String,
+}
+
+impl<S: Send + Sync> FromRequestParts<S> for FunctionParam {
+    type Rejection = Failure;
+
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Failure> {
+        let path = Path::<Vec<String>>::from_request_parts(parts, state).await;
+        let Path(mut segments) = path.map_err(|rejection| Failure::invalid(rejection.body_text()))?;
+        let function = segments.pop().unwrap_or_default();
+        let interface = segments.join("/");
+        Ok(Self { interface, function })
+    }
+}
+
+/// A queue in the path, and the number of one of its messages or consumers.
+pub(super) struct QueueItemParam {
+    pub(super) queue: QueueName,
+    pub(super) id: i64,
+}
+
+impl<S: Send + Sync> FromRequestParts<S> for QueueItemParam {
+    type Rejection = Failure;
+
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Failure> {
+        let path = Path::<(String, String)>::from_request_parts(parts, state).await;
+        let Path((queue, id)) = path.map_err(|rejection| Failure::invalid(rejection.body_text()))?;
+        let queue = QueueName::parse(&queue).map_err(|error| Failure::invalid(error.to_string()))?;
+        let id = id
+            .parse()
+            .map_err(|_| Failure::invalid(format!("`{id}` is not an id; write a number")))?;
+        Ok(Self { queue, id })
+    }
+}
+
+/// The query string, parsed.
+pub(super) struct QueryParams<T>(pub(super) T);
+
+impl<S, T> FromRequestParts<S> for QueryParams<T>
+where
+    S: Send + Sync,
+    T: DeserializeOwned,
+{
+    type Rejection = Failure;
+
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Failure> {
+        let query = Query::<T>::from_request_parts(parts, state).await;
+        let Query(value) = query.map_err(|rejection| Failure::invalid(rejection.body_text()))?;
+        Ok(Self(value))
+    }
+}
+
+/// A JSON body. An empty body counts as `{}`.
+pub(super) struct JsonBody<T>(pub(super) T);
+
+impl<S, T> FromRequest<S> for JsonBody<T>
+where
+    S: Send + Sync,
+    T: DeserializeOwned,
+{
+    type Rejection = Failure;
+
+    async fn from_request(request: Request, _state: &S) -> Result<Self, Failure> {
+        let json = read_json(request).await?;
+        check_value_count(&json)?;
+        parse_json(json.as_bytes()).map(Self)
+    }
+}
+
+pub(super) async fn read_json(request: Request) -> Result<String, Failure> {
+    let bytes = read_typed_body(request, APPLICATION_JSON, JSON_BYTES_MAX).await?;
+    let json = text::decode(&bytes).map_err(|error| Failure::invalid(error.to_string()))?;
+    Ok(if json.is_empty() { "{}".to_owned() } else { json.into() })
+}
+
+/// A JSON body without fields, for requests whose path says everything.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct EmptyBody {}
+
+/// Refuses a text with too many values, without parsing it. Each value follows one of three characters.
+fn check_value_count(json: &str) -> Result<(), Failure> {
+    let (mut values, mut is_text, mut is_escaped) = (0, false, false);
+    for byte in json.bytes() {
+        is_text ^= byte == b'"' && !is_escaped;
+        is_escaped = byte == b'\\' && !is_escaped;
+        values += usize::from(!is_text && matches!(byte, b',' | b'[' | b'{'));
+    }
+    if values > JSON_VALUES_MAX {
+        let detail = format!("the body has more than {JSON_VALUES_MAX} values; send less at a time");
+        return Err(Failure::invalid(detail));
+    }
+    Ok(())
+}
+
+/// Parses JSON. The error has a pointer to an invalid value.
+pub(super) fn parse_json<T: DeserializeOwned>(json: &[u8]) -> Result<T, Failure> {
+    let unreadable = |error: &serde_json::Error| Failure::invalid(error.to_string());
+    let mut reader = serde_json::Deserializer::from_slice(json);
+    let value = serde_path_to_error::deserialize(&mut reader).map_err(|error| {
+        let (path, error) = (error.path().clone(), error.into_inner());
+        if !error.is_data() {
+            // The input is not JSON or incomplete, so the message keeps line and column.
+            return unreadable(&error);
+        }
+        let text = error.to_string();
+        let at = format!(" at line {} column {}", error.line(), error.column());
+        let pointer: String = path.iter().map(pointer_segment).collect();
+        Failure::invalid(text.strip_suffix(&at).unwrap_or(&text)).with_pointer(pointer)
+    })?;
+    reader.end().map_err(|error| unreadable(&error))?;
+    Ok(value)
+}
+
+/// Formats one segment of a JSON pointer (RFC 6901).
+fn pointer_segment(segment: &Segment) -> String {
+    match segment {
+        Segment::Seq { index } => format!("/{index}"),
+        Segment::Map { key } | Segment::Enum { variant: key } => {
+            format!("/{}", key.replace('~', "~0").replace('/', "~1"))
+        }
+        Segment::Unknown => String::new(),
+    }
+}
+
+/// A body with a WebAssembly component.
+pub(super) struct WasmBody(pub(super) Bytes);
+
+impl<S: Send + Sync> FromRequest<S> for WasmBody {
+    type Rejection = Failure;
+
+    async fn from_request(request: Request, _state: &S) -> Result<Self, Failure> {
+        read_typed_body(request, APPLICATION_WASM, FILE_BYTES_MAX as usize)
+            .await
+            .map(Self)
+    }
+}
+
+async fn read_typed_body(request: Request, media_type: &str, bytes_max: usize) -> Result<Bytes, Failure> {
+    if !cleave_ingress::headers::has_media_type(request.headers(), media_type) {
+        return Err(Failure::unsupported_media_type(format!(
+            "send `Content-Type: {media_type}`"
+        )));
+    }
+    body::read(request.into_body(), bytes_max, Instant::now() + BODY_TIMEOUT).await
+}

@@ -1,0 +1,160 @@
+//! `faults`, `faults/{name}`, `faults/{name}/kill`: faults that are injected into handlers and their calls.
+//!
+//! With `?from=CALLER`, a fault concerns only the calls from one handler to another, and with `?replica=NODE` only one
+//! replica.
+
+use std::collections::BTreeSet;
+
+use axum::Json;
+use axum::extract::State;
+use cleave_ingress::error::Failure;
+use http::StatusCode;
+use protocol::api::Page;
+use protocol::api::faults::{Fault, FaultQuery, FaultSelection, HandlerFault};
+use protocol::{HandlerName, NodeName};
+
+use super::extract::{EmptyBody, JsonBody, PathParam, QueryParams};
+use super::handlers::handler_not_found;
+use super::{AppState, single_page};
+
+pub(super) async fn list(State(shared): State<AppState>) -> Json<Page<HandlerFault>> {
+    single_page(shared.context.home.faults())
+}
+
+pub(super) async fn put(
+    State(shared): State<AppState>,
+    PathParam(handler): PathParam<HandlerName>,
+    QueryParams(FaultQuery { from, replica }): QueryParams<FaultQuery>,
+    JsonBody(fault): JsonBody<Fault>,
+) -> Result<Json<HandlerFault>, Failure> {
+    let replica = replica.map(|text| find_replica(&shared, &handler, &text));
+    let fault = HandlerFault {
+        handler,
+        caller: from,
+        replica: replica.transpose()?,
+        fault,
+    };
+    inject(&shared, vec![fault.clone()]).await?;
+    Ok(Json(fault))
+}
+
+/// Injects several faults at once, in the format of `list`.
+pub(super) async fn post(
+    State(shared): State<AppState>,
+    JsonBody(faults): JsonBody<Page<HandlerFault>>,
+) -> Result<Json<Page<HandlerFault>>, Failure> {
+    inject(&shared, faults.items.clone()).await?;
+    Ok(single_page(faults.items))
+}
+
+async fn inject(shared: &AppState, faults: Vec<HandlerFault>) -> Result<(), Failure> {
+    let home = &shared.context.home;
+    let listed = home.handlers();
+    let handlers: BTreeSet<&HandlerName> = listed.iter().map(|handler| &handler.name).collect();
+    for fault in &faults {
+        fault
+            .check()
+            .map_err(|reason| Failure::invalid(format!("{}: {reason}", fault.target())))?;
+        // The platform also calls handlers, in the names `ingress`, `cli` and `queue`.
+        let caller = fault
+            .caller
+            .iter()
+            .filter(|caller| !caller.is_reserved() || caller.is_external());
+        let mut providers = listed.iter().flat_map(|handler| handler.providers());
+        let is_service = fault.handler.is_external() && providers.any(|name| *name == fault.handler);
+        if is_service && fault.caller.is_none() {
+            return Err(Failure::invalid(format!(
+                "no node runs `{}`, so only the calls to it can have a fault; name their caller with `--from`",
+                fault.handler
+            )));
+        }
+        let mut named = Some(&fault.handler)
+            .filter(|_| !is_service)
+            .into_iter()
+            .chain(caller);
+        if let Some(unknown) = named.find(|name| !handlers.contains(*name)) {
+            return Err(handler_not_found(unknown));
+        }
+        if let Some(node) = &fault.replica {
+            find_replica(shared, &fault.handler, node.as_str())?;
+        }
+    }
+    home.set_faults(faults).await;
+    Ok(())
+}
+
+/// Returns the node of a replica, given its name or its number from 1.
+fn find_replica(shared: &AppState, handler: &HandlerName, text: &str) -> Result<NodeName, Failure> {
+    let home = &shared.context.home;
+    if home.handler(handler).is_none() {
+        return Err(handler_not_found(handler));
+    }
+    let nodes = home.nodes().into_iter();
+    let own = nodes.filter(|node| node.name != NodeName::home() && node.handlers == [handler.clone()]);
+    let mut replicas: Vec<NodeName> = own.map(|node| node.name).collect();
+    // `catalog-10` comes after `catalog-9`.
+    replicas.sort_by_key(|name| (name.as_str().len(), name.clone()));
+    let mut numbered = replicas.iter().zip(1u32..);
+    if let Some((node, _)) =
+        numbered.find(|(node, number)| node.as_str() == text || text.parse() == Ok(*number))
+    {
+        return Ok(node.clone());
+    }
+    let names: Vec<&str> = replicas.iter().map(NodeName::as_str).collect();
+    Err(Failure::not_found(match names.len() {
+        0 => format!("`{handler}` has no replicas, because it has no node of its own; leave out the replica"),
+        count => format!(
+            "`{handler}` has no replica `{}`; write a number from 1 to {count}, or a node: {}",
+            text.escape_debug(),
+            names.join(", ")
+        ),
+    }))
+}
+
+pub(super) async fn delete(
+    State(shared): State<AppState>,
+    PathParam(handler): PathParam<HandlerName>,
+    QueryParams(FaultSelection { from, replica, own }): QueryParams<FaultSelection>,
+) -> Result<StatusCode, Failure> {
+    // A fault outlasts the node of its replica, so a name is not looked up.
+    let replica =
+        replica.map(|text| NodeName::parse(&text).or_else(|_| find_replica(&shared, &handler, &text)));
+    let replica = replica.transpose()?;
+    let of = match (&from, &replica) {
+        (Some(caller), _) => format!("the calls from `{caller}` to `{handler}` have"),
+        (None, Some(node)) => format!("`{handler}` on `{node}` has"),
+        (None, None) => format!("`{handler}` has"),
+    };
+    let selects_all = !own && from.is_none() && replica.is_none();
+    let selected = move |fault: &HandlerFault| {
+        fault.handler == handler && (selects_all || (fault.caller == from && fault.replica == replica))
+    };
+    match shared.context.home.clear_faults(Box::new(selected)).await {
+        0 => Err(Failure::not_found(format!(
+            "{of} no injected fault; see `cleave fault ls`"
+        ))),
+        _ => Ok(StatusCode::NO_CONTENT),
+    }
+}
+
+pub(super) async fn clear(State(shared): State<AppState>) -> StatusCode {
+    let all = Box::new(|_: &HandlerFault| true);
+    shared.context.home.clear_faults(all).await;
+    StatusCode::NO_CONTENT
+}
+
+pub(super) async fn kill(
+    State(shared): State<AppState>,
+    PathParam(handler): PathParam<HandlerName>,
+    JsonBody(EmptyBody {}): JsonBody<EmptyBody>,
+) -> Result<StatusCode, Failure> {
+    if shared.context.home.kill_handler(handler.clone()).await {
+        Ok(StatusCode::NO_CONTENT)
+    } else if handler.is_external() {
+        Err(handler_not_found(&handler))
+    } else {
+        Err(Failure::not_found(format!(
+            "`{handler}` is not running; see `cleave handler ls`"
+        )))
+    }
+}

@@ -1,0 +1,87 @@
+//! `queues`, `queues/{name}`, `queues/{name}/paused` and `queues/{name}/replay`. The files below have the messages, the
+//! moves to other engines, and the consumer of `cleave queue work`.
+
+mod content;
+pub(super) mod edit;
+pub(super) mod messages;
+pub(super) mod moves;
+pub(super) mod selection;
+pub(super) mod send;
+pub(super) mod work;
+
+use axum::Json;
+use axum::extract::State;
+use cleave_ingress::error::Failure;
+use messaging::ReplayFrom;
+use protocol::QueueName;
+use protocol::api::Page;
+use protocol::api::queues::{MessageCount, Paused, Queue, QueueDetail, ReplayRequest};
+
+use super::extract::{JsonBody, PathParam};
+use super::{AppState, single_page};
+use crate::Context;
+
+pub(super) async fn list(State(shared): State<AppState>) -> Result<Json<Page<Queue>>, Failure> {
+    Ok(single_page(shared.context.queues.list().await?))
+}
+
+pub(super) async fn show(
+    State(shared): State<AppState>,
+    PathParam(queue): PathParam<QueueName>,
+) -> Result<Json<QueueDetail>, Failure> {
+    let detail = shared.context.queues.detail(&queue).await?;
+    detail.map(Json).ok_or_else(|| queue_not_found(&queue))
+}
+
+pub(super) async fn pause(
+    State(shared): State<AppState>,
+    PathParam(queue): PathParam<QueueName>,
+    JsonBody(request): JsonBody<Paused>,
+) -> Result<Json<Paused>, Failure> {
+    if shared.context.queues.pause(&queue, request.paused).await? {
+        Ok(Json(request))
+    } else if shared.context.queues.contains(&queue) {
+        Err(Failure::invalid(format!(
+            "`{queue}` has no message, no handler and no queued edge yet; set its `handler`, or wait for one of them"
+        )))
+    } else {
+        Err(queue_not_found(&queue))
+    }
+}
+
+pub(super) async fn replay(
+    State(shared): State<AppState>,
+    PathParam(queue): PathParam<QueueName>,
+    JsonBody(request): JsonBody<ReplayRequest>,
+) -> Result<Json<MessageCount>, Failure> {
+    require_queue(&shared.context, &queue)?;
+    let from = match request {
+        ReplayRequest::Earliest => ReplayFrom::Earliest,
+        ReplayRequest::Latest => ReplayFrom::Latest,
+        ReplayRequest::Offset(offset) if offset < 1 => {
+            return Err(Failure::invalid("offsets count from 1").with_pointer("/offset"));
+        }
+        ReplayRequest::Offset(offset) => ReplayFrom::Offset(offset),
+        ReplayRequest::TimeUnixMs(time) => ReplayFrom::Time(time),
+    };
+    let messages = shared.context.queues.replay(&queue, from).await?;
+    let messages = messages.ok_or_else(|| {
+        Failure::invalid(format!(
+            "`{queue}` does not receive the messages of a topic; set `topic` in its section of cleave.toml"
+        ))
+    })?;
+    Ok(Json(MessageCount { messages }))
+}
+
+fn require_queue(context: &Context, name: &QueueName) -> Result<(), Failure> {
+    if context.queues.contains(name) {
+        return Ok(());
+    }
+    Err(queue_not_found(name))
+}
+
+fn queue_not_found(name: &QueueName) -> Failure {
+    Failure::not_found(format!(
+        "there is no queue `{name}`; a queue is created with its first message, see `cleave queue ls`"
+    ))
+}

@@ -1,0 +1,73 @@
+//! `tokens`, `tokens/{id}` and `audit`: the access tokens of users on other machines, and what users did.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::State;
+use cleave_ingress::blocking::run_blocking;
+use cleave_ingress::error::Failure;
+use cleave_placement::cluster::access::Access;
+use http::StatusCode;
+use protocol::api::Page;
+use protocol::api::access::{AccessToken, AuditEntry, AuditQuery, CreatedAccessToken, NewAccessToken};
+
+use super::extract::{JsonBody, PathParam, QueryParams};
+use super::{AppState, single_page};
+
+/// Maximum length of a token's name in bytes.
+const NAME_BYTES_MAX: usize = 100;
+/// Number of entries of the audit log in an answer.
+const ENTRIES_DEFAULT: usize = 100;
+const ENTRIES_MAX: usize = 10_000;
+
+pub(super) async fn list(State(shared): State<AppState>) -> Json<Page<AccessToken>> {
+    let access = shared.context.access.as_ref();
+    single_page(access.map_or_else(Vec::new, |access| access.tokens()))
+}
+
+pub(super) async fn create(
+    State(shared): State<AppState>,
+    JsonBody(new): JsonBody<NewAccessToken>,
+) -> Result<(StatusCode, Json<CreatedAccessToken>), Failure> {
+    let access = access(&shared)?;
+    if new.name.trim().is_empty() || new.name.len() > NAME_BYTES_MAX {
+        let detail = format!("name the user or program that gets the token, in 1 to {NAME_BYTES_MAX} bytes");
+        return Err(Failure::invalid(detail).with_pointer("/name"));
+    }
+    let token = access.create_token(new).await?;
+    let created = CreatedAccessToken {
+        id: token.id(),
+        token: token.to_secret_text(),
+        url: shared.context.home.status().ui_url,
+    };
+    Ok((StatusCode::CREATED, Json(created)))
+}
+
+pub(super) async fn revoke(
+    State(shared): State<AppState>,
+    PathParam(id): PathParam<String>,
+) -> Result<StatusCode, Failure> {
+    if access(&shared)?.revoke_token(&id).await? {
+        Ok(StatusCode::NO_CONTENT)
+    } else {
+        Err(Failure::not_found(format!(
+            "there is no valid token `{id}`; see `cleave token ls`"
+        )))
+    }
+}
+
+pub(super) async fn audit(
+    State(shared): State<AppState>,
+    QueryParams(query): QueryParams<AuditQuery>,
+) -> Result<Json<Page<AuditEntry>>, Failure> {
+    let access = Arc::clone(access(&shared)?);
+    let limit = query.limit.unwrap_or(ENTRIES_DEFAULT).min(ENTRIES_MAX);
+    let entries = run_blocking(move || access.audit_entries(limit)).await?;
+    let entries = entries.map_err(|error| Failure::internal(&error))?;
+    Ok(single_page(entries))
+}
+
+fn access(shared: &AppState) -> Result<&Arc<Access>, Failure> {
+    let access = shared.context.access.as_ref();
+    access.ok_or_else(Failure::no_access_control)
+}

@@ -1,0 +1,120 @@
+//! The event stream of one subscriber: first all snapshots, then changes.
+
+use std::collections::VecDeque;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::State;
+use axum::response::sse::{Event as Sent, KeepAlive, Sse};
+use cleave_ingress::error::Failure;
+use futures_util::stream::{Stream, unfold};
+use protocol::api::events::Event;
+use protocol::api::traces::TraceSummary;
+use tokio::sync::broadcast::error::RecvError;
+use tokio::sync::{OwnedSemaphorePermit, broadcast, watch};
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+use super::hub::{Hub, STREAMS_MAX, SnapshotKind, Snapshots, to_json};
+
+/// Interval between keep-alive comments on an idle stream.
+const KEEP_ALIVE_EVERY: Duration = Duration::from_secs(15);
+/// Minimum time between two events with traces, and maximum number of traces in one event. That is fast enough for
+/// people, and the page updates many rows at once instead of one by one.
+const TRACES_EVERY: Duration = Duration::from_millis(100);
+const TRACES_MAX: usize = 100;
+
+/// Handles `GET events`.
+pub(crate) async fn stream(
+    State(hub): State<Arc<Hub>>,
+) -> Result<Sse<impl Stream<Item = Result<Sent, Infallible>>>, Failure> {
+    let permit = Arc::clone(&hub.streams).try_acquire_owned();
+    let permit = permit.map_err(|_| Failure::too_many_streams(STREAMS_MAX))?;
+    let trace_updates = hub.context().traces.subscribe();
+    let snapshots = hub.subscribe().await;
+    let mut subscriber = Subscriber {
+        snapshots,
+        trace_updates,
+        token: hub.token.clone(),
+        seen_versions: [0; SnapshotKind::ALL.len()],
+        pending: VecDeque::new(),
+        traces: Vec::new(),
+        next_traces_at: Instant::now(),
+        _permit: permit,
+    };
+    subscriber.queue_snapshots();
+    let events = unfold(subscriber, |mut subscriber| async move {
+        let event = subscriber.next().await?;
+        Some((Ok(event), subscriber))
+    });
+    Ok(Sse::new(events).keep_alive(KeepAlive::new().interval(KEEP_ALIVE_EVERY)))
+}
+
+/// State of one subscriber: the versions that it has seen, and the events that it has yet to get.
+struct Subscriber {
+    snapshots: watch::Receiver<Snapshots>,
+    trace_updates: broadcast::Receiver<Arc<[TraceSummary]>>,
+    token: CancellationToken,
+    seen_versions: [u64; SnapshotKind::ALL.len()],
+    pending: VecDeque<Sent>,
+    traces: Vec<TraceSummary>,
+    next_traces_at: Instant,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl Subscriber {
+    async fn next(&mut self) -> Option<Sent> {
+        loop {
+            if self.token.is_cancelled() {
+                return None;
+            }
+            if let Some(event) = self.pending.pop_front() {
+                return Some(event);
+            }
+            tokio::select! {
+                biased;
+                () = self.token.cancelled() => return None,
+                changed = self.snapshots.changed() => {
+                    changed.ok()?;
+                    self.queue_snapshots();
+                }
+                batch = self.trace_updates.recv() => match batch {
+                    Ok(batch) => self.merge_traces(&batch),
+                    Err(RecvError::Lagged(_)) => self.push(&Event::Lagged),
+                    Err(RecvError::Closed) => return None,
+                },
+                () = tokio::time::sleep_until(self.next_traces_at), if !self.traces.is_empty() => {
+                    let traces = std::mem::take(&mut self.traces);
+                    self.push(&Event::Traces(traces));
+                    self.next_traces_at = Instant::now() + TRACES_EVERY;
+                }
+            }
+        }
+    }
+
+    fn push(&mut self, event: &Event) {
+        self.pending
+            .push_back(Sent::default().event(event.name()).data(to_json(event)));
+    }
+
+    fn queue_snapshots(&mut self) {
+        let snapshots = self.snapshots.borrow_and_update();
+        for (snapshot, seen) in snapshots.iter().zip(&mut self.seen_versions) {
+            if snapshot.version > *seen {
+                *seen = snapshot.version;
+                self.pending
+                    .push_back(Sent::default().event(snapshot.name).data(&*snapshot.data));
+            }
+        }
+    }
+
+    /// Adds new traces. An updated trace replaces its older summary. Beyond the maximum, the oldest are dropped.
+    fn merge_traces(&mut self, batch: &[TraceSummary]) {
+        self.traces
+            .retain(|known| !batch.iter().any(|newer| newer.trace_id == known.trace_id));
+        self.traces.extend_from_slice(batch);
+        let excess = self.traces.len().saturating_sub(TRACES_MAX);
+        self.traces.drain(..excess);
+    }
+}
