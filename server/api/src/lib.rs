@@ -45,7 +45,6 @@ mod work_streams;
 
 use std::sync::Arc;
 
-
 pub use otlp::{OtlpReceiver, serve_otlp};
 
 use bytes::Bytes;

@@ -4,8 +4,8 @@ use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-use cleave_ingress::serve_ingress;
 use cleave_ingress::https::{CertificateFiles, CertificateSource, TlsListener};
+use cleave_ingress::serve_ingress;
 use common::polling::eventually;
 use http::{Request, Version};
 use http_body_util::{BodyExt, Full};

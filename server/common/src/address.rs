@@ -7,6 +7,9 @@ use std::fmt;
 
 use protocol::url;
 
+/// Number of servers in a list whose secrets are searched. A longer list is never shown, because it has several `@`.
+const SERVERS_MAX: usize = 64;
+
 /// A URL with a password, a token, or neither.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Address(String);
@@ -52,16 +55,13 @@ impl Address {
     fn secrets(&self) -> Vec<String> {
         let mut written = Vec::new();
         // Each server of a list can repeat the scheme.
-        for rest in self.0.split("://").skip(1) {
-            for (end, _) in rest.match_indices('@') {
+        for rest in self.0.split("://").skip(1).take(SERVERS_MAX) {
+            for end in [rest.find('@'), rest.rfind('@')].into_iter().flatten() {
                 written.extend(self.password(&rest[..end]));
             }
         }
-        let settings = self
-            .0
-            .split(['?', '&'])
-            .skip(1)
-            .filter_map(|pair| pair.split_once('='));
+        let (_, query) = self.0.split_once('?').unwrap_or_default();
+        let settings = query.split('&').filter_map(|pair| pair.split_once('='));
         written.extend(
             settings
                 .filter(|(name, _)| is_secret_setting(name))

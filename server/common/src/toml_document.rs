@@ -116,9 +116,15 @@ impl<'i> TomlDocument<'i> {
     /// Adds a problem.
     pub fn report(&self, mut problem: Problem) {
         // A reason can repeat a URL of the file, with its password.
-        let is_url = |word: &&str| word.contains("://") && self.text().contains(word);
-        for url in problem.reason.clone().split(['`', ' ']).filter(is_url) {
-            problem.reason = crate::address::Address::new(url).hide_secrets(&problem.reason);
+        if problem.reason.contains("://") {
+            let hide = |quoted: &str| {
+                if quoted.contains("://") && self.text().contains(quoted) {
+                    item::hide_credentials(quoted.to_owned())
+                } else {
+                    quoted.to_owned()
+                }
+            };
+            problem.reason = Vec::from_iter(problem.reason.split('`').map(hide)).join("`");
         }
         self.problems.borrow_mut().push(problem);
     }

@@ -54,6 +54,16 @@ struct Details {
     details: Vec<Any>,
 }
 
+/// Returns the name of the message for a method's own error, which has the prefix of its request.
+pub(crate) fn error_message_name(method: &MethodDescriptor) -> String {
+    let request = method.input();
+    let prefix = request
+        .name()
+        .strip_suffix("Request")
+        .filter(|prefix| prefix.ends_with(method.name()));
+    format!("{}Error", prefix.unwrap_or_else(|| method.name()))
+}
+
 /// Returns the service of an interface: the configured one, one with a similar name, or the only one.
 pub fn find_service(
     descriptors: &DescriptorPool,
@@ -105,10 +115,13 @@ impl Binding {
         };
         let (requests, responses) = (Binder::new(rules, requests), Binder::new(rules, responses));
         let (ok, err) = ty.outcomes();
-        let details = format!("{}.{}Error", service.package_name(), method.name());
-        let details = service
-            .parent_pool()
-            .get_message_by_name(details.trim_start_matches('.'));
+        let mut names = [error_message_name(&method), format!("{}Error", method.name())].into_iter();
+        let details = names.find_map(|name| {
+            let full_name = format!("{}.{name}", service.package_name());
+            service
+                .parent_pool()
+                .get_message_by_name(full_name.trim_start_matches('.'))
+        });
         // Status and text are enough for a client, so details that do not fit are left out.
         let details = details.zip(err).and_then(|(message, err)| {
             let url = format!("{TYPE_URL_PREFIX}{}", message.full_name());

@@ -1,7 +1,7 @@
 //! Writes the `.proto` file of the interfaces of one WIT package.
 //!
 //! The file remembers the numbers: a name that the previous file has keeps its number, and a new name gets the next
-//! unused one. It also remembers the names of messages, and the services of interfaces that are absent at the moment.
+//! unused one. It also remembers the names of messages, and the methods that are absent at the moment.
 //! `declarations` maps types to messages; this file numbers and prints them.
 
 mod declarations;
@@ -100,28 +100,38 @@ pub fn proto(
     let first = &interfaces.first().ok_or("there is no interface")?.name;
     let previous = previous.map(|text| proto_file::compile(&file_name(first), text));
     let previous = previous.transpose()?.unwrap_or_default();
-    let is_present = |name: &str| interfaces.iter().any(|one| service_name(&one.name) == name);
-    let absent: Vec<_> = previous
-        .services()
-        .filter(|service| !is_present(service.name()))
-        .collect();
-    let is_sibling = |other: &InterfaceName| {
-        other.unversioned() != first.unversioned()
-            && other.as_str().split('/').next() == first.as_str().split('/').next()
-    };
-    let is_shared = interfaces.len() + absent.len() > 1 || public.iter().any(is_sibling);
+    let is_in_package =
+        |other: &&InterfaceName| other.as_str().split('/').next() == first.as_str().split('/').next();
+    let names = interfaces
+        .iter()
+        .map(|one| &one.name)
+        .chain(public.iter().filter(is_in_package));
+    let mut all_services: BTreeSet<String> = names.map(service_name).collect();
+    all_services.extend(previous.services().map(|service| service.name().to_owned()));
     let before = read(&previous);
-    let (_, fresh) = Declarations::of(interfaces, is_shared, HashMap::new());
+    let (_, fresh) = Declarations::of(interfaces, &all_services, HashMap::new());
     let kept = kept_names::find(&previous, &before, &fresh);
-    let (mut services, mut declarations) = Declarations::of(interfaces, is_shared, kept);
-    for service in absent {
-        let _ = writeln!(services, "\nservice {} {{", service.name());
-        for method in service.methods() {
-            let line = method_line(method.name(), method.input().name(), method.output().name());
-            let _ = writeln!(services, "  {line}");
+    let (mut services, mut declarations) = Declarations::of(interfaces, &all_services, kept);
+    for old in previous.services() {
+        // A method that returns finds its messages by its line.
+        if changes == Changes::Apply && services.contains_key(old.name()) {
+            continue;
         }
-        services.push_str("}\n");
+        let (_, methods) = services.entry(old.name().to_owned()).or_default();
+        for method in old.methods() {
+            if !methods.contains(&format!("  rpc {}(", method.name())) {
+                methods.push_str(&method_line(
+                    method.name(),
+                    method.input().name(),
+                    method.output().name(),
+                ));
+            }
+        }
     }
+    let services: String = services
+        .iter()
+        .map(|(name, (docs, methods))| format!("\n{docs}service {name} {{\n{methods}}}\n"))
+        .collect();
     for before in before {
         match declarations.iter_mut().find(|now| now.name == before.name) {
             Some(now) => now.continue_from(before, changes)?,
@@ -140,7 +150,7 @@ pub fn proto(
 }
 
 fn method_line(name: &str, request: &str, response: &str) -> String {
-    format!("rpc {name}({request}) returns ({response});")
+    format!("  rpc {name}({request}) returns ({response});\n")
 }
 
 impl Declaration {

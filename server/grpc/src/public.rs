@@ -17,6 +17,8 @@ use crate::generate::{self, Changes};
 use crate::proto_file;
 use crate::rules::{Rules, key};
 
+const BREAKS: &str = "this version breaks existing clients";
+
 /// Texts of generated `.proto` files, by file name.
 pub type GeneratedFiles = BTreeMap<String, String>;
 
@@ -101,7 +103,8 @@ impl PublicApi {
                 continue;
             };
             if old.wit == now.wit {
-                now.notes.clone_from(&old.notes);
+                now.notes
+                    .extend(old.notes.iter().filter(|note| note.starts_with(BREAKS)).cloned());
                 continue;
             }
             for old in &old.functions {
@@ -110,9 +113,8 @@ impl PublicApi {
                     .iter()
                     .find(|new| new.path.function == old.path.function);
                 let reason = new.map_or(Some("it was removed"), |new| breaking_change(&old.ty, &new.ty));
-                now.notes.extend(reason.map(|reason| {
-                    format!("this version breaks existing clients of `{}`: {reason}", old.path)
-                }));
+                now.notes
+                    .extend(reason.map(|reason| format!("{BREAKS} of `{}`: {reason}", old.path)));
             }
         }
     }

@@ -13,8 +13,8 @@ use std::time::Duration;
 use cleave_core::atomic_file;
 use cleave_core::rejection::Rejection;
 use cleave_core::shutdown::Tasks;
-use cleave_sql::Error;
 use cleave_sql::migrations::Migrations;
+use cleave_sql::{Error, Probe};
 use futures_util::future::join_all;
 use protocol::api::attention::Concern;
 use protocol::builtin::settings::DatabaseSettings;
@@ -41,6 +41,7 @@ pub(crate) struct Databases {
 struct Database {
     settings: DatabaseSettings,
     migrations: Option<PathBuf>,
+    probe: Probe,
     /// Held during migrations, because SQLite has no lock for them.
     migrating: Mutex<()>,
     /// True while a task waits for the server.
@@ -57,6 +58,7 @@ impl Databases {
             let name = DatabaseName::parse(&settings.name).ok()?;
             let database = Database {
                 migrations: config.migrations_folder(&name),
+                probe: Probe::new(&settings),
                 settings,
                 migrating: Mutex::default(),
                 is_awaited: AtomicBool::new(false),
@@ -157,7 +159,7 @@ impl Database {
     async fn concern(&self) -> Option<Concern> {
         let name = &self.settings.name;
         if self.is_used.load(Ordering::Relaxed)
-            && let Err(error) = Box::pin(cleave_sql::probe(&self.settings)).await
+            && let Err(error) = Box::pin(self.probe.run(&self.settings)).await
         {
             return Some(Concern::new("database", name, error));
         }
@@ -174,7 +176,11 @@ impl Database {
     async fn migrate(&self) -> Result<(), Error> {
         let _migrating = self.migrating.lock().await;
         let outcome = self.apply_folder().await;
-        *self.failure.lock() = outcome.as_ref().err().map(ToString::to_string);
+        *self.failure.lock() = match &outcome {
+            // The probe knows if the server has returned.
+            Ok(()) | Err(Error::Unreachable(_)) => None,
+            Err(error) => Some(error.to_string()),
+        };
         self.is_used.store(true, Ordering::Relaxed);
         outcome
     }

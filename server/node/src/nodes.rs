@@ -370,7 +370,6 @@ impl NodeRegistry {
 
     /// Returns the handlers that lose instances again and again.
     pub(super) fn dropped_instances(&self) -> Vec<Concern> {
-        self.count_instances();
         self.instance_totals.lock().concerns()
     }
 

@@ -117,6 +117,7 @@ impl VersionCounts {
         VersionStats {
             version: version.to_owned(),
             calls: timed + self.cold,
+            cold_calls: self.cold,
             failed: self.failed,
             returned_errors: self.returned_errors,
             p50_ns: percentile(50),

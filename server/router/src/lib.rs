@@ -311,7 +311,7 @@ impl Router {
             handler: resolved.handler.clone(),
             replicas: Arc::clone(resolved.replicas),
             timeout: resolved.timeout,
-            usual_time: table.usual_time(resolved.timeout),
+            usual_time: table.usual_time(&call.caller, resolved.timeout),
             faults,
             policy: table
                 .edge_policy(&call.caller, &call.function.interface)

@@ -23,6 +23,9 @@ use super::replica::{Replicas, Target, lookup_keys};
 use super::unbound_routes::UnboundRoutes;
 use crate::edges::{EdgeCounters, EdgeKey};
 
+/// Default time of an attempt of a message, which can be less than that of requests.
+const ATTEMPT_TIME: Duration = Duration::from_secs(60);
+
 /// The result of resolving a call.
 pub(super) struct Resolved<'t> {
     /// Handler that serves the call, as named in edges and spans.
@@ -302,17 +305,22 @@ impl RouteTable {
         self.default_policies
     }
 
-    /// Returns [`Route::usual_time`]. The callers of an edge have used a part of the request's time, so half of it is enough.
-    pub(super) fn usual_time(&self, timeout: Option<Duration>) -> Duration {
-        timeout.unwrap_or(Duration::MAX).min(self.ingress_timeout / 2)
-    }
-
     pub(super) fn edge_policy(
         &self,
         caller: &HandlerName,
         interface: &InterfaceName,
     ) -> Option<&Arc<EdgePolicyRoute>> {
         find_edge(&self.edge_policies, caller, interface)
+    }
+
+    /// Returns [`Route::usual_time`]. A caller has used a part of its own time, so half of that is enough.
+    pub(super) fn usual_time(&self, caller: &HandlerName, timeout: Option<Duration>) -> Duration {
+        let of_caller = self.handlers.get(caller).and_then(|caller| caller.timeout);
+        let of_caller = of_caller
+            .unwrap_or(Duration::MAX)
+            .min(self.ingress_timeout)
+            .min(ATTEMPT_TIME);
+        timeout.unwrap_or(Duration::MAX).min(of_caller / 2)
     }
 
     /// Returns the nodes whose replica of an edge's callee is ejected.

@@ -20,7 +20,7 @@ mod sqlite;
 mod statement;
 mod value;
 
-pub use pool::{Database, Pools, probe};
+pub use pool::{Database, Pools, Probe};
 pub use session::Session;
 pub use statement::{Description, Statement};
 pub use value::{Bound, Column, DataType, Date, Rows, Time, Value};

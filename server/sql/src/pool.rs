@@ -52,24 +52,34 @@ impl Pools {
     }
 }
 
-/// Checks with a connection of its own that a database can be used.
-pub async fn probe(settings: &DatabaseSettings) -> Result<(), Error> {
-    let connector = Connector::new(settings);
-    let ask = async {
-        let mut connection = connector.connect(settings).await?;
-        if connector.system() == System::Sqlite {
-            // Opening a file reads nothing.
-            let statement = Statement::new(sqlite::store::READ_SCHEMA, System::Sqlite);
-            connection.execute(settings, &statement, Vec::new()).await?;
-        }
-        Ok(())
-    };
-    let late = |_| {
-        Error::Unreachable(format!(
-            "it has not answered within {ANSWER_MAX:?}; check its server"
-        ))
-    };
-    timeout(ANSWER_MAX, ask).await.map_err(late)?
+/// Checks with connections of its own that a database can be used.
+pub struct Probe(Connector);
+
+impl Probe {
+    pub fn new(settings: &DatabaseSettings) -> Self {
+        Self(Connector::new(settings))
+    }
+
+    pub async fn run(&self, settings: &DatabaseSettings) -> Result<(), Error> {
+        let begun = tokio::time::Instant::now();
+        let ask = async {
+            let mut connection = self.0.connect(settings).await?;
+            if self.0.system() == System::Sqlite {
+                // Opening a file reads nothing.
+                let statement = Statement::new(sqlite::store::READ_SCHEMA, System::Sqlite);
+                connection.execute(settings, &statement, Vec::new()).await?;
+            }
+            Ok(())
+        };
+        timeout(ANSWER_MAX, ask).await.unwrap_or_else(|_| {
+            if let Connector::Postgres(Ok(server)) = &self.0 {
+                server.skip_host(begun);
+            }
+            Err(Error::Unreachable(format!(
+                "it has not answered within {ANSWER_MAX:?}; check its server"
+            )))
+        })
+    }
 }
 
 /// The idle connections to one database.

@@ -1,5 +1,8 @@
 //! The list of what needs attention: each condition is caused, and shown by `cleave status` and the metrics.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
 use http::Method;
 use messaging::conformance::servers;
 use protocol::api::endpoints;
@@ -51,11 +54,19 @@ fn handlers_canaries_and_stuck_queues_need_attention() {
 
     canary(&home, &["start", "price", &files.path("two"), "--share", "100%"]).ok();
     wait_concern(&home, "canary", "price", "running");
-    for _ in 0..10 {
-        home.call("test:canary/price", "version", &json!([2_000]));
-    }
-    wait_concern(&home, "calls", "cli -> price", "100% failed");
-    wait_concern(&home, "instances", "price", "`trap`");
+    let has_seen = AtomicBool::new(false);
+    std::thread::scope(|scope| {
+        // The entries last only while calls fail. The number is bounded for the case that the test fails.
+        scope.spawn(|| {
+            for _ in (0..2_000).take_while(|_| !has_seen.load(Ordering::Relaxed)) {
+                home.call("test:canary/price", "version", &json!([2_000]));
+                std::thread::sleep(Duration::from_millis(50));
+            }
+        });
+        wait_concern(&home, "calls", "cli -> price", "100% failed");
+        wait_concern(&home, "instances", "price", "`trap`");
+        has_seen.store(true, Ordering::Relaxed);
+    });
     run(&home, &["fault", "set", "rates", "--delay", "1ms"]);
     wait_concern(&home, "fault", "rates", "cleave fault rm rates");
     run(&home, &["handler", "stop", "front"]);

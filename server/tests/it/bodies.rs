@@ -8,6 +8,8 @@ use serde_json::Value;
 use crate::support::{Home, Req};
 
 const BODY_BYTES: usize = 4 << 20;
+/// Below the limits for their values, small bodies may need more than ten times their size, but not more than this.
+const SMALL_BODY_GROWTH_MAX: usize = 32 << 20;
 
 /// Returns bodies with one long list each: the text before its elements, an element, and the text after them. An element
 /// with `#` gets a number there.
@@ -90,8 +92,11 @@ fn memory_grows_by_at_most_ten_times_the_body() {
             .replace("{name}", "currency")
             .replace("{id}", "1");
         for [before, one, after] in shapes {
-            // The longest list of all, and one that is within the limit for the number of values.
-            for count in [BODY_BYTES / (one.len() + 1), 40_000] {
+            // The longest list of all, and the longest ones within the limits for values and for objects.
+            for count in [
+                BODY_BYTES / (one.len() + 1),
+                if one.contains('{') { 9_990 } else { 66_000 },
+            ] {
                 let elements = if one.contains('#') {
                     Vec::from_iter((0..count / 2).map(|number| one.replace('#', &number.to_string())))
                         .join(",")
@@ -105,7 +110,7 @@ fn memory_grows_by_at_most_ten_times_the_body() {
                 // An endpoint that does not need its body closes the connection.
                 let status = home.api.try_send(request).map(|response| response.status);
                 let growth = peak_bytes(&home).saturating_sub(peak);
-                if growth > 10 * BODY_BYTES {
+                if growth > (10 * elements.len()).max(SMALL_BODY_GROWTH_MAX) {
                     excessive.push(format!(
                         "{path} {before}{one} × {count}: {status:?}, {} MiB",
                         growth >> 20

@@ -26,11 +26,25 @@ pub(super) async fn list(State(shared): State<AppState>) -> Json<Page<Concern>> 
 /// Returns everything that needs attention, causes before their effects.
 pub(crate) async fn concerns(context: &Context) -> Vec<Concern> {
     let home = &context.home;
-    let (of_home, queues) = tokio::join!(home.concerns(), context.queues.list());
+    let (of_home, listing) = tokio::join!(home.concerns(), context.queues.sample());
     let faults = home.status().store_faults.into_iter();
     let mut all: Vec<_> = faults
         .map(|fault| Concern::new("store", fault.store, fault.reason))
         .collect();
+    // An engine that is silent has no fault yet.
+    for (_, engine) in &listing.engines {
+        let is_known = all
+            .iter()
+            .any(|known| known.name.contains(&engine.address) || known.name == "queue");
+        let name = format!("queue ({} at {})", engine.name, engine.address);
+        all.extend(
+            engine
+                .problem
+                .iter()
+                .filter(|_| !is_known)
+                .map(|problem| Concern::new("store", &name, problem)),
+        );
+    }
     let machines = context.machines.iter().flat_map(|machines| machines.list());
     all.extend(machines.flat_map(about_machine));
     all.extend(of_home);
@@ -74,8 +88,7 @@ pub(crate) async fn concerns(context: &Context) -> Vec<Concern> {
             text,
         ));
     }
-    // The fault of a store explains why there is no list.
-    all.extend(queues.iter().flatten().flat_map(about_queue));
+    all.extend(listing.queues.iter().flat_map(about_queue));
     for fault in home.faults() {
         let text = format!("{}; end it with `cleave fault rm {}`", fault.fault, fault.handler);
         all.push(Concern::new("fault", fault.target(), text));

@@ -23,6 +23,8 @@ use crate::request_guard::{APPLICATION_JSON, APPLICATION_WASM};
 const JSON_BYTES_MAX: usize = 32 << 20;
 /// Maximum number of values in a JSON body. A parsed value can be a hundred times as large as its text.
 const JSON_VALUES_MAX: usize = 200_000;
+/// Maximum number of objects among them, which are the largest.
+const JSON_OBJECTS_MAX: usize = 10_000;
 /// Timeout for receiving a body.
 const BODY_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -132,13 +134,17 @@ pub(super) struct EmptyBody {}
 /// Refuses a text with too many values, without parsing it. Each value follows one of three characters.
 fn check_value_count(json: &str) -> Result<(), Failure> {
     let (mut values, mut is_text, mut is_escaped) = (0, false, false);
+    let mut objects = 0;
     for byte in json.bytes() {
         is_text ^= byte == b'"' && !is_escaped;
         is_escaped = byte == b'\\' && !is_escaped;
         values += usize::from(!is_text && matches!(byte, b',' | b'[' | b'{'));
+        objects += usize::from(!is_text && byte == b'{');
     }
-    if values > JSON_VALUES_MAX {
-        let detail = format!("the body has more than {JSON_VALUES_MAX} values; send less at a time");
+    if values > JSON_VALUES_MAX || objects > JSON_OBJECTS_MAX {
+        let detail = format!(
+            "the body has more than {JSON_VALUES_MAX} values or {JSON_OBJECTS_MAX} objects; send less at a time"
+        );
         return Err(Failure::invalid(detail));
     }
     Ok(())

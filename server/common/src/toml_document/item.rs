@@ -146,7 +146,7 @@ impl<'r, 'i> Item<'r, 'i> {
 }
 
 /// Replaces the part of a URL that can have a password or token.
-fn hide_credentials(text: String) -> String {
+pub(super) fn hide_credentials(text: String) -> String {
     match text.split_once("://") {
         Some((scheme, rest)) if rest.contains(['@', '?']) => format!("{scheme}://…"),
         _ => text,

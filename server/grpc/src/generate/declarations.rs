@@ -1,7 +1,6 @@
 //! `Declarations`: the services, messages and enums for WIT interfaces, with numbers in the order of the WIT.
 
-use std::collections::{HashMap, HashSet};
-use std::fmt::Write as _;
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 use cleave_core::wit_interface::{self as wit, Definition, Function, Interface, Kind, Type};
@@ -29,38 +28,35 @@ pub(super) struct Declarations {
 }
 
 impl Declarations {
-    /// Returns the text of the services, and the types that they need.
+    /// Returns the comment and the methods of each service, and the types that they need. `all_services` has all that
+    /// can be in the file.
     pub(super) fn of(
         interfaces: &[Arc<Interface>],
-        is_shared: bool,
+        all_services: &BTreeSet<String>,
         kept: HashMap<String, String>,
-    ) -> (String, Vec<Declaration>) {
+    ) -> (BTreeMap<String, (String, String)>, Vec<Declaration>) {
         let package = interfaces
             .first()
             .and_then(|first| first.name.as_str().split([':', '/']).nth(1));
         let mut all = Self {
-            taken: kept.values().cloned().collect(),
+            taken: kept.values().chain(all_services).cloned().collect(),
             kept,
-            shared_package: package.filter(|_| is_shared).map(str::to_owned),
+            shared_package: package.filter(|_| all_services.len() > 1).map(str::to_owned),
             ..Self::default()
         };
-        let services = interfaces.iter().map(|interface| service_name(&interface.name));
-        all.taken.extend(services);
-        let mut text = String::new();
+        let mut services = BTreeMap::new();
         for interface in interfaces {
-            text.push('\n');
-            print_docs(interface.docs.as_deref(), "", &mut text);
             let service = service_name(&interface.name);
-            let _ = writeln!(text, "service {service} {{");
+            let (docs, methods) = services.entry(service.clone()).or_default();
+            print_docs(interface.docs.as_deref(), "", docs);
             for function in &interface.functions {
                 if function.structure().is_serializable() {
-                    print_docs(function.docs.as_deref(), "  ", &mut text);
-                    let _ = writeln!(text, "  {}", all.method(&service, function));
+                    print_docs(function.docs.as_deref(), "  ", methods);
+                    methods.push_str(&all.method(&service, function));
                 }
             }
-            text.push_str("}\n");
         }
-        (text, all.declared)
+        (services, all.declared)
     }
 
     fn method(&mut self, service: &str, function: &Function) -> String {

@@ -5,6 +5,7 @@ use std::collections::{HashMap, HashSet};
 use prost_reflect::DescriptorPool;
 
 use super::Declaration;
+use crate::binding::error_message_name;
 
 /// Returns the previous names by origin. `fresh` has the declarations as they would be without a previous file.
 pub(super) fn find(
@@ -16,7 +17,7 @@ pub(super) fn find(
     for service in previous.services() {
         for method in service.methods() {
             let request = method.input().name().to_owned();
-            let error = request.replace("Request", "Error");
+            let error = error_message_name(&method);
             for (role, name) in [
                 ("Request", request),
                 ("Response", method.output().name().to_owned()),

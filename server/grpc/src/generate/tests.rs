@@ -179,11 +179,49 @@ fn contract_depends_neither_on_other_interfaces_nor_on_their_order() {
     let expected =
         " GetRequest(id=1 tenant=2) GetResponse(value=1 OptionEntry(value=1 Entry(id=1 tenant=2)))";
     assert_eq!(contract(&second, "Users"), expected);
+    let without_get = Arc::new(Interface {
+        name: users.name.clone(),
+        docs: None,
+        functions: Vec::new(),
+    });
+    let rolled_back = serve(&[&users], &both, &serve(&[&without_get], &both, &second));
+    assert_eq!(contract(&rolled_back, "Users"), expected);
     for configured in [&both[..], &["orders"]] {
         let api = serve(&[&orders, &users], &both, &serve(&[&orders], configured, &second));
         assert_eq!(contract(&api, "Users"), expected);
         assert_eq!(contract(&api, "Orders"), contract(&orders_alone, "Orders"));
     }
+}
+
+#[test]
+fn shared_file_keeps_the_names_of_services_free_and_the_details_of_errors() {
+    let record = Definition {
+        name: "users".into(),
+        owner: "acme:shop/types@1.0.0".into(),
+        docs: None,
+        kind: Kind::Record(vec![member("id", Type::Simple(WitType::U32))]),
+    };
+    let result = Some(Type::Result(None, Some(Box::new(Type::Named(Box::new(record))))));
+    let orders = Arc::new(Interface {
+        name: "acme:shop/orders@1.0.0".parse().unwrap(),
+        docs: None,
+        functions: vec![Function {
+            name: "get".into(),
+            docs: None,
+            params: Vec::new(),
+            result,
+        }],
+    });
+    let both = ["users", "orders"];
+    let first = serve(&[&orders], &both, &PublicApi::default());
+    let api = serve(
+        &[&orders, &with_get("users", &[("id", WitType::U32)])],
+        &both,
+        &first,
+    );
+    assert!(api.method("/acme.shop.v1.Users/Get").is_ok());
+    let binding = format!("{:?}", api.method("/acme.shop.v1.Orders/Get").unwrap().binding);
+    assert!(binding.contains("type.googleapis.com/acme.shop.v1.OrdersGetError"));
 }
 
 #[test]

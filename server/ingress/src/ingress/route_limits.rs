@@ -131,10 +131,13 @@ impl RouteLimits {
         };
         let candidates: Vec<_> = match handler_in_path(path) {
             Some(_) => own().collect(),
-            None => [path, &lenient, &lenient.to_lowercase()]
-                .into_iter()
-                .filter_map(|path| own().find(|(_, route)| route.pattern.strip(host, path).is_some()))
-                .collect(),
+            None => [
+                own().find(|(_, route)| route.pattern.strip(host, path).is_some()),
+                own().find(|(_, route)| route.pattern.matches_in_any_case(host, &lenient)),
+            ]
+            .into_iter()
+            .flatten()
+            .collect(),
         };
         let lowest = candidates
             .into_iter()

@@ -86,6 +86,12 @@ impl RoutePattern {
         let (prefix, rest) = split_segments(path, self.path.matches('/').count());
         (is_host && normalize(prefix) == self.path).then_some(rest)
     }
+
+    /// Like [`Self::strip`], but takes capital letters for small ones.
+    pub(super) fn matches_in_any_case(&self, host: &str, path: &str) -> bool {
+        let (prefix, _) = split_segments(path, self.path.matches('/').count());
+        normalize(prefix).eq_ignore_ascii_case(&self.path) && self.strip(host, &self.path).is_some()
+    }
 }
 
 /// Returns the name and the rest of a path that begins with `/~NAME`.

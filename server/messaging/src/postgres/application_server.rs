@@ -25,6 +25,11 @@ impl ApplicationServer {
         self.0.distrust();
     }
 
+    /// Begins with the next host from now on, after one has not answered since `begun`.
+    pub fn skip_host(&self, begun: tokio::time::Instant) {
+        self.0.skip_host(begun);
+    }
+
     /// Returns the hosts and the database, without user and password.
     pub fn shown(&self) -> &str {
         &self.0.address.shown

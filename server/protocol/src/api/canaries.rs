@@ -65,6 +65,9 @@ pub struct VersionStats {
     pub failed: u64,
     /// Calls that returned `err`, or an HTTP status from 500 on.
     pub returned_errors: u64,
+    /// Calls that met a cold start, and so are not in the times.
+    #[serde(default)]
+    pub cold_calls: u64,
     /// Median time on the handler's node, within 1.6 %. Absent without calls.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub p50_ns: Option<u64>,
@@ -118,7 +121,10 @@ impl RollbackRule {
                 percent(margin)
             ));
         }
-        let factor = self.p99_factor.filter(|_| stable.calls >= self.calls_min)?;
+        let has_times = |version: &VersionStats| version.calls - version.cold_calls >= self.calls_min;
+        let factor = self
+            .p99_factor
+            .filter(|_| has_times(stable) && has_times(canary))?;
         let (old, new) = (stable.p99_ns?, canary.p99_ns?);
         (new as f64 > old as f64 * factor && new > old + LATENCY_NOISE_NS).then(|| {
             format!(
@@ -215,6 +221,7 @@ mod tests {
         VersionStats {
             version: String::new(),
             calls,
+            cold_calls: 0,
             failed: errors / 2,
             returned_errors: errors - errors / 2,
             p50_ns: None,

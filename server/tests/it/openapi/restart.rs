@@ -133,13 +133,16 @@ fn answers(home: &Home, (trace, span): &(String, String)) -> BTreeMap<&'static s
 
 #[test]
 fn answers_outlast_a_restart() {
-    // The schedule has one time today, which has come when the node serves at the latest.
-    let soon = jiff::Timestamp::now() + jiff::SignedDuration::from_secs(20);
-    let rules = format!(
-        "[schedule.daily]\nqueue = 'daily'\ncron = '{} * * *'\ntimezone = 'UTC'\n[queue.reader]\ntopic = 'news'",
-        soon.strftime("%-S %-M %-H")
-    );
-    let mut home = Home::shop().more_rules(PUBLIC_CATALOG).more_rules(&rules).start();
+    let rules = "[schedule.daily]\nqueue = 'daily'\ncron = '0 0 * * *'\ntimezone = 'UTC'\n[queue.reader]\ntopic = 'news'";
+    let mut home = Home::shop().more_rules(PUBLIC_CATALOG).more_rules(rules).start();
+    // The node seems to have been down for a long time, so it sends the message of today.
+    let file = home.data().join("schedules.sent");
+    let line = wait_for("the times of the schedule", || {
+        std::fs::read_to_string(&file).map_err(|error| error.to_string())
+    });
+    home.interrupt();
+    std::fs::write(&file, line.replace(line.split(' ').nth(1).unwrap(), "1")).unwrap();
+    home.restart();
     let ids = fill(&home);
     let before = wait_for("two equal answers about the traces", || {
         let (first, second) = (answers(&home, &ids), answers(&home, &ids));

@@ -25,6 +25,11 @@ pub(super) fn document(api: &PublicApi, outer_prefix: &str) -> Value {
     for interface in &api.interfaces {
         let tag = interface.wit.name.unversioned();
         tags.push(described(json!({ "name": tag }), interface.wit.docs.as_deref()));
+        let oldest = api
+            .interfaces
+            .iter()
+            .find(|other| other.wit.name.unversioned() == tag);
+        let is_oldest = oldest.is_some_and(|oldest| oldest.wit.name == interface.wit.name);
         for function in &interface.functions {
             let mut declared = interface.wit.functions.iter();
             let declared = declared.find(|declared| *declared.name == *function.path.function);
@@ -36,7 +41,14 @@ pub(super) fn document(api: &PublicApi, outer_prefix: &str) -> Value {
                 .configured
                 .first()
                 .is_some_and(|first| first.covers(&interface.wit.name));
-            let id = if is_first && !path.contains('@') { &*function.path.function } else { &path };
+            let id = if is_first && is_oldest {
+                function.path.function.to_string()
+            } else if is_oldest {
+                // As in its path, the oldest version needs no number.
+                format!("{tag}/{}", function.path.function)
+            } else {
+                path.clone()
+            };
             operation["operationId"] = id.to_lower_camel_case().into();
             operation["tags"] = json!([tag]);
             paths.insert(format!("{PREFIX}{path}"), json!({ "post": operation }));

@@ -74,7 +74,7 @@ pub fn events(view: MapState) -> AnyView {
 
 /// Returns the list of problems, or the message that there are none.
 pub fn health_card(live: Live, issues: Memo<Vec<HealthIssue>>) -> AnyView {
-    let concerns = poll_concerns();
+    let concerns = poll_concerns(issues);
     let is_healthy = Memo::new(move |_| issues.with(Vec::is_empty) && concerns.with(Vec::is_empty));
     let list = move || {
         let items = concerns.get().into_iter().map(|concern| {
@@ -103,17 +103,22 @@ pub fn health_card(live: Live, issues: Memo<Vec<HealthIssue>>) -> AnyView {
     .into_any()
 }
 
-/// Follows the list of `cleave status`, without failing calls, which have entries with links.
-fn poll_concerns() -> Memo<Vec<Concern>> {
+/// Follows the list of `cleave status`, without what has an entry with links already.
+fn poll_concerns(issues: Memo<Vec<HealthIssue>>) -> Memo<Vec<Concern>> {
     let fetched = RwSignal::new(FetchState::Loading);
     let read =
         move || spawn_local(async move { store_result(fetched, api::fetch(&endpoints::ATTENTION).await) });
     fetch_repeatedly(read, CONCERNS_INTERVAL);
     Memo::new(move |_| {
+        let issues = issues.get();
+        let is_shown = |concern: &Concern| {
+            let has_entry = issues.iter().any(|issue| issue.handler.as_str() == concern.name);
+            concern.kind == "calls" || (concern.kind == "handler" && has_entry)
+        };
         let all = fetched.with(|page| page.ready().map(|page| page.items.clone()));
         all.into_iter()
             .flatten()
-            .filter(|concern| concern.kind != "calls")
+            .filter(|concern| !is_shown(concern))
             .collect()
     })
 }
