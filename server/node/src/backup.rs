@@ -53,6 +53,8 @@ fn is_backed_up(name: &str) -> bool {
 
 /// Returns the paths of the SQLite databases of handlers, relative to a data directory.
 fn sql_databases(data: &Path) -> Result<Vec<String>> {
+    // The check of a file evaluates its constraints.
+    cleave_sql::register_math_functions();
     let folder = data.join(DATABASES_FOLDER);
     let names = if folder.is_dir() { names_in(&folder)? } else { Vec::new() };
     let names = names

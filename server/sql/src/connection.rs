@@ -17,6 +17,7 @@ pub(crate) enum Connector {
 impl Connector {
     pub(crate) fn new(settings: &DatabaseSettings) -> Self {
         if settings.address.starts_with('/') {
+            crate::register_math_functions();
             Self::Sqlite
         } else if settings.address.is_empty() {
             // Home withholds the URL.

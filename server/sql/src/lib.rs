@@ -22,6 +22,7 @@ mod value;
 
 pub use pool::{Database, Pools, Probe};
 pub use session::Session;
+pub use sqlite::math::register_math_functions;
 pub use statement::{Description, Statement};
 pub use value::{Bound, Column, DataType, Date, Rows, Time, Value};
 

@@ -4,6 +4,7 @@
 //! blocking threads. They use rusqlite, because sqlx keeps the columns that a statement had before a migration.
 
 mod guard;
+pub(crate) mod math;
 pub(crate) mod store;
 
 use std::fs;
