@@ -9,7 +9,7 @@
 //! A failed e-mail does not cancel an order and is only logged. If the e-mail could not be queued, or the cart is still
 //! full, the order returns an error. Success therefore means that both are done.
 
-use sdk::{Log, Outcome, Random};
+use sdk::{CallError, Log, Outcome, Random};
 use shop::{
     Cart, CartFault, Catalog, Checkout, CheckoutFault, Currency, Email, Item, Money, Order, OrderItem,
     OrderRequest, Payment, PaymentFault, Shipping, ShippingFault,
@@ -17,12 +17,15 @@ use shop::{
 
 sdk::handler! { path: "../wit", world: "checkout", contract: shop, handler: CheckoutHandler(World) }
 
-/// Error code of a call to a function that no handler exports.
-const NOT_FOUND: u16 = 1;
-/// Error codes of calls that never ran: not found, invalid, rejected and overloaded.
-const NEVER_RAN: [u16; 4] = [1, 2, 3, 7];
+/// Error codes of calls that never ran.
+const NEVER_RAN: [u16; 4] = [
+    CallError::NOT_FOUND,
+    CallError::INVALID,
+    CallError::REJECTED,
+    CallError::OVERLOADED,
+];
 /// Error codes of a queue that stored nothing: it is full, or it cannot be written.
-const NOT_STORED: [u16; 2] = [7, 9];
+const NOT_STORED: [u16; 2] = [CallError::OVERLOADED, CallError::INTERNAL];
 
 /// The checkout handler.
 pub struct CheckoutHandler<W>(pub W);
@@ -146,7 +149,7 @@ impl<W: Cart + Log> CheckoutHandler<W> {
             )),
             Err(CartFault::Invalid(reason)) => Err(CheckoutFault::Invalid(reason)),
             // An earlier version of the cart handler has no claims.
-            Err(CartFault::CallFailed(error)) if error.code == NOT_FOUND => {
+            Err(CartFault::CallFailed(error)) if error.code == CallError::NOT_FOUND => {
                 self.0
                     .warn(&format!("the cart is not claimed: {}", error.message));
                 Ok(())

@@ -11,14 +11,30 @@ use std::fmt::Debug;
 pub use crate::bindings::cleave::call::types::CallError;
 use crate::log::Log;
 
-/// Code of an error of the callee that its caller does not handle.
-const REJECTED: u16 = 3;
-
 impl CallError {
+    /// No handler provides the function.
+    pub const NOT_FOUND: u16 = 1;
+    /// The arguments do not match the type of the function.
+    pub const INVALID: u16 = 2;
+    /// The caller has no permission, or the callee has returned an error that its caller does not handle.
+    pub const REJECTED: u16 = 3;
+    /// The callee has trapped.
+    pub const TRAPPED: u16 = 4;
+    /// The deadline has passed.
+    pub const DEADLINE: u16 = 5;
+    /// The caller has cancelled the call.
+    pub const CANCELLED: u16 = 6;
+    /// The callee has reached one of its limits.
+    pub const OVERLOADED: u16 = 7;
+    /// The callee's node cannot be reached, or has died during the call.
+    pub const UNREACHABLE: u16 = 8;
+    /// An error of Cleave itself.
+    pub const INTERNAL: u16 = 9;
+
     /// Creates the error for a callee that returned an unexpected error.
     pub fn rejected(callee: &str, fault: &impl Debug) -> Self {
         Self {
-            code: REJECTED,
+            code: Self::REJECTED,
             message: format!("{callee} answered with {fault:?}"),
             retryable: false,
         }
@@ -95,7 +111,7 @@ mod tests {
     #[test]
     fn failed_call_passes_through_and_names_the_callee() {
         let error = CallError {
-            code: 8,
+            code: CallError::UNREACHABLE,
             message: "no node serves it".into(),
             retryable: true,
         };
