@@ -15,7 +15,7 @@ use anyhow::{Context, Result, bail, ensure};
 use crate::command::{self, ChildGuard};
 use crate::progress::{Progress, print_detail};
 use crate::project::Project;
-use crate::python_tool::PythonTool;
+use crate::python_tool::{NO_PYTHON, PythonTool};
 use crate::wasm_std::{TARGET, WasmStd};
 use crate::{debian, web_ui};
 
@@ -136,7 +136,7 @@ fn clippy_web_ui(project: &Project) -> Result<()> {
 
 fn deny(project: &Project) -> Result<()> {
     let Some(cargo_deny) = CARGO_DENY.find(project)? else {
-        return skip("dependencies", "there is no python3 to install cargo-deny with");
+        return skip("dependencies", NO_PYTHON);
     };
     let check = |mut command: Command, what: &[&str]| {
         command
@@ -172,8 +172,7 @@ fn fetch_failed(stderr: &[u8]) -> bool {
 /// Checks the Kubernetes manifests against the schemas of the API.
 fn manifests(project: &Project) -> Result<()> {
     let found = KUBERNETES_VALIDATE.find(project);
-    let found =
-        found.and_then(|found| found.context("there is no python3 to install kubernetes-validate with"));
+    let found = found.and_then(|found| found.context(NO_PYTHON));
     let validate = match found {
         Ok(program) => program,
         Err(error) => return skip("Kubernetes manifests", &format!("{error:#}")),

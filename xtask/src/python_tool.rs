@@ -9,6 +9,9 @@ use crate::debian;
 use crate::progress::print_detail;
 use crate::project::Project;
 
+/// The reason why a tool cannot be installed.
+pub const NO_PYTHON: &str = "there is no python3 with `venv` (on Debian: python3-venv)";
+
 /// A program and the package that contains it.
 pub struct PythonTool {
     pub program: &'static str,
@@ -17,7 +20,7 @@ pub struct PythonTool {
 }
 
 impl PythonTool {
-    /// Finds the program, or installs it into a virtual environment. Returns `None` without Python.
+    /// Finds the program, or installs it into a virtual environment. Returns `None` if Python cannot make one.
     pub fn find(&self, project: &Project) -> Result<Option<PathBuf>> {
         if let Some(present) = command::on_path(self.program) {
             return Ok(Some(present));
@@ -37,28 +40,38 @@ impl PythonTool {
         let Some(python) = command::on_path("python3") else {
             return Ok(None);
         };
+        if !self.create_environment(&python, &environment)? {
+            return Ok(None);
+        }
         print_detail(&format!(
             "installing {} from PyPI into {}",
             self.package,
             project.relative(&environment)
         ));
-        self.install(&python, &environment)
+        self.install(&environment)
             .with_context(|| format!("install {}", self.package))?;
         std::fs::write(stamp, self.package)?;
         Ok(Some(program))
     }
 
-    fn install(&self, python: &Path, environment: &Path) -> Result<()> {
+    fn create_environment(&self, python: &Path, environment: &Path) -> Result<bool> {
         let mut make = command::program(python);
         make.args(["-m", "venv", "--clear"]).arg(environment);
-        if !make.output().context("start python3")?.status.success() {
-            // Debian has this part of Python in a separate package.
-            debian::install(
-                &["python3-venv"],
-                &format!("a Python environment for {}", self.program),
-            )?;
-            command::run(&mut make)?;
+        if make.output().context("start python3")?.status.success() {
+            return Ok(true);
         }
+        if !debian::may_change() {
+            return Ok(false);
+        }
+        // Debian has this part of Python in a separate package.
+        debian::install(
+            &["python3-venv"],
+            &format!("a Python environment for {}", self.program),
+        )?;
+        command::run(&mut make).map(|()| true)
+    }
+
+    fn install(&self, environment: &Path) -> Result<()> {
         let mut pip = command::program(environment.join("bin/python"));
         pip.args(["-m", "pip", "install", "--quiet", "--disable-pip-version-check"]);
         command::run(pip.args(self.package.split(' ')))

@@ -91,7 +91,13 @@ pub fn run(project: &Project, options: &Options) -> Result<()> {
     let packages = chosen_packages(project, options)?;
     let build = || binary::build(cargo_test(project, options, &packages));
     // The server contains the embedded files, so old ones cannot be replaced while it is compiled.
-    let is_stale = !embedded::stale(project)?.is_empty();
+    let stale = Vec::from_iter(embedded::stale(project)?.into_iter().map(embedded::Part::name));
+    let is_stale = !stale.is_empty();
+    ensure!(
+        !(is_stale && command::is_ci()),
+        "`server/embedded` has outdated files ({}), which `cargo install` would ship: run `cargo xtask build --guests --ui`, and commit them",
+        stale.join(", ")
+    );
     let mut lints = None;
     let mut binaries = std::thread::scope(|scope| {
         let building = (!is_stale).then(|| scope.spawn(build));

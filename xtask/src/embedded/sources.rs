@@ -113,7 +113,7 @@ fn table(path: &Path) -> Result<Table> {
 fn add(hasher: &mut blake3::Hasher, root: &Path, path: &Path) -> Result<()> {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     if path.is_dir() {
-        if EXCLUDED_DIRS.contains(&name.as_ref()) {
+        if EXCLUDED_DIRS.contains(&name.as_ref()) || name.ends_with("_tests") {
             return Ok(());
         }
         let entries = path
@@ -125,7 +125,7 @@ fn add(hasher: &mut blake3::Hasher, root: &Path, path: &Path) -> Result<()> {
         entries.sort();
         return entries.iter().try_for_each(|entry| add(hasher, root, entry));
     }
-    if name.ends_with(".md") || name == "tests.rs" {
+    if name.ends_with(".md") || name == "tests.rs" || name.ends_with("_tests.rs") {
         return Ok(());
     }
     let bytes = fs::read(path).with_context(|| format!("read {}", path.display()))?;
@@ -234,7 +234,7 @@ version = "1.0.0"
         fs::create_dir_all(root.join("tests")).unwrap();
         fs::write(root.join("lib.rs"), "one").unwrap();
         let before = hash_of();
-        for other in ["README.md", "tests.rs", "tests/all.rs"] {
+        for other in ["README.md", "tests.rs", "api_tests.rs", "tests/all.rs"] {
             fs::write(root.join(other), "text").unwrap();
         }
         assert_eq!(hash_of(), before);

@@ -11,7 +11,7 @@ use anyhow::{Context, Result};
 use crate::command;
 use crate::progress::print_detail;
 use crate::project::Project;
-use crate::python_tool::PythonTool;
+use crate::python_tool::{NO_PYTHON, PythonTool};
 
 const FOLDERS: [&str; 3] = ["examples/notes", "server/templates", "xtask/applications"];
 /// An example of ordinary Python processes.
@@ -27,11 +27,12 @@ const PYTHON_TOOLS: PythonTool = PythonTool {
 const PYTHON_HANDLERS: [&str; 2] = ["accounts", "render"];
 
 const ESLINT: [&str; 3] = ["eslint@10.17.0", "@eslint/js@10.0.1", "globals@17.15.1"];
+const NODE_MIN: [u32; 2] = [20, 19];
 const ESLINT_CONFIG: &str = "eslint.config.mjs";
 
 pub(super) fn python(project: &Project) -> Result<()> {
     let Some(mypy) = PYTHON_TOOLS.find_installed(project)? else {
-        return super::skip("Python", "there is no python3");
+        return super::skip("Python", NO_PYTHON);
     };
     let tool = |name: &str| {
         let mut command = command::program(mypy.with_file_name(name));
@@ -80,6 +81,15 @@ pub(super) fn javascript(project: &Project) -> Result<()> {
     let Some(npm) = command::on_path("npm") else {
         return super::skip("JavaScript", "there is no npm");
     };
+    let version = command::capture_stdout(command::program("node").arg("--version")).unwrap_or_default();
+    let numbers: Vec<u32> = version.split(['v', '.']).flat_map(str::parse).collect();
+    if numbers[..] < NODE_MIN[..] {
+        let [major, minor] = NODE_MIN;
+        return super::skip(
+            "JavaScript",
+            &format!("ESLint needs Node.js {major}.{minor} or later"),
+        );
+    }
     let folder = project.target.join("eslint");
     let eslint = folder.join("node_modules/.bin/eslint");
     if !eslint.is_file() {
