@@ -18,6 +18,11 @@ jobs:
       contents: read
     uses: ./.github/workflows/ci.yml
 
+  nightly:
+    permissions:
+      contents: read
+    uses: ./.github/workflows/nightly.yml
+
   build:
     strategy:
       matrix:
@@ -65,7 +70,7 @@ jobs:
           retention-days: 7
 
   image:
-    needs: [test, build]
+    needs: [test, nightly, build]
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     permissions:
