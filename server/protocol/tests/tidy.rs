@@ -1,4 +1,4 @@
-//! Tests the house style: headers, sizes, names, and code that is confined to one place.
+//! Tests the house style: headers, sizes, edges between crates, and code that is confined to one place.
 //!
 //! Promises: one run reports every violation as `file:line: rule`. The test is in `protocol`, so that it runs without
 //! compiling the server. An exception that is no longer needed is a violation itself. Not here: rules that clippy can
@@ -9,6 +9,8 @@
     reason = "notes are for people who run the test manually"
 )]
 
+#[path = "tidy/crates.rs"]
+mod crates;
 #[path = "tidy/rules.rs"]
 mod rules;
 #[path = "tidy/source.rs"]
@@ -68,6 +70,7 @@ fn repository_follows_the_rules() {
         rules::check(file, &mut report);
     }
     rules::check_examples(&tree, &mut report);
+    crates::check(&tree, &mut report);
     let unused = unused_exceptions(&report);
     report.violations.retain(|violation| !is_excepted(violation));
     for note in &report.notes {

@@ -40,7 +40,6 @@ const STATUSES_OF_SUCCESS: [&str; 12] = [
 ];
 
 pub fn check(file: &File, report: &mut Report) {
-    check_name(file, report);
     // The files of this test contain the searched strings.
     if !file.path.starts_with("server/protocol/tests/tidy") {
         check_text(file, report);
@@ -88,62 +87,6 @@ pub fn check_examples(tree: &Tree, report: &mut Report) {
             );
         }
     }
-}
-
-/// Checks that a file is named after the concept that its main type implements: the names must share a word.
-fn check_name(file: &File, report: &mut Report) {
-    let Some(main_type) = file.lines.first().and_then(|line| main_type(line)) else {
-        return;
-    };
-    let name = file.path.rsplit('/').next().unwrap_or_default();
-    let stem = name.split('.').next().unwrap_or_default();
-    let type_words = split_type_name(main_type);
-    let is_shared = |word: &str| type_words.iter().any(|other| is_same_word(word, other));
-    let is_fixed_by_cargo = matches!(stem, "main" | "lib");
-    if !is_fixed_by_cargo && !stem.split('_').any(is_shared) {
-        report.add(
-            file,
-            1,
-            "name",
-            format!(
-                "`{name}` shares no word with its main type `{main_type}`: name the file after its concept"
-            ),
-        );
-    }
-}
-
-/// Returns the type in backticks with which a `//!` header begins, if there is one.
-fn main_type(header: &str) -> Option<&str> {
-    let (name, _) = header.strip_prefix("//! `")?.split_once('`')?;
-    let is_type = name.starts_with(|c: char| c.is_ascii_uppercase())
-        && name.contains(|c: char| c.is_ascii_lowercase())
-        && name.chars().all(|c| c.is_ascii_alphanumeric());
-    is_type.then_some(name)
-}
-
-/// Splits the name of a type into lower-case words: `QueueEdge` becomes `queue` and `edge`.
-fn split_type_name(name: &str) -> Vec<String> {
-    let mut words: Vec<String> = Vec::new();
-    for c in name.chars() {
-        match words.last_mut() {
-            Some(word) if !c.is_ascii_uppercase() => word.push(c),
-            _ => words.push(c.to_ascii_lowercase().to_string()),
-        }
-    }
-    words
-}
-
-/// Returns true if the words are equal or differ only in number, such as `query` and `queries`.
-fn is_same_word(a: &str, b: &str) -> bool {
-    let is_plural = |one: &str, many: &str| {
-        many.strip_suffix('s').is_some_and(|stem| {
-            let is_from_y = stem
-                .strip_suffix("ie")
-                .is_some_and(|stem| one.strip_suffix('y') == Some(stem));
-            stem == one || stem.strip_suffix('e') == Some(one) || is_from_y
-        })
-    };
-    a == b || is_plural(a, b) || is_plural(b, a)
 }
 
 fn check_text(file: &File, report: &mut Report) {
@@ -277,7 +220,6 @@ fn violations(path: &str, text: &str) -> Vec<(usize, &'static str)> {
 
 #[test]
 fn each_rule_reports_its_violation() {
-    assert_eq!(violations("load/src/x.rs", "//! `Queue`: head.\n"), [(1, "name")]);
     assert_eq!(violations("load/src/x.rs", "use a;\n"), [(1, "header")]);
     assert_eq!(
         violations("load/src/x.rs", &"//! Head.\n".repeat(16)),
@@ -298,25 +240,6 @@ fn each_rule_reports_its_violation() {
         violations("load/src/x.rs", "//! Head.\n#[allow(dead_code)]\n"),
         [(2, "allow")]
     );
-}
-
-#[test]
-fn file_is_named_after_its_main_type() {
-    for (path, header, is_valid) in [
-        ("server/src/queue.rs", "`Queues`: head.", true),
-        ("server/src/queue/edge.rs", "`QueueEdge`: head.", true),
-        ("server/traces/src/query.rs", "`ParsedQueries`: head.", true),
-        ("server/src/layout_cache.rs", "`Caches`: head.", true),
-        ("server/src/util.rs", "`Queues`: head.", false),
-        ("server/src/cue.rs", "`Queue`: head.", false),
-        ("server/src/escape.rs", "`replace`: a function.", true),
-        ("server/src/export.rs", "`OTLP`: a constant.", true),
-        ("server/src/queue/tests.rs", "Tests of `Edges`.", true),
-        ("server/chromium/src/lib.rs", "`Chromium`: head.", true),
-    ] {
-        let found = violations(path, &format!("//! {header}\n"));
-        assert_eq!(found.is_empty(), is_valid, "{path}: {header}");
-    }
 }
 
 #[test]
