@@ -8,7 +8,7 @@ use anyhow::{Context, Result};
 
 use crate::progress::print_detail;
 use crate::project::Project;
-use crate::python_tool::PythonTool;
+use crate::python_tool::{NO_PYTHON, PythonTool};
 use crate::{command, server};
 
 /// Details for `cargo xtask interop --help`.
@@ -51,7 +51,7 @@ pub fn run(project: &Project) -> Result<()> {
         (API_CLIENTS, "public_functions.py"),
     ];
     let outcome = clients.into_iter().try_for_each(|(sdk, script)| {
-        let installed = sdk.find_installed(project)?.context("there is no python3")?;
+        let installed = sdk.find_installed(project)?.context(NO_PYTHON)?;
         print_detail(&format!("running {script}"));
         let mut python = command::program(installed.with_file_name("python"));
         python.arg(project.root.join("server/tests/interop").join(script));
@@ -65,9 +65,7 @@ pub fn run(project: &Project) -> Result<()> {
 
 /// Compares predictions from the traces of ordinary processes with measurements, and prints the errors.
 fn validate_predictions(project: &Project, data: &Path) -> Result<()> {
-    let installed = OPENTELEMETRY
-        .find_installed(project)?
-        .context("there is no python3")?;
+    let installed = OPENTELEMETRY.find_installed(project)?.context(NO_PYTHON)?;
     print_detail("measuring the bookshop");
     let mut python = command::program(installed.with_file_name("python"));
     python

@@ -21,8 +21,8 @@ use crate::{command, server};
 /// Arguments of `cargo test` for the integration tests, which start nodes with handlers.
 const INTEGRATION: &[&str] = &["--test", "it"];
 
-/// Commit of the previous release, from which clusters must be able to upgrade.
-const PREVIOUS_RELEASE: &str = "1e2c78ae";
+/// Commits of the releases from which clusters must be able to upgrade.
+const PREVIOUS_RELEASES: [&str; 2] = ["1e2c78ae", "b28dd7ae"];
 
 /// Time after which a soak test counts as hanging, unless `--count` is set.
 const TIMEOUT: Duration = Duration::from_secs(3 * 3600);
@@ -179,7 +179,7 @@ Names (default: all):
   backups     20 backups under write load, each restored and checked. Prints the longest write
               during and between them
   upgrade     2 upgrades of a cluster, machine by machine, with the home node first and last.
-              Builds the previous release once, below target/soak, unless --previous is set
+              Builds the two previous releases once, below target/soak, unless --previous is set
   queries     3 comparisons of two placements, whose numbers of queries must be exact
   verdicts    20 comparisons of equal placements, of which at most 2 may have a winner (seven minutes)
   websockets  4,000 idle WebSocket connections in 20 placement changes, 5 restarts and 5 new
@@ -224,10 +224,17 @@ pub fn run(project: &Project, options: &Options) -> Result<()> {
     }
     if tests.iter().any(|test| test.name == UPGRADE.name) {
         let previous = match &options.previous {
-            Some(file) => std::fs::canonicalize(file).context("find the file of --previous")?,
-            None => steps.run("Build the previous release", || build_previous(project))?,
+            Some(file) => vec![std::fs::canonicalize(file).context("find the file of --previous")?],
+            None => steps.run("Build the previous releases", || {
+                PREVIOUS_RELEASES
+                    .iter()
+                    .map(|commit| build_previous(project, commit))
+                    .collect()
+            })?,
         };
-        needs.variables.insert("CLEAVE_PREVIOUS_BINARY", previous.into());
+        needs
+            .variables
+            .insert("CLEAVE_PREVIOUS_BINARY", std::env::join_paths(previous)?);
     }
     let timeout = options.count.map_or(TIMEOUT, |_| Duration::MAX);
     let mut summary = Summary::default();
@@ -260,14 +267,14 @@ pub fn run(project: &Project, options: &Options) -> Result<()> {
     summary.report(&format_duration(steps.elapsed()))
 }
 
-/// Builds the previous release from the history of the repository, unless that was done before.
-fn build_previous(project: &Project) -> Result<PathBuf> {
-    let folder = project.target.join("soak").join(PREVIOUS_RELEASE);
+/// Builds a release from the history of the repository, unless that was done before.
+fn build_previous(project: &Project, commit: &str) -> Result<PathBuf> {
+    let folder = project.target.join("soak").join(commit);
     let binary = folder.join("target/release/cleave");
     if !binary.is_file() {
         empty_folder(&folder)?;
         let (mut git, mut tar) = (command::program("git"), command::program("tar"));
-        git.args(["archive", PREVIOUS_RELEASE, "--output"]);
+        git.args(["archive", commit, "--output"]);
         command::run(git.arg(folder.join("source.tar")).current_dir(&project.root))
             .context("read the previous release, which a shallow clone lacks")?;
         command::run(tar.args(["-xf", "source.tar"]).current_dir(&folder))?;

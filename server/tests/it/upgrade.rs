@@ -21,20 +21,27 @@ machines = [\"b\", \"c\"]
 #[test]
 #[ignore = "soak: needs a build of the previous release"]
 fn cluster_keeps_working_while_its_machines_are_upgraded() {
-    let previous = std::env::var("CLEAVE_PREVIOUS_BINARY").expect("`cargo xtask soak upgrade` sets it");
+    let releases = std::env::var("CLEAVE_PREVIOUS_BINARY").expect("`cargo xtask soak upgrade` sets it");
     let rounds = std::env::var("CLEAVE_UPGRADES").map_or(2, |rounds| rounds.parse().expect("a number"));
     let orders = [(["home", "b", "c"], 8_543), (["b", "c", "home"], 8_643)];
-    for (order, port) in orders.into_iter().cycle().take(rounds) {
+    let upgrades = releases.split(':').flat_map(|file| {
+        orders
+            .into_iter()
+            .cycle()
+            .take(rounds)
+            .map(move |order| (file, order))
+    });
+    for (previous, (order, port)) in upgrades {
         let mut home = Home::shop()
             .more_rules(RULES)
             .placement("apart")
             .before_its_machines()
             .cluster(cluster_address(1, port))
-            .launcher(launcher_of(&previous))
+            .launcher(launcher_of(previous))
             .start();
         let mut machines = [("b", 2), ("c", 3)].map(|(name, host)| {
             JoinedMachine::join_with(
-                launcher_of(&previous),
+                launcher_of(previous),
                 &home,
                 name,
                 cluster_address(host, port),
