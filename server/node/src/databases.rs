@@ -165,7 +165,7 @@ impl Database {
         }
         let text = match self.migrating.try_lock() {
             Ok(_) => format!(
-                "{}; then deploy one of its handlers again",
+                "{}; correct that, then deploy one of its handlers again",
                 self.failure.lock().as_ref()?
             ),
             Err(_) => "running, or waiting for a lock; see the node's log".to_owned(),

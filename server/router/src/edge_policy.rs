@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use cleave_core::dispatch::{Call, Reply, ReplyFuture, boxed_in_place};
-use cleave_core::policy::{Admission, EdgeState, FailedAttempt, NextStep, Refusal, counts_against_callee};
+use cleave_core::policy::{Admission, EdgeState, FailedAttempt, NextStep, Refusal};
 use cleave_core::telemetry::OpenSpan;
 use protocol::policy::{ConstantResult, EdgePolicyRoute};
 use protocol::value::Reader;
@@ -75,10 +75,8 @@ impl Router {
                             .send_attempt(&call, &route, bound_route, admission, retries)
                             .await;
                         let error = outcome.as_ref().err();
-                        if error.is_none_or(|error| counts_against_callee(error, has_usual_time)) {
-                            let mut state = route.counters.policy_state();
-                            state.record(&edge.policy, admission, error, Instant::now);
-                        }
+                        let mut state = route.counters.policy_state();
+                        state.record(&edge.policy, admission, error, has_usual_time, Instant::now);
                         match outcome {
                             Ok(reply) => return Ok(reply),
                             Err(error) => error,

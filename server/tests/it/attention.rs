@@ -77,7 +77,8 @@ fn handlers_canaries_and_stuck_queues_need_attention() {
 
 #[test]
 fn node_whose_handlers_were_all_rejected_is_not_ready() {
-    let home = Home::with(&[]).start();
+    let home = Home::with(&[]).rules("[public.'shop:ad/ad']").start();
+    wait_concern(&home, "public", "shop:ad/ad", "no handler");
     let readiness = || home.api.send(Req::get("/readyz")).status;
     assert_eq!(readiness(), 200);
     std::fs::write(home.folder().join("ad.wasm"), "no component").unwrap();

@@ -113,7 +113,7 @@ fn check_sequence(mut app: Application) {
             app.home.restart();
             let status = cleave(&["status", "--server", &app.home.url()]).ok().stdout;
             assert_eq!(
-                status.contains("handler price:"),
+                status.contains("migration app:"),
                 fault == 1,
                 "step {number}: {status}"
             );

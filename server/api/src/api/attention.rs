@@ -3,7 +3,9 @@
 use axum::Json;
 use axum::extract::State;
 use cleave_core::text::escape;
+use cleave_grpc::public::PublicApi;
 use cleave_ingress::error::Failure;
+use protocol::InterfaceName;
 use protocol::api::attention::Concern;
 use protocol::api::canaries::{CanaryState, percent};
 use protocol::api::handlers::HandlerState;
@@ -73,6 +75,7 @@ pub(crate) async fn concerns(context: &Context) -> Vec<Concern> {
         );
         all.push(Concern::new("handler", handler.display_name(), text));
     }
+    all.extend(about_public(&home.public_api()));
     for edge in context
         .edges
         .snapshot()
@@ -101,6 +104,23 @@ pub(crate) async fn concerns(context: &Context) -> Vec<Concern> {
         let notes: String = canary.notes.iter().flat_map(|note| [note, "; "]).collect();
         let text = format!("running; {notes}see `cleave canary show {}`", canary.handler);
         all.push(Concern::new("canary", &canary.handler, text));
+    }
+    all
+}
+
+/// Returns the interfaces that clients cannot call. A user's own `.proto` file can lack methods on purpose.
+fn about_public(api: &PublicApi) -> Vec<Concern> {
+    let is_served = |name: &&InterfaceName| api.interfaces.iter().any(|one| name.covers(&one.wit.name));
+    let missing = api.configured.iter().filter(|name| !is_served(name));
+    let mut all = Vec::from_iter(missing.map(|name| Concern::new("public", name, "no handler provides it")));
+    for (interface, service) in api.services() {
+        if api.generated.contains_key(service.parent_file().name()) {
+            let unbound = interface
+                .functions
+                .iter()
+                .filter_map(|function| function.binding.as_ref().err());
+            all.extend(unbound.map(|reason| Concern::new("public", &interface.wit.name, reason)));
+        }
     }
     all
 }

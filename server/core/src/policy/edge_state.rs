@@ -11,7 +11,7 @@ use protocol::{CallError, ErrorCode, HandlerName};
 use super::breaker::{Admission, Breaker};
 use super::rate_limiter::RateLimiter;
 use super::retry_budget::RetryBudget;
-use super::{did_not_run, is_failure};
+use super::{counts_against_callee, did_not_run, is_failure};
 
 const RETRY_PAUSES: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(500));
 
@@ -81,17 +81,25 @@ impl EdgeState {
         admission.ok_or(Refusal::OpenBreaker)
     }
 
-    /// Records the end of an attempt that was sent.
+    /// Records the end of an attempt that was sent. See [`counts_against_callee`] for `had_usual_time`.
     pub fn record(
         &mut self,
         policy: &EdgePolicy,
         admission: Admission,
         error: Option<&CallError>,
+        had_usual_time: bool,
         now: impl FnOnce() -> Instant,
     ) {
-        let Some(breaker) = policy.breaker.filter(|_| error.is_none_or(is_failure)) else {
+        let Some(breaker) = policy.breaker else {
             return;
         };
+        if error.is_some_and(|error| !counts_against_callee(error, had_usual_time)) {
+            // Otherwise one client could use up all probes.
+            if admission == Admission::Probe && self.breaker.is_open() {
+                self.breaker.open(now());
+            }
+            return;
+        }
         self.breaker.record(admission, error.is_some());
         if !self.breaker.is_open() && self.breaker.consecutive_failures() >= breaker.failures {
             self.breaker.open(now() + Duration::from_millis(breaker.pause_ms));

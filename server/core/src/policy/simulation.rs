@@ -98,7 +98,8 @@ impl Edge {
                     admission,
                     error,
                 } => {
-                    self.state.record(&self.policy, admission, error.as_ref(), || now);
+                    self.state
+                        .record(&self.policy, admission, error.as_ref(), true, || now);
                     match error {
                         Some(error) => self.fail(call, retries, (&error, false), now),
                         None => self.successes += 1,

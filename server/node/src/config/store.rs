@@ -103,7 +103,11 @@ pub(super) fn read(root: &mut Section<'_, '_>, config: &mut Config) {
 
 /// Parses the address of a Postgres server. A variable is read when the node starts.
 pub(super) fn postgres(text: &str) -> Result<EngineAddress, String> {
-    let address = EngineAddress::parse(text)?;
+    let address = match EngineAddress::parse(text) {
+        // Its remedy names the other engines of queues, so the one below replaces it.
+        Err(_) if !text.starts_with("env:") => EngineAddress::Sqlite,
+        parsed => parsed?,
+    };
     if !matches!(address, EngineAddress::Variable(_)) {
         address.postgres_url()?;
     }

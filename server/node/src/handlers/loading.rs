@@ -170,9 +170,8 @@ impl Handlers {
             (Ok((version, failure)), None) => {
                 if let Some(failure) = &failure {
                     tracing::warn!(handler = %name, "`{name}` serves as before, but {failure}");
-                    entry.migration = MigrationState::FailedAtStart;
                 }
-                entry.rejection = failure;
+                entry.rejection = None;
                 let text = format!("version {} deployed", version.short_hash());
                 self.event_log
                     .record_handler(name, EventKind::HandlerServes, text);

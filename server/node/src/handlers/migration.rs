@@ -70,22 +70,11 @@ impl Handlers {
         self.notify_switched();
     }
 
-    /// Records that the databases of a handler have all migrations, which ends the warnings of their other handlers.
+    /// Records that the databases of a handler have all migrations.
     fn record_migrated(&self, name: &HandlerName, hash: &str) {
-        let databases = self.config.grants(name).databases;
-        if databases.is_empty() {
-            return;
+        if !self.config.grants(name).databases.is_empty() {
+            self.databases.record_migrated(name, hash);
         }
-        let mut table = self.table.write();
-        for (other, entry) in &mut table.entries {
-            let is_repaired =
-                || (self.config.grants(other).databases.iter()).all(|one| databases.contains(one));
-            if entry.migration == MigrationState::FailedAtStart && is_repaired() {
-                (entry.migration, entry.rejection) = (MigrationState::Done, None);
-            }
-        }
-        drop(table);
-        self.databases.record_migrated(name, hash);
     }
 }
 
@@ -97,6 +86,4 @@ pub(super) enum MigrationState {
     Running,
     #[default]
     Done,
-    /// It serves without the new migrations.
-    FailedAtStart,
 }

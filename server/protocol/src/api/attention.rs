@@ -5,8 +5,8 @@ use serde::{Deserialize, Serialize};
 /// A problem, or a temporary state that is easy to forget.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Concern {
-    /// One of `store`, `disk`, `machine`, `database`, `migration`, `placement`, `node`, `handler`, `calls`, `instances`,
-    /// `queue`, `fault` and `canary`. Later versions can have more.
+    /// One of `store`, `disk`, `machine`, `database`, `migration`, `placement`, `node`, `handler`, `public`, `calls`,
+    /// `instances`, `queue`, `fault` and `canary`. Later versions can have more.
     pub kind: String,
     /// Name of the machine, the queue or what else it is about.
     pub name: String,

@@ -308,3 +308,31 @@ fn only_a_callee_that_had_its_usual_time_opens_a_breaker() {
     }
     assert!(is_open());
 }
+
+#[test]
+fn impatient_client_does_not_use_up_the_probe_of_a_breaker() {
+    let rules = "[public.'test:graph/work']
+        [edge.'ingress -> test:graph/work']
+        breaker = { failures = 1, pause = '3s' }
+        timeout = '2s'";
+    let home = Home::with(&[])
+        .copies("guests/call-graph", &["users"])
+        .rules(rules)
+        .start();
+    let client = Client::new(&home);
+    let sleep = |timeout| {
+        let message = body(b"\x0a\x0csleep.9000()");
+        client
+            .send("/test.graph.v0_1.Work/Run", &[("grpc-timeout", timeout)], message)
+            .unwrap_err()
+            .code()
+    };
+    assert_eq!(sleep("9S"), Code::DeadlineExceeded);
+    wait_for("the probe", || {
+        (sleep("500m") == Code::DeadlineExceeded)
+            .then_some(())
+            .ok_or_else(String::new)
+    });
+    let response = super::post(&home, "test:graph/work/run", &json!({"plan": ""}));
+    assert!(response.status.is_success(), "{}", response.text());
+}
