@@ -122,7 +122,8 @@ pub fn main_contributor(diff: &Diff) -> Option<String> {
     );
     let between =
         |side: &Option<protocol::api::diff::PathSide>| side.as_ref().map_or(0, |side| side.between_median_ns);
-    let (a, b) = (between(&path.a), between(&path.b));
+    let a = between(&path.a);
+    let b = between(&path.b);
     if a.abs_diff(b) * 2 > own.by_ns.unsigned_abs() {
         text.push_str(&format!(
             "; encoding and transport take {} instead of {}",

@@ -174,7 +174,9 @@ pub fn accept(text: &str, completion: &Completion, suggestion: &Suggestion) -> (
 
 /// Returns the context before the last word of a text, and the start of that word.
 fn read(head: &str) -> (Context<'_>, usize) {
-    let (mut before, mut at, mut braces) = (Context::Start, 0, 0_u32);
+    let mut before = Context::Start;
+    let mut at = 0;
+    let mut braces = 0_u32;
     let mut field = "";
     while at < head.len() {
         let rest = head.get(at..).unwrap_or_default();

@@ -48,7 +48,8 @@ impl EdgeId {
 
     /// Returns the search for traces with a call along this edge.
     pub fn trace_query(&self) -> TraceQuery {
-        let (name, callee) = (self.name(), &self.callee);
+        let name = self.name();
+        let callee = &self.callee;
         TraceQuery {
             q: Some(format!("{{ edge = \"{name}\" && peer = \"{callee}\" }}")),
             edge: Some(name),
@@ -62,7 +63,8 @@ impl EdgeId {
             other.caller == self.caller && other.callee == self.callee && other.interface != self.interface
         };
         let twin = all.into_iter().find(is_twin)?;
-        let (full, short) = (self.interface.to_string(), self.interface.unversioned());
+        let full = self.interface.to_string();
+        let short = self.interface.unversioned();
         Some(match full.as_str() {
             http_call::INTERFACE => "HTTP".to_owned(),
             _ if twin.interface.unversioned() == short => full,

@@ -93,8 +93,7 @@ impl ParsedQuery {
 
     /// Returns the whole query, or `None` if it is empty.
     pub fn to_query(&self) -> Option<String> {
-        let picked = [("root.name", &self.name), ("node", &self.node)];
-        let picked: Vec<String> = picked
+        let picked: Vec<String> = [("root.name", &self.name), ("node", &self.node)]
             .into_iter()
             .filter_map(|(field, value)| Some(format!("{{ {field} = {} }}", quoted(value.as_ref()?))))
             .collect();
@@ -123,7 +122,9 @@ pub fn quoted(text: &str) -> String {
 /// Splits a query at each `&&` outside of brackets. Returns `None` if there are other operators or no span sets.
 fn split_conjunction(text: &str) -> Option<Vec<&str>> {
     let bytes = text.as_bytes();
-    let (mut depth, mut at, mut from) = (0_i32, 0, 0);
+    let mut depth = 0_i32;
+    let mut at = 0;
+    let mut from = 0;
     let mut quote = None;
     let mut parts = Vec::new();
     while let Some(&byte) = bytes.get(at) {

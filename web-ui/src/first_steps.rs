@@ -52,7 +52,8 @@ pub fn scenario_for(path: &str) -> String {
     // A string of JSON is one of TOML too.
     let quoted = |text: String| serde_json::Value::from(text).to_string();
     let path = format!("/{}", path.trim().trim_start_matches('/'));
-    let (name, path) = (quoted(format!("GET {path}")), quoted(path));
+    let name = quoted(format!("GET {path}"));
+    let path = quoted(path);
     format!("[[operations]]\nname = {name}\nsteps = [{{ method = \"GET\", path = {path} }}]\n")
 }
 

@@ -69,7 +69,8 @@ pub fn change(ns: Option<i64>) -> String {
 /// Returns p50 and p99, each as measured, as predicted, and as the difference.
 pub fn comparison(now: Option<LatencyQuantiles>, then: Option<LatencyQuantiles>) -> [[String; 3]; 2] {
     let quantiles = |ns: Option<LatencyQuantiles>| [ns.map(|ns| ns.p50), ns.and_then(|ns| ns.p99)];
-    let (now, then) = (quantiles(now), quantiles(then));
+    let now = quantiles(now);
+    let then = quantiles(then);
     [0, 1].map(|at| {
         let difference = now[at].zip(then[at]).map(|(now, then)| then as i64 - now as i64);
         [duration(now[at]), estimate(then[at]), change(difference)]
@@ -100,18 +101,22 @@ pub fn call_cost(prediction: &Prediction) -> Option<String> {
 /// Returns a sentence for each loop of calls, each cycle and each shared table.
 pub fn findings(prediction: &Prediction) -> Vec<String> {
     let loops = prediction.loops.iter().map(|found| {
-        let (caller, callee, operation) = (&found.caller, &found.callee, &found.operation);
+        let caller = &found.caller;
+        let callee = &found.callee;
+        let operation = &found.operation;
         format!(
             "{caller} calls {callee} in a loop, {:.0} times on average: {operation}",
             found.repeats
         )
     });
-    let cycles = prediction.cycles.iter();
-    let cycles = cycles.map(|names| format!("{} call each other.", format::list(names)));
+    let cycles = prediction
+        .cycles
+        .iter()
+        .map(|names| format!("{} call each other.", format::list(names)));
     let tables = prediction.shared_tables.iter().map(|shared| {
-        let users = [("written", &shared.writers), ("read", &shared.readers)].into_iter();
-        let users = users.filter(|(_, names)| !names.is_empty());
-        let users: Vec<_> = users
+        let users: Vec<_> = [("written", &shared.writers), ("read", &shared.readers)]
+            .into_iter()
+            .filter(|(_, names)| !names.is_empty())
             .map(|(how, names)| format!("{how} by {}", format::list(names)))
             .collect();
         format!(

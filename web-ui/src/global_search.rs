@@ -44,8 +44,10 @@ pub fn search(text: &str, names: &Names) -> Vec<Found> {
     if text.is_empty() {
         return pages.collect();
     }
-    let handlers = names.handlers.iter();
-    let handlers = handlers.map(|name| found("handler", name.to_string(), Route::Handler(name.clone())));
+    let handlers = names
+        .handlers
+        .iter()
+        .map(|name| found("handler", name.to_string(), Route::Handler(name.clone())));
     let queues = names.queues.iter();
     let queue = |name: &QueueName| Route::Queue(name.clone(), Default::default());
     let queues = queues.map(|name| found("queue", name.to_string(), queue(name)));

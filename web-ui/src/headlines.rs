@@ -230,7 +230,8 @@ fn effect_on_callers(callers: &[Caller]) -> String {
     if callers.is_empty() {
         return "No other handler calls it.".to_owned();
     }
-    let (direct, queued) = (callers_by(false), callers_by(true));
+    let direct = callers_by(false);
+    let queued = callers_by(true);
     let mut sentences = Vec::new();
     if !direct.is_empty() {
         sentences.push(format!("Calls from {direct} will fail."));

@@ -34,10 +34,8 @@ pub struct Plot {
 impl Plot {
     /// Returns the left edge, top edge, width and height of a cell.
     pub fn cell(&self, column: u32, row: u32) -> [f64; 4] {
-        let (width, height) = (
-            self.width / f64::from(self.columns.max(1)),
-            self.height / f64::from(self.rows.max(1)),
-        );
+        let width = self.width / f64::from(self.columns.max(1));
+        let height = self.height / f64::from(self.rows.max(1));
         let up = f64::from(self.rows.saturating_sub(row + 1));
         [
             self.left + width * f64::from(column),
@@ -64,12 +62,11 @@ impl Plot {
 
     /// Returns the selection of a drag between two points.
     pub fn selection(&self, from: (f64, f64), to: (f64, f64)) -> Selection {
-        let (a, b) = (self.nearest(from), self.nearest(to));
+        let a = self.nearest(from);
+        let b = self.nearest(to);
         let mut selection = Selection::between(a, b);
-        let (wide, tall) = (
-            (to.0 - from.0).abs() >= AXIS_LOCK_DISTANCE,
-            (to.1 - from.1).abs() >= AXIS_LOCK_DISTANCE,
-        );
+        let wide = (to.0 - from.0).abs() >= AXIS_LOCK_DISTANCE;
+        let tall = (to.1 - from.1).abs() >= AXIS_LOCK_DISTANCE;
         if wide && !tall {
             selection.rows = (0, self.rows.saturating_sub(1));
         }

@@ -12,8 +12,10 @@ pub fn pretty(text: &str) -> Option<String> {
         return None;
     }
     let mut out = String::with_capacity(text.len() * 2);
-    let (mut depth, mut was_opened) = (0_usize, false);
-    let (mut is_in_string, mut is_escaped) = (false, false);
+    let mut depth = 0_usize;
+    let mut was_opened = false;
+    let mut is_in_string = false;
+    let mut is_escaped = false;
     for letter in text.chars() {
         if is_in_string {
             out.push(letter);

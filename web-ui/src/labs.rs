@@ -202,8 +202,9 @@ pub struct Event {
 impl Participant {
     /// Updates the participant with the result of `status`, or with `None` if the call failed.
     pub fn update(&mut self, result: Option<&Value>) {
-        let status = result.and_then(|result| result.get("ok"));
-        let status = status.and_then(|status| ParticipantStatus::deserialize(status).ok());
+        let status = result
+            .and_then(|result| result.get("ok"))
+            .and_then(|status| ParticipantStatus::deserialize(status).ok());
         self.was_asked = true;
         self.is_answering = result.is_some();
         match status {
@@ -299,8 +300,7 @@ pub fn answer_text(result: &Value) -> String {
 
 /// Returns the lines of a result that is a list of texts, and nothing for other results.
 pub fn answer_lines(result: &Value) -> Vec<String> {
-    let lines = result.get("ok").and_then(Value::as_array);
-    let lines = lines.into_iter().flatten();
+    let lines = result.get("ok").and_then(Value::as_array).into_iter().flatten();
     lines
         .filter_map(|line| line.as_str().map(str::to_owned))
         .collect()

@@ -57,8 +57,11 @@ impl LoadForm {
 
 /// Adds the text of a field to the request. The command checks the options that this function only passes on.
 fn set(request: &mut LoadTestRequest, field: &Field, text: &str, current: &Placement) -> Result<(), String> {
-    let parts = text.split([',', '，']).map(str::trim);
-    let parts: Vec<&str> = parts.filter(|part| !part.is_empty()).collect();
+    let parts: Vec<&str> = text
+        .split([',', '，'])
+        .map(str::trim)
+        .filter(|part| !part.is_empty())
+        .collect();
     let mut pass_on = |value: String| request.more_options.insert(field.name.to_owned(), value);
     match field.name {
         "rate" if parts.len() > 1 => {
@@ -108,9 +111,10 @@ fn placement(text: &str, current: &Placement) -> Result<ComparedPlacement, Strin
         Some("current") => current.clone(),
         _ => return Err(format!("“{text}” must begin with together, apart or current.")),
     };
-    let options = parts.try_fold(TransportOptions::default(), TransportOptions::with_suffix_part);
-    let options = options.map_err(|error| format!("{}.", sentence_case(&error)))?;
-    let options = options.or(base.transport_options());
+    let options = parts
+        .try_fold(TransportOptions::default(), TransportOptions::with_suffix_part)
+        .map_err(|error| format!("{}.", sentence_case(&error)))?
+        .or(base.transport_options());
     Ok(ComparedPlacement::new(&base.with_transport_options(options)))
 }
 

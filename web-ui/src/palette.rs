@@ -182,7 +182,8 @@ mod tests {
 
     #[test]
     fn text_is_readable_on_every_hue() {
-        let (white, black) = ("rgb(255, 255, 255)", "rgb(20, 23, 28)");
+        let white = "rgb(255, 255, 255)";
+        let black = "rgb(20, 23, 28)";
         assert_eq!(text_colour_on("rgb(174, 62, 201)", 1.0, white), "#ffffff");
         assert_eq!(text_colour_on("rgb(184, 182, 172)", 1.0, white), "#14171c");
         assert_eq!(text_colour_on("rgb(116, 184, 22)", 0.62, white), "#14171c");

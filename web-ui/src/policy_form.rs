@@ -74,8 +74,10 @@ impl PolicyForm {
     }
 
     fn rate_limit(&self) -> Result<Option<RateLimit>, FieldError> {
-        let limit = filled(&self.rate).map(str::parse::<RateLimit>).transpose();
-        let limit = limit.map_err(|reason| ("rate", reason))?;
+        let limit = filled(&self.rate)
+            .map(str::parse::<RateLimit>)
+            .transpose()
+            .map_err(|reason| ("rate", reason))?;
         match (limit, number("burst", &self.burst, RATE_CALLS)?) {
             (None, Some(_)) => Err(("burst", "A burst needs a rate limit.".to_owned())),
             (Some(limit), Some(burst)) => Ok(Some(RateLimit { burst, ..limit })),

@@ -34,8 +34,11 @@ pub fn obstacle(queue: &Queue) -> Option<Obstacle> {
     } else if queue.paused {
         ("paused", "Messages wait until you resume the queue.".to_owned())
     } else if queue.without_consumer {
-        let problem = queue.consumer_problem.as_deref();
-        let problem = problem.unwrap_or("it has no consumer").trim_end_matches('.');
+        let problem = queue
+            .consumer_problem
+            .as_deref()
+            .unwrap_or("it has no consumer")
+            .trim_end_matches('.');
         (
             "no consumer",
             format!("Its messages are not processed: {problem}."),
@@ -141,8 +144,10 @@ pub fn durability_risk(engine: &Engine) -> Option<String> {
         "process" => "A power cut can lose accepted messages.",
         _ => "All messages are lost when the engine stops.",
     };
-    let advice = engine.advice.as_ref();
-    let advice = advice.map(|advice| format!(" {}.", headlines::sentence_case(advice)));
+    let advice = engine
+        .advice
+        .as_ref()
+        .map(|advice| format!(" {}.", headlines::sentence_case(advice)));
     Some(format!("{risk}{}", advice.unwrap_or_default()))
 }
 

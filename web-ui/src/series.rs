@@ -43,10 +43,8 @@ impl Series {
         let step = width / (LENGTH_MAX - 1) as f64;
         let first = width - step * self.0.len().saturating_sub(1) as f64;
         let point = |(index, value): (usize, &f64)| {
-            let (x, share) = (
-                first + step * index as f64,
-                (value / top.max(f64::MIN_POSITIVE)).min(1.0),
-            );
+            let x = first + step * index as f64;
+            let share = (value / top.max(f64::MIN_POSITIVE)).min(1.0);
             format!("{x:.1},{:.1}", height - share * height)
         };
         let points: Vec<String> = self.0.iter().enumerate().map(point).collect();

@@ -259,7 +259,8 @@ mod tests {
 
     #[test]
     fn opening_a_connection_is_a_step_of_its_own() {
-        let (first, later) = (steps(&APART, 60_000_000, "payment"), steps(&APART, 0, "payment"));
+        let first = steps(&APART, 60_000_000, "payment");
+        let later = steps(&APART, 0, "payment");
         assert_eq!((first[1].kind, first[1].ns), (StepKind::Connect, 60_000_000));
         assert_eq!(first[2..], later[1..]);
         let text = sentence(&APART, 60_000_000, "checkout", "payment", Transport::Quic);

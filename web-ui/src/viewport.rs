@@ -26,7 +26,7 @@ impl Viewport {
         let first = (-self.top / row).floor().max(0.0) as usize;
         let end = ((self.height.max(0.0) - self.top) / row).ceil().max(0.0) as usize;
         let first = first.saturating_sub(OVERSCAN) / ROW_STEP * ROW_STEP;
-        let end = (end.saturating_add(OVERSCAN)).div_ceil(ROW_STEP) * ROW_STEP;
+        let end = end.saturating_add(OVERSCAN).div_ceil(ROW_STEP) * ROW_STEP;
         let end = end.min(count);
         (first.min(end), end)
     }

@@ -269,8 +269,8 @@ fn add_common_files(tree: &Tree, layout: &Layout, project: &Project, content: &C
         tree.add(&format!("{prefix}share/{path}"), script)?;
     }
     for unit in ["cleave.service", "cleave-machine.service"] {
-        let text = read(&project.root.join("packaging").join(unit))?;
-        let text = text.replace(DEBIAN.installed, layout.installed);
+        let text =
+            read(&project.root.join("packaging").join(unit))?.replace(DEBIAN.installed, layout.installed);
         tree.add(&format!("{prefix}lib/systemd/system/{unit}"), text)?;
     }
     let keys = read(&project.root.join("examples/cleave.toml"))?;
@@ -374,7 +374,8 @@ fn debian_changelog(version: &str, time: u64) -> Result<String> {
     let mut date = command::program("date");
     date.env("LC_ALL", "C")
         .args(["--utc", "--rfc-email", "--date", &format!("@{time}")]);
-    let (date, maintainer) = (command::capture_stdout(&mut date)?, debian_package::MAINTAINER);
+    let date = command::capture_stdout(&mut date)?;
+    let maintainer = debian_package::MAINTAINER;
     Ok(format!(
         "cleave ({version}) unstable; urgency=medium\n\n  * Built by `cargo xtask dist`; see changelog.gz for the changes.\n\n \
          -- {maintainer}  {date}"

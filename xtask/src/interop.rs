@@ -50,14 +50,16 @@ pub fn run(project: &Project) -> Result<()> {
         (MCP, "mcp_client.py"),
         (API_CLIENTS, "public_functions.py"),
     ];
-    let outcome = clients.into_iter().try_for_each(|(sdk, script)| {
-        let installed = sdk.find_installed(project)?.context(NO_PYTHON)?;
-        print_detail(&format!("running {script}"));
-        let mut python = command::program(installed.with_file_name("python"));
-        python.arg(project.root.join("server/tests/interop").join(script));
-        command::run(python.arg(project.binary_path()).arg(&data))
-    });
-    let outcome = outcome.and_then(|()| validate_predictions(project, &data));
+    let outcome = clients
+        .into_iter()
+        .try_for_each(|(sdk, script)| {
+            let installed = sdk.find_installed(project)?.context(NO_PYTHON)?;
+            print_detail(&format!("running {script}"));
+            let mut python = command::program(installed.with_file_name("python"));
+            python.arg(project.root.join("server/tests/interop").join(script));
+            command::run(python.arg(project.binary_path()).arg(&data))
+        })
+        .and_then(|()| validate_predictions(project, &data));
     // A failure to remove the data does not matter, because the output has the result.
     let _ = std::fs::remove_dir_all(&data);
     outcome

@@ -171,8 +171,9 @@ fn fetch_failed(stderr: &[u8]) -> bool {
 
 /// Checks the Kubernetes manifests against the schemas of the API.
 fn manifests(project: &Project) -> Result<()> {
-    let found = KUBERNETES_VALIDATE.find(project);
-    let found = found.and_then(|found| found.context(NO_PYTHON));
+    let found = KUBERNETES_VALIDATE
+        .find(project)
+        .and_then(|found| found.context(NO_PYTHON));
     let validate = match found {
         Ok(program) => program,
         Err(error) => return skip("Kubernetes manifests", &format!("{error:#}")),

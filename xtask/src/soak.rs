@@ -214,7 +214,8 @@ pub fn run(project: &Project, options: &Options) -> Result<()> {
     server::check_c_compiler()?;
     let is_chosen = |test: &&SoakTest| options.name.as_ref().is_none_or(|name| name == test.name);
     let tests: Vec<&SoakTest> = TESTS.into_iter().filter(is_chosen).collect();
-    let (mut steps, mut needs) = (Progress::open_ended(), Needs::default());
+    let mut steps = Progress::open_ended();
+    let mut needs = Needs::default();
     needs.unmet.insert(SOAK.to_owned(), None);
     if let Some(file) = &options.binary {
         let starts_nodes = tests.iter().any(|test| test.binary == INTEGRATION);
@@ -273,7 +274,8 @@ fn build_previous(project: &Project, commit: &str) -> Result<PathBuf> {
     let binary = folder.join("target/release/cleave");
     if !binary.is_file() {
         empty_folder(&folder)?;
-        let (mut git, mut tar) = (command::program("git"), command::program("tar"));
+        let mut git = command::program("git");
+        let mut tar = command::program("tar");
         git.args(["archive", commit, "--output"]);
         command::run(git.arg(folder.join("source.tar")).current_dir(&project.root))
             .context("read the previous release, which a shallow clone lacks")?;
@@ -291,7 +293,8 @@ fn build_previous(project: &Project, commit: &str) -> Result<PathBuf> {
 fn copy_binary(project: &Project, file: &Path) -> Result<PathBuf> {
     let folder = project.target.join("soak");
     std::fs::create_dir_all(&folder).with_context(|| format!("create folder {}", folder.display()))?;
-    let (partial, copy) = (folder.join("cleave.partial"), folder.join("cleave"));
+    let partial = folder.join("cleave.partial");
+    let copy = folder.join("cleave");
     std::fs::copy(file, &partial)
         .and_then(|_| std::fs::rename(&partial, &copy))
         .with_context(|| format!("copy {}", file.display()))?;

@@ -80,7 +80,8 @@ pub fn run(project: &Project, options: &Options) -> Result<()> {
     let is_filter = |word: &String| !word.starts_with('-') || word == "--list";
     let is_full =
         !options.fast && options.packages.is_empty() && !options.passed_on.first().is_some_and(is_filter);
-    let (mut steps, mut needs) = (Progress::open_ended(), Needs::default());
+    let mut steps = Progress::open_ended();
+    let mut needs = Needs::default();
     if options.no_browser {
         let reason = "--no-browser is set".to_owned();
         needs.unmet.insert(BROWSER.to_owned(), Some(reason));
@@ -117,7 +118,8 @@ pub fn run(project: &Project, options: &Options) -> Result<()> {
         packages.is_empty() || packages.iter().any(is_its) || (options.fast && binary.name == TIDY)
     });
     binaries.sort_by_key(|binary| (binary.name == TUTORIAL, binary.name.clone()));
-    let (mut summary, mut selection) = (Summary::default(), Vec::new());
+    let mut summary = Summary::default();
+    let mut selection = Vec::new();
     for binary in binaries {
         let tests = select(project, &binary, options, &mut needs, &mut steps, &mut summary)?;
         selection.extend((!tests.is_empty()).then_some((binary, tests)));

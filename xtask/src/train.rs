@@ -35,7 +35,8 @@ pub fn run(project: &Project) -> Result<()> {
     server::check_c_compiler()?;
     let merger = find_merger(project)?;
     let folder = project.target.join("pgo");
-    let (counts, profile) = (folder.join("raw"), folder.join("cleave.profdata"));
+    let counts = folder.join("raw");
+    let profile = folder.join("cleave.profdata");
     let mut steps = Progress::new(3);
     let binary = steps.run("Build a server that counts", || {
         server::build_instrumented(project, &counts)
@@ -76,8 +77,9 @@ fn find_merger(project: &Project) -> Result<PathBuf> {
     const NAME: &str = "llvm-profdata";
     const REMEDY: &str = "run `rustup component add llvm-tools`";
     let own = Some(server::llvm_tools(project)?.join(NAME)).filter(|path| path.is_file());
-    let merger = own.or_else(|| command::on_path(NAME));
-    let merger = merger.with_context(|| format!("there is no `{NAME}`: {REMEDY}"))?;
+    let merger = own
+        .or_else(|| command::on_path(NAME))
+        .with_context(|| format!("there is no `{NAME}`: {REMEDY}"))?;
     let wanted = command::capture_stdout(server::rustc(project).arg("-vV"))?;
     let found = command::capture_stdout(command::program(&merger).arg("--version"));
     ensure!(

@@ -246,7 +246,8 @@ mod tests {
     #[test]
     fn copies_components_unless_the_target_is_newer() {
         let folder = std::env::temp_dir().join(format!("xtask-copy-{}", std::process::id()));
-        let (from, to) = (folder.join("built.wasm"), folder.join("handlers/catalog.wasm"));
+        let from = folder.join("built.wasm");
+        let to = folder.join("handlers/catalog.wasm");
         let set_age = |path: &Path, age: u64| {
             let time = SystemTime::UNIX_EPOCH + Duration::from_secs(1_000_000 - age);
             fs::File::options()

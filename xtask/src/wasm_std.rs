@@ -149,8 +149,9 @@ fn parse_source(setting: Option<&str>) -> Result<Option<Source>> {
 /// component in every folder.
 fn remapped_paths(project: &Project) -> Vec<String> {
     let mut flags = vec![format!("--remap-path-prefix={}=.", project.root.display())];
-    let home = std::env::var_os("CARGO_HOME").map(PathBuf::from);
-    let home = home.or_else(|| std::env::var_os("HOME").map(|home| PathBuf::from(home).join(".cargo")));
+    let home = std::env::var_os("CARGO_HOME")
+        .map(PathBuf::from)
+        .or_else(|| std::env::var_os("HOME").map(|home| PathBuf::from(home).join(".cargo")));
     flags.extend(home.map(|home| format!("--remap-path-prefix={}=cargo", home.display())));
     flags
 }

@@ -118,7 +118,9 @@ fn spawn_thread(
     stop: &Stop,
 ) -> anyhow::Result<WorkerThread<Recorder>> {
     let users = worker_thread::users_per_thread(plan.users, plan.threads);
-    let (plan, window, stop) = (plan.clone(), window.clone(), stop.clone());
+    let plan = plan.clone();
+    let window = window.clone();
+    let stop = stop.clone();
     WorkerThread::spawn(index, move || run_thread(plan, index, users, start, window, stop))
 }
 

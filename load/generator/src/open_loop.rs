@@ -133,7 +133,8 @@ pub async fn run<M: Meter>(
     };
     let measured = start + plan.warmup;
     let part = plan.duration / PARTS;
-    let (mut readings, wanted) = (Vec::new(), if part >= PART_MIN { PARTS as usize } else { 1 });
+    let mut readings = Vec::new();
+    let wanted = if part >= PART_MIN { PARTS as usize } else { 1 };
     let mut recorder = Recorder::new(plan.work.scenario.operations.len());
     let mut ticks = tokio::time::interval_at((start + Duration::from_secs(1)).into(), Duration::from_secs(1));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
@@ -186,12 +187,10 @@ fn spawn_thread(
     stop: &Stop,
     progress: &Window,
 ) -> anyhow::Result<WorkerThread<Recorder>> {
-    let (plan, start_line, stop, progress) = (
-        plan.clone(),
-        Arc::clone(start_line),
-        stop.clone(),
-        progress.clone(),
-    );
+    let plan = plan.clone();
+    let start_line = Arc::clone(start_line);
+    let stop = stop.clone();
+    let progress = progress.clone();
     WorkerThread::spawn(index, move || run_thread(plan, index, start_line, stop, progress))
 }
 
@@ -233,7 +232,8 @@ fn arrivals(
 ) -> impl Iterator<Item = (Arrival, Instant, bool)> + use<> {
     let operations_per_s = plan.rate_per_s / plan.work.scenario.mean_steps();
     let weights = plan.work.scenario.weights();
-    let (workers, index) = (plan.threads as u64, index as u64);
+    let workers = plan.threads as u64;
+    let index = index as u64;
     let operations = weights.len() as u64;
     let part = |seed: u64, from: Instant, length: Duration, is_recorded: bool| {
         Schedule::new(seed, plan.arrivals, operations_per_s, &weights)

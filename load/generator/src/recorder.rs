@@ -385,7 +385,9 @@ mod tests {
     #[test]
     fn merge_equals_single_recorder() {
         let base = Instant::now();
-        let (mut all, mut left, mut right) = (Recorder::new(1), Recorder::new(1), Recorder::new(1));
+        let mut all = Recorder::new(1);
+        let mut left = Recorder::new(1);
+        let mut right = Recorder::new(1);
         for ms in 1..100 {
             let outcome = if ms % 10 == 0 { Err(Failure::Body) } else { Ok(()) };
             let sample = sample(base, ms / 2, ms, outcome);

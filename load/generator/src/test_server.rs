@@ -178,7 +178,8 @@ fn text(status: StatusCode, body: impl Into<Bytes>) -> Response<Full<Bytes>> {
 
 impl State {
     async fn respond(&self, request: Request<Incoming>) -> Option<Response<Full<Bytes>>> {
-        let (method, path) = (request.method().clone(), request.uri().path().to_owned());
+        let method = request.method().clone();
+        let path = request.uri().path().to_owned();
         if path.starts_with("/api/") {
             if let Some(id) = path
                 .strip_prefix("/api/v1/traces")
@@ -233,8 +234,10 @@ impl State {
                 self.behaviour.apart
             }
         };
-        let slow = self.behaviour.slow_every;
-        let slow = slow.filter(|(every, _)| number.is_multiple_of(*every));
+        let slow = self
+            .behaviour
+            .slow_every
+            .filter(|(every, _)| number.is_multiple_of(*every));
         let delay = delay + slow.map_or(Duration::ZERO, |(_, more)| more);
         if !delay.is_zero() {
             tokio::time::sleep(delay).await;
@@ -307,8 +310,12 @@ impl State {
                 let (generation, placement) = self.placement.lock().clone();
                 let settled = !self.behaviour.never_settles;
                 let place = json!({ "desired_node": "home", "state": "serving" });
-                let handlers = self.behaviour.handlers.iter();
-                let handlers: BTreeMap<_, _> = handlers.map(|name| (*name, &place)).collect();
+                let handlers: BTreeMap<_, _> = self
+                    .behaviour
+                    .handlers
+                    .iter()
+                    .map(|name| (*name, &place))
+                    .collect();
                 json!({
                     "generation": generation, "actual_generation": generation, "desired": placement,
                     "actual": placement, "settled": settled, "file": placement, "handlers": handlers,
@@ -356,8 +363,7 @@ impl State {
         };
         let found = (0..traces.len())
             .rev()
-            .filter(|index| (number("from=")..number("to=")).contains(&traces[*index].0));
-        let found = found
+            .filter(|index| (number("from=")..number("to=")).contains(&traces[*index].0))
             .take(number("limit=") as usize)
             .map(|index| detail(index).summary);
         json!({ "items": found.collect::<Vec<_>>() })

@@ -91,7 +91,8 @@ fn set_number(value: &mut Value, number: impl std::fmt::Display) {
 fn set_uuid(value: &mut Value) {
     let random = RandomState::new();
     let [high, low] = [0, 1].map(|half| u128::from(random.hash_one(half)));
-    let (version, variant) = (0x4 << 76, 0b10 << 62);
+    let version = 0x4 << 76;
+    let variant = 0b10 << 62;
     let bits = ((high << 64 | low) & !(0xf << 76 | 0b11 << 62)) | version | variant;
     value.set("", false);
     for digit in 0..32 {

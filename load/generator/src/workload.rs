@@ -53,7 +53,8 @@ impl Workload {
                 }
             };
             let end = Instant::now();
-            let (first, has_failed) = (index == 0, outcome.is_err());
+            let first = index == 0;
+            let has_failed = outcome.is_err();
             samples.push(Sample {
                 operation: arrival.operation,
                 first,

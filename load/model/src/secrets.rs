@@ -118,7 +118,8 @@ struct Found {
 impl Found {
     /// Returns the scenario without its secrets, and these.
     fn search(scenario: &str) -> (Table, Self) {
-        let (mut root, mut found) = (scenario.parse::<Table>().unwrap_or_default(), Self::default());
+        let mut root = scenario.parse::<Table>().unwrap_or_default();
+        let mut found = Self::default();
         found.step(&mut root, false);
         found.input(root.get("proto"));
         tables(root.get_mut("setup")).for_each(|step| found.step(step, true));
@@ -250,15 +251,17 @@ impl Found {
         let Some((path, query)) = text.split_once('?') else {
             return;
         };
-        let parameters = query.split('&').map(|parameter| match parameter.split_once('=') {
-            Some((name, value)) if is_secret || is_secret_name(name) || has_secret(value) => {
-                let mut value = value.to_owned();
-                self.secret_text(name, &mut value);
-                format!("{name}={value}")
-            }
-            _ => parameter.to_owned(),
-        });
-        let parameters: Vec<String> = parameters.collect();
+        let parameters: Vec<String> = query
+            .split('&')
+            .map(|parameter| match parameter.split_once('=') {
+                Some((name, value)) if is_secret || is_secret_name(name) || has_secret(value) => {
+                    let mut value = value.to_owned();
+                    self.secret_text(name, &mut value);
+                    format!("{name}={value}")
+                }
+                _ => parameter.to_owned(),
+            })
+            .collect();
         *text = format!("{path}?{}", parameters.join("&"));
     }
 }
@@ -341,8 +344,8 @@ fn variable_names(text: &str) -> impl Iterator<Item = String> {
     let names = text
         .split('{')
         .skip(1)
-        .filter_map(|rest| Some(rest.split_once('}')?.0));
-    let names = names.filter(|name| !name.contains('"'));
+        .filter_map(|rest| Some(rest.split_once('}')?.0))
+        .filter(|name| !name.contains('"'));
     names.map(|name| {
         name.trim_end_matches(":number")
             .trim_end_matches(":string")

@@ -129,8 +129,10 @@ impl<'a> Advisor<'a> {
                 .map(|handler| BTreeSet::from([handler])),
         );
         for pair in bound {
-            let joined = units.extract_if(.., |unit| pair.iter().any(|handler| unit.contains(handler)));
-            let joined = joined.flatten().collect();
+            let joined = units
+                .extract_if(.., |unit| pair.iter().any(|handler| unit.contains(handler)))
+                .flatten()
+                .collect();
             units.push(joined);
         }
         let calls = input.requests.iter().flat_map(Request::calls_with_messages);
@@ -310,7 +312,8 @@ fn common_table(shared: SharedTable) -> CommonTable {
         let users = shared.users.iter().filter(|user| user.writes == writes);
         users.map(|user| user.handler.to_string()).collect()
     };
-    let (readers, writers) = (users(false), users(true));
+    let readers = users(false);
+    let writers = users(true);
     CommonTable {
         database: shared.database,
         table: shared.table,
@@ -325,7 +328,8 @@ fn headline(prediction: &Prediction, target: &Places) -> String {
         (&prediction.placement, total.current_ns, total.predicted_ns)
     {
         let processes = plural(target.processes() as u64, "process", "processes");
-        let (then, now) = (precise(then.p50), precise(now.p50));
+        let then = precise(then.p50);
+        let now = precise(now.p50);
         return format!(
             "Best for {processes}: {placement}. A request takes {then} instead of {now} (p50, predicted)."
         );

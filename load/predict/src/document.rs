@@ -183,7 +183,8 @@ fn edges_table(edges: &[&EdgeRow], is_measured: bool) -> Table {
 
 /// Returns the name of an edge, with its callee unless the interface has its name.
 fn edge_name(edge: &EdgeRow) -> String {
-    let (name, callee) = (&edge.row.name, &edge.callee);
+    let name = &edge.row.name;
+    let callee = &edge.callee;
     if name.ends_with(&format!("/{callee}")) {
         name.clone()
     } else {
@@ -192,7 +193,8 @@ fn edge_name(edge: &EdgeRow) -> String {
 }
 
 fn cells(row: &Row, is_measured: bool) -> Vec<Cell> {
-    let (now, predicted) = (row.current, row.predicted);
+    let now = row.current;
+    let predicted = row.predicted;
     let mut cells: Vec<Cell> = vec![row.name.as_str().into(), count(row.count as u64).into()];
     cells.extend(match &row.measured {
         Some(measured) => [

@@ -168,7 +168,8 @@ impl<'i> Input<'i> {
     }
 
     fn change(&self, call: &'i Call, idle: IdleClass) -> Change<'i> {
-        let (from, to) = (self.current.route(call), self.target.route(call));
+        let from = self.current.route(call);
+        let to = self.target.route(call);
         let is_other = from.transport != to.transport;
         Change {
             call,
@@ -245,16 +246,16 @@ impl Durations {
 }
 
 fn operation_rows(operations: BTreeMap<String, Durations>) -> Vec<Row> {
-    let rows = operations
+    let mut rows: Vec<Row> = operations
         .into_iter()
-        .map(|(name, durations)| durations.row(&name));
-    let mut rows: Vec<Row> = rows.collect();
+        .map(|(name, durations)| durations.row(&name))
+        .collect();
     rows.sort_by_key(|row| std::cmp::Reverse(row.count));
     rows
 }
 
 fn edge_rows(edges: Edges<'_>, requests: usize) -> Vec<EdgeRow> {
-    let rows = edges
+    let mut rows: Vec<EdgeRow> = edges
         .into_iter()
         .map(|((edge, callee), (durations, from, to))| EdgeRow {
             caller: edge.caller.clone(),
@@ -263,8 +264,8 @@ fn edge_rows(edges: Edges<'_>, requests: usize) -> Vec<EdgeRow> {
             transport: from.transport.as_str(),
             predicted_transport: to.transport.as_str(),
             row: durations.row(&edge.to_string()),
-        });
-    let mut rows: Vec<EdgeRow> = rows.collect();
+        })
+        .collect();
     rows.sort_by(|a, b| b.change_per_request_ns().total_cmp(&a.change_per_request_ns()));
     rows
 }

@@ -42,7 +42,8 @@ impl Usage {
     /// Returns the duration of work that starts at a random moment, relative to its duration on an idle machine.
     /// `moment` is the share of all moments that are less busy, from 0 to below 1.
     pub fn slowdown(&self, moment: f64) -> f64 {
-        let (cores, utilisation) = (self.cores.max(1), self.utilisation().min(UTILISATION_MAX));
+        let cores = self.cores.max(1);
+        let utilisation = self.utilisation().min(UTILISATION_MAX);
         let busier = 1.0 - moment;
         let waiting = waiting_probability(cores, utilisation);
         if busier >= waiting {

@@ -95,7 +95,8 @@ impl fmt::Display for Unusable {
 impl Request {
     /// Reads the HTTP requests of a stored trace.
     pub fn all_of(trace: &TraceDetail) -> Vec<Result<Self, Unusable>> {
-        let (mut trees, mut outside) = (Vec::new(), Vec::new());
+        let mut trees = Vec::new();
+        let mut outside = Vec::new();
         let mut rest = trace.spans.as_slice();
         while let Some((first, others)) = rest.split_first() {
             if first.span.is_request() {
@@ -187,8 +188,11 @@ impl Request {
                 durations[index] = (durations[index] + extra.next().unwrap_or_default()).max(0.0);
             }
         }
-        let calls = self.steps.iter().zip(&durations);
-        let calls = calls.filter(|(step, _)| step.call.is_some());
+        let calls = self
+            .steps
+            .iter()
+            .zip(&durations)
+            .filter(|(step, _)| step.call.is_some());
         Replay {
             duration: durations.first().copied().unwrap_or_default(),
             calls: calls.map(|(_, duration)| *duration).collect(),

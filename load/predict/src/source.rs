@@ -170,8 +170,12 @@ impl<'p> Source<'p> {
             let found = remote_calls(source, |call| call.is_remote);
             (found.max(0.1) / wanted.max(0.1)).ln().abs()
         };
-        let sources = past.iter().map(Vec::as_slice).chain([requests]);
-        let mut sources: Vec<(f64, &[Request])> = sources.map(|source| (distance(source), source)).collect();
+        let mut sources: Vec<(f64, &[Request])> = past
+            .iter()
+            .map(Vec::as_slice)
+            .chain([requests])
+            .map(|source| (distance(source), source))
+            .collect();
         sources.sort_by(|a, b| a.0.total_cmp(&b.0));
         let sources: Vec<&[Request]> = sources.into_iter().map(|(_, source)| source).collect();
         Ok(Costs::new(&sources, &estimates))

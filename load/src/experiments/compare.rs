@@ -75,7 +75,8 @@ pub struct Compare {
 impl Compare {
     /// Says how long the comparison takes. `has_focus` is true if it will measure at one rate.
     pub fn describe_length(&self, has_focus: bool) -> String {
-        let (timing, sides) = (self.timing, self.sides.len());
+        let timing = self.timing;
+        let sides = self.sides.len();
         let capacities = (SWITCH_USUAL + timing.capacity_warmup + timing.capacity) * 2 * sides as u32;
         let (search, loads) = match (self.rates_per_s.len(), &self.slo) {
             (0, Some(_)) => (
@@ -108,7 +109,8 @@ impl Compare {
         sink(&Event::Phase(
             "finding the operations that use the moved handlers".to_owned(),
         ));
-        let (began, mut stop) = (Instant::now(), stop.clone());
+        let began = Instant::now();
+        let mut stop = stop.clone();
         let (focus, rate_per_s) = tokio::select! {
             found = Focus::find(&self.options, &self.sides) => found?,
             () = stop.stopped() => bail!("stopped before the first measurement"),
@@ -330,10 +332,10 @@ impl Run<'_> {
         let options = &self.compare.options;
         let order = rounds::load_order(self.loads.len(), options.seed, block.round);
         let held = self.held[block.side];
-        let measured = order
+        let measured: Vec<usize> = order
             .into_iter()
-            .filter(|load| levels::is_measured(&self.loads[*load], held));
-        let measured: Vec<usize> = measured.collect();
+            .filter(|load| levels::is_measured(&self.loads[*load], held))
+            .collect();
         for (position, load) in measured.into_iter().enumerate() {
             let rate_per_s = self.loads[load].rate_per_s;
             let label = format!(

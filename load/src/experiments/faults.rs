@@ -77,7 +77,8 @@ pub async fn run(plan: &FaultPlan, stop: &Stop, sink: &Sink) -> anyhow::Result<F
     let handlers = serving_handlers(&api).await?;
     check_handlers(&plan.handlers, &handlers)?;
     if let Some(active) = api.faults().await.context("read the active faults")?.first() {
-        let (handler, fault) = (&active.handler, &active.fault);
+        let handler = &active.handler;
+        let fault = &active.fault;
         bail!("`{handler}` already has an injected fault ({fault}); end it with `cleave fault rm`");
     }
     let mut options = plan.options.clone();
@@ -202,7 +203,8 @@ impl Run<'_> {
             .iter()
             .map(|(kind, _)| kind.usual_time(self.plan.fault_time))
             .sum();
-        let (count, seconds) = (faults.len(), time.as_secs());
+        let count = faults.len();
+        let seconds = time.as_secs();
         (self.sink)(&Event::Phase(format!(
             "{} {}: about {seconds} s",
             plural(count as u64, "fault", "faults"),
@@ -254,14 +256,17 @@ impl Run<'_> {
         }
         drop(warmup);
         let traffic = self.start_traffic();
-        let (began, before) = (Instant::now(), self.calls().await?);
+        let began = Instant::now();
+        let before = self.calls().await?;
         if !self.pause(BASELINE).await {
             return Ok(false);
         }
-        let (seconds, after) = (began.elapsed().as_secs_f64(), self.calls().await?);
+        let seconds = began.elapsed().as_secs_f64();
+        let after = self.calls().await?;
         let healthy = traffic.observe();
         if let Some((failed, failure)) = healthy.failures() {
-            let (name, completed) = (mode.as_str(), healthy.completed());
+            let name = mode.as_str();
+            let completed = healthy.completed();
             if failed == completed {
                 bail!("no operation succeeds without a fault (`{name}`): {failure}");
             }

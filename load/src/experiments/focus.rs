@@ -79,8 +79,10 @@ impl Focus {
         };
         let affected = names(&is_affected);
         let all: f64 = scenario.weights().into_iter().map(f64::from).sum();
-        let others = operations().filter(|(_, trial)| !is_affected(trial));
-        let others: f64 = others.map(|(operation, _)| f64::from(operation.weight)).sum();
+        let others: f64 = operations()
+            .filter(|(_, trial)| !is_affected(trial))
+            .map(|(operation, _)| f64::from(operation.weight))
+            .sum();
         let others_share = (others / all).min(OTHERS_MAX);
         let shares = operations().map(|(operation, trial)| {
             if is_affected(trial) {
@@ -104,7 +106,8 @@ impl Focus {
 fn moved(sides: &[Side], deployed: &[HandlerName]) -> Vec<HandlerName> {
     let is_moved = |handler: &&HandlerName| {
         sides.windows(2).any(|pair| {
-            let (a, b) = (&pair[0].placement, &pair[1].placement);
+            let a = &pair[0].placement;
+            let b = &pair[1].placement;
             process_of(a, handler) != process_of(b, handler)
                 || a.replicas.get(*handler) != b.replicas.get(*handler)
         })
@@ -137,7 +140,8 @@ async fn try_operations(api: &Api, options: &Options) -> anyhow::Result<Vec<Tria
     }
     let deadline = Instant::now() + WAIT_MAX;
     for (index, ids) in sent {
-        let (mut requests, mut messages) = (Vec::new(), Vec::new());
+        let mut requests = Vec::new();
+        let mut messages = Vec::new();
         for id in &ids {
             requests.extend(api.complete_trace(*id, deadline).await);
         }
@@ -165,7 +169,8 @@ impl Trial {
 
 /// Returns the rate at which [`IN_FLIGHT`] requests are in progress on average, within [`RATES`].
 fn default_rate(scenario: &Scenario, trials: &[Trial]) -> f64 {
-    let (mut requests, mut seconds) = (0.0, 0.0);
+    let mut requests = 0.0;
+    let mut seconds = 0.0;
     for (operation, trial) in scenario.operations.iter().zip(trials) {
         let weight = f64::from(operation.weight);
         requests += weight * operation.steps.len() as f64;

@@ -147,7 +147,8 @@ pub async fn run(scale: &Scale, stop: &Stop, sink: &Sink) -> anyhow::Result<Scal
 impl Scale {
     /// Rejects a measurement that the server would refuse only after some time.
     fn check(&self, handlers: &[HandlerName]) -> anyhow::Result<()> {
-        let (handler, replicas) = (&self.handler, self.replicas as usize);
+        let handler = &self.handler;
+        let replicas = self.replicas as usize;
         if !handlers.contains(handler) {
             let names = handlers.iter().map(HandlerName::as_str);
             match suggest(handler.as_str(), names) {
@@ -158,7 +159,8 @@ impl Scale {
         if replicas < 2 {
             bail!("one replica of `{handler}` is no change; use at least `{handler}=2`");
         }
-        let (count, most) = (handlers.len(), self.children_max / handlers.len());
+        let count = handlers.len();
+        let most = self.children_max / handlers.len();
         if replicas > most {
             let remedy = match most {
                 0 | 1 => "the application has too many handlers for this measurement".to_owned(),
@@ -175,7 +177,8 @@ impl Scale {
 
     /// Returns the name and the placement of a variant. It keeps the transports of the original placement.
     fn side(&self, variant: Variant, handlers: &[HandlerName], found: &Placement) -> Side {
-        let (handler, replicas) = (&self.handler, self.replicas);
+        let handler = &self.handler;
+        let replicas = self.replicas;
         let replicas_of = |name: &HandlerName| match variant {
             Variant::Unsplit => None,
             Variant::OneOfEach => Some(1),
@@ -223,7 +226,8 @@ struct Run<'s> {
 impl Run<'_> {
     /// Runs as many rounds as fit into the time limit, or until `stop`.
     async fn measure(&mut self, began: Instant) -> anyhow::Result<()> {
-        let (sides, seed) = (self.sides.len(), self.scale.options.seed);
+        let sides = self.sides.len();
+        let seed = self.scale.options.seed;
         let order = rounds::order(self.scale.timing.rounds_max, sides, seed, None);
         let mut longest = Duration::ZERO;
         for round in order.chunks(sides) {
@@ -249,7 +253,8 @@ impl Run<'_> {
 
     /// Applies a variant and runs its closed loop. Returns `None` if `stop` came first.
     async fn run_block(&mut self, side: usize) -> anyhow::Result<Option<Block>> {
-        let (timing, options) = (self.scale.timing, &self.scale.options);
+        let timing = self.scale.timing;
+        let options = &self.scale.options;
         let name = self.sides[side].name.clone();
         let label = format!("{name}, round {}", self.rounds.len() + 1);
         (self.sink)(&Event::Phase(label.clone()));

@@ -62,7 +62,8 @@ impl Floor {
 /// Returns two sockets that receive only from each other.
 fn socket_pair() -> io::Result<(UdpSocket, UdpSocket)> {
     let bind = || UdpSocket::bind((Ipv4Addr::LOCALHOST, 0));
-    let (caller, callee) = (bind()?, bind()?);
+    let caller = bind()?;
+    let callee = bind()?;
     for (own, peer) in [(&caller, &callee), (&callee, &caller)] {
         own.connect(peer.local_addr()?)?;
         own.set_read_timeout(Some(TIMEOUT))?;
@@ -72,11 +73,14 @@ fn socket_pair() -> io::Result<(UdpSocket, UdpSocket)> {
 
 /// Returns the time of each round trip, of at least one request.
 fn call(sockets: &[UdpSocket], calls: usize, pause: Duration, length: Duration) -> io::Result<Vec<u64>> {
-    let (began, mut times, mut message) = (Instant::now(), Vec::new(), [0; MESSAGE_BYTES]);
+    let began = Instant::now();
+    let mut times = Vec::new();
+    let mut message = [0; MESSAGE_BYTES];
     while times.is_empty() || began.elapsed() < length {
         thread::sleep(pause);
         for _ in 0..calls {
-            let (socket, sent) = (&sockets[times.len() % sockets.len()], Instant::now());
+            let socket = &sockets[times.len() % sockets.len()];
+            let sent = Instant::now();
             socket.send(&message)?;
             socket.recv(&mut message)?;
             times.push(nanos(sent.elapsed()));
@@ -87,7 +91,8 @@ fn call(sockets: &[UdpSocket], calls: usize, pause: Duration, length: Duration) 
 
 /// Answers until an empty datagram arrives, or none. Returns the CPU time that this took.
 fn echo(socket: &UdpSocket, work: fn()) -> u64 {
-    let (before, mut message) = (thread_cpu_ns(), [0; MESSAGE_BYTES]);
+    let before = thread_cpu_ns();
+    let mut message = [0; MESSAGE_BYTES];
     while let Ok(1..) = socket.recv(&mut message) {
         work();
         // The caller notices a missing reply.

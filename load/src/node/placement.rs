@@ -59,8 +59,8 @@ impl Side {
     pub fn with_suffix(self, suffix: &str) -> Result<Self, String> {
         let transport = suffix
             .split('+')
-            .try_fold(TransportOptions::default(), TransportOptions::with_suffix_part)?;
-        let transport = transport.or(self.placement.transport_options());
+            .try_fold(TransportOptions::default(), TransportOptions::with_suffix_part)?
+            .or(self.placement.transport_options());
         Ok(Self {
             name: format!("{}+{suffix}", self.name),
             placement: self.placement.with_transport_options(transport),
@@ -110,7 +110,11 @@ impl PlacementSwitch {
     /// Returns true if a side has network emulation on any edge.
     pub fn emulates_network(&self) -> bool {
         self.requested.iter().any(|(_, placement)| {
-            let mut options = (placement.edges.values().copied()).chain([placement.transport_options()]);
+            let mut options = placement
+                .edges
+                .values()
+                .copied()
+                .chain([placement.transport_options()]);
             options.any(|options| options.has_emulation())
         })
     }

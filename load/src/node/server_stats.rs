@@ -203,7 +203,8 @@ impl ServerStats {
     /// Returns the CPU time of the machine since an earlier reading. Only other processes than the server and the load
     /// generator count as busy.
     pub fn other_processes_since(&self, before: &Self) -> Option<MachineTime> {
-        let (now, earlier) = (self.machine?, before.machine?);
+        let now = self.machine?;
+        let earlier = before.machine?;
         let own = self.local_cpu_seconds_since(before)? + self.generator_cpu_seconds_since(before)?;
         Some(MachineTime {
             busy_seconds: now.busy_seconds - earlier.busy_seconds - own,
@@ -219,8 +220,10 @@ impl ServerStats {
     /// Returns the bytes between nodes since an earlier reading. Each byte counts as sent by one node and as received
     /// by another. The larger sum is correct if a node ended and its counters are lost.
     pub fn bytes_since(&self, before: &Self) -> Option<u64> {
-        let (now, before) = (self.bytes.as_ref()?, before.bytes.as_ref()?);
-        let (mut sent, mut received) = (0, 0);
+        let now = self.bytes.as_ref()?;
+        let before = before.bytes.as_ref()?;
+        let mut sent = 0;
+        let mut received = 0;
         for (node, (sent_now, received_now)) in now {
             let (sent_before, received_before) = before.get(node).copied().unwrap_or_default();
             sent += sent_now.saturating_sub(sent_before);
@@ -293,8 +296,9 @@ mod tests {
             }),
             ..ServerStats::default()
         };
-        let others = reading(3.0, 1.5, 106.0, 510.0).other_processes_since(&reading(1.0, 1.0, 100.0, 500.0));
-        let others = others.unwrap();
+        let others = reading(3.0, 1.5, 106.0, 510.0)
+            .other_processes_since(&reading(1.0, 1.0, 100.0, 500.0))
+            .unwrap();
         assert_eq!((others.busy_seconds, others.total_seconds), (3.5, 10.0));
     }
 

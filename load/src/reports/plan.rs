@@ -189,7 +189,8 @@ pub(crate) fn schedule_hash(
         }),
         Measurement::Peak(plan) => {
             let sides = plan.scenarios(scenario).unwrap_or_default();
-            let (length_ns, peak) = (plan.duration_ns(), Some(plan.peak()));
+            let length_ns = plan.duration_ns();
+            let peak = Some(plan.peak());
             sides.iter().fold(0, |hash, side| {
                 hash_part(hash, side, seed, plan.rate_per_s, length_ns, peak)
             })

@@ -325,7 +325,10 @@ impl PlacementResult {
             processes: totals.processes,
             other_machines: Some(totals.other_machines).filter(|count| *count > 0),
             cores: Cores::from_totals(totals),
-            operations: (operations.iter().zip(&recorder.operations).enumerate())
+            operations: operations
+                .iter()
+                .zip(&recorder.operations)
+                .enumerate()
                 .map(|(index, (name, record))| {
                     let path = calls.and_then(|calls| calls.critical_paths.get(&index));
                     OperationStats::new(name, record, path.cloned())
@@ -347,8 +350,9 @@ impl PlacementResult {
 
     /// Lists the failures by kind: `status 500 × 3, timeout × 1`.
     fn errors_text(&self) -> String {
-        let kinds = self.errors_by_kind.iter();
-        let kinds: Vec<String> = kinds
+        let kinds: Vec<String> = self
+            .errors_by_kind
+            .iter()
             .map(|(kind, count)| format!("{kind} × {}", format::count(*count)))
             .collect();
         kinds.join(", ")

@@ -28,7 +28,8 @@ pub fn section(placement: &str, tables: &[SharedTable]) -> Option<Section> {
                 (false, true) => "writes",
                 (_, false) => "reads",
             };
-            let (handler, node) = (user.handler.as_str(), user.node.as_str());
+            let handler = user.handler.as_str();
+            let node = user.node.as_str();
             let traces = format::plural(user.traces, "trace", "traces");
             table.row([&shared.database, &shared.table, handler, node, access, &traces]);
         }

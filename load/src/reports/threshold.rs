@@ -61,7 +61,8 @@ impl FromStr for Threshold {
             (_, None) => (Comparison::Above, &right[1..]),
             (_, Some(rest)) => (Comparison::AtLeast, rest),
         };
-        let (left, right) = (left.trim(), right.trim());
+        let left = left.trim();
+        let right = right.trim();
         // `p99.9` contains a dot that does not separate a placement.
         let at = left.strip_suffix("p99.9").unwrap_or(left).rfind('.');
         let (placement, name) = match at {

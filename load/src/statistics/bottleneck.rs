@@ -120,7 +120,7 @@ impl PlacementTotals {
     pub fn falls_behind(&self) -> bool {
         let passed_ns = self.seconds * 1e9 * 2.0 / 3.0;
         self.is_overloaded()
-            || (self.early_and_late_ns()).is_some_and(|(early, late)| {
+            || self.early_and_late_ns().is_some_and(|(early, late)| {
                 late > GROWN * early && late - early > FALLING_BEHIND * passed_ns
             })
     }
@@ -155,7 +155,9 @@ fn limit(totals: &PlacementTotals) -> Option<String> {
         // Without a response, the target was the problem.
         return None;
     } else {
-        (recorder.busy.and_then(busy))
+        recorder
+            .busy
+            .and_then(busy)
             .or_else(|| too_few_users(recorder))
             .or_else(|| lateness(&recorder.schedule_error, &recorder.response, &totals.blocks))?
     };
@@ -188,7 +190,8 @@ fn lateness(error: &Histogram<u64>, response: &Histogram<u64>, blocks: &[BlockTo
         let latency = response.value_at_quantile(*quantile);
         let allowed = (*ns).max((latency as f64 * share) as u64);
         let text = || {
-            let (late, latency) = (format::duration(late), format::duration(latency));
+            let late = format::duration(late);
+            let latency = format::duration(latency);
             format!("sends were late by {late} at {name}, where the response time is {latency}")
         };
         (late > allowed && is_repeated(blocks, *quantile, allowed)).then(text)
@@ -300,7 +303,9 @@ mod tests {
 
     #[test]
     fn one_bad_block_does_not_make_the_generator_the_limit() {
-        let (good, busy, late) = ((0.1, 10_000), (0.95, 10_000), (0.1, 50_000_000));
+        let good = (0.1, 10_000);
+        let busy = (0.95, 10_000);
+        let late = (0.1, 50_000_000);
         assert!(!is_limit_of([good, busy, good, good, late, good]));
         assert!(is_limit_of([busy; 6]));
         assert!(is_limit_of([late, good, good, late, good, good]));

@@ -200,8 +200,9 @@ impl Knee {
         let estimate = Estimate::jackknife(rounds.len(), |omitted| knee(omitted).unwrap_or(f64::INFINITY));
         let rate_per_s = solved.unwrap_or_else(|| held.min(ceiling));
         // A rate that held only by chance is no lower limit.
-        let interval = estimate.map(|rate| rate.interval(Test::new(1).risk()));
-        let interval = interval.filter(|(low, high)| holding > 0 && (*low..*high).contains(&rate_per_s));
+        let interval = estimate
+            .map(|rate| rate.interval(Test::new(1).risk()))
+            .filter(|(low, high)| holding > 0 && (*low..*high).contains(&rate_per_s));
         let capacity = last.capacity.map_or(f64::INFINITY, |capacity| capacity.per_s);
         Some(Self {
             placement: last.name.clone(),
@@ -238,7 +239,8 @@ pub fn crossing(differences: &[(f64, Difference)]) -> Option<f64> {
         let [(rate, below), (next, above)] = pair else {
             return None;
         };
-        let (first, second) = (below.other - below.base, above.other - above.base);
+        let first = below.other - below.base;
+        let second = above.other - above.base;
         let crosses = first * second < 0.0 && is_clear(below) && is_clear(above);
         crosses.then(|| rate * (next / rate).powf(first / (first - second)))
     })

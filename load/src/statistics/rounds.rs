@@ -86,12 +86,14 @@ pub(crate) fn compare_quantile(
     quantile: f64,
     test: Test,
 ) -> Difference {
-    let values = rounds.iter().filter_map(|(base, other)| {
-        times(base)
-            .quantile(quantile)
-            .zip(times(other).quantile(quantile))
-    });
-    let values: Vec<(f64, f64)> = values.collect();
+    let values: Vec<(f64, f64)> = rounds
+        .iter()
+        .filter_map(|(base, other)| {
+            times(base)
+                .quantile(quantile)
+                .zip(times(other).quantile(quantile))
+        })
+        .collect();
     let requests: u64 = rounds.iter().map(|(base, _)| times(base).count()).sum();
     if values.len() >= OBSERVATIONS_MIN && has_quantile(requests / values.len() as u64, quantile) {
         return Difference::of_rounds(&values, test);
@@ -194,8 +196,7 @@ impl ComparisonTiming {
             left.saturating_sub(self.overhead(rounds, switch, sides, loads)) / (rounds * sides * loads) as u32
         };
         let mut looks = (1..=self.looks_max).rev();
-        let looks = looks.find(|looks| is_enough(block_of(*looks)));
-        let looks = looks.unwrap_or(1);
+        let looks = looks.find(|looks| is_enough(block_of(*looks))).unwrap_or(1);
         RoundPlan {
             rounds: looks * self.look_rounds,
             looks,
@@ -258,7 +259,8 @@ mod tests {
 
     #[test]
     fn layout_fits_the_time_limit() {
-        let (timing, switch) = (ComparisonTiming::default(), Duration::from_millis(500));
+        let timing = ComparisonTiming::default();
+        let switch = Duration::from_millis(500);
         let layout =
             |seconds, loads| timing.layout(Duration::from_secs(seconds), switch, 2, &vec![50.0; loads]);
         for (seconds, loads, rounds) in [(20, 1, 6), (42, 1, 12), (83, 1, 18), (83, 3, 12), (900, 1, 18)] {

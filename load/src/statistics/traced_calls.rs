@@ -102,7 +102,9 @@ impl TracedRequest {
         let spans = own.chain(later.map(|row| (&row.span, false)));
         let calls = spans.filter_map(|(span, is_awaited)| {
             // No placement changes the calls to a database or a server.
-            let callee = (span.peer.as_ref())
+            let callee = span
+                .peer
+                .as_ref()
                 .filter(|callee| span.kind == SpanKind::Client && !callee.is_external())?;
             let sizes = [ARGS_BYTES, VALUE_BYTES].map(|key| span.int_attribute(key).unwrap_or_default());
             let is_queued = span.transport == Some(Transport::Queue);
@@ -143,21 +145,22 @@ impl TracedCalls {
     pub fn new(requests: &[TracedRequest], steps: &[usize]) -> Self {
         let count = requests.len().max(1) as f64;
         let calls = || requests.iter().flat_map(|request| &request.calls);
-        let edges = grouped(calls().map(|call| (&call.edge, call))).into_iter();
-        let edges = edges.map(|((caller, callee), calls)| {
-            let mut overheads: Vec<u64> = calls.iter().filter_map(|call| call.overhead_ns).collect();
-            let awaited = calls.iter().filter(|call| call.is_awaited);
-            EdgeStats {
-                caller: caller.clone(),
-                callee: callee.clone(),
-                calls_per_request: calls.len() as f64 / count,
-                overhead_ns: median(&mut overheads),
-                request_overhead_ns: (awaited.filter_map(|call| call.overhead_ns).sum::<u64>() as f64 / count)
-                    as u64,
-                remote: calls.iter().any(|call| call.is_remote && !call.is_queued),
-            }
-        });
-        let mut edges: Vec<EdgeStats> = edges.collect();
+        let mut edges: Vec<EdgeStats> = grouped(calls().map(|call| (&call.edge, call)))
+            .into_iter()
+            .map(|((caller, callee), calls)| {
+                let mut overheads: Vec<u64> = calls.iter().filter_map(|call| call.overhead_ns).collect();
+                let awaited = calls.iter().filter(|call| call.is_awaited);
+                EdgeStats {
+                    caller: caller.clone(),
+                    callee: callee.clone(),
+                    calls_per_request: calls.len() as f64 / count,
+                    overhead_ns: median(&mut overheads),
+                    request_overhead_ns: (awaited.filter_map(|call| call.overhead_ns).sum::<u64>() as f64
+                        / count) as u64,
+                    remote: calls.iter().any(|call| call.is_remote && !call.is_queued),
+                }
+            })
+            .collect();
         edges.sort_by_key(|edge| std::cmp::Reverse(edge.request_overhead_ns));
         let deliveries = grouped(requests.iter().flat_map(|request| request.deliveries.clone())).into_iter();
         let remote = calls().filter(|call| call.is_remote);

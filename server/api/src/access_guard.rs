@@ -133,7 +133,9 @@ pub(super) async fn guard(
 
 impl AccessGuard {
     fn admit(&self, request: &Request) -> Result<Visitor, Refusal> {
-        let (method, uri, headers) = (request.method(), request.uri(), request.headers());
+        let method = request.method();
+        let uri = request.uri();
+        let headers = request.headers();
         let peer = request.extensions().get::<Peer>().copied();
         let peer = peer.ok_or_else(Failure::https_required)?;
         if peer.is_local {
@@ -147,8 +149,11 @@ impl AccessGuard {
             request_guard::check(method, uri, headers, own)?;
             return Ok(Visitor::Local);
         }
-        let access = self.access.as_ref().filter(|_| peer.is_tls || peer.is_proxy);
-        let access = access.ok_or_else(Failure::https_required)?;
+        let access = self
+            .access
+            .as_ref()
+            .filter(|_| peer.is_tls || peer.is_proxy)
+            .ok_or_else(Failure::https_required)?;
         request_guard::check_origin(method, headers, |origin| {
             Some(self.is_own_origin(origin, peer, headers))
         })?;
@@ -204,7 +209,8 @@ impl AccessGuard {
             Refusal::Denied(_) | Refusal::NotLoggedIn => return,
         };
         if let (Some(access), Some(peer)) = (&self.access, request.extensions().get::<Peer>()) {
-            let (from, problem) = (self.client_address(*peer, request.headers()), failure.problem());
+            let from = self.client_address(*peer, request.headers());
+            let problem = failure.problem();
             access.record_refusal(user, from, &action(request), problem.status, &problem.detail);
         }
     }

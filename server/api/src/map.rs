@@ -65,9 +65,11 @@ pub fn layout(input: &LayoutInput) -> MapLayout {
     let lines = input.edges.iter().zip(curves.iter().zip(labels));
     let machines = scene.machines.into_iter();
     let nodes = scene.nodes.into_iter();
-    let (mut handlers, mut externals) = (Vec::new(), Vec::new());
+    let mut handlers = Vec::new();
+    let mut externals = Vec::new();
     for (place, rect) in input.handlers.iter().zip(scene.handlers) {
-        let (name, rect) = (place.handler.clone(), round_rect(rect));
+        let name = place.handler.clone();
+        let rect = round_rect(rect);
         match place.node.clone() {
             Some(node) => handlers.push(HandlerBox { name, node, rect }),
             None => externals.push(ExternalBox { name, rect }),

@@ -301,7 +301,8 @@ fn histogram(
     latencies: &Latencies,
     exemplars: &[Exemplar],
 ) {
-    let (mut count, mut sum_ns) = (0u64, 0.0);
+    let mut count = 0u64;
+    let mut sum_ns = 0.0;
     let mut pairs = latencies.iter().peekable();
     let mut exemplars = exemplars.iter().peekable();
     for (bound, bound_text) in BUCKET_BOUNDS_NS {

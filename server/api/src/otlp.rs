@@ -209,7 +209,8 @@ pub async fn serve_otlp(listener: TcpListener, receiver: Arc<OtlpReceiver>, is_g
         }
     };
     let service = hyper::service::service_fn(move |request: Request<Incoming>| {
-        let (request, port) = (request.map(Body::new), Some(port));
+        let request = request.map(Body::new);
+        let port = Some(port);
         let receiver = Arc::clone(&receiver);
         async move {
             let response = if is_grpc {

@@ -34,8 +34,9 @@ pub(super) fn needed_role(method: &Method, route: Option<&str>) -> Option<Role> 
             .filter(|route| route.path == path || route.old_path == Some(path))
     };
     // A method that the path does not have needs its highest role, and then gets the status 405.
-    let route = routes().find(|route| route.method == method);
-    let route = route.or_else(|| routes().max_by_key(|route| route.role));
+    let route = routes()
+        .find(|route| route.method == method)
+        .or_else(|| routes().max_by_key(|route| route.role));
     Some(route.map_or(Role::Admin, |route| route.role.into()))
 }
 
@@ -71,8 +72,10 @@ mod tests {
             // No route has this method, so the response lists those that it has.
             let request = Request::options(path.replace(['{', '}'], "")).body(Body::empty());
             let response = router.call(request.unwrap()).await.unwrap();
-            let methods = response.headers()[ALLOW].to_str().unwrap().split(',');
-            let methods: BTreeSet<String> = methods
+            let methods: BTreeSet<String> = response.headers()[ALLOW]
+                .to_str()
+                .unwrap()
+                .split(',')
                 .filter(|name| *name != "HEAD")
                 .map(str::to_owned)
                 .collect();

@@ -449,7 +449,9 @@ impl Harness {
 
     /// Like [`Self::open`], with a timeout for requests to the ingress.
     pub async fn open_with_timeout(ingress_timeout: Duration) -> Self {
-        let (store_tasks, tasks, clock) = (Tasks::new(), Tasks::new(), Clock::system());
+        let store_tasks = Tasks::new();
+        let tasks = Tasks::new();
+        let clock = Clock::system();
         let folder = tempfile::tempdir().unwrap();
         let (recorder, spans) = Recorder::channel(NodeName::home(), clock.clone());
         let (traces, queues, logs) = open_stores(folder.path(), &recorder, spans, &store_tasks).await;

@@ -63,7 +63,8 @@ pub(super) async fn find(traces: &Traces, wanted: &TraceSearch) -> Result<Vec<Tr
         to: (wanted.to_ns > 0).then(|| wanted.to_ns.div_ceil(MS)),
         ..TraceQuery::default()
     };
-    let (mut found, mut spans) = (Vec::new(), 0);
+    let mut found = Vec::new();
+    let mut spans = 0;
     for _ in 0..PAGES_MAX {
         let remaining = wanted.limit.saturating_sub(found.len());
         query.limit = Some(u32::try_from(remaining).unwrap_or(PAGE_SIZE).clamp(1, PAGE_SIZE));
@@ -169,7 +170,8 @@ async fn collect_from_traces(
     traces: &Traces,
     of: impl Fn(&TraceSummary) -> Vec<String> + Send,
 ) -> Result<BTreeSet<String>, Failure> {
-    let (mut found, mut scanned) = (BTreeSet::new(), 0);
+    let mut found = BTreeSet::new();
+    let mut scanned = 0;
     let mut query = TraceQuery {
         limit: Some(PAGE_SIZE),
         ..TraceQuery::default()
@@ -287,7 +289,8 @@ pub(super) fn parse_go_duration(text: &str) -> Option<f64> {
         ("m", 60e9),
         ("h", 3_600e9),
     ];
-    let (mut rest, mut sum) = (text, 0.0);
+    let mut rest = text;
+    let mut sum = 0.0;
     while !rest.is_empty() {
         let digits = rest
             .find(|c: char| !c.is_ascii_digit() && c != '.')

@@ -36,7 +36,8 @@ impl WorkStreams {
             return None;
         }
         let id = self.last_id.fetch_add(1, Ordering::Relaxed) + 1;
-        let (key, stop) = ((queue, id), CancellationToken::new());
+        let key = (queue, id);
+        let stop = CancellationToken::new();
         stops.insert(key.clone(), stop.clone());
         Some(Registration {
             streams: Arc::clone(self),

@@ -236,10 +236,8 @@ impl Page {
         let to = self.wait_until("a place to drop it", to).await;
         let at = |part: f64| {
             let axis = |index: usize| {
-                let (a, b) = (
-                    from[index].as_f64().unwrap_or_default(),
-                    to[index].as_f64().unwrap_or_default(),
-                );
+                let a = from[index].as_f64().unwrap_or_default();
+                let b = to[index].as_f64().unwrap_or_default();
                 a + (b - a) * part
             };
             (axis(0), axis(1))
@@ -281,7 +279,8 @@ impl Page {
     /// Selects an option of a `select` element.
     pub async fn select_option(&mut self, selector: &str, value: &str) {
         self.wait_for(selector).await;
-        let (element, value) = (query(selector), json!(value));
+        let element = query(selector);
+        let value = json!(value);
         let choose = format!(
             "(element => {{ element.focus(); element.value = {value};
                 for (const kind of ['input', 'change']) element.dispatchEvent(new Event(kind, {{ bubbles: true }}));

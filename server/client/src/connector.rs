@@ -81,7 +81,8 @@ impl Service<Uri> for Connector {
 
     fn call(&mut self, uri: Uri) -> Self::Future {
         let connecting = self.tcp.call(uri.clone());
-        let (tls, timeout) = (self.tls.clone(), self.timeout);
+        let tls = self.tls.clone();
+        let timeout = self.timeout;
         Box::pin(async move {
             let stream = connecting.await?.into_inner();
             if uri.scheme_str() != Some("https") {

@@ -31,7 +31,8 @@ pub enum Error {
 
 impl Error {
     pub(crate) fn unexpected(server: &str, what: &dyn Display) -> Self {
-        let (server, what) = (server.to_owned(), what.to_string());
+        let server = server.to_owned();
+        let what = what.to_string();
         Self::UnexpectedResponse { server, what }
     }
 
@@ -43,7 +44,8 @@ impl Error {
         if cause.is::<TlsError>() {
             Self::Failed(format!("cannot connect to {server}: {cause}"))
         } else if error.is_connect() {
-            let (server, reason) = (server.to_owned(), cause.to_string());
+            let server = server.to_owned();
+            let reason = cause.to_string();
             Self::NotRunning { server, reason }
         } else {
             Self::unexpected(server, &cause)

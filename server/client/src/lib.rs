@@ -146,11 +146,13 @@ impl Client {
         body: Bytes,
     ) -> Result<Request<Bytes>, Error> {
         let url = url.replacen(route.path, route.old_path.unwrap_or(route.path), 1);
-        let request = Request::builder().method(route.method).header(ACCEPT, JSON);
-        let mut request = request.uri(format!("{}{url}", self.server));
+        let mut request = Request::builder()
+            .method(route.method)
+            .header(ACCEPT, JSON)
+            .uri(format!("{}{url}", self.server));
         if let Some(Credentials { token, .. }) = self.credentials.clone().map_err(Error::Invalid)? {
-            let value = HeaderValue::try_from(format!("Bearer {token}"));
-            let mut value = value.map_err(|_| Error::Invalid("the token is not Base64".to_owned()))?;
+            let mut value = HeaderValue::try_from(format!("Bearer {token}"))
+                .map_err(|_| Error::Invalid("the token is not Base64".to_owned()))?;
             value.set_sensitive(true);
             request = request.header(AUTHORIZATION, value);
         }
@@ -173,7 +175,8 @@ impl Client {
 
     async fn in_time<T>(&self, work: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
         let outcome = tokio::time::timeout(self.timeout, work).await;
-        let (server, seconds) = (&self.server, self.timeout.as_secs());
+        let server = &self.server;
+        let seconds = self.timeout.as_secs();
         outcome.map_err(|_| Error::Failed(format!("{server} did not respond within {seconds} s")))?
     }
 
@@ -181,12 +184,14 @@ impl Client {
     async fn respond(&self, request: Request<Bytes>) -> Result<Response<Incoming>, Error> {
         let response = self.http.request(request.map(Full::new)).await;
         let response = response.map_err(|error| Error::from_connection(&self.server, &error))?;
-        let (status, location) = (response.status(), response.headers().get(LOCATION));
+        let status = response.status();
+        let location = response.headers().get(LOCATION);
         if status.is_success() {
             return Ok(response);
         }
         if status.is_redirection() && location.is_some_and(|to| to.as_bytes().starts_with(b"https:")) {
-            let (server, secure) = (&self.server, self.server.replacen("http:", "https:", 1));
+            let server = &self.server;
+            let secure = self.server.replacen("http:", "https:", 1);
             return Err(Error::Failed(format!("`{server}` needs HTTPS; use `{secure}`")));
         }
         let problem = serde_json::from_slice(&self.read_body(response).await?);
@@ -236,10 +241,8 @@ mod tests {
             token: "secret".to_owned(),
             authority: [0; 32],
         };
-        let (client, costs) = (
-            Client::new(server, Ok(Some(credentials))),
-            endpoints::EDGE_COSTS.with("since", 5),
-        );
+        let client = Client::new(server, Ok(Some(credentials)));
+        let costs = endpoints::EDGE_COSTS.with("since", 5);
         assert!(!format!("{client:?}").contains("secret"));
         client
             .request(costs.route, costs.url(), JSON, Bytes::new())

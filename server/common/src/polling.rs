@@ -12,7 +12,8 @@ const PAUSES: Backoff = Backoff::new(Duration::from_millis(1), Duration::from_mi
 /// Polls until `check` succeeds. Panics with the condition and the last error after the watchdog.
 #[track_caller]
 pub fn wait_for<T>(what: &str, mut check: impl FnMut() -> Result<T, String>) -> T {
-    let (began, mut pauses) = (Instant::now(), PAUSES);
+    let began = Instant::now();
+    let mut pauses = PAUSES;
     loop {
         match check() {
             Ok(found) => return found,
@@ -50,7 +51,8 @@ impl<T> Outcome for Option<T> {
 /// Polls until `check` succeeds. Panics with the position of the caller after the watchdog.
 #[track_caller]
 pub fn eventually<O: Outcome>(mut check: impl AsyncFnMut() -> O) -> impl Future<Output = O::Value> {
-    let (caller, mut pauses) = (Location::caller(), PAUSES);
+    let caller = Location::caller();
+    let mut pauses = PAUSES;
     let polling = async move {
         loop {
             if let Some(value) = check().await.into_value() {

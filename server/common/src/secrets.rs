@@ -41,8 +41,10 @@ impl Secrets {
         let mut forms = Vec::new();
         for value in values {
             let trimmed = Some(value.trim()).filter(|text| text.len() >= TRIMMED_BYTES_MIN);
-            let lines = value.lines().map(str::trim);
-            let lines = lines.filter(|line| line.len() >= PART_BYTES_MIN);
+            let lines = value
+                .lines()
+                .map(str::trim)
+                .filter(|line| line.len() >= PART_BYTES_MIN);
             for text in trimmed.into_iter().chain([value]).chain(lines) {
                 // Forms write `+` for a blank. Escapes of single bytes are decoded as if they were Latin-1.
                 for text in [text.to_owned(), text.replace(' ', "+")] {
@@ -115,7 +117,8 @@ impl Secrets {
         // A text can pass here twice, and a secret can be a part of the placeholder.
         found.extend(occurrences(text, placeholder));
         found.sort_unstable_by_key(|range| range.start);
-        let (mut replaced, mut position) = (String::with_capacity(end), 0);
+        let mut replaced = String::with_capacity(end);
+        let mut position = 0;
         for range in found.into_iter().take_while(|range| range.start < end) {
             // Secrets that overlap become one placeholder.
             if range.start >= position {

@@ -157,9 +157,11 @@ impl Difference {
         };
         let log_ratio = log(other) - log(base);
         let half = evidence.log_ratio.half_width(test.risk());
-        let (low, high) = ((log_ratio - half).exp(), (log_ratio + half).exp());
+        let low = (log_ratio - half).exp();
+        let high = (log_ratio + half).exp();
         let within = (high - 1.0).max(1.0 - low);
-        let (risk, direction) = (test.verdict_risk(), evidence.direction);
+        let risk = test.verdict_risk();
+        let direction = evidence.direction;
         let is_clear = direction.value * log_ratio > 0.0
             && (direction.value.abs() > direction.half_width(risk) || evidence.agreement <= risk);
         let (verdict, resolution) = if within <= test.margin {

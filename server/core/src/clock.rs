@@ -312,7 +312,8 @@ impl Clock {
                 let now = Instant::now();
                 system_clock.sync_if_due(now);
                 // Both parts come from the same reading.
-                let (anchor, start) = (system_clock.anchor.load(), &system_clock.start);
+                let anchor = system_clock.anchor.load();
+                let start = &system_clock.start;
                 let total_ns = i128::from(anchor.unix_ns(now)) - i128::from(start.unix_ns(now));
                 (total_ns as i64, anchor.slept_ns.saturating_sub(start.slept_ns))
             }

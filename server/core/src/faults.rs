@@ -118,7 +118,8 @@ impl Faults {
                 replica: None,
                 fault: numbered.fault,
             };
-            let (number, target) = (numbered.number, target(&injected));
+            let number = numbered.number;
+            let target = target(&injected);
             let fault = match before.entry(target.clone()) {
                 Entry::Occupied(known) if known.get().number == number => known.remove(),
                 _ => Arc::new(ActiveFault::new(number, injected)),
@@ -150,10 +151,11 @@ impl Faults {
     /// Removes and returns the faults that `is_over` selects by their end.
     pub fn remove(&self, is_over: impl Fn(&HandlerFault, Instant) -> bool) -> Vec<HandlerFault> {
         let mut current = self.current.lock();
-        let removed = current
+        let removed: Vec<HandlerFault> = current
             .table
-            .extract_if(.., |_, fault| is_over(&fault.injected, fault.ends_at));
-        let removed: Vec<HandlerFault> = removed.map(|(_, fault)| fault.end()).collect();
+            .extract_if(.., |_, fault| is_over(&fault.injected, fault.ends_at))
+            .map(|(_, fault)| fault.end())
+            .collect();
         current.generation += 1;
         self.update_flags(&current.table);
         removed
@@ -338,7 +340,8 @@ mod tests {
     #[test]
     fn child_keeps_the_newest_snapshot() {
         let [email, cart] = ["email", "cart"].map(name);
-        let (home, child) = (Faults::default(), Faults::default());
+        let home = Faults::default();
+        let child = Faults::default();
         let delay_of = |handler| child.in_handler(handler).map(|fault| fault.in_handler.delay_ms);
         assert_eq!(home.set(vec![delay("email", 10, 60_000)]), []);
         let (old, old_faults) = home.snapshot(&node("email"));
@@ -403,7 +406,8 @@ mod tests {
 
     #[test]
     fn seed_decides_alike_on_every_node() {
-        let (home, child) = (Faults::default(), Faults::default());
+        let home = Faults::default();
+        let child = Faults::default();
         home.set(vec![drop_half("email", None)]);
         let [cart, email] = ["cart", "email"].map(name);
         let next = |faults: &Faults| {

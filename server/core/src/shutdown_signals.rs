@@ -68,8 +68,10 @@ impl ShutdownSignals {
 /// Returns true if SIGHUP is ignored. `status` is the text of `/proc/PID/status`; SIGHUP is the lowest bit of its
 /// masks.
 fn ignores_hangup(status: &str) -> bool {
-    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    let mask = mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
+    let mask = status
+        .lines()
+        .find_map(|line| line.strip_prefix("SigIgn:"))
+        .and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
     mask.is_some_and(|mask| mask & 1 == 1)
 }
 

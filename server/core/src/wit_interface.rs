@@ -102,8 +102,9 @@ impl Type {
             Self::Named(definition) => match &definition.kind {
                 Kind::Record(members) => WitType::Record(fields(members)),
                 Kind::Variant(cases) => {
-                    let cases = cases.iter();
-                    let cases = cases.map(|case| (case.name.clone(), case.ty.as_ref().map(Self::structure)));
+                    let cases = cases
+                        .iter()
+                        .map(|case| (case.name.clone(), case.ty.as_ref().map(Self::structure)));
                     WitType::Variant(cases.collect())
                 }
                 Kind::Enum(cases) => WitType::Enum(names(cases)),

@@ -87,7 +87,8 @@ async fn process<J: BatchWriter>(
     mut waiting: mpsc::Receiver<J::Op>,
     cancelled: CancellationToken,
 ) {
-    let (mut carried, mut overlap) = (None, Overlap::default());
+    let mut carried = None;
+    let mut overlap = Overlap::default();
     loop {
         let idle_since = Instant::now();
         let first = match carried.take() {

@@ -196,8 +196,9 @@ impl State {
             ..
         } = self;
         let names = synced_names.iter();
-        let left = names.map(|(name, file)| (name.clone(), files[*file].after_cut(loss, random)));
-        let left = left.collect();
+        let left = names
+            .map(|(name, file)| (name.clone(), files[*file].after_cut(loss, random)))
+            .collect();
         self.left = Some(left);
     }
 

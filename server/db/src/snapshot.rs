@@ -113,11 +113,15 @@ impl Snapshot {
         copy: &mut SqliteConnection,
         progress: &mut dyn FnMut(u64) -> io::Result<()>,
     ) -> Result<(), sqlx::Error> {
-        let (mut from, mut to) = (self.connection.lock_handle().await?, copy.lock_handle().await?);
-        let (source, target, main) = (from.as_raw_handle(), to.as_raw_handle(), c"main".as_ptr());
+        let mut from = self.connection.lock_handle().await?;
+        let mut to = copy.lock_handle().await?;
+        let source = from.as_raw_handle();
+        let target = to.as_raw_handle();
+        let main = c"main".as_ptr();
         // SAFETY: both databases are open, and no other thread uses them while their handles are locked.
         let backup = unsafe { sqlite3_backup_init(target.as_ptr(), main, source.as_ptr(), main) };
-        let (mut reported, mut outcome) = (0, Ok(()));
+        let mut reported = 0;
+        let mut outcome = Ok(());
         let mut result = if backup.is_null() { SQLITE_DONE } else { SQLITE_OK };
         while result == SQLITE_OK && outcome.is_ok() {
             // SAFETY: the backup exists and is not finished.
@@ -163,7 +167,8 @@ mod tests {
     #[tokio::test]
     async fn copy_has_the_commits_before_the_snapshot_and_no_later_one() {
         let folder = tempfile::tempdir().unwrap();
-        let (path, copy) = (folder.path().join("a.db"), folder.path().join("b.db"));
+        let path = folder.path().join("a.db");
+        let copy = folder.path().join("b.db");
         let (_db, mut writer) = Db::open(&path, &NOTES, Synchronous::Normal).await.unwrap();
         sqlx::raw_sql(INSERT).execute(writer.connection()).await.unwrap();
         let mut snapshot = Snapshot::begin(&path).await.unwrap();

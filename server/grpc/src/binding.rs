@@ -113,7 +113,8 @@ impl Binding {
             Side::Server => (Flow::IncomingRequest, Flow::OutgoingResponse),
             Side::Client => (Flow::OutgoingRequest, Flow::IncomingResponse),
         };
-        let (requests, responses) = (Binder::new(rules, requests), Binder::new(rules, responses));
+        let requests = Binder::new(rules, requests);
+        let responses = Binder::new(rules, responses);
         let (ok, err) = ty.outcomes();
         let mut names = [error_message_name(&method), format!("{}Error", method.name())].into_iter();
         let details = names.find_map(|name| {
@@ -176,13 +177,14 @@ impl Binding {
                 message.encode(encoded, &mut value).ok()?;
                 let type_url = url.clone();
                 (value.len() <= DETAILS_BYTES_MAX).then_some(Any { type_url, value })
-            });
-        let details = details.map(|details| Details {
-            code: error.code.into(),
-            message: error.message.clone(),
-            details: vec![details],
-        });
-        let details = details.map(|details| details.encode_to_vec()).unwrap_or_default();
+            })
+            .map(|details| Details {
+                code: error.code.into(),
+                message: error.message.clone(),
+                details: vec![details],
+            })
+            .map(|details| details.encode_to_vec())
+            .unwrap_or_default();
         Status::with_details(error.code, &error.message, details.into())
     }
 

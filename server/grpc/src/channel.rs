@@ -60,7 +60,8 @@ impl FromStr for Address {
         let Some((scheme @ ("http" | "https"), rest)) = url.split_once("://") else {
             return Err(remedy.to_owned());
         };
-        let (is_tls, authority) = (scheme == "https", Authority::from_str(rest).or(Err(remedy))?);
+        let is_tls = scheme == "https";
+        let authority = Authority::from_str(rest).or(Err(remedy))?;
         let default_port = (authority == authority.host()).then_some(if is_tls { 443 } else { 80 });
         let port = authority.port_u16().or(default_port);
         let host = authority.host().trim_matches(['[', ']']).to_owned();
@@ -191,8 +192,14 @@ impl Channel {
     }
 
     fn open_sender(&self) -> Option<Sender> {
-        let is_silent = (self.silent_since.lock()).is_some_and(|since| since.elapsed() > SILENCE_MAX);
-        (self.sender.lock().clone()).filter(|sender| !sender.is_closed() && !is_silent)
+        let is_silent = self
+            .silent_since
+            .lock()
+            .is_some_and(|since| since.elapsed() > SILENCE_MAX);
+        self.sender
+            .lock()
+            .clone()
+            .filter(|sender| !sender.is_closed() && !is_silent)
     }
 
     /// Connects, unless there is a connection. The first call then does not wait.
@@ -271,8 +278,10 @@ fn take_status(headers: &mut HeaderMap) -> Option<Status> {
     let details = headers.remove("grpc-status-details-bin");
     let details = details.as_ref().and_then(|details| details.to_str().ok());
     let details = STANDARD_NO_PAD.decode(details.unwrap_or_default().trim_end_matches('='));
-    let (number, status) = (headers.get("grpc-status")?, Status::from_header_map(headers)?);
-    let (code, metadata) = (status.code(), status.metadata().clone());
+    let number = headers.get("grpc-status")?;
+    let status = Status::from_header_map(headers)?;
+    let code = status.code();
+    let metadata = status.metadata().clone();
     let message = match Code::from_bytes(number.as_bytes()) {
         Code::Unknown if number != "2" => format!("{} (invalid status {number:?})", status.message()),
         _ => status.message().to_owned(),

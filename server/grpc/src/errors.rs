@@ -63,13 +63,15 @@ impl ErrorCases {
             Some(WitType::Enum(names)) => names.iter().map(|name| (name.clone(), None)).collect(),
             _ => Vec::new(),
         };
-        let cases = cases.into_iter().map(|(name, payload)| Case {
-            declared: status::from_name(rules.errors.get(&name).unwrap_or(&name))
-                .filter(|code| *code != Code::Ok),
-            name,
-            payload,
-        });
-        let cases = cases.collect();
+        let cases = cases
+            .into_iter()
+            .map(|(name, payload)| Case {
+                declared: status::from_name(rules.errors.get(&name).unwrap_or(&name))
+                    .filter(|code| *code != Code::Ok),
+                name,
+                payload,
+            })
+            .collect();
         Self { ty, cases }
     }
 

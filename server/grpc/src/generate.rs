@@ -98,8 +98,10 @@ pub fn proto(
     changes: Changes,
 ) -> Result<String, String> {
     let first = &interfaces.first().ok_or("there is no interface")?.name;
-    let previous = previous.map(|text| proto_file::compile(&file_name(first), text));
-    let previous = previous.transpose()?.unwrap_or_default();
+    let previous = previous
+        .map(|text| proto_file::compile(&file_name(first), text))
+        .transpose()?
+        .unwrap_or_default();
     let is_in_package =
         |other: &&InterfaceName| other.as_str().split('/').next() == first.as_str().split('/').next();
     let names = interfaces
@@ -270,7 +272,8 @@ fn read(descriptors: &DescriptorPool) -> Vec<Declaration> {
         } else {
             Form::OneOf
         },
-        members: (message.fields())
+        members: message
+            .fields()
             .map(|field| member(field.name(), type_text(&field), field.number().into()))
             .collect(),
         reserved: message
@@ -283,7 +286,8 @@ fn read(descriptors: &DescriptorPool) -> Vec<Declaration> {
         origin: None,
         docs: None,
         form: Form::Enum,
-        members: (values.values())
+        members: values
+            .values()
             .map(|value| member(value.name(), String::new(), value.number().into()))
             .collect(),
         reserved: values

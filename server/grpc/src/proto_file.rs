@@ -94,7 +94,9 @@ fn parse(name: &str, source: &str) -> Result<File, Error> {
 
 /// Returns the greatest depth of braces outside of comments and strings.
 fn depth(source: &str) -> usize {
-    let (mut rest, mut depth, mut deepest) = (source.as_bytes(), 0_usize, 0);
+    let mut rest = source.as_bytes();
+    let mut depth = 0_usize;
+    let mut deepest = 0;
     // The end of the comment or string that is being skipped.
     let mut end: &[u8] = b"";
     while !rest.is_empty() {

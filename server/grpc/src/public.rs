@@ -121,12 +121,15 @@ impl PublicApi {
 
     fn generate_service(&mut self, one: &Listed, all: &[Listed]) -> Result<ServiceDescriptor, String> {
         let name = generate::file_name(&one.wit.name);
-        let same_file = all.iter().filter(|other| other.descriptors.is_none());
-        let same_file = same_file.filter(|other| generate::file_name(&other.wit.name) == name);
-        let same_file: Vec<_> = same_file.map(|other| Arc::clone(&other.wit)).collect();
+        let same_file: Vec<_> = all
+            .iter()
+            .filter(|other| other.descriptors.is_none())
+            .filter(|other| generate::file_name(&other.wit.name) == name)
+            .map(|other| Arc::clone(&other.wit))
+            .collect();
         let previous = self.generated.get(&name).map(String::as_str);
-        let text = generate::proto(&same_file, &self.configured, previous, Changes::Keep);
-        let text = text.map_err(|reason| format!("cannot write `{name}`: {reason}"))?;
+        let text = generate::proto(&same_file, &self.configured, previous, Changes::Keep)
+            .map_err(|reason| format!("cannot write `{name}`: {reason}"))?;
         let descriptors = proto_file::compile(&name, &text)?;
         self.generated.insert(name, text);
         find_service(
@@ -140,7 +143,8 @@ impl PublicApi {
     fn check_unique(&self, service: ServiceDescriptor) -> Result<ServiceDescriptor, String> {
         let file = service.parent_file();
         for (interface, other) in self.services() {
-            let (name, other_file) = (&interface.wit.name, other.parent_file());
+            let name = &interface.wit.name;
+            let other_file = other.parent_file();
             if other.full_name() == service.full_name() {
                 return Err(format!(
                     "`{}` already serves `{name}`; set `service`",
@@ -192,7 +196,8 @@ impl PublicApi {
 impl PublicInterface {
     fn new(listed: &Listed, service: Result<ServiceDescriptor, String>) -> Self {
         let Listed { wit, rules, .. } = listed;
-        let (mut functions, mut notes) = (Vec::new(), Vec::new());
+        let mut functions = Vec::new();
+        let mut notes = Vec::new();
         notes.extend(
             service
                 .as_ref()
@@ -200,10 +205,8 @@ impl PublicInterface {
                 .map(|reason| format!("`{}` has no gRPC service: {reason}", wit.name)),
         );
         for function in &wit.functions {
-            let (path, ty) = (
-                FunctionPath::new(wit.name.clone(), &function.name),
-                function.structure(),
-            );
+            let path = FunctionPath::new(wit.name.clone(), &function.name);
+            let ty = function.structure();
             if let Some(obstacle) = ty.remote_call_obstacle() {
                 notes.push(format!(
                     "`{path}` is not public: its type has {obstacle}, which cannot leave the process"

@@ -38,7 +38,10 @@ pub async fn descriptors(
     let mut budget = BUDGET;
     let (mut path, list) = (V1, || MessageRequest::ListServices(String::new()));
     let mut listed = ask(channel, path, list(), deadline, &mut budget).await;
-    if (listed.as_ref()).is_err_and(|failure| failure.status.code() == Code::Unimplemented) {
+    if listed
+        .as_ref()
+        .is_err_and(|failure| failure.status.code() == Code::Unimplemented)
+    {
         path = V1_ALPHA;
         listed = ask(channel, path, list(), deadline, &mut budget).await;
     }
@@ -51,7 +54,8 @@ pub async fn descriptors(
         None => names.retain(|name| !name.starts_with("grpc.reflection.") && name != "grpc.health.v1.Health"),
     }
     let mut requests = Vec::from_iter(names.into_iter().map(MessageRequest::FileContainingSymbol));
-    let (mut files, mut requested) = (BTreeMap::new(), HashSet::new());
+    let mut files = BTreeMap::new();
+    let mut requested = HashSet::new();
     while let Some(request) = requests.pop() {
         let response = ask(channel, path, request, deadline, &mut budget).await?;
         // Servers list services whose files they lack. That matters only to a caller of these.

@@ -170,8 +170,8 @@ impl Service {
 
     async fn add_binding(&self, call: &Call) -> Result<Arc<Binding>, CallError> {
         let unbound = |reason: String| self.error(call, ErrorCode::NotFound, &reason).unsent();
-        let ty = (self.types)(call);
-        let ty = ty.ok_or_else(|| unbound("no handler imports the function with this type".to_owned()))?;
+        let ty = (self.types)(call)
+            .ok_or_else(|| unbound("no handler imports the function with this type".to_owned()))?;
         let mut bound = self.bind_function(&call.function.function, &ty);
         if bound.is_err() {
             // A newer version of the server may have the method.
@@ -191,8 +191,8 @@ impl Service {
             Some(binding) => binding,
             None => Box::pin(self.add_binding(&call)).await?,
         };
-        let body = frame::encode(|out| binding.encode_request(&call.args, out));
-        let body = body.map_err(|error| self.error(&call, ErrorCode::Invalid, &error.to_string()))?;
+        let body = frame::encode(|out| binding.encode_request(&call.args, out))
+            .map_err(|error| self.error(&call, ErrorCode::Invalid, &error.to_string()))?;
         let mut headers = HeaderMap::new();
         let parent =
             HeaderValue::try_from(call.trace.to_header()).expect("the header has digits and hyphens");
@@ -275,10 +275,11 @@ impl Dispatch for Service {
             ),
             (RPC_RESPONSE_STATUS_CODE, status.as_deref()),
             (fields::SERVER_ADDRESS, Some(address.host.as_str())),
-        ];
-        let texts =
-            (texts.into_iter()).filter_map(|(key, text)| Some((key.into(), Value::Text(text?.into()))));
+        ]
+        .into_iter()
+        .filter_map(|(key, text)| Some((key.into(), Value::Text(text?.into()))));
         span.attributes.extend(texts);
-        (span.attributes).push((fields::SERVER_PORT.into(), Value::Int(address.port.into())));
+        span.attributes
+            .push((fields::SERVER_PORT.into(), Value::Int(address.port.into())));
     }
 }

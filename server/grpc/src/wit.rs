@@ -47,7 +47,9 @@ pub fn generate(descriptors: &DescriptorPool) -> Result<(String, Vec<String>), S
     // Types and functions share the names of an interface.
     writer.taken.extend(["error", "callerror"].map(String::from));
     for service in descriptors.services() {
-        (writer.taken).extend(service.methods().map(|method| key(method.name())));
+        writer
+            .taken
+            .extend(service.methods().map(|method| key(method.name())));
     }
     let mut interfaces = HashSet::from(["types".to_owned()]);
     let mut text = format!("package {namespace}:{package};\n");
@@ -78,7 +80,8 @@ struct Writer {
 impl Writer {
     fn interface(&mut self, service: &ServiceDescriptor, name: &str) -> String {
         self.used = BTreeSet::from(["error".to_owned()]);
-        let (mut functions, mut keys) = (String::new(), HashSet::new());
+        let mut functions = String::new();
+        let mut keys = HashSet::new();
         for method in service.methods() {
             self.open.clear();
             let function = check_unique(method.name(), &mut keys).and_then(|()| self.function(&method));
@@ -114,7 +117,8 @@ impl Writer {
             return Err(format!("`{name}` is nested in {DEPTH_MAX} other messages"));
         }
         self.open.push(message.clone());
-        let (mut lines, mut keys) = (String::new(), HashSet::new());
+        let mut lines = String::new();
+        let mut keys = HashSet::new();
         for field in message.fields() {
             check_unique(field.name(), &mut keys)?;
             if field.is_group() || field.field_descriptor_proto().default_value.is_some() {
@@ -178,7 +182,9 @@ impl Writer {
     /// Returns the values of an enum without their aliases, and without the enum's name before them.
     fn values(&self, values: &EnumDescriptor) -> Result<String, String> {
         let prefix = format!("{}-", values.name().to_kebab_case());
-        let (mut lines, mut numbers, mut keys) = (String::new(), HashSet::new(), HashSet::new());
+        let mut lines = String::new();
+        let mut numbers = HashSet::new();
+        let mut keys = HashSet::new();
         for value in values.values().filter(|value| numbers.insert(value.number())) {
             let full = value.name().to_kebab_case();
             let short = full.strip_prefix(&prefix);
@@ -198,7 +204,8 @@ impl Writer {
         body: impl FnOnce(&mut Self) -> Result<String, String>,
     ) -> Result<String, String> {
         if !self.defined.contains_key(full_name) {
-            let (body, comment) = (body(self)?, self.comment(place, 4));
+            let body = body(self)?;
+            let comment = self.comment(place, 4);
             let name = free_name(&full_name[place.1.package_name().len()..], &mut self.taken)?;
             self.definitions += &format!("\n{comment}    {keyword} {name} {{\n{body}    }}\n");
             self.defined.insert(full_name.to_owned(), name);
@@ -210,7 +217,8 @@ impl Writer {
 
     /// Returns a name with its comment before it, and `rest` after it.
     fn line(&self, place: &Place<'_>, indent: usize, rest: &str) -> Result<String, String> {
-        let (comment, name) = (self.comment(place, indent), identifier(place.0)?);
+        let comment = self.comment(place, indent);
+        let name = identifier(place.0)?;
         Ok(format!("{comment}{:indent$}{name}{rest}\n", ""))
     }
 
@@ -240,7 +248,8 @@ fn identifier(name: &str) -> Result<String, String> {
 
 /// Returns the identifier of a type or an interface, with a number after it if it is taken.
 fn free_name(name: &str, taken: &mut HashSet<String>) -> Result<String, String> {
-    let (mut free, mut number) = (name.to_kebab_case(), 1);
+    let mut free = name.to_kebab_case();
+    let mut number = 1;
     while !taken.insert(key(&free)) {
         number += 1;
         free = format!("{name}{number}").to_kebab_case();

@@ -155,7 +155,8 @@ async fn serve_with_limits<S, B>(
     } = limits;
     let permits = Arc::new(Semaphore::new(connections_max as usize));
     let registry = Arc::new(ConnectionRegistry::new());
-    let (mut is_failing, mut count_max) = (false, usize::MAX);
+    let mut is_failing = false;
+    let mut count_max = usize::MAX;
     loop {
         let permit = tokio::select! {
             biased;
@@ -196,13 +197,15 @@ async fn serve_with_limits<S, B>(
         let own_clock = Arc::clone(&clock);
         let counted = service_fn(move |mut request: Request<Incoming>| {
             request.extensions_mut().insert(Arrival(own_clock.arrival()));
-            let (request, counted) = (service.call(request), counter.begin_request());
+            let request = service.call(request);
+            let counted = counter.begin_request();
             async move {
                 let response = request.await?;
                 Ok::<_, Infallible>(response.map(|body| CountedBody::new(body, counted)))
             }
         });
-        let (protocol, streams) = (protocol.clone(), tasks.clone());
+        let protocol = protocol.clone();
+        let streams = tasks.clone();
         let closed = registry.closed.notified();
         tasks.spawn("connection", async move {
             let _permit = permit;

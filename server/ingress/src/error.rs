@@ -88,7 +88,8 @@ impl Failure {
 
     /// Converts a public function's own error.
     pub fn from_handler_error(error: &HandlerError<'_>) -> Self {
-        let (status, code) = (handler_error_status(error.code), error.case.unwrap_or("err"));
+        let status = handler_error_status(error.code);
+        let code = error.case.unwrap_or("err");
         Self::new(status, code, "The function returned an error", &error.message)
     }
 
@@ -264,7 +265,8 @@ impl Failure {
 
     /// Returns 429 for a request above the rate limit of its route. Another one is let in after `wait`.
     pub fn rate_limited(error: &CallError, wait: Duration) -> Self {
-        let (status, code) = (StatusCode::TOO_MANY_REQUESTS, "too-many-requests");
+        let status = StatusCode::TOO_MANY_REQUESTS;
+        let code = "too-many-requests";
         Self {
             retry_after_s: wait.as_secs_f64().ceil() as u16,
             ..Self::new(status, code, "Rate limit reached", error.message.clone())
@@ -508,8 +510,8 @@ mod tests {
             ("overloaded", 503, true),
             ("unreachable", 503, true),
             ("internal", 500, false),
-        ];
-        let expected = expected.map(|(code, status, retry)| (code.to_owned(), status, retry));
+        ]
+        .map(|(code, status, retry)| (code.to_owned(), status, retry));
         assert_eq!(table, expected);
     }
 

@@ -148,7 +148,8 @@ fn open_span(
     if !head.sampled {
         return None;
     }
-    let (method, path) = (request.method().as_str(), request.uri().path());
+    let method = request.method().as_str();
+    let path = request.uri().path();
     let start = |bytes_max| context.recorder.secrets().redact_and_cut(path, bytes_max);
     // An encoded letter is three times as long.
     let encoded = start(3 * SPAN_NAME_BYTES_MAX);
@@ -208,7 +209,10 @@ async fn forward_to_handler(
         Err(failure) => return failure.into(),
     };
     let addressed = (request, authority.unwrap_or_default());
-    if let Some(refusal) = (context.admission).limit_rate(&context.router, addressed, &handler, trace) {
+    if let Some(refusal) = context
+        .admission
+        .limit_rate(&context.router, addressed, &handler, trace)
+    {
         return refusal;
     }
     let headers = match handler_headers(request, trace, prefix) {

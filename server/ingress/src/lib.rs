@@ -111,7 +111,8 @@ pub trait HomeState: Send + Sync + 'static {
 /// response during that time.
 pub async fn serve_ingress(listener: Listener, context: Arc<Context>, tasks: Tasks) {
     let proxies = Arc::clone(&listener.proxies);
-    let (mut sockets, mut spares) = (Vec::new(), Vec::new());
+    let mut sockets = Vec::new();
+    let mut spares = Vec::new();
     for (socket, protocol) in listener.into_sockets() {
         let (socket, spare) = ingress::duplicate_listener(socket);
         sockets.push((socket, protocol.clone()));
@@ -126,7 +127,8 @@ pub async fn serve_ingress(listener: Listener, context: Arc<Context>, tasks: Tas
     };
     let body_tasks = tasks.clone();
     let service = hyper::service::service_fn(move |mut request: http::Request<Incoming>| {
-        let (context, tasks) = (Arc::clone(&context), body_tasks.clone());
+        let context = Arc::clone(&context);
+        let tasks = body_tasks.clone();
         if let Some(peer) = request.extensions().get::<Peer>().copied() {
             forwarded::set_headers(request.headers_mut(), peer, &proxies);
         }

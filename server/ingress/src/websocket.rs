@@ -98,8 +98,10 @@ impl WebsocketService {
     /// Returns the number of connections of each handler that has had one.
     pub fn counts(&self) -> Vec<(HandlerName, usize)> {
         let handlers = self.handlers.lock();
-        let counts = handlers.iter().map(|(name, own)| (name.clone(), own.by_id.len()));
-        let mut counts: Vec<_> = counts.collect();
+        let mut counts: Vec<_> = handlers
+            .iter()
+            .map(|(name, own)| (name.clone(), own.by_id.len()))
+            .collect();
         counts.sort();
         counts
     }
@@ -134,7 +136,8 @@ impl WebsocketService {
                 return Ok(Some(is_sent.into()));
             }
             "broadcast" => {
-                let (payload, skip) = (self.read_payload(args)?, args.option(Reader::str)?);
+                let payload = self.read_payload(args)?;
+                let skip = args.option(Reader::str)?;
                 let own = self.lock(handler);
                 let members = own.groups.get(target).into_iter().flatten();
                 let receivers = members.filter(|(id, outbox)| Some(&***id) != skip && outbox.push(&payload));
@@ -152,7 +155,8 @@ impl WebsocketService {
 
     /// Reads a message. It is copied, because the arguments can be part of a larger buffer, which it would keep.
     fn read_payload(&self, args: &mut Reader<'_>) -> Result<Payload, Invalid> {
-        let (is_text, bytes_max) = (args.discriminant(2)? == 0, self.limits.message_bytes_max);
+        let is_text = args.discriminant(2)? == 0;
+        let bytes_max = self.limits.message_bytes_max;
         let bytes = if is_text { args.str()?.as_bytes() } else { args.bytes()? };
         if bytes.len() as u64 > bytes_max {
             return Err(
@@ -190,7 +194,8 @@ impl Connections {
     /// Adds a connection and returns its id.
     fn add(&mut self, outbox: Arc<Outbox>) -> Arc<str> {
         // Random, because handlers store ids. Those from before a restart must not reach other clients.
-        let (id, groups) = (Arc::from(new_span_id().to_string()), Vec::new());
+        let id = Arc::from(new_span_id().to_string());
+        let groups = Vec::new();
         self.by_id.insert(Arc::clone(&id), Connection { outbox, groups });
         id
     }
@@ -262,7 +267,8 @@ mod tests {
             calls in prop::collection::vec((0..FUNCTIONS.len(), prop::collection::vec(0..3_u8, 0..6)), 0..30),
         ) {
             let (recorder, _spans) = Recorder::channel(NodeName::home(), Clock::system());
-            let (service, handler) = (WebsocketService::new(WebsocketLimits::default(), recorder), HandlerName::state());
+            let service = WebsocketService::new(WebsocketLimits::default(), recorder);
+            let handler = HandlerName::state();
             let id = service.lock(&handler).add(Arc::new(Outbox::new(100)));
             for (function, rest) in calls {
                 let mut args = Vec::new();

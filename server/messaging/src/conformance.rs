@@ -60,7 +60,8 @@ pub async fn run(open: impl Fn(EngineOptions) -> BoxFuture<'static, Arc<dyn Engi
     } else {
         open(options.clone()).await
     };
-    let (one, two) = (&engine, &other);
+    let one = &engine;
+    let two = &other;
     let outcomes = cases.iter().map(|case| async move {
         let outcome = timeout(CASE_TIMEOUT, case.run(Arc::clone(one), Arc::clone(two)))
             .await

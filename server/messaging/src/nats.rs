@@ -114,7 +114,8 @@ impl NatsEngine {
         engine.spawn(check_server(Arc::clone(&engine.queues)));
         engine.spawn(delete_old(Arc::clone(&engine.topics)));
         for name in engine.queues.options.queues.keys() {
-            let (topics, name) = (Arc::clone(&engine.topics), name.clone());
+            let topics = Arc::clone(&engine.topics);
+            let name = name.clone();
             engine.spawn(async move { topics.copy_messages(&name).await });
         }
         Ok(engine)
@@ -151,7 +152,8 @@ impl NatsEngine {
             if self.closing.is_cancelled() {
                 return Err(Error::Closed);
             }
-            let (connection, operation) = (self.connection.clone(), Box::pin(operation));
+            let connection = self.connection.clone();
+            let operation = Box::pin(operation);
             let task = self.operations.spawn(async move {
                 tokio::select! {
                     biased;
@@ -252,7 +254,8 @@ impl Engine for NatsEngine {
         count: u32,
         length: Duration,
     ) -> BoxFuture<'a, Result<Vec<Lease>>> {
-        let (queues, queue) = (Arc::clone(&self.queues), queue.clone());
+        let queues = Arc::clone(&self.queues);
+        let queue = queue.clone();
         self.run(async move { queues.lease(&queue, count, length).await })
     }
 
@@ -288,7 +291,8 @@ impl Engine for NatsEngine {
         before: Option<MessageId>,
         limit: u32,
     ) -> BoxFuture<'a, Result<Vec<StoredMessage>>> {
-        let (queues, selection) = (Arc::clone(&self.queues), selection.clone());
+        let queues = Arc::clone(&self.queues);
+        let selection = selection.clone();
         self.run(async move { queues.messages(&selection, before, limit).await })
     }
 
@@ -297,7 +301,8 @@ impl Engine for NatsEngine {
         queue: &'a QueueName,
         id: MessageId,
     ) -> BoxFuture<'a, Result<Option<StoredMessage>>> {
-        let (queues, queue) = (Arc::clone(&self.queues), queue.clone());
+        let queues = Arc::clone(&self.queues);
+        let queue = queue.clone();
         self.run(async move { queues.message(&queue, id).await })
     }
 
@@ -307,27 +312,32 @@ impl Engine for NatsEngine {
         after: MessageId,
         limit: u32,
     ) -> BoxFuture<'a, Result<Vec<MessageId>>> {
-        let (queues, queue) = (Arc::clone(&self.queues), queue.clone());
+        let queues = Arc::clone(&self.queues);
+        let queue = queue.clone();
         self.run(async move { queues.ids_after(&queue, after, limit).await })
     }
 
     fn count<'a>(&'a self, selection: &'a Selection) -> BoxFuture<'a, Result<u64>> {
-        let (queues, selection) = (Arc::clone(&self.queues), selection.clone());
+        let queues = Arc::clone(&self.queues);
+        let selection = selection.clone();
         self.run(async move { queues.count(&selection).await })
     }
 
     fn retry<'a>(&'a self, selection: &'a Selection) -> BoxFuture<'a, Result<u64>> {
-        let (queues, selection) = (Arc::clone(&self.queues), selection.clone());
+        let queues = Arc::clone(&self.queues);
+        let selection = selection.clone();
         self.run_for_long(async move { queues.retry(&selection).await })
     }
 
     fn delete<'a>(&'a self, selection: &'a Selection) -> BoxFuture<'a, Result<u64>> {
-        let (queues, selection) = (Arc::clone(&self.queues), selection.clone());
+        let queues = Arc::clone(&self.queues);
+        let selection = selection.clone();
         self.run_for_long(async move { queues.delete(&selection).await })
     }
 
     fn edit<'a>(&'a self, queue: &'a QueueName, id: MessageId, edit: Edit) -> BoxFuture<'a, Result<bool>> {
-        let (queues, queue) = (Arc::clone(&self.queues), queue.clone());
+        let queues = Arc::clone(&self.queues);
+        let queue = queue.clone();
         self.run(async move { queues.edit(&queue, id, edit).await })
     }
 
@@ -340,7 +350,8 @@ impl Engine for NatsEngine {
     }
 
     fn pause<'a>(&'a self, queue: &'a QueueName, paused: bool) -> BoxFuture<'a, Result<bool>> {
-        let (queues, queue) = (Arc::clone(&self.queues), queue.clone());
+        let queues = Arc::clone(&self.queues);
+        let queue = queue.clone();
         self.run(async move { queues.pause(&queue, paused).await })
     }
 
@@ -355,7 +366,8 @@ impl Engine for NatsEngine {
     }
 
     fn replay<'a>(&'a self, queue: &'a QueueName, from: ReplayFrom) -> BoxFuture<'a, Result<Option<u64>>> {
-        let (topics, queue) = (Arc::clone(&self.topics), queue.clone());
+        let topics = Arc::clone(&self.topics);
+        let queue = queue.clone();
         self.run(async move { topics.replay(&queue, from).await })
     }
 

@@ -227,7 +227,8 @@ impl Engine for PostgresEngine {
         count: u32,
         length: Duration,
     ) -> BoxFuture<'a, Result<Vec<Lease>>> {
-        let (shared, queue) = (Arc::clone(&self.shared), queue.clone());
+        let shared = Arc::clone(&self.shared);
+        let queue = queue.clone();
         run(async move {
             shared
                 .connections
@@ -259,7 +260,8 @@ impl Engine for PostgresEngine {
         before: Option<MessageId>,
         limit: u32,
     ) -> BoxFuture<'a, Result<Vec<StoredMessage>>> {
-        let (shared, selection) = (Arc::clone(&self.shared), selection.clone());
+        let shared = Arc::clone(&self.shared);
+        let selection = selection.clone();
         run(async move {
             shared
                 .connections
@@ -273,7 +275,8 @@ impl Engine for PostgresEngine {
         queue: &'a QueueName,
         id: MessageId,
     ) -> BoxFuture<'a, Result<Option<StoredMessage>>> {
-        let (shared, queue) = (Arc::clone(&self.shared), queue.clone());
+        let shared = Arc::clone(&self.shared);
+        let queue = queue.clone();
         run(async move { shared.connections.limited(shared.message(&queue, id)).await })
     }
 
@@ -283,7 +286,8 @@ impl Engine for PostgresEngine {
         after: MessageId,
         limit: u32,
     ) -> BoxFuture<'a, Result<Vec<MessageId>>> {
-        let (shared, queue) = (Arc::clone(&self.shared), queue.clone());
+        let shared = Arc::clone(&self.shared);
+        let queue = queue.clone();
         run(async move {
             shared
                 .connections
@@ -293,7 +297,8 @@ impl Engine for PostgresEngine {
     }
 
     fn count<'a>(&'a self, selection: &'a Selection) -> BoxFuture<'a, Result<u64>> {
-        let (shared, selection) = (Arc::clone(&self.shared), selection.clone());
+        let shared = Arc::clone(&self.shared);
+        let selection = selection.clone();
         run(async move { shared.connections.limited(shared.count(&selection)).await })
     }
 
@@ -309,12 +314,14 @@ impl Engine for PostgresEngine {
         if let Err(error) = edit.check(queue) {
             return Box::pin(std::future::ready(Err(error)));
         }
-        let (shared, queue) = (Arc::clone(&self.shared), queue.clone());
+        let shared = Arc::clone(&self.shared);
+        let queue = queue.clone();
         run(async move { shared.connections.limited(shared.edit(&queue, id, &edit)).await })
     }
 
     fn create(&self, first: NewMessage) -> BoxFuture<'_, Result<()>> {
-        let (shared, queue) = (Arc::clone(&self.shared), first.queue.clone());
+        let shared = Arc::clone(&self.shared);
+        let queue = first.queue.clone();
         Box::pin(async move {
             let reason = run(async move { shared.connections.limited(shared.create(&first)).await }).await?;
             reason.map_or(Ok(()), |reason| Err(Error::Refused { queue, reason }))
@@ -322,7 +329,8 @@ impl Engine for PostgresEngine {
     }
 
     fn pause<'a>(&'a self, queue: &'a QueueName, paused: bool) -> BoxFuture<'a, Result<bool>> {
-        let (shared, queue) = (Arc::clone(&self.shared), queue.clone());
+        let shared = Arc::clone(&self.shared);
+        let queue = queue.clone();
         run(async move { shared.connections.limited(shared.pause(&queue, paused)).await })
     }
 
@@ -349,7 +357,8 @@ impl Engine for PostgresEngine {
     }
 
     fn replay<'a>(&'a self, queue: &'a QueueName, from: ReplayFrom) -> BoxFuture<'a, Result<Option<u64>>> {
-        let (shared, queue) = (Arc::clone(&self.shared), queue.clone());
+        let shared = Arc::clone(&self.shared);
+        let queue = queue.clone();
         run(async move { shared.connections.limited(shared.replay(&queue, from)).await })
     }
 

@@ -223,7 +223,8 @@ impl Engine for RedisEngine {
         count: u32,
         length: Duration,
     ) -> BoxFuture<'a, Result<Vec<Lease>>> {
-        let (shared, queue) = (Arc::clone(&self.shared), queue.clone());
+        let shared = Arc::clone(&self.shared);
+        let queue = queue.clone();
         Box::pin(self.finish(async move { shared.lease(&queue, count, length).await }))
     }
 
@@ -279,17 +280,20 @@ impl Engine for RedisEngine {
     }
 
     fn retry<'a>(&'a self, selection: &'a Selection) -> BoxFuture<'a, Result<u64>> {
-        let (shared, selection) = (Arc::clone(&self.shared), selection.clone());
+        let shared = Arc::clone(&self.shared);
+        let selection = selection.clone();
         Box::pin(self.finish(async move { shared.retry(&selection).await }))
     }
 
     fn delete<'a>(&'a self, selection: &'a Selection) -> BoxFuture<'a, Result<u64>> {
-        let (shared, selection) = (Arc::clone(&self.shared), selection.clone());
+        let shared = Arc::clone(&self.shared);
+        let selection = selection.clone();
         Box::pin(self.finish(async move { shared.delete(&selection).await }))
     }
 
     fn edit<'a>(&'a self, queue: &'a QueueName, id: MessageId, edit: Edit) -> BoxFuture<'a, Result<bool>> {
-        let (shared, queue) = (Arc::clone(&self.shared), queue.clone());
+        let shared = Arc::clone(&self.shared);
+        let queue = queue.clone();
         Box::pin(async move {
             edit.check(&queue)?;
             self.finish(async move { shared.edit(&queue, id, edit).await })
@@ -298,7 +302,8 @@ impl Engine for RedisEngine {
     }
 
     fn create(&self, first: NewMessage) -> BoxFuture<'_, Result<()>> {
-        let (shared, queue) = (Arc::clone(&self.shared), first.queue.clone());
+        let shared = Arc::clone(&self.shared);
+        let queue = first.queue.clone();
         Box::pin(async move {
             let answer = self.finish(async move { shared.create(&first).await }).await?;
             accepted(&queue, answer, self.shared.options.queue(&queue).messages_max).map(drop)
@@ -306,7 +311,8 @@ impl Engine for RedisEngine {
     }
 
     fn pause<'a>(&'a self, queue: &'a QueueName, paused: bool) -> BoxFuture<'a, Result<bool>> {
-        let (shared, queue) = (Arc::clone(&self.shared), queue.clone());
+        let shared = Arc::clone(&self.shared);
+        let queue = queue.clone();
         Box::pin(self.finish(async move { shared.pause(&queue, paused).await }))
     }
 
@@ -319,7 +325,8 @@ impl Engine for RedisEngine {
     }
 
     fn replay<'a>(&'a self, queue: &'a QueueName, from: ReplayFrom) -> BoxFuture<'a, Result<Option<u64>>> {
-        let (shared, queue) = (Arc::clone(&self.shared), queue.clone());
+        let shared = Arc::clone(&self.shared);
+        let queue = queue.clone();
         Box::pin(self.finish(async move { shared.replay(&queue, from).await }))
     }
 

@@ -114,7 +114,8 @@ mod tests {
 
     #[test]
     fn pem_is_read_as_windows_saves_it() {
-        let (file, pem) = (tempfile::NamedTempFile::new().unwrap(), "-----BEGIN A-----\r\n");
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let pem = "-----BEGIN A-----\r\n";
         let marked = format!("\u{feff}{pem}");
         let utf16 = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
         for content in [marked.into_bytes(), utf16] {

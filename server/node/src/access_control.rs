@@ -103,13 +103,19 @@ impl AccessState {
         has_ended: impl Fn(&NodeRoute) -> bool,
     ) -> HashMap<NodeName, HashSet<HandlerName>> {
         let older = self.older.iter().flat_map(|(_, routes)| {
-            let ended = routes.nodes.iter().filter(|node| has_ended(node));
-            let ended: HashSet<&NodeName> = ended.map(|node| &node.name).collect();
+            let ended: HashSet<&NodeName> = routes
+                .nodes
+                .iter()
+                .filter(|node| has_ended(node))
+                .map(|node| &node.name)
+                .collect();
             let handlers = routes.handlers.iter();
             handlers.filter(move |handler| !ended.contains(&handler.node))
         });
-        let present = [&self.current].into_iter().chain(&self.prepared);
-        let present = present.flat_map(|routes| &routes.handlers);
+        let present = [&self.current]
+            .into_iter()
+            .chain(&self.prepared)
+            .flat_map(|routes| &routes.handlers);
         let mut callers: HashMap<NodeName, HashSet<HandlerName>> = HashMap::new();
         for handler in older.chain(present) {
             let names = callers.entry(handler.node.clone()).or_default();
@@ -140,10 +146,15 @@ fn grants_equal(one: &Routes, other: &Routes) -> bool {
 
 /// Returns the caller, the interface and the handler of each fallback to a handler.
 fn fallbacks(routes: &Routes) -> impl Iterator<Item = (&HandlerName, &InterfaceName, &HandlerName)> {
-    (routes.policies.0.edges.iter()).filter_map(|edge| match &edge.policy.fallback {
-        Some(Fallback::Handler(handler)) => Some((&edge.caller, &edge.interface, handler)),
-        _ => None,
-    })
+    routes
+        .policies
+        .0
+        .edges
+        .iter()
+        .filter_map(|edge| match &edge.policy.fallback {
+            Some(Fallback::Handler(handler)) => Some((&edge.caller, &edge.interface, handler)),
+            _ => None,
+        })
 }
 
 fn update_endpoint(quic: &PeerTransport, state: &mut AccessState) {
@@ -297,7 +308,8 @@ mod tests {
             }],
             ..routes(&["mailer", "greeter"])
         };
-        let (mut permissions, mut expected) = (Permissions::default(), Permissions::default());
+        let mut permissions = Permissions::default();
+        let mut expected = Permissions::default();
         add_permissions(&routes, &mut permissions);
         expected.allow(&name("mailer"), &HandlerName::state(), &load);
         assert_eq!(permissions, expected);

@@ -71,7 +71,8 @@ async fn run(args: JoinArgs) -> anyhow::Result<()> {
     let mut interrupts = ShutdownSignals::listen()?.with_hangup()?;
     let _lock = DataLock::acquire(&args.data)?;
     let membership = Membership::open(&args, Clock::system())?;
-    let (tasks, agent) = (Tasks::new(), OnceLock::new());
+    let tasks = Tasks::new();
+    let agent = OnceLock::new();
     tokio::select! {
         outcome = serve(membership, &args.data, &tasks, &agent) => return outcome,
         () = interrupts.next() => {}

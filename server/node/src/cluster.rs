@@ -153,7 +153,8 @@ impl ClusterConfig<'_> {
         &self,
         machines: Option<Arc<MachineRegistry>>,
     ) -> anyhow::Result<(Children, mpsc::Receiver<ChildEvent>)> {
-        let (mut command, policy) = (NodeCommand::current_binary()?, RestartPolicy::default());
+        let mut command = NodeCommand::current_binary()?;
+        let policy = RestartPolicy::default();
         command.hidden_variables.extend(self.config.secret_variables());
         let clock = self.recorder.clock().clone();
         let (children, events) = Children::new(command, policy, self.tasks.child(), clock);
@@ -171,9 +172,9 @@ impl ClusterConfig<'_> {
         sockets: &Path,
     ) -> anyhow::Result<(Arc<LocalNode>, ControlMessages)> {
         let dispatcher: Dispatcher = Arc::clone(&self.router) as Dispatcher;
-        let runtime = cleave_wasi::runtime(&self.code_cache(), dispatcher, Arc::clone(self.recorder))?;
-        let runtime = runtime.with_faults(Arc::clone(self.router.faults()));
-        let runtime = runtime.with_shedding(Arc::clone(self.router.shedding()));
+        let runtime = cleave_wasi::runtime(&self.code_cache(), dispatcher, Arc::clone(self.recorder))?
+            .with_faults(Arc::clone(self.router.faults()))
+            .with_shedding(Arc::clone(self.router.shedding()));
         let runtime = Arc::new(match self.config.cluster.listen {
             Some(_) => runtime.with_component_store(),
             None => runtime,

@@ -26,7 +26,8 @@ pub(super) async fn run_code_cleanup(
         let in_use = hashes_in_use(&handlers, &local_node);
         if before.as_ref() != Some(&in_use) {
             let limit = limit as usize * handlers.names().len().max(1);
-            let (runtime, used) = (Arc::clone(&local_node.runtime), in_use.clone());
+            let runtime = Arc::clone(&local_node.runtime);
+            let used = in_use.clone();
             // Fails only if the task panics or the runtime stops.
             let _ = tokio::task::spawn_blocking(move || runtime.remove_unused_code(&used, limit)).await;
             before = Some(in_use);

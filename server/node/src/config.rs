@@ -387,8 +387,8 @@ impl Config {
         former: &BTreeSet<HandlerName>,
         folder: &Path,
     ) -> Vec<Problem> {
-        let argument_refs = (current.groups != self.placement.groups).then_some(&current.groups);
-        let argument_refs = argument_refs
+        let argument_refs = (current.groups != self.placement.groups)
+            .then_some(&current.groups)
             .into_iter()
             .flatten()
             .flatten()
@@ -403,7 +403,8 @@ impl Config {
             .filter(|handler_ref| !known.contains(&handler_ref.handler))
             .filter(|handler_ref| handler_ref.handler != HandlerName::ingress())
             .map(|handler_ref| {
-                let (name, folder) = (&handler_ref.handler, folder.display());
+                let name = &handler_ref.handler;
+                let folder = folder.display();
                 let (reason, nearest) = if former.contains(name) {
                     let reason = format!(
                         "the handler `{name}` was deleted; put `{name}.wasm` back into `{folder}` or remove this entry"
@@ -495,12 +496,12 @@ pub fn placement_argument(argument: &str) -> Result<Placement, Error> {
     let parts = suffix.split('+').filter(|_| !suffix.is_empty());
     let options = parts
         .into_iter()
-        .try_fold(TransportOptions::default(), TransportOptions::with_suffix_part);
-    let options = options.map_err(|reason| Error::InvalidTransport {
-        argument: argument.to_owned(),
-        reason,
-    })?;
-    let options = options.or(placement.transport_options());
+        .try_fold(TransportOptions::default(), TransportOptions::with_suffix_part)
+        .map_err(|reason| Error::InvalidTransport {
+            argument: argument.to_owned(),
+            reason,
+        })?
+        .or(placement.transport_options());
     Ok(placement.with_transport_options(options))
 }
 

@@ -123,8 +123,10 @@ impl Databases {
     /// Migrates in a task, because a file without a transaction must not stop when its deployment is given up.
     async fn migrate_in_task(&self, database: &Arc<Database>) -> Result<(), Error> {
         let database = Arc::clone(database);
-        let migrated =
-            (self.tasks.token()).run_until_cancelled_owned(async move { database.migrate().await });
+        let migrated = self
+            .tasks
+            .token()
+            .run_until_cancelled_owned(async move { database.migrate().await });
         let outcome = self.tasks.spawn("migrations", migrated).await;
         outcome.ok().flatten().flatten().unwrap_or_else(|| {
             Err(Error::Misconfigured(

@@ -137,10 +137,8 @@ mod tests {
     fn paginates_and_filters_events() {
         let clock = Clock::test(1_000);
         let log = EventLog::new(clock.clone());
-        let (cart, email) = (
-            NodeName::parse("cart").unwrap(),
-            HandlerName::parse("email").unwrap(),
-        );
+        let cart = NodeName::parse("cart").unwrap();
+        let email = HandlerName::parse("email").unwrap();
         log.record_node(&cart, EventKind::NodeStarted, "started");
         log.record_handler(&email, EventKind::HandlerServes, "serves");
         clock.advance(Duration::from_secs(5));

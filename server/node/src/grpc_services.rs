@@ -28,7 +28,8 @@ impl GrpcServices {
     pub fn new(runtime: &Arc<Runtime>) -> Arc<Self> {
         let runtime = Arc::clone(runtime);
         let types = move |call: &Call| runtime.function_type(&call.caller, &call.function, call.type_hash);
-        let (types, services) = (Arc::new(types), Mutex::default());
+        let types = Arc::new(types);
+        let services = Mutex::default();
         Arc::new(Self { types, services })
     }
 
@@ -38,8 +39,8 @@ impl GrpcServices {
         let dispatchers = routes.iter().filter_map(|route| {
             let name = route.name.clone();
             if services.get(&name).is_none_or(|known| known.route() != route) {
-                let created = Service::new(route.clone(), Arc::clone(&self.types), tls_client_config);
-                let created = created.inspect_err(|error| tracing::error!("cannot use `{name}`: {error}"));
+                let created = Service::new(route.clone(), Arc::clone(&self.types), tls_client_config)
+                    .inspect_err(|error| tracing::error!("cannot use `{name}`: {error}"));
                 services.insert(name.clone(), Arc::new(created.ok()?));
             }
             let service = Arc::clone(services.get(&name)?);

@@ -296,8 +296,10 @@ impl Handlers {
     /// Returns the content hashes of all active and pending versions.
     pub(super) fn hashes(&self) -> HashSet<String> {
         let table = self.table.read();
-        let versions = table.entries.values();
-        let versions = versions.flat_map(|entry| entry.version.iter().chain(&entry.pending_version));
+        let versions = table
+            .entries
+            .values()
+            .flat_map(|entry| entry.version.iter().chain(&entry.pending_version));
         versions.map(|version| version.artifact().hash.clone()).collect()
     }
 

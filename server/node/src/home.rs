@@ -258,14 +258,17 @@ impl Home {
         let public = PublicInterfaces::open(&config, data)?;
         let authority = CertificateAuthority::open(&data.join("identity"), &clock)?;
         let last = Origin::read(data)?;
-        let directory = (last.as_ref()).map_or(Directory::Unknown, |last| last.directory(data));
+        let directory = last
+            .as_ref()
+            .map_or(Directory::Unknown, |last| last.directory(data));
         let cluster_store =
             open_cluster_store(data, &config, &authority, directory, cluster_home.as_ref()).await?;
         let origin = Origin::record(last.as_ref(), data, &config);
         let placement = failover::placement_to_start(cluster_store.as_ref(), placement, &config);
         let stores = Stores::open(data, &config, &origin, &clock, cluster_home.as_deref()).await?;
         stores.recorder.hide_secrets(settings.secrets());
-        let (background_tasks, listener_tasks) = (Tasks::new(), Tasks::new());
+        let background_tasks = Tasks::new();
+        let listener_tasks = Tasks::new();
         let edges = Arc::new(Edges::new(clock.clone()));
         let services = Services::new(data, &config, &stores, settings);
         let queue_edge = Arc::clone(&services.queued_edges);
@@ -351,7 +354,8 @@ impl Home {
         let ended = self.background_tasks.token();
         self.background_tasks
             .spawn("usage", ended.run_until_cancelled_owned(sampling));
-        let (nodes, ended) = (Arc::clone(&self.nodes), self.background_tasks.token());
+        let nodes = Arc::clone(&self.nodes);
+        let ended = self.background_tasks.token();
         self.background_tasks.spawn("children", async move {
             while let Some(Some(event)) = ended.run_until_cancelled(child_events.recv()).await {
                 nodes.handle_child(event).await;
@@ -376,9 +380,12 @@ impl Home {
                 let incarnation = self.nodes.incarnation(node);
                 self.edges.merge(node, incarnation, metrics.edges.clone());
                 let decisions = metrics.policies.0.edges.clone();
-                (self.local_node.router).merge_decisions(node, incarnation, decisions);
-                (self.handlers).record_canaries(node, &metrics.policies.0.canaries);
-                let (finished, dropped) = (metrics.spans_finished, metrics.spans_dropped);
+                self.local_node
+                    .router
+                    .merge_decisions(node, incarnation, decisions);
+                self.handlers.record_canaries(node, &metrics.policies.0.canaries);
+                let finished = metrics.spans_finished;
+                let dropped = metrics.spans_dropped;
                 self.stores
                     .traces
                     .record_node_counts(node, incarnation, finished, dropped);
@@ -416,7 +423,8 @@ impl Home {
         self.load_existing(folder.files()).await?;
         self.start_schedules();
         let former = self.config.code.former_versions;
-        let (handlers, local_node) = (Arc::clone(&self.handlers), Arc::clone(&self.local_node));
+        let handlers = Arc::clone(&self.handlers);
+        let local_node = Arc::clone(&self.local_node);
         let cleanup =
             code_cleanup::run_code_cleanup(former, handlers, local_node, self.listener_tasks.token());
         self.listener_tasks.spawn("code-cleanup", cleanup);
@@ -499,7 +507,8 @@ impl Home {
     fn forward_changes(self: &Arc<Self>) {
         let home = Arc::clone(self);
         self.listener_tasks.spawn("changes", async move {
-            let (mut nodes, mut placement) = (home.nodes.changes(), home.placement.changes());
+            let mut nodes = home.nodes.changes();
+            let mut placement = home.placement.changes();
             let mut event_logger = placement_events::PlacementEventLogger::default();
             loop {
                 tokio::select! {

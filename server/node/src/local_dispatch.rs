@@ -28,7 +28,11 @@ impl LocalDispatch {
 
 impl Dispatch for LocalDispatch {
     fn dispatch(&self, call: Call) -> ReplyFuture<'_> {
-        if !(call.handler.as_ref()).is_some_and(|callee| self.service_names.contains(callee)) {
+        if !call
+            .handler
+            .as_ref()
+            .is_some_and(|callee| self.service_names.contains(callee))
+        {
             return self.runtime.dispatch(call);
         }
         match &self.services {

@@ -427,7 +427,8 @@ impl NodeManager for NodeRegistry {
             let state = NodeState::Starting;
             let first_incarnation = status.incarnation;
             let certificate_issued_unix_ms = self.clock.reread().now_ms();
-            let (child, handlers) = (Some(child), spec.handlers);
+            let child = Some(child);
+            let handlers = spec.handlers;
             children.insert(
                 spec.name,
                 ChildState {
@@ -450,11 +451,15 @@ impl NodeManager for NodeRegistry {
         }
         if let Some(machines) = &self.machines {
             let own = routes.handlers.iter().filter(|handler| handler.node == node.name);
-            let canaries = routes.policies.0.canaries.iter();
-            let canaries =
-                canaries.filter(|canary| own.clone().any(|handler| handler.name == canary.handler));
-            let hashes = own.clone().map(|handler| handler.artifact.clone());
-            let hashes: Vec<String> = hashes
+            let canaries = routes
+                .policies
+                .0
+                .canaries
+                .iter()
+                .filter(|canary| own.clone().any(|handler| handler.name == canary.handler));
+            let hashes: Vec<String> = own
+                .clone()
+                .map(|handler| handler.artifact.clone())
                 .chain(canaries.map(|canary| canary.artifact.clone()))
                 .collect();
             machines.ensure_components(&node.name, &hashes).await?;
@@ -463,15 +468,19 @@ impl NodeManager for NodeRegistry {
         // routes, for handlers that only those routes assign to the calling node.
         let current = Arc::clone(&self.local_node.routes.lock());
         if current.generation > 0 {
-            let current = self.encoded_routes.current(&current);
-            let current = current.map_err(|error| error.to_string())?;
+            let current = self
+                .encoded_routes
+                .current(&current)
+                .map_err(|error| error.to_string())?;
             let sent = self.quic().send_message(&node.name, node.address, &current).await;
             sent.map_err(|error| error.to_string())?;
         }
         self.send_faults(&node).await?;
         let step = ExpectedReply::Prepared(node.name.clone(), routes.generation);
-        let next = self.encoded_routes.next(&routes);
-        let next = next.map_err(|error| error.to_string())?;
+        let next = self
+            .encoded_routes
+            .next(&routes)
+            .map_err(|error| error.to_string())?;
         let failed = self.request(&node, step, &next).await?;
         let is_new = self.update_children(|children| {
             let entry = children.get_mut(&node.name)?;
@@ -501,7 +510,8 @@ impl NodeManager for NodeRegistry {
                 return;
             }
         };
-        let (message, generation) = (&message, routes.generation);
+        let message = &message;
+        let generation = routes.generation;
         let updates = self.addresses().into_iter().map(|(name, address)| async move {
             let step = ExpectedReply::Ready(name.clone(), generation);
             let incarnation = self.incarnation(&name);

@@ -99,20 +99,26 @@ impl OtlpEndpoints {
 
     /// Returns the databases and queue engines that have a fault.
     pub(super) fn store_faults(&self) -> Vec<StoreFault> {
-        let databases = self.stores.faults().into_iter();
-        let databases = databases.map(|(store, reason)| StoreFault {
-            store: store.to_owned(),
-            reason,
-            is_server: false,
-            location: self.queues.state_location().filter(|_| store == "queue"),
-        });
-        let servers = self.queues.server_problems().into_iter();
-        let servers = servers.map(|(store, reason)| StoreFault {
-            store,
-            reason,
-            is_server: true,
-            location: None,
-        });
+        let databases = self
+            .stores
+            .faults()
+            .into_iter()
+            .map(|(store, reason)| StoreFault {
+                store: store.to_owned(),
+                reason,
+                is_server: false,
+                location: self.queues.state_location().filter(|_| store == "queue"),
+            });
+        let servers = self
+            .queues
+            .server_problems()
+            .into_iter()
+            .map(|(store, reason)| StoreFault {
+                store,
+                reason,
+                is_server: true,
+                location: None,
+            });
         databases.chain(servers).collect()
     }
 

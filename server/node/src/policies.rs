@@ -89,8 +89,14 @@ impl HomePolicies {
     fn record_change(&self, handler: Option<&HandlerName>, text: String) {
         tracing::info!("{text}");
         match handler.filter(|handler| !handler.is_reserved()) {
-            Some(handler) => (self.nodes.event_log).record_handler(handler, EventKind::PolicyChanged, text),
-            None => (self.nodes.event_log).record_cluster(EventKind::PolicyChanged, text),
+            Some(handler) => self
+                .nodes
+                .event_log
+                .record_handler(handler, EventKind::PolicyChanged, text),
+            None => self
+                .nodes
+                .event_log
+                .record_cluster(EventKind::PolicyChanged, text),
         }
     }
 }
@@ -100,12 +106,13 @@ impl PolicyApi for HomePolicies {
         let PolicySwitches { is_enabled, defaults } = *self.switches.lock();
         let mut problems = self.resolve().problems;
         let rules = self.handlers.edge_rules().into_iter();
-        let edges = rules.filter(|(_, rule)| !rule.policy.is_empty());
-        let edges = edges.map(|(edge, rule)| EdgePolicySetting {
-            problem: problems.remove(&edge),
-            edge,
-            policy: rule.policy,
-        });
+        let edges = rules
+            .filter(|(_, rule)| !rule.policy.is_empty())
+            .map(|(edge, rule)| EdgePolicySetting {
+                problem: problems.remove(&edge),
+                edge,
+                policy: rule.policy,
+            });
         PolicySettings {
             enabled: is_enabled,
             defaults,

@@ -72,8 +72,7 @@ pub(super) fn resolve_queued_edges(handlers: &Handlers) -> QueuedEdges {
         if is_own && callee.is_none() {
             continue;
         }
-        let target = callee.clone().or(last_provider);
-        let target = target.map_or_else(
+        let target = callee.clone().or(last_provider).map_or_else(
             || interface_short_name(&import.name).to_owned(),
             |name| name.to_string(),
         );
@@ -118,8 +117,9 @@ pub(super) fn check(handlers: &Handlers, edge: &EdgeName, via: Via) -> Result<In
     if edge.is_http() {
         return Err(HTTP_IS_NOT_QUEUED.to_owned());
     }
-    let version = handlers.version(&edge.caller);
-    let version = version.ok_or_else(|| format!("there is no handler `{}`", edge.caller))?;
+    let version = handlers
+        .version(&edge.caller)
+        .ok_or_else(|| format!("there is no handler `{}`", edge.caller))?;
     let import = handler_imports(&version).find(|import| edge.interface.covers(&import.name));
     let import = import.ok_or_else(|| format!("`{}` does not import `{}`", edge.caller, edge.interface))?;
     if via == Via::Queue {
@@ -154,8 +154,9 @@ pub(super) fn edge_timeouts(handlers: &Handlers) -> Vec<EdgeTimeout> {
     let http_edges: Vec<_> = http_rules
         .map(|edge| (edge.caller.clone(), http.clone()))
         .collect();
-    let public_edges = resolution.interfaces.iter();
-    let public_edges: Vec<_> = public_edges
+    let public_edges: Vec<_> = resolution
+        .interfaces
+        .iter()
         .map(|route| (HandlerName::ingress(), route.interface.clone()))
         .collect();
     let edges = resolution

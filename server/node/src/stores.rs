@@ -82,7 +82,8 @@ impl Stores {
         let has_logs = log_file.exists();
         let logs = Logs::open(&log_file, config.logs.retention, recorder.log_lines(), writers).await?;
         // Last, so that a start that another file prevents does not migrate this one.
-        let (database, settings) = (data.join("queue.db"), config.queue.clone());
+        let database = data.join("queue.db");
+        let settings = config.queue.clone();
         let queues = match cluster {
             Some(cluster) => {
                 Queues::open_in_cluster(&cluster.lease, &database, settings, clock.clone(), writers).await?

@@ -85,17 +85,20 @@ fn check_edge(
 /// Returns the nodes that serve an edge's interface.
 fn callee_nodes(edge: &EdgeName, plan: &Plan, inventory: &Inventory) -> Option<Vec<NodeName>> {
     if edge.is_http() {
-        let others = inventory.handlers.iter();
-        let others = others.filter(|handler| handler.http && handler.name != edge.caller);
+        let others = inventory
+            .handlers
+            .iter()
+            .filter(|handler| handler.http && handler.name != edge.caller);
         let nodes: BTreeSet<&NodeName> = others.flat_map(|handler| plan.nodes_of(&handler.name)).collect();
         return (!nodes.is_empty()).then(|| nodes.into_iter().cloned().collect());
     }
     if built_in_interface(&edge.interface).is_some() {
         return Some(vec![NodeName::home()]);
     }
-    let edge_provider = inventory.edge_providers.iter();
-    let mut edge_provider =
-        edge_provider.filter(|edge_provider| edge.matches(&edge_provider.caller, &edge_provider.interface));
+    let mut edge_provider = inventory
+        .edge_providers
+        .iter()
+        .filter(|edge_provider| edge.matches(&edge_provider.caller, &edge_provider.interface));
     if let Some(edge_provider) = edge_provider.next() {
         return Some(plan.nodes_of(&edge_provider.provider).cloned().collect());
     }

@@ -200,8 +200,10 @@ struct Assignment<'a> {
 
 impl<'a> Assignment<'a> {
     fn new(set: &'a MachineSet, nodes: &[NodeSpec]) -> Self {
-        let positions = set.machines.iter().enumerate();
-        let positions: BTreeMap<&MachineName, usize> = positions
+        let positions: BTreeMap<&MachineName, usize> = set
+            .machines
+            .iter()
+            .enumerate()
             .map(|(position, machine)| (&machine.name, position))
             .collect();
         let allowed = |node: &NodeSpec| match set.allowed(node) {
@@ -212,8 +214,9 @@ impl<'a> Assignment<'a> {
             None => (0..set.machines.len()).collect(),
         };
         let mut originals: BTreeMap<&[HandlerName], usize> = BTreeMap::new();
-        let original = nodes.iter().enumerate();
-        let original = original
+        let original = nodes
+            .iter()
+            .enumerate()
             .map(|(position, node)| *originals.entry(&node.handlers).or_insert(position))
             .collect();
         Self {

@@ -339,8 +339,9 @@ fn build_nodes(placement: &Placement, members: &[&Member]) -> Plan {
         .into_iter()
         .partition(|name| rules[*name].is_empty() || rules[*name].contains(&home));
     groups.push(elsewhere.into_iter().cloned().collect());
-    let groups = groups.into_iter().filter(|group| !group.is_empty());
     let mut groups: Vec<_> = groups
+        .into_iter()
+        .filter(|group| !group.is_empty())
         .flat_map(|group| split_by_machines(group, &rules))
         .collect();
     let mut taken = BTreeSet::from([NodeName::home()]);

@@ -250,8 +250,12 @@ impl<F: NodeManager> Reconciler<F> {
             let node = self.serving.get(&spec.name);
             node.is_some_and(|node| node.spec == **spec)
         };
-        let new = plan.children().iter().filter(|spec| !is_running(spec));
-        let new: Vec<NodeSpec> = new.cloned().collect();
+        let new: Vec<NodeSpec> = plan
+            .children()
+            .iter()
+            .filter(|spec| !is_running(spec))
+            .cloned()
+            .collect();
         self.transition = Some(Transition {
             desired,
             placement,
@@ -309,8 +313,8 @@ impl<F: NodeManager> Reconciler<F> {
         let spec = self
             .transition
             .as_ref()
-            .map(|transition| transition.plan.home().clone());
-        let spec = spec.expect("a transition is in progress");
+            .map(|transition| transition.plan.home().clone())
+            .expect("a transition is in progress");
         let home = PendingNode::for_serving_node(spec, self.home.clone());
         self.pending.insert(NodeName::home(), home);
     }
@@ -435,17 +439,21 @@ impl<F: NodeManager> Reconciler<F> {
     /// Retries omitted parts.
     async fn handle_retry(&mut self) {
         self.retry_at = None;
-        let failed_nodes = self
+        let failed_nodes: BTreeSet<NodeName> = self
             .applied
             .iter()
-            .flat_map(|applied| applied.load_failures.keys());
-        let failed_nodes: BTreeSet<NodeName> = failed_nodes.map(|(_, node)| node.clone()).collect();
-        let again = self.serving.values().filter_map(|node| match &node.health {
-            NodeHealth::Failed(route) => Some(route.clone()),
-            NodeHealth::Up if failed_nodes.contains(&node.spec.name) => Some(node.route.clone()),
-            _ => None,
-        });
-        let again: Vec<NodeRoute> = again.collect();
+            .flat_map(|applied| applied.load_failures.keys())
+            .map(|(_, node)| node.clone())
+            .collect();
+        let again: Vec<NodeRoute> = self
+            .serving
+            .values()
+            .filter_map(|node| match &node.health {
+                NodeHealth::Failed(route) => Some(route.clone()),
+                NodeHealth::Up if failed_nodes.contains(&node.spec.name) => Some(node.route.clone()),
+                _ => None,
+            })
+            .collect();
         again.into_iter().for_each(|route| self.launch_reload(route));
         if self.transition.is_none() {
             self.start_transition().await;

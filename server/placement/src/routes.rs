@@ -133,11 +133,12 @@ pub fn build_routes(
         interface.providers.retain(|provider| served.contains(provider));
     }
     interfaces.retain(|interface| !interface.providers.is_empty());
-    let edge_providers = inventory.edge_providers.iter();
-    let edge_providers = edge_providers
+    let edge_providers = inventory
+        .edge_providers
+        .iter()
         .filter(|edge| served.contains(&edge.provider))
-        .cloned();
-    let edge_providers = edge_providers.collect();
+        .cloned()
+        .collect();
     Routes {
         generation,
         placement: placement.mode.as_str().to_owned(),
@@ -160,8 +161,12 @@ pub fn build_routes(
 fn edge_transports(placement: &Placement, inventory: &Inventory) -> Vec<EdgeTransport> {
     let mut transports = Vec::new();
     for (edge, options) in &placement.edges {
-        let exported = inventory.interfaces.iter().map(|served| &served.interface);
-        let exported = exported.cloned().chain(built_in_interface(&edge.interface));
+        let exported = inventory
+            .interfaces
+            .iter()
+            .map(|served| &served.interface)
+            .cloned()
+            .chain(built_in_interface(&edge.interface));
         for interface in exported.filter(|exported| edge.is_applied(&placement.edges, exported)) {
             transports.push(EdgeTransport {
                 caller: edge.caller.clone(),
@@ -175,14 +180,13 @@ fn edge_transports(placement: &Placement, inventory: &Inventory) -> Vec<EdgeTran
 
 /// Returns the built-in interface that a rule matches.
 pub(super) fn built_in_interface(rule: &InterfaceName) -> Option<InterfaceName> {
-    let built_ins = [
+    let mut built_ins = [
         builtin::state::INTERFACE,
         builtin::queue::INTERFACE,
         http_call::INTERFACE,
-    ];
-    let mut built_ins = built_ins
-        .map(|name| InterfaceName::parse(name).expect("the constant is an interface name"))
-        .into_iter();
+    ]
+    .map(|name| InterfaceName::parse(name).expect("the constant is an interface name"))
+    .into_iter();
     built_ins.find(|name| rule.covers(name))
 }
 
@@ -289,8 +293,8 @@ mod tests {
             ("frontend -> shop:cart/cart", "tcp"),
             ("email -> cleave:state/store", "2ms"),
             ("frontend -> shop:ad/ad", "uds"),
-        ];
-        let edges = edges.map(|(edge, options)| {
+        ]
+        .map(|(edge, options)| {
             (
                 edge.parse().unwrap(),
                 TransportOptions::default().with_suffix_part(options).unwrap(),

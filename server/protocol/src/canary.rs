@@ -108,7 +108,8 @@ impl VersionCounts {
     pub fn to_stats(&self, version: &str) -> VersionStats {
         let timed: u64 = self.latency_ns.values().sum();
         let percentile = |percent: u64| {
-            let (rank, mut below) = ((timed * percent).div_ceil(100), 0);
+            let rank = (timed * percent).div_ceil(100);
+            let mut below = 0;
             self.latency_ns.iter().find_map(|(ns, count)| {
                 below += count;
                 (below >= rank).then_some(*ns)

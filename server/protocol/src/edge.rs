@@ -103,11 +103,12 @@ mod tests {
 
     #[test]
     fn rule_with_a_version_takes_precedence() {
-        let rules = [
+        let rules: BTreeMap<EdgeName, u32> = [
             ("checkout -> shop:email/email", 0),
             ("checkout -> shop:email/email@1.2.0", 1),
-        ];
-        let rules: BTreeMap<EdgeName, u32> = rules.map(|(edge, rule)| (edge.parse().unwrap(), rule)).into();
+        ]
+        .map(|(edge, rule)| (edge.parse().unwrap(), rule))
+        .into();
         let applied = |interface: &str| {
             let interface = InterfaceName::parse(interface).unwrap();
             EdgeName::find_rule(&rules, &HandlerName::parse("checkout").unwrap(), &interface)

@@ -152,13 +152,14 @@ impl HostGrant {
                 None => (text, None),
             },
         };
-        let port = port.map(|port| {
-            port.parse::<u16>()
-                .ok()
-                .filter(|port| *port != 0)
-                .ok_or_else(invalid)
-        });
-        let port = port.transpose()?;
+        let port = port
+            .map(|port| {
+                port.parse::<u16>()
+                    .ok()
+                    .filter(|port| *port != 0)
+                    .ok_or_else(invalid)
+            })
+            .transpose()?;
         let name = host.strip_prefix("*.").unwrap_or(host);
         if text.len() > HOST_BYTES_MAX || !(is_name(name) || host.parse::<IpAddr>().is_ok()) {
             return Err(invalid());

@@ -277,7 +277,8 @@ impl ComponentPart {
         let (hash, rest) = part.split_first_chunk::<32>()?;
         let (total, rest) = rest.split_first_chunk::<8>()?;
         let (offset, bytes) = rest.split_first_chunk::<8>()?;
-        let (total, offset) = (u64::from_be_bytes(*total), u64::from_be_bytes(*offset));
+        let total = u64::from_be_bytes(*total);
+        let offset = u64::from_be_bytes(*offset);
         let end = offset.checked_add(bytes.len() as u64)?;
         (bytes.len() <= COMPONENT_PART_BYTES_MAX && end <= total).then(|| Self {
             hash: *hash,

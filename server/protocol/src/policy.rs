@@ -80,7 +80,9 @@ pub struct EdgePolicy {
 impl EdgePolicy {
     /// Returns true if a function may run twice for one call.
     pub fn is_idempotent(&self, function: &str) -> bool {
-        (self.idempotent.iter()).any(|name| name == function || name == ALL_FUNCTIONS)
+        self.idempotent
+            .iter()
+            .any(|name| name == function || name == ALL_FUNCTIONS)
     }
 }
 

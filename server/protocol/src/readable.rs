@@ -31,7 +31,8 @@ pub fn without_colours(text: &str) -> Cow<'_, str> {
 
 /// Calls `read` with the text from each `mark` on. It returns a number of bytes and their replacement.
 fn rewrite(text: &str, mark: char, read: impl Fn(&str) -> Option<(usize, Option<char>)>) -> Cow<'_, str> {
-    let (mut out, mut done) = (String::new(), 0);
+    let mut out = String::new();
+    let mut done = 0;
     for (at, _) in text.match_indices(mark) {
         if at >= done
             && let Some((length, replacement)) = read(&text[at..])

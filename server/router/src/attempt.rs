@@ -72,7 +72,8 @@ impl Attempt<'_> {
         Ok(match self.replica {
             None => reply,
             Some(replica) => {
-                let (in_flight, counters) = (replica.begin_call(), &self.route.counters);
+                let in_flight = replica.begin_call();
+                let counters = &self.route.counters;
                 let has_usual_time = deadline - entered >= self.route.usual_time;
                 Box::pin(async move {
                     let outcome = reply.await;

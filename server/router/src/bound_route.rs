@@ -77,7 +77,9 @@ impl BoundRoute {
         if let Some(timeout) = route.timeout {
             call.deadline = call.deadline.min(entered + timeout);
         }
-        let (trace, bytes_in, transport) = (call.trace, call.bytes_sent(), bound.transport);
+        let trace = call.trace;
+        let bytes_in = call.bytes_sent();
+        let transport = bound.transport;
         let reply = bound.dispatcher.try_dispatch_now(call)?;
         Ok(Box::pin(async move {
             let outcome = reply.await;

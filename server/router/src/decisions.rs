@@ -29,7 +29,8 @@ struct Report {
 impl Router {
     /// Returns the edges of this node that have a breaker, an ejected replica or a decision.
     pub fn export_decisions(&self) -> Vec<EdgeDecisions> {
-        let (table, now) = (self.table.load(), Instant::now());
+        let table = self.table.load();
+        let now = Instant::now();
         let edges = self.edges.local_counters().into_iter().map(|(key, counters)| {
             let ejected = table.ejected(&key);
             let state = counters.policy_state();
@@ -53,7 +54,11 @@ impl Router {
     /// Stores the report of another node. A new incarnation adds to the counts of the earlier ones.
     pub fn merge_decisions(&self, node: &NodeName, incarnation: u64, mut edges: Vec<EdgeDecisions>) {
         let mut nodes = self.node_decisions.lock();
-        if (nodes.reports.get(node)).is_some_and(|known| known.incarnation > incarnation) {
+        if nodes
+            .reports
+            .get(node)
+            .is_some_and(|known| known.incarnation > incarnation)
+        {
             return;
         }
         edges.truncate(EDGES_MAX);

@@ -60,7 +60,8 @@ impl Router {
     ) -> ReplyFuture<'a> {
         boxed_in_place(|| async move {
             let edge = route.policy.as_deref().expect("the caller has checked it");
-            let (mut retries, mut last_error) = (0, None);
+            let mut retries = 0;
+            let mut last_error = None;
             loop {
                 let admitted = route.counters.policy_state().admit(&edge.policy, Instant::now);
                 let error = match admitted {
@@ -89,7 +90,7 @@ impl Router {
                     ..failed_attempt(&call, edge, &route.callee, &error)
                 };
                 let successes = route.counters.successes();
-                let step = (route.counters.policy_state()).next_step(
+                let step = route.counters.policy_state().next_step(
                     &edge.policy,
                     &attempt,
                     successes,
@@ -187,7 +188,8 @@ impl Router {
     }
 
     fn refuse(&self, call: &Call, route: &Route, refusal: Refusal) -> CallError {
-        let (callee, edge) = (&route.callee, route.edge(&call.caller, &call.function.interface));
+        let callee = &route.callee;
+        let edge = route.edge(&call.caller, &call.function.interface);
         let (code, decision, reason) = match refusal {
             Refusal::RateLimit => (
                 ErrorCode::Overloaded,

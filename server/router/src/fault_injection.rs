@@ -106,7 +106,8 @@ impl Router {
         };
         copy.record_fault("copy of a call");
         let prepared = copy.prepare_call(call.clone(), entered);
-        let (dispatcher, mut span) = (Arc::clone(&copy.target.dispatcher), copy.span);
+        let dispatcher = Arc::clone(&copy.target.dispatcher);
+        let mut span = copy.span;
         self.copies.spawn("copied call", async move {
             let outcome = dispatcher.dispatch(prepared).await;
             if let (Err(error), Some(span)) = (&outcome, &mut span) {

@@ -343,7 +343,10 @@ impl Router {
         let mut span = attempt.span.take();
         if let Some(span) = &mut span {
             add_decision(span, attempt.history.decision.as_ref());
-            (attempt.target.dispatcher).annotate(call, &result.outcome, span.span_mut());
+            attempt
+                .target
+                .dispatcher
+                .annotate(call, &result.outcome, span.span_mut());
         }
         let span_fields = SpanFields {
             fault: attempt.fault.as_ref(),

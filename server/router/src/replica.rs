@@ -161,12 +161,14 @@ impl Replicas {
         if let Some(only) = self.single() {
             return Some((only, None));
         }
-        let (reachable, all) = (self.bitmap(|replica| !replica.is_down()), self.bitmap(|_| true));
+        let reachable = self.bitmap(|replica| !replica.is_down());
+        let all = self.bitmap(|_| true);
         let among = [reachable & !refused_by, reachable, all]
             .into_iter()
             .find(|set| *set != 0)?;
         let at = |position: usize| self.replicas.iter().find(|replica| replica.position == position);
-        let (key, now) = (self.affinity_key(call), Instant::now());
+        let key = self.affinity_key(call);
+        let now = Instant::now();
         let choice = match key {
             Some(key) => {
                 let rank = |position| at(position).map_or(0, |replica| spread(key ^ replica.rank));
@@ -178,7 +180,8 @@ impl Replicas {
                 self.balancer.lock().choose(among, load, now)?
             }
         };
-        let (replicas, chosen) = (self, at(choice.replica)?);
+        let replicas = self;
+        let chosen = at(choice.replica)?;
         Some((
             &chosen.target,
             Some(ChosenReplica {

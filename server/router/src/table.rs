@@ -155,8 +155,11 @@ impl RouteTable {
         }
         for edge in &routes.queued_edges {
             // Messages wait while no node serves the callee. Its name is then taken from the queue's.
-            let queue_callee = edge.queue.as_str().rsplit_once('.');
-            let queue_callee = queue_callee.and_then(|(_, callee)| HandlerName::parse(callee).ok());
+            let queue_callee = edge
+                .queue
+                .as_str()
+                .rsplit_once('.')
+                .and_then(|(_, callee)| HandlerName::parse(callee).ok());
             let callee = table
                 .provider(&edge.caller, &edge.interface)
                 .cloned()
@@ -315,8 +318,10 @@ impl RouteTable {
 
     /// Returns [`Route::usual_time`]. A caller has used a part of its own time, so half of that is enough.
     pub(super) fn usual_time(&self, caller: &HandlerName, timeout: Option<Duration>) -> Duration {
-        let of_caller = self.handlers.get(caller).and_then(|caller| caller.timeout);
-        let of_caller = of_caller
+        let of_caller = self
+            .handlers
+            .get(caller)
+            .and_then(|caller| caller.timeout)
             .unwrap_or(Duration::MAX)
             .min(self.ingress_timeout)
             .min(ATTEMPT_TIME);
@@ -325,7 +330,9 @@ impl RouteTable {
 
     /// Returns the nodes whose replica of an edge's callee is ejected.
     pub(super) fn ejected(&self, edge: &EdgeKey) -> Vec<NodeName> {
-        (self.handlers.get(&edge.callee)).map_or_else(Vec::new, |served| served.replicas.ejected())
+        self.handlers
+            .get(&edge.callee)
+            .map_or_else(Vec::new, |served| served.replicas.ejected())
     }
 
     /// Returns the mode of the applied placement.

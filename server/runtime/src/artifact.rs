@@ -121,7 +121,8 @@ impl Artifact {
             name: InterfaceName::parse(PLAIN_FUNCTIONS).expect("the constant is an interface name"),
             functions: Vec::new(),
         };
-        let (mut http, mut http_async) = (false, false);
+        let mut http = false;
+        let mut http_async = false;
         for (name, item) in ty.exports(engine) {
             http_async |= name.starts_with(ASYNC_HANDLER);
             http |= http_async || name.starts_with(INCOMING_HANDLER);

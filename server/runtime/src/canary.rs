@@ -118,7 +118,10 @@ impl Canary {
             let request = is_http(call)
                 .then(|| http_call::Request::decode(&call.args))?
                 .ok()?;
-            let mut named = (request.headers.iter()).filter(|(other, _)| other.eq_ignore_ascii_case(name));
+            let mut named = request
+                .headers
+                .iter()
+                .filter(|(other, _)| other.eq_ignore_ascii_case(name));
             named.find_map(|(_, value)| key(value))
         };
         match &self.route.key {
@@ -282,7 +285,8 @@ impl Runtime {
     }
 
     fn link_canary(&self, stable: &Deployed, artifact: &Arc<Artifact>) -> Result<Arc<Deployed>, Error> {
-        let (policy, stats) = (HandlerPolicy::clone(&stable.policy), Arc::clone(stable.stats()));
+        let policy = HandlerPolicy::clone(&stable.policy);
+        let stats = Arc::clone(stable.stats());
         let mut deployed = self.link(&stable.name, artifact, policy, stats, &self.router)?;
         deployed.role = Role::Canary;
         Ok(Arc::new(deployed))
@@ -291,8 +295,10 @@ impl Runtime {
     /// Returns the stable versions and the canaries.
     pub(super) fn all_versions(&self) -> Vec<Arc<Deployed>> {
         let table = self.deployed.load();
-        let canaries = table.values().filter_map(|stable| stable.role.canary());
-        let canaries = canaries.map(|canary| Arc::clone(&canary.deployed));
+        let canaries = table
+            .values()
+            .filter_map(|stable| stable.role.canary())
+            .map(|canary| Arc::clone(&canary.deployed));
         table.values().cloned().chain(canaries).collect()
     }
 

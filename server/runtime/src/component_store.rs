@@ -101,7 +101,8 @@ mod tests {
     fn returns_components_from_disk_or_memory_but_no_damaged_ones() {
         let directory = tempfile::tempdir().unwrap();
         let store = ComponentStore::new(directory.path());
-        let (one, other) = (b"one".as_slice(), b"other".as_slice());
+        let one = b"one".as_slice();
+        let other = b"other".as_slice();
         let hash = |wasm: &[u8]| blake3::hash(wasm).to_hex().to_string();
         store.insert(&hash(one), one);
         assert_eq!(store.read(&hash(one)).unwrap(), one);

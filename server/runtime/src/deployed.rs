@@ -160,7 +160,9 @@ impl Deployed {
         policy: HandlerPolicy,
         stats: Arc<InstanceStats>,
     ) -> wasmtime::Result<Self> {
-        let (router, tasks, shedding) = (link_context.router, link_context.tasks, link_context.shedding);
+        let router = link_context.router;
+        let tasks = link_context.tasks;
+        let shedding = link_context.shedding;
         let mut linker = crate::host::linker_for(link_context.base, &artifact)?;
         match artifact.engine {
             EngineKind::Sync => imports::define(&mut linker, &artifact, &name, router)?,
@@ -187,7 +189,8 @@ impl Deployed {
             link_context.recorder.secrets(),
             link_context.pools,
         );
-        let (policy, denials) = (Arc::new(policy), Arc::default());
+        let policy = Arc::new(policy);
+        let denials = Arc::default();
         let folders = FolderSource::new(&name, &artifact, &policy, link_context.code);
         let kill_switch = Arc::new(KillSwitch::new(link_context.tasks));
         let handler_context = HandlerContext {

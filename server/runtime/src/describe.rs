@@ -74,13 +74,17 @@ pub fn missing(
     resolution: &Resolution,
     is_queued: impl Fn(&InterfaceName) -> bool,
 ) -> Vec<MissingImport> {
-    let missing = resolution.missing.get(name).into_iter().flatten();
-    let missing = missing.map(|missing| MissingImport {
-        interface: missing.interface.clone(),
-        functions: missing.functions.clone(),
-        queued: is_queued(&missing.interface),
-        reason: missing.reason.clone(),
-    });
+    let missing = resolution
+        .missing
+        .get(name)
+        .into_iter()
+        .flatten()
+        .map(|missing| MissingImport {
+            interface: missing.interface.clone(),
+            functions: missing.functions.clone(),
+            queued: is_queued(&missing.interface),
+            reason: missing.reason.clone(),
+        });
     missing.collect()
 }
 

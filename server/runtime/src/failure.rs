@@ -140,7 +140,8 @@ fn exceeded_limit(
     guest: &mut StoreState,
     error: &wasmtime::Error,
 ) -> Option<String> {
-    let (handler, limits) = (context.handler, &context.policy.limits);
+    let handler = context.handler;
+    let limits = &context.policy.limits;
     match guest.limiter.take_denied_growth() {
         Some(DeniedGrowth::Memory(bytes)) => {
             return Some(format!(

@@ -68,7 +68,8 @@ impl Deployed {
 
     /// Waits and uses CPU time. Returns false if the deadline passes first.
     async fn slow_down(&self, active: &ActiveFault, call: &Call) -> Result<bool, CallError> {
-        let (fault, deadline) = (&active.in_handler, call.deadline);
+        let fault = &active.in_handler;
+        let deadline = call.deadline;
         if fault.freeze && !active.wait_for_end(deadline).await {
             return Ok(false);
         }

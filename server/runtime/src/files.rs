@@ -40,7 +40,8 @@ pub(crate) struct Sections<'c> {
 impl<'c> Sections<'c> {
     /// Returns the folders of a component, or `None` if it has none.
     pub(crate) fn parse(component: &'c [u8]) -> Result<Option<Self>, Box<dyn Error + Send + Sync>> {
-        let (mut folders, mut code) = (BTreeMap::new(), Vec::new());
+        let mut folders = BTreeMap::new();
+        let mut code = Vec::new();
         let mut reader = BinaryReader::new(component, 0);
         reader.read_bytes(8)?;
         while !reader.eof() {

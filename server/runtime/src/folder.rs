@@ -142,7 +142,8 @@ impl Folder {
         self.watched = Some(identity);
         // Drop the old watcher first, so that only one exists at a time.
         self.watcher = None;
-        let (sender, events_lost) = (self.sender.clone(), Arc::clone(&self.events_lost));
+        let sender = self.sender.clone();
+        let events_lost = Arc::clone(&self.events_lost);
         let watcher = notify::recommended_watcher(move |event| {
             if !forward_event(event, &sender) {
                 events_lost.notify_one();

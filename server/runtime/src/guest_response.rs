@@ -98,8 +98,10 @@ impl GuestResponse {
 
     /// Encodes everything except the streamed rest.
     fn encode(&self) -> Bytes {
-        let headers = self.headers.iter();
-        let headers = headers.map(|(name, value)| (name.as_str(), value.as_bytes()));
+        let headers = self
+            .headers
+            .iter()
+            .map(|(name, value)| (name.as_str(), value.as_bytes()));
         http_call::encode_response(self.status, self.headers.len(), headers, &self.first)
     }
 }

@@ -121,13 +121,13 @@ impl Instance {
         } = deployed;
         let settings = deployed.settings.load(deadline.time()).await?;
         let folders = deployed.folders.open(&settings, deadline.time()).await?;
-        let (router, recorder) = (Arc::clone(router), Arc::clone(recorder));
+        let router = Arc::clone(router);
+        let recorder = Arc::clone(recorder);
         let guest = StoreState::new(deployed.context(), settings, folders, router, recorder, call);
-        let (cpu_permit, cpu_permits) = (Arc::clone(&guest.cpu_permit), Arc::clone(&executor.cpu_permits));
-        let (load_score, kill_switch) = (
-            Arc::clone(&deployed.load_score),
-            Arc::clone(&deployed.kill_switch),
-        );
+        let cpu_permit = Arc::clone(&guest.cpu_permit);
+        let cpu_permits = Arc::clone(&executor.cpu_permits);
+        let load_score = Arc::clone(&deployed.load_score);
+        let kill_switch = Arc::clone(&deployed.kill_switch);
         let mut store = Store::new(executor.engine(), guest);
         store.limiter(|guest| &mut guest.limiter);
         store.set_hostcall_fuel(deployed.policy.limits.host_call_bytes_max as usize);

@@ -286,7 +286,8 @@ impl Runtime {
             (&self.executor, &self.cache)
         };
         let component = cache.load(executor.engine(), hash)?;
-        let (engine, kind) = (executor.engine(), executor.kind());
+        let engine = executor.engine();
+        let kind = executor.kind();
         let mut artifact = Artifact::from_component(engine, kind, component, hash.to_owned());
         artifact.files = Unpacked::open(&self.cache, hash).ok()?;
         Some(self.register_artifact(artifact))
@@ -353,8 +354,10 @@ impl Runtime {
         policy: impl Into<HandlerPolicy>,
     ) -> Result<(), Error> {
         let before = self.deployed.load().get(name).cloned();
-        let stats = before.as_ref().map(|before| Arc::clone(before.stats()));
-        let stats = stats.unwrap_or_default();
+        let stats = before
+            .as_ref()
+            .map(|before| Arc::clone(before.stats()))
+            .unwrap_or_default();
         let mut deployed = self.link(name, artifact, policy.into(), stats, &self.router)?;
         if let Some(before) = before {
             deployed.role = before.role.clone();

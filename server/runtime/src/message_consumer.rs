@@ -87,8 +87,8 @@ fn handle_type() -> FunctionType {
         ("connection", Some(WitType::String)),
         ("permission-denied", Some(WitType::String)),
         ("other", Some(WitType::String)),
-    ];
-    let errors = errors.map(|(name, payload)| (name.to_owned(), payload));
+    ]
+    .map(|(name, payload)| (name.to_owned(), payload));
     FunctionType {
         params: vec![("message".to_owned(), WitType::StoreBound("a resource"))],
         result: Some(WitType::Result(

@@ -65,8 +65,7 @@ impl Runtime {
         mut span: Option<&mut OpenSpan>,
     ) -> Result<Completed, CallError> {
         let parsed = arrived.map(|arrived| arrived.elapsed());
-        let function = deployed.function(program.function);
-        let function = function.ok_or_else(handler_unloaded)?;
+        let function = deployed.function(program.function).ok_or_else(handler_unloaded)?;
         let (mut checkout, turn) = admit(deployed, &call, span.as_deref_mut()).await?;
         if checkout.uses() > 0 {
             checkout.end(TerminationReason::FreshPolicy);

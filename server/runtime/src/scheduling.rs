@@ -176,7 +176,8 @@ pub(super) fn yield_slice(
     if slices <= FREE_SLICES && !load_score.is_long() {
         return Box::pin(tokio::task::yield_now());
     }
-    let (cpu_permit, cpu_permits) = (Arc::clone(cpu_permit), Arc::clone(cpu_permits));
+    let cpu_permit = Arc::clone(cpu_permit);
+    let cpu_permits = Arc::clone(cpu_permits);
     Box::pin(async move {
         cpu_permit.is_preempted.store(true, Ordering::Relaxed);
         cpu_permit.release();
@@ -232,7 +233,9 @@ mod tests {
 
     #[tokio::test]
     async fn long_calls_need_permits() {
-        let (load_score, cpu_permits, cpu_permit) = (LoadScore::default(), Arc::default(), Arc::default());
+        let load_score = LoadScore::default();
+        let cpu_permits = Arc::default();
+        let cpu_permit = Arc::default();
         for _ in 0..FREE_SLICES {
             yield_slice(&cpu_permit, &cpu_permits, &load_score).await;
         }

@@ -72,8 +72,11 @@ impl From<HandlerSettings> for Settings {
     fn from(loaded: HandlerSettings) -> Self {
         let secrets = loaded.settings.iter().filter(|setting| setting.is_secret);
         let secrets = Secrets::new(secrets.map(|setting| setting.value.as_str()));
-        let values = loaded.settings.into_iter();
-        let mut values: Vec<_> = values.map(|setting| (setting.name, setting.value)).collect();
+        let mut values: Vec<_> = loaded
+            .settings
+            .into_iter()
+            .map(|setting| (setting.name, setting.value))
+            .collect();
         values.sort();
         Self {
             values,

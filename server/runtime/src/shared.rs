@@ -359,8 +359,11 @@ impl PoolState {
     /// one, any with free capacity. The threshold is low because an instance runs on only one thread at a time.
     fn choose_slot(self: &Arc<Self>, slots: &mut Slots, deadline: Instant) -> Option<usize> {
         let least_loaded = |slots: &Slots, loads: std::ops::Range<usize>| {
-            let loaded = slots.serving.iter().enumerate();
-            let loaded = loaded.map(|(at, slot)| (slot.load(), at));
+            let loaded = slots
+                .serving
+                .iter()
+                .enumerate()
+                .map(|(at, slot)| (slot.load(), at));
             let chosen = loaded.filter(|(load, _)| loads.contains(load)).min();
             chosen.map(|(_, at)| at)
         };

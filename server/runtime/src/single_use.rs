@@ -66,7 +66,8 @@ mod tests {
     #[test]
     fn nodes_share_single_use_markers() {
         let directory = tempfile::tempdir().unwrap();
-        let (one, other) = (SingleUse::new(directory.path()), SingleUse::new(directory.path()));
+        let one = SingleUse::new(directory.path());
+        let other = SingleUse::new(directory.path());
         assert!(!one.is_single_use("abc") && !other.is_single_use("abc"));
         one.mark_single_use("abc");
         assert!(one.is_single_use("abc") && other.is_single_use("abc") && !other.is_single_use("abd"));

@@ -36,7 +36,8 @@ impl Ticker {
     /// Starts the thread. Fails if the system has none left.
     pub(super) fn start(engine: &Engine) -> io::Result<Self> {
         let running = Arc::default();
-        let (engine, counted) = (engine.weak(), Arc::clone(&running));
+        let engine = engine.weak();
+        let counted = Arc::clone(&running);
         let thread = thread::Builder::new().name("epoch-ticker".into());
         thread.spawn(move || run(&engine, &counted))?;
         Ok(Self { running })

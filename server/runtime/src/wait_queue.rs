@@ -114,7 +114,8 @@ impl WaitQueue {
     }
 
     fn shed_error(&self, waited: Duration) -> CallError {
-        let (handler, waited) = (&self.handler, format::duration(waited.as_nanos() as u64));
+        let handler = &self.handler;
+        let waited = format::duration(waited.as_nanos() as u64);
         CallError::shed(format!(
             "`{handler}` gets more calls than it can answer, so this one was shed after waiting {waited}; send less, \
              add replicas, or raise `max_wait` in [handler.{handler}]"

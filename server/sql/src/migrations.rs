@@ -96,8 +96,10 @@ impl Migrations {
                 create_file(Path::new(&settings.address)).map_err(|error| {
                     Error::Misconfigured(format!("`{}` cannot be created: {error}", settings.address))
                 })?;
-                let options = SqliteConnectOptions::new().filename(&settings.address);
-                let options = options.busy_timeout(LOCK_WAIT_MAX).disable_statement_logging();
+                let options = SqliteConnectOptions::new()
+                    .filename(&settings.address)
+                    .busy_timeout(LOCK_WAIT_MAX)
+                    .disable_statement_logging();
                 let mut connection = options
                     .connect()
                     .await
@@ -142,8 +144,9 @@ fn read_file(path: &Path, name: &str) -> Result<Migration, String> {
     let number = number.and_then(|number| i64::try_from(number).ok());
     let number = number.ok_or("has no number; name it like `0001_create_orders.sql`")?;
     let text = File::open(path).map_err(cleave_core::text::Error::Read);
-    let text = text.and_then(|file| cleave_core::text::read(file, FILE_BYTES_MAX));
-    let text = text.map_err(|error| format!("cannot be read: {error}"))?;
+    let text = text
+        .and_then(|file| cleave_core::text::read(file, FILE_BYTES_MAX))
+        .map_err(|error| format!("cannot be read: {error}"))?;
     if let Some(marker) = DOWN_MARKERS.iter().find(|marker| text.contains(**marker)) {
         return Err(format!(
             "has a part `{marker}`, which would run too; move it to a file that ends with `.down.sql`"

@@ -135,7 +135,8 @@ impl PostgresConnection {
                 ))
             })?;
         }
-        let (mut rows, mut changes) = (Vec::new(), 0);
+        let mut rows = Vec::new();
+        let mut changes = 0;
         let mut limit = ResultLimit::new(settings);
         let mut stream = self.driver.fetch_many(prepared.query_with(arguments));
         while let Some(item) = stream.try_next().await.map_err(failed)? {
@@ -223,10 +224,9 @@ pub(crate) fn explain(settings: &DatabaseSettings, error: &sqlx::Error) -> Error
         ("table", error.table()),
         ("datatype", error.data_type()),
         ("schema", error.schema()),
-    ];
-    let fields = fields
-        .into_iter()
-        .filter_map(|(name, value)| Some((name.to_owned(), value?.to_owned())));
+    ]
+    .into_iter()
+    .filter_map(|(name, value)| Some((name.to_owned(), value?.to_owned())));
     Error::Refused(Box::new(Refusal {
         code: error.code().to_owned(),
         message: error.message().to_owned(),

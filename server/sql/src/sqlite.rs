@@ -48,7 +48,8 @@ struct OpenFile {
 impl SqliteConnection {
     pub(crate) async fn open(settings: &DatabaseSettings) -> Result<Self, Error> {
         let guard = Guard::default();
-        let (own, is_dropped) = (settings.clone(), guard.flag());
+        let own = settings.clone();
+        let is_dropped = guard.flag();
         let file = spawn_blocking(move || OpenFile::open(own, is_dropped)).await;
         Ok(Self {
             file: Some(Box::new(file.map_err(|_| stopped())??)),
@@ -62,7 +63,8 @@ impl SqliteConnection {
         parameters: Vec<Value>,
     ) -> Result<Rows, Error> {
         let mut file = self.file.take().ok_or_else(stopped)?;
-        let (text, is_single) = (Arc::clone(&statement.text), statement.is_single);
+        let text = Arc::clone(&statement.text);
+        let is_single = statement.is_single;
         let run = spawn_blocking(move || (file.execute(&text, is_single, &parameters), file));
         let (outcome, file) = run.await.map_err(|_| stopped())?;
         self.file = Some(file);
@@ -175,7 +177,8 @@ fn fetch(
             .raw_bind_parameter(number, ToSqlOutput::Borrowed(value))
             .map_err(failed)?;
     }
-    let (mut cursor, mut rows) = (prepared.raw_query(), Vec::new());
+    let mut cursor = prepared.raw_query();
+    let mut rows = Vec::new();
     while let Some(row) = cursor.next().map_err(failed)? {
         let values = (0..row.as_ref().column_count()).map(|index| {
             let value = read(row.get_ref(index).map_err(failed)?);

@@ -80,7 +80,8 @@ impl Statement {
         if text.len() > STATEMENT_BYTES_MAX {
             return statement;
         }
-        let (mut is_first, mut count) = (true, 0);
+        let mut is_first = true;
+        let mut count = 0;
         for token in Lexer::new(text, system) {
             if token.is(";") {
                 is_first = true;

@@ -91,7 +91,8 @@ pub(super) async fn backup(args: &BackupArgs) -> Result<(), Error> {
         Some(data) => data.clone(),
         None => data_directory(&args.remote).await?,
     };
-    let (is_file, traces) = (matches!(destination, Destination::File(_)), args.traces);
+    let is_file = matches!(destination, Destination::File(_));
+    let traces = args.traces;
     let create = move |progress: &mut dyn Progress| backup::create(&data, &destination, traces, progress);
     let manifest = run_until_interrupted(args.remote.json, create).await?;
     if args.remote.json {
@@ -116,7 +117,9 @@ pub(super) async fn restore(args: &RestoreArgs) -> Result<(), Error> {
     } else {
         Box::new(File::open(&args.file).map_err(|error| failed(error.to_string()))?)
     };
-    let (data, force, as_copy) = (args.data.clone(), args.force, args.as_copy);
+    let data = args.data.clone();
+    let force = args.force;
+    let as_copy = args.as_copy;
     let options = RestoreOptions { force, as_copy };
     let restore = move |progress: &mut dyn Progress| backup::restore(&mut input, &data, options, progress);
     let restored = run_until_interrupted(args.json, restore).await;
@@ -275,7 +278,8 @@ fn describe(manifest: &Manifest, note: &str) -> String {
     parts.extend(content.has_queues.then(|| "state and queues".to_owned()));
     parts.extend((manifest.format > 1).then(|| "the databases and data folders of handlers".to_owned()));
     parts.extend(content.has_traces.then(|| "traces and log lines".to_owned()));
-    let (bytes, created) = (size(content.bytes), time(manifest.created_unix_ms.cast_signed()));
+    let bytes = size(content.bytes);
+    let created = time(manifest.created_unix_ms.cast_signed());
     format!("{} ({bytes} unpacked) as of {created}\n{note}", parts.join(", "))
 }
 

@@ -108,7 +108,8 @@ pub(super) async fn run(args: &CanaryArgs) -> Result<(), Error> {
         | Action::Promote(selection)
         | Action::Rollback(selection) => selection,
     };
-    let (client, name) = (selection.remote.client(), &selection.name);
+    let client = selection.remote.client();
+    let name = &selection.name;
     let patient = client.waiting(COMPILE_TIMEOUT);
     let canary = match &args.action {
         Action::Start(start) => {
@@ -243,8 +244,8 @@ fn latency(ns: Option<u64>) -> String {
 fn share(text: &str) -> Result<f64, String> {
     let percent = text
         .strip_suffix('%')
-        .and_then(|number| number.trim().parse::<f64>().ok());
-    let percent = percent.filter(|percent| (0.0..=100.0).contains(percent));
+        .and_then(|number| number.trim().parse::<f64>().ok())
+        .filter(|percent| (0.0..=100.0).contains(percent));
     percent
         .map(|percent| percent / 100.0)
         .ok_or_else(|| "write a percentage from 0% to 100%, e.g. 10%".to_owned())
@@ -253,7 +254,8 @@ fn share(text: &str) -> Result<f64, String> {
 fn condition(text: &str) -> Result<Condition, String> {
     let parsed = match text.split_once('=') {
         Some(("errors", margin)) => share(margin).ok().map(Condition::Errors),
-        Some(("p99", factor)) => (factor.strip_suffix('x'))
+        Some(("p99", factor)) => factor
+            .strip_suffix('x')
             .and_then(|factor| factor.parse().ok())
             .map(Condition::P99),
         _ => None,

@@ -86,7 +86,8 @@ struct ValidComponent {
 pub(super) async fn run(args: &CheckArgs) -> Result<(), Error> {
     let config = configuration(args.config.as_deref())?;
     let config = Arc::new(config);
-    let (files, rules) = (args.files.clone(), Arc::clone(&config));
+    let files = args.files.clone();
+    let rules = Arc::clone(&config);
     let scratch = TempDir::new()?;
     let (recorder, _spans) = Recorder::channel(NodeName::home(), Clock::system());
     let runtime = cleave_wasi::runtime(&scratch.0, Arc::new(RejectAll), recorder);
@@ -136,8 +137,9 @@ pub(super) async fn run(args: &CheckArgs) -> Result<(), Error> {
         print(&report.text())?;
     }
     let is_good = checked.iter().all(|checked| checked.outcome.is_ok());
-    let problems = problems.into_iter();
-    let problems = problems.map(|(edge, reason)| config.edge_problem(&edge, reason));
+    let problems = problems
+        .into_iter()
+        .map(|(edge, reason)| config.edge_problem(&edge, reason));
     (config.check_problems(problems.collect())).map_err(|error| Error::Failed(error.to_string()))?;
     if is_good { Ok(()) } else { Err(Error::AlreadyReported) }
 }
@@ -179,7 +181,8 @@ fn check_file(runtime: &Runtime, file: &Path, config: &Config) -> Result<ValidCo
         limits: config.limits(&name),
         grants: config.grants(&name),
     };
-    let (folders, wit) = (config.folder_sources(&name), config.wit_folder(&name));
+    let folders = config.folder_sources(&name);
+    let wit = config.wit_folder(&name);
     let component = ComponentFile::read(runtime, file, &folders, wit.as_deref())?;
     let accepted = component.compile(runtime, &name, terms.clone())?;
     Ok(ValidComponent {
@@ -195,7 +198,8 @@ fn check_file(runtime: &Runtime, file: &Path, config: &Config) -> Result<ValidCo
 async fn start_once(runtime: &Runtime, checked: &mut [Checked]) {
     for checked in checked {
         if let Ok(good) = &checked.outcome {
-            let (artifact, terms) = (&good.accepted.artifact, good.terms.clone());
+            let artifact = &good.accepted.artifact;
+            let terms = good.terms.clone();
             if let Err(rejection) = runtime.try_start(&good.name, artifact, terms).await {
                 checked.outcome = Err(rejection);
             }

@@ -91,10 +91,8 @@ pub(super) async fn upload(
     name: &HandlerName,
     component: Vec<u8>,
 ) -> Result<Handler, Error> {
-    let (client, endpoint) = (
-        client.waiting(COMPILE_TIMEOUT),
-        endpoints::DEPLOY_HANDLER.at(name),
-    );
+    let client = client.waiting(COMPILE_TIMEOUT);
+    let endpoint = endpoints::DEPLOY_HANDLER.at(name);
     Ok(client
         .upload(&endpoint, "application/wasm", component.into())
         .await?)

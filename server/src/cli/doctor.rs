@@ -77,8 +77,11 @@ fn problems(machines: &[Machine], connections: &[TestedConnection]) -> Vec<Strin
     let mut problems = Vec::new();
     for machine in machines {
         let name = &machine.name;
-        let reason = machine.last_error.as_ref().map(|error| format!(": {error}"));
-        let reason = reason.unwrap_or_default();
+        let reason = machine
+            .last_error
+            .as_ref()
+            .map(|error| format!(": {error}"))
+            .unwrap_or_default();
         match machine.state {
             MachineState::Lost => problems.push(format!("machine `{name}` is lost{reason}")),
             MachineState::Joining => {

@@ -68,7 +68,8 @@ pub(super) async fn run(args: &HandlerArgs) -> Result<(), Error> {
         Action::Stop(selection) => (selection, HandlerAction::Stop, "stopped"),
         Action::Start(selection) => (selection, HandlerAction::Start, "started"),
     };
-    let (client, name) = (selection.remote.client(), &selection.name);
+    let client = selection.remote.client();
+    let name = &selection.name;
     client.fetch(&endpoints::control_handler(name, action)).await?;
     if selection.remote.json {
         let detail = client.fetch(&endpoints::HANDLER.at(name)).await?;

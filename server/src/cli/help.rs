@@ -43,11 +43,13 @@ type Entry = (String, String);
 /// Returns the definition of the command line, with its help laid out.
 pub(super) fn command() -> Command {
     let program = with_layout(Cli::command()).max_term_width(COLUMNS);
-    let groups = GROUPS.into_iter().chain([("Aliases", &ALIASES[..])]);
-    let groups = groups.map(|(heading, names)| {
-        let commands = names.iter().filter_map(|name| program.find_subcommand(name));
-        (Some(heading), commands.map(entry).collect())
-    });
+    let groups = GROUPS
+        .into_iter()
+        .chain([("Aliases", &ALIASES[..])])
+        .map(|(heading, names)| {
+            let commands = names.iter().filter_map(|name| program.find_subcommand(name));
+            (Some(heading), commands.map(entry).collect())
+        });
     let template = template(&program, &groups.collect::<Vec<_>>());
     program.help_template(template)
 }
@@ -61,7 +63,8 @@ fn entry(command: &Command) -> Entry {
 /// All are in one section `Commands:` without empty lines, because programs read it to find the commands.
 fn template(command: &Command, groups: &[(Option<&str>, Vec<Entry>)]) -> String {
     let styles = command.get_styles();
-    let (header, literal) = (styles.get_header(), styles.get_literal());
+    let header = styles.get_header();
+    let literal = styles.get_literal();
     let entries = groups.iter().flat_map(|(_, entries)| entries);
     let width = entries.map(|(name, _)| name.len()).max().unwrap_or_default();
     let mut list = String::new();
@@ -80,11 +83,13 @@ fn template(command: &Command, groups: &[(Option<&str>, Vec<Entry>)]) -> String 
 
 /// Lists the aliases of subcommands after them, if there are any.
 fn with_aliases(command: Command) -> Command {
-    let aliases = command.get_subcommands().flat_map(|verb| {
-        let about = move || format!("The same as `{}`", verb.get_name());
-        verb.get_aliases().map(move |alias| (alias.to_owned(), about()))
-    });
-    let aliases: Vec<Entry> = aliases.collect();
+    let aliases: Vec<Entry> = command
+        .get_subcommands()
+        .flat_map(|verb| {
+            let about = move || format!("The same as `{}`", verb.get_name());
+            verb.get_aliases().map(move |alias| (alias.to_owned(), about()))
+        })
+        .collect();
     if aliases.is_empty() {
         return command;
     }
@@ -111,8 +116,10 @@ fn paragraph(text: &str) -> String {
         .map(|(example, explanation)| (example, explanation.trim_start()))
         .collect();
     let explained = || examples.iter().filter(|(_, explanation)| !explanation.is_empty());
-    let width = explained().map(|(example, _)| example.chars().count()).max();
-    let width = width.unwrap_or_default();
+    let width = explained()
+        .map(|(example, _)| example.chars().count())
+        .max()
+        .unwrap_or_default();
     let beside = |example: &str, explanation: &str| format!("  {example:width$}  # {explanation}");
     let has_room =
         explained().all(|(example, explanation)| beside(example, explanation).chars().count() <= COLUMNS);

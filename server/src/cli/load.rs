@@ -314,8 +314,10 @@ async fn send(args: &LoadArgs, scenario: Scenario, baseline: Option<Baseline>) -
         Ok(report) => report,
         Err(error) => return fail(FAILED, &format!("{error:#}")),
     };
-    let compared = baseline.map(|baseline| RunDiff::new(&baseline, &report));
-    let compared = compared.transpose().map(|diff| report.baseline = diff);
+    let compared = baseline
+        .map(|baseline| RunDiff::new(&baseline, &report))
+        .transpose()
+        .map(|diff| report.baseline = diff);
     let saved = args.results.saving.save(&mut report);
     if let Err(error) = write(args, &report) {
         return fail(FAILED, &format!("{error:#}"));

@@ -72,7 +72,9 @@ pub(super) async fn run(args: &LsArgs) -> Result<(), Error> {
 }
 
 pub(super) async fn list_edges(args: &EdgesArgs) -> Result<(), Error> {
-    let (remote, since, until) = (&args.remote, args.since, args.until);
+    let remote = &args.remote;
+    let since = args.since;
+    let until = args.until;
     let query = ForeignEdgesQuery { since, until };
     let foreign = remote
         .client()
@@ -148,11 +150,19 @@ pub(super) fn handlers(handlers: &[Handler]) -> String {
 /// Lists the limits and grants that differ from the defaults.
 fn non_default_policy(handler: &Handler) -> String {
     let default = Limits::default().to_config_values().into_iter();
-    let limits = handler.limits.to_config_values().into_iter().zip(default);
-    let limits = limits.filter_map(|(own, default)| (own != default).then_some(own));
+    let limits = handler
+        .limits
+        .to_config_values()
+        .into_iter()
+        .zip(default)
+        .filter_map(|(own, default)| (own != default).then_some(own));
     let default = Grants::default().to_config_values().into_iter();
-    let grants = handler.grants.to_config_values().into_iter().zip(default);
-    let grants = grants.filter_map(|(own, default)| (own != default).then_some(own));
+    let grants = handler
+        .grants
+        .to_config_values()
+        .into_iter()
+        .zip(default)
+        .filter_map(|(own, default)| (own != default).then_some(own));
     let set: Vec<String> = limits
         .chain(grants)
         .map(|(key, value)| format!("{key} {value}"))
@@ -234,9 +244,12 @@ fn policy_decisions(edges: &[Edge]) -> String {
     let joined = |parts: Vec<String>| if parts.is_empty() { "-".to_owned() } else { parts.join(", ") };
     for edge in edges.iter().filter(concerned) {
         let status = edge.policy_status.clone().unwrap_or_default();
-        let counts = status.decisions.by_name().into_iter();
-        let counts = counts.filter(|(_, count)| *count > 0);
-        let counts = counts.map(|(name, count)| format!("{} {count}", name.replace('_', " ")));
+        let counts = status
+            .decisions
+            .by_name()
+            .into_iter()
+            .filter(|(_, count)| *count > 0)
+            .map(|(name, count)| format!("{} {count}", name.replace('_', " ")));
         let mut notes = edge.policy_notes();
         if status.breaker.is_some() && !edge.has_open_breaker() {
             notes.insert(0, "breaker closed".to_owned());

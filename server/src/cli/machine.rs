@@ -112,7 +112,8 @@ pub(super) async fn run(args: &MachineArgs) -> Result<(), Error> {
 }
 
 async fn drain(args: &DrainArgs) -> Result<(), Error> {
-    let (client, name) = (args.remote.client(), &args.machine);
+    let client = args.remote.client();
+    let name = &args.machine;
     set_draining(&client, name, !args.cancel).await?;
     if !args.cancel {
         wait_until_empty(&client, name, args.timeout).await?;
@@ -128,7 +129,8 @@ async fn drain(args: &DrainArgs) -> Result<(), Error> {
 }
 
 async fn remove(args: &RemoveArgs) -> Result<(), Error> {
-    let (client, name) = (args.remote.client(), &args.machine);
+    let client = args.remote.client();
+    let name = &args.machine;
     if !args.force {
         set_draining(&client, name, true).await?;
         wait_until_empty(&client, name, args.timeout).await?;

@@ -115,8 +115,10 @@ impl PlaceArgs {
 }
 
 pub(super) async fn run(args: &PlaceArgs) -> Result<(), Error> {
-    let named = args.placement.as_deref().map(config::placement_argument);
-    let named = named
+    let named = args
+        .placement
+        .as_deref()
+        .map(config::placement_argument)
         .transpose()
         .map_err(|error| Error::Usage(error.to_string()))?;
     let mut status = args.remote.client().fetch(&endpoints::PLACEMENT).await?;

@@ -180,7 +180,8 @@ pub(super) async fn run(args: &PolicyArgs) -> Result<(), Error> {
             )
         }
         PolicyCommand::Off(switch) => {
-            let (remote, change) = (&switch.remote, switch.change(false));
+            let remote = &switch.remote;
+            let change = switch.change(false);
             (
                 remote,
                 client(remote).send(&endpoints::SET_POLICIES, &change).await?,

@@ -110,9 +110,8 @@ fn generate_all(args: &ProtoArgs) -> Result<Vec<(PathBuf, String)>, Error> {
             &config.public_interfaces(),
             previous(&path)?.as_deref(),
             Changes::Apply,
-        );
-        let text =
-            text.map_err(|reason| Error::Failed(format!("cannot update `{}`: {reason}", path.display())))?;
+        )
+        .map_err(|reason| Error::Failed(format!("cannot update `{}`: {reason}", path.display())))?;
         for interface in interfaces {
             for function in &interface.functions {
                 if let Some(obstacle) = function.structure().remote_call_obstacle() {
@@ -123,7 +122,8 @@ fn generate_all(args: &ProtoArgs) -> Result<Vec<(PathBuf, String)>, Error> {
                 }
             }
             if config.public_proto(&interface.name).flatten().is_none() {
-                let (name, path) = (interface.name.unversioned(), path.display());
+                let name = interface.name.unversioned();
+                let path = path.display();
                 eprint_line(&format!(
                     "to serve it by this file, set `proto = \"{path}\"` in [public.\"{name}\"]"
                 ));

@@ -46,8 +46,8 @@ pub(super) fn parse_replicas(text: &str) -> Result<(HandlerName, u32), String> {
     let count = count
         .parse()
         .ok()
-        .filter(|count| (1..=REPLICAS_MAX).contains(count));
-    let count = count.ok_or_else(|| format!("a handler has 1 to {REPLICAS_MAX} replicas"))?;
+        .filter(|count| (1..=REPLICAS_MAX).contains(count))
+        .ok_or_else(|| format!("a handler has 1 to {REPLICAS_MAX} replicas"))?;
     Ok((name, count))
 }
 

@@ -97,7 +97,10 @@ pub(super) fn is_alone(placement: &Placement, handler: &HandlerName) -> bool {
     match placement.mode {
         Mode::Together => false,
         Mode::Apart => true,
-        Mode::Groups => (placement.groups.iter()).any(|group| group == std::slice::from_ref(handler)),
+        Mode::Groups => placement
+            .groups
+            .iter()
+            .any(|group| group == std::slice::from_ref(handler)),
     }
 }
 
@@ -108,7 +111,9 @@ pub(super) fn merge(mut placement: Placement, handlers: &[HandlerName]) -> Resul
             "every handler already has a process of its own; run `cleave place together` first".to_owned(),
         );
     }
-    (placement.groups).retain(|group| !matches!(group.as_slice(), [only] if handlers.contains(only)));
+    placement
+        .groups
+        .retain(|group| !matches!(group.as_slice(), [only] if handlers.contains(only)));
     if placement.groups.is_empty() {
         placement.mode = Mode::Together;
     }

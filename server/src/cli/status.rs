@@ -79,7 +79,10 @@ fn text(summary: &Summary, server: &str) -> String {
          on {}\nqueues     {}\nsampling   {}\n\n",
         status.version,
         age(Clock::system().now_ms().saturating_sub(status.started_unix_ms)),
-        (status.ingress_url.clone()).unwrap_or_else(|| format!("http://{}", status.ingress)),
+        status
+            .ingress_url
+            .clone()
+            .unwrap_or_else(|| format!("http://{}", status.ingress)),
         status.data,
         summary.placement.actual,
         summary.handlers_serving,

@@ -360,7 +360,8 @@ fn line(trace: &TraceSummary) -> String {
         (None, errors) => format!("  {errors} failed"),
     };
     let duration_text = duration(trace.duration_ns);
-    let (spans, nodes) = (trace.spans, trace.nodes);
+    let spans = trace.spans;
+    let nodes = trace.nodes;
     format!(
         "{}  {}  {:>3}  {duration_text:>8}  {spans:>4} {:<5}  {nodes:>2} {:<5}  {}{failed}\n",
         trace.trace_id,

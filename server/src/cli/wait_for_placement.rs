@@ -107,8 +107,10 @@ fn describe_node_changes(known: &mut BTreeMap<NodeName, String>, nodes: &[Node])
     if before.is_empty() {
         return Vec::new();
     }
-    let gone = before.keys().filter(|name| !known.contains_key(*name));
-    let gone = gone.map(|name| format!("node `{name}` was removed"));
+    let gone = before
+        .keys()
+        .filter(|name| !known.contains_key(*name))
+        .map(|name| format!("node `{name}` was removed"));
     let came = known
         .iter()
         .filter(|(name, state)| before.get(*name) != Some(*state));

@@ -230,7 +230,8 @@ impl Queues {
 
     /// Stores a message. Without the box, each future on the way to the engine would hold a copy of it.
     async fn enqueue_boxed(&self, message: Box<NewMessage>) -> Result<MessageId> {
-        let (queue, routes) = (message.queue.clone(), self.shared.engines.routes());
+        let queue = message.queue.clone();
+        let routes = self.shared.engines.routes();
         if !routes.of_queue(&queue).engine.has_queue(&queue) {
             Box::pin(self.check_first_message(&message)).await?;
         }

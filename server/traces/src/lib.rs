@@ -181,7 +181,8 @@ impl Traces {
             exemplars: Exemplars::default(),
         });
         let clock = recorder.clock().clone();
-        let (now_ns, steady_ns) = (clock.unix_ns(), clock.steady_ns());
+        let now_ns = clock.unix_ns();
+        let steady_ns = clock.steady_ns();
         let confirmed = store.load_confirmed_time(now_ns, steady_ns).await;
         // If it cannot be read, no trace expires for a day.
         let confirmed = confirmed.unwrap_or_else(|_| ConfirmedTime::new(0, steady_ns));
@@ -223,7 +224,8 @@ impl Traces {
 
     /// Starts the task that evicts unused cache entries.
     fn spawn_eviction(&self, tasks: &Tasks) {
-        let (traces, token) = (self.clone(), tasks.token());
+        let traces = self.clone();
+        let token = tasks.token();
         tasks.spawn("trace caches", async move {
             while token
                 .run_until_cancelled(tokio::time::sleep(EVICTION_INTERVAL))

@@ -101,8 +101,9 @@ impl TraceCalls {
         };
         let calls = order
             .iter()
-            .flat_map(|index| [finder.incoming(*index), finder.outgoing(*index)]);
-        let calls = calls.flatten().collect();
+            .flat_map(|index| [finder.incoming(*index), finder.outgoing(*index)])
+            .flatten()
+            .collect();
         Self {
             order,
             parents,
@@ -165,7 +166,8 @@ impl Finder<'_> {
             call.lack = Some(Lack::SeveralServerSpans);
         } else {
             let client = self.outermost(parent);
-            let (client_ns, server_ns) = (self.spans[client].duration_ns, span.duration_ns);
+            let client_ns = self.spans[client].duration_ns;
+            let server_ns = span.duration_ns;
             (call.client, call.client_ns) = (Some(client), Some(client_ns));
             call.overhead_ns = Some(client_ns.saturating_sub(server_ns));
             call.is_failed |= self.spans[client].is_failed;
@@ -180,7 +182,8 @@ impl Finder<'_> {
 
     /// Returns the call of a span whose callee has no span, or the message that it sends.
     fn outgoing(&self, index: usize) -> Option<ServiceCall> {
-        let (span, below) = (&self.spans[index], self.below[index]);
+        let span = &self.spans[index];
+        let below = self.below[index];
         let is_driver = |parent: usize| is_driver(span, &self.spans[parent], below);
         let is_served = below.servers > 0 && span.broker().is_none();
         if !span.is_outgoing()

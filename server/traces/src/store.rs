@@ -311,8 +311,10 @@ impl Store {
         let Some(last) = retention::last_trace_to_delete(&oldest, newest) else {
             return Ok(false);
         };
-        let deleted = oldest.iter().filter(|(id, _)| *id <= last);
-        let deleted = deleted.fold((0, 0), |(traces, spans), (_, its)| (traces + 1, spans + its));
+        let deleted = oldest
+            .iter()
+            .filter(|(id, _)| *id <= last)
+            .fold((0, 0), |(traces, spans), (_, its)| (traces + 1, spans + its));
         let mut transaction = self.writer.begin().await?;
         for statement in [
             "DELETE FROM blocks WHERE id < (?1 + 1) << 20",

@@ -51,11 +51,13 @@ pub(super) fn string_ids(span: &Span) -> StringIds {
 pub(super) fn span_columns(spans: &[Span]) -> Arc<SpanColumns> {
     let mut strings: Vec<Arc<str>> = Vec::new();
     let mut id_of = |text: &str| {
-        let index = strings.iter().position(|known| **known == *text);
-        let index = index.unwrap_or_else(|| {
-            strings.push(text.into());
-            strings.len() - 1
-        });
+        let index = strings
+            .iter()
+            .position(|known| **known == *text)
+            .unwrap_or_else(|| {
+                strings.push(text.into());
+                strings.len() - 1
+            });
         index as u32 + 1
     };
     let rows: Vec<_> = spans

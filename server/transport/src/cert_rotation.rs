@@ -95,7 +95,8 @@ impl PeerTransport {
         self: &Arc<Self>,
         outdated: &PeerConnection,
     ) -> Result<Arc<PeerConnection>, String> {
-        let (peer, target) = (&outdated.peer, (outdated.address, outdated.incarnation));
+        let peer = &outdated.peer;
+        let target = (outdated.address, outdated.incarnation);
         let _one_at_a_time = peer.replacing.lock().await;
         let current = peer.connections().find(target, self.cert_generation());
         match current {

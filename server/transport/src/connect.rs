@@ -65,7 +65,8 @@ impl PeerTransport {
     }
 
     fn start_attempt(self: &Arc<Self>, peer: &Arc<Peer>, target: DialTarget) -> DialAttempt {
-        let (quic, peer) = (Arc::clone(self), Arc::clone(peer));
+        let quic = Arc::clone(self);
+        let peer = Arc::clone(peer);
         let stopped = unreachable(&peer, "this node is shutting down");
         let task = self.tasks.spawn("quic connect", async move {
             let connected = tokio::select! {

@@ -62,8 +62,10 @@ fn deflate(plain: &Bytes) -> Bytes {
         _ => return plain.clone(),
     };
     let mut encoder = DeflateEncoder::new(Vec::new(), Compression::fast());
-    let deflated = encoder.write_all(&body).and_then(|()| encoder.finish());
-    let deflated = deflated.expect("writing to a vector does not fail");
+    let deflated = encoder
+        .write_all(&body)
+        .and_then(|()| encoder.finish())
+        .expect("writing to a vector does not fail");
     if deflated.len() >= body.len() {
         return plain.clone();
     }

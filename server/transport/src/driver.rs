@@ -101,8 +101,11 @@ impl Driver {
     fn poll(self: &Arc<Self>, future: &mut Option<BoxFuture<'static, ()>>) -> Poll<()> {
         let waker = Waker::from(Arc::clone(self));
         let mut context = Context::from_waker(&waker);
-        let mut is_pending =
-            || (future.as_mut()).is_some_and(|future| future.as_mut().poll(&mut context).is_pending());
+        let mut is_pending = || {
+            future
+                .as_mut()
+                .is_some_and(|future| future.as_mut().poll(&mut context).is_pending())
+        };
         self.can_repeat.store(true, Ordering::Release);
         if is_pending() && (self.can_repeat.swap(false, Ordering::AcqRel) || is_pending()) {
             return Poll::Pending;

@@ -176,12 +176,14 @@ mod tests {
 
     #[test]
     fn function_ids_are_never_reused() {
-        let (add, get) = (exported("cart", "add", 1), exported("cart", "get", 1));
+        let add = exported("cart", "add", 1);
+        let get = exported("cart", "get", 1);
         let other = exported("cart", "add", 2);
         let table = Exports::default()
             .with_served(vec![add.clone(), get.clone()])
+            .unwrap()
+            .with_served(vec![other.clone(), get.clone()])
             .unwrap();
-        let table = table.with_served(vec![other.clone(), get.clone()]).unwrap();
         assert_eq!(served(&table), [false, true, true]);
         let table = table.with_served(vec![add.clone(), add]).unwrap();
         assert_eq!(served(&table), [true, false, false]);

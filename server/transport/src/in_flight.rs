@@ -77,7 +77,8 @@ mod tests {
     async fn wait_until_idle_waits_for_last_guard() {
         let in_flight = Arc::new(InFlight::default());
         in_flight.wait_until_idle().await;
-        let (first, second) = (in_flight.enter(), in_flight.enter());
+        let first = in_flight.enter();
+        let second = in_flight.enter();
         drop(first);
         let waiting = in_flight.wait_until_idle();
         tokio::pin!(waiting);
@@ -90,7 +91,8 @@ mod tests {
     #[tokio::test]
     async fn calls_beyond_the_limit_wait_for_the_end_of_another() {
         let in_flight = Arc::new(InFlight::default());
-        let (first, _second) = (in_flight.enter_below(2).await, in_flight.enter_below(2).await);
+        let first = in_flight.enter_below(2).await;
+        let _second = in_flight.enter_below(2).await;
         let third = in_flight.enter_below(2);
         tokio::pin!(third);
         assert!(futures_util::poll!(third.as_mut()).is_pending());

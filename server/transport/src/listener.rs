@@ -289,7 +289,9 @@ impl PeerTransport {
 
 /// Returns the ALPN protocol of a connection, which selects its purpose and its version.
 fn alpn_protocol(connection: &Connection) -> Option<Vec<u8>> {
-    let data = connection.handshake_data()?;
-    let data = data.downcast::<quinn::crypto::rustls::HandshakeData>().ok()?;
+    let data = connection
+        .handshake_data()?
+        .downcast::<quinn::crypto::rustls::HandshakeData>()
+        .ok()?;
     data.protocol
 }

@@ -153,7 +153,8 @@ impl Mux {
     /// Transfers the streams over a connection until it ends. All streams have ended when this returns.
     pub async fn run(&self, io: impl AsyncRead + AsyncWrite) -> MuxClosed {
         let (reader, writer) = tokio::io::split(io);
-        let (reading, writing) = (self.read_loop(reader), self.write_loop(writer));
+        let reading = self.read_loop(reader);
+        let writing = self.write_loop(writer);
         let ended = tokio::select! {
             biased;
             () = self.closed.cancelled() => MuxClosed::Closed("it was closed".to_owned()),
@@ -216,7 +217,8 @@ impl Mux {
 
     /// Handles every complete frame. Returns the number of bytes that the next one lacks, or 0 if its head is incomplete.
     fn handle_frames(&self, bytes: &mut BytesMut) -> Result<usize, FrameError> {
-        let (mut has_fresh, mut missing) = (false, 0);
+        let mut has_fresh = false;
+        let mut missing = 0;
         let mut streams = self.streams();
         while let Some((head, taken)) = decode_mux(bytes)? {
             missing = (taken + head.len).saturating_sub(bytes.len());

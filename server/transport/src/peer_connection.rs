@@ -322,7 +322,8 @@ impl PeerConnection {
         frame: TableFrame<protocol::frame::ExportEntry>,
     ) -> Result<(), FrameError> {
         let mut imports = self.imports.load().as_ref().clone();
-        let (first, len) = (frame.first, imports.len());
+        let first = frame.first;
+        let len = imports.len();
         if first as usize != len || len + frame.entries.len() > TABLE_ENTRIES_MAX {
             return Err(FrameError::Gap { first, len });
         }

@@ -112,7 +112,8 @@ impl PeerTransport {
         ids: (u32, u32),
     ) -> CallError {
         self.unauthorized.fetch_add(1, Ordering::Relaxed);
-        let (node, caller) = (&peer_connection.peer.node, denied.caller_label(ids));
+        let node = &peer_connection.peer.node;
+        let caller = denied.caller_label(ids);
         let message = match (denied, self.exports().get(ids.1)) {
             (DenialReason::FunctionNotAllowed(_), Some(entry)) => format!(
                 "{caller} may not call `{}` of `{}`: it does not import the function, or `interfaces` in its section of \

@@ -54,10 +54,11 @@ impl Tls {
         // The ALPN protocol distinguishes side connections from peer connections.
         server.alpn_protocols = vec![MUX_ALPN.to_vec()];
         let tcp_server = Arc::new(server.clone());
-        let offered = Version::SUPPORTED
+        let offered: Vec<Vec<u8>> = Version::SUPPORTED
             .into_iter()
-            .filter(|version| *version <= version_max);
-        let offered: Vec<Vec<u8>> = offered.map(|version| version.alpn().to_vec()).collect();
+            .filter(|version| *version <= version_max)
+            .map(|version| version.alpn().to_vec())
+            .collect();
         server.alpn_protocols.extend(offered.clone());
         server.alpn_protocols.push(PROBE_ALPN.to_vec());
         let server = QuicServerConfig::try_from(server).map_err(|error| identity.invalid_identity(error))?;

@@ -133,7 +133,8 @@ mod tests {
 
     /// Returns the datagrams of one read with so many buffers. Each has one byte.
     async fn receive(socket: &UdpSocket, buffers: usize) -> Vec<u8> {
-        let (mut bytes, mut meta) = (vec![0; buffers], vec![RecvMeta::default(); buffers]);
+        let mut bytes = vec![0; buffers];
+        let mut meta = vec![RecvMeta::default(); buffers];
         let mut slices: Vec<_> = bytes.chunks_mut(1).map(IoSliceMut::new).collect();
         let count = poll_fn(|context| socket.poll_recv(context, &mut slices, &mut meta)).await;
         bytes.truncate(count.unwrap());
@@ -142,7 +143,8 @@ mod tests {
 
     #[tokio::test]
     async fn no_datagram_stays_unread_whatever_the_size_of_its_burst() {
-        let (sender, receiver) = (bind(), bind());
+        let sender = bind();
+        let receiver = bind();
         for buffers in [1, 2, BATCH_SIZE, BATCH_SIZE + 1] {
             for burst in 1..=2 * BATCH_SIZE as u8 + 1 {
                 let sent: Vec<u8> = (0..burst).collect();

@@ -123,7 +123,8 @@ mod tests {
         // One file of each type. They are sorted by hash.
         assert_eq!(files.len(), 2);
         let of = |extension: &str| files.keys().find(|name| name.ends_with(extension)).unwrap();
-        let (style, font) = (of(".css"), of(".woff2"));
+        let style = of(".css");
+        let font = of(".woff2");
         assert!(page.contains(font) && page.contains(style), "{page}");
         let style = String::from_utf8(files[style].clone()).unwrap();
         assert_eq!(style, format!("x {{ src: url(\"/{font}\") y; b: url(data:z) }}"));

@@ -102,8 +102,10 @@ fn run_wasm_bindgen(files: &mut Files, module: Vec<u8>) -> Result<(String, Strin
         .omit_default_module_path(true)
         .remove_name_section(true)
         .remove_producers_section(true);
-    let bound = bindgen.web(true).and_then(Bindgen::generate_output);
-    let mut bound = bound.context("bind the web UI to JavaScript")?;
+    let mut bound = bindgen
+        .web(true)
+        .and_then(Bindgen::generate_output)
+        .context("bind the web UI to JavaScript")?;
     // Crates without JavaScript files are listed too.
     let has_snippets = bound.snippets().values().any(|scripts| !scripts.is_empty());
     ensure!(

@@ -355,8 +355,10 @@ pub(super) mod tests {
 
     /// Returns the names of both ends of each line that stays in its process.
     fn inner_lines(diagram: &Diagram) -> Vec<[&str; 2]> {
-        let lines = diagram.lines.iter().filter(|(_, line)| !line.is_crossing);
-        let mut lines: Vec<_> = lines
+        let mut lines: Vec<_> = diagram
+            .lines
+            .iter()
+            .filter(|(_, line)| !line.is_crossing)
             .map(|((from, to), _)| [from, to].map(|id| diagram.part(id).unwrap().name()))
             .collect();
         lines.sort_unstable();

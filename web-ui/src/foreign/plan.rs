@@ -208,7 +208,9 @@ mod tests {
             name: "m".to_owned(),
             service: "a".to_owned(),
         };
-        let (own, other, apart) = (Part::service("a"), Part::service("b"), plan("", "m"));
+        let own = Part::service("a");
+        let other = Part::service("b");
+        let apart = plan("", "m");
         assert_eq!(Plan::default().moved(&module, None), Some(apart.clone()));
         assert_eq!(apart.moved(&module, Some(&own)), Some(Plan::default()));
         assert_eq!(apart.moved(&module, None), None);

@@ -444,7 +444,8 @@ mod tests {
 
     #[test]
     fn steps_name_an_effect_that_did_not_occur() {
-        let (mut ready, locked) = (system("0", "ready", "1"), system("1", "prepared", "1"));
+        let mut ready = system("0", "ready", "1");
+        let locked = system("1", "prepared", "1");
         assert_eq!(verdict(&STEPS[0], &[], &locked), "repeat 0");
         assert_eq!(
             verdict(&STEPS[1], &ready, &locked),

@@ -72,7 +72,8 @@ mod tests {
         let arrivals = [0.0, 1.0, 2.0, 2.0, 3.0];
         let curve = Curve::new("one".to_owned(), &arrivals, 20, 1.0);
         assert_eq!(curve.measured.last(), Some(&(3.0, 0.25)));
-        let (first, last) = (curve.expected[0], *curve.expected.last().unwrap());
+        let first = curve.expected[0];
+        let last = *curve.expected.last().unwrap();
         assert!(first.0 == 1.0 && (first.1 - 0.1).abs() < 1e-9, "{first:?}");
         assert!((last.1 - 0.975).abs() < 1e-9, "{last:?}");
         assert_eq!(curve.end(), last.0);

@@ -96,7 +96,8 @@ impl Film {
 
     /// Adds a step that happened at `real`. It is not shown before `barrier`.
     fn add_step(&mut self, id: u64, record: &LogRecord, real: f64, barrier: f64) {
-        let (step, own) = (Step::parse(&record.message), record.handler.as_str());
+        let step = Step::parse(&record.message);
+        let own = record.handler.as_str();
         let before = self.last_pose(own).cloned().unwrap_or_default();
         let state = step.state_after(&before.state);
         let has_changed = state.as_ref().is_some_and(|state| *state != *before.state);
@@ -138,8 +139,10 @@ impl Film {
         (real, earliest): (f64, f64),
         has_effect: bool,
     ) -> Flight {
-        let (own, peer) = (record.handler.as_str(), arrival.peer);
-        let (mut name, mut values) = (arrival.name, arrival.values);
+        let own = record.handler.as_str();
+        let peer = arrival.peer;
+        let mut name = arrival.name;
+        let mut values = arrival.values;
         let span = record.sampled.then_some((record.trace_id, record.span_id));
         let (mut from, mut to) = if arrival.is_lost { (own, peer) } else { (peer, own) };
         let sent = self.sent.remove(&[from, to, name].map(str::to_owned));
@@ -246,8 +249,9 @@ impl Film {
 
     /// Returns the messages that are on their way at a time, in the order of their departure.
     pub fn flights(&self, time: f64) -> Vec<Arc<Flight>> {
-        let latest = self.departed(time);
-        let latest = latest.take_while(|flight| flight.departs > time - TRAVEL_MS.end());
+        let latest = self
+            .departed(time)
+            .take_while(|flight| flight.departs > time - TRAVEL_MS.end());
         let mut flights: Vec<_> = latest.filter(|flight| flight.arrives > time).cloned().collect();
         flights.reverse();
         flights

@@ -22,8 +22,10 @@ impl Outages {
     /// Reads the injected faults, and adds the participants that are silent for another reason.
     pub fn new(faults: &[HandlerFault], participants: &[Participant]) -> Self {
         let mut outages = Self::default();
-        let silent = participants.iter().filter(|participant| participant.is_silent());
-        let silent = silent.map(|participant| (participant.name.clone(), "no answer"));
+        let silent = participants
+            .iter()
+            .filter(|participant| participant.is_silent())
+            .map(|participant| (participant.name.clone(), "no answer"));
         outages.participants.extend(silent);
         for HandlerFault {
             handler,

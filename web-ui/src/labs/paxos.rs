@@ -281,7 +281,8 @@ fn chosen(proposer: &Participant) -> Option<&str> {
 /// Returns both proposers and the chosen value, if both know the same one.
 fn decision(participants: &[Participant]) -> Option<(&Participant, &Participant, &str)> {
     let mut proposers = proposers(participants);
-    let (first, second) = (proposers.next()?, proposers.next()?);
+    let first = proposers.next()?;
+    let second = proposers.next()?;
     let value = chosen(first).filter(|value| chosen(second) == Some(value))?;
     Some((first, second, value))
 }
@@ -292,8 +293,10 @@ fn first_choice(run: &Run<'_>) -> Verdict {
     };
     let number = proposer.number("number");
     let proposal = format!("tea ({number})");
-    let accepting = acceptors(run.now).filter(|one| one.fact("accepted") == proposal);
-    let (accepting, size) = (accepting.count(), acceptors(run.now).count());
+    let accepting = acceptors(run.now)
+        .filter(|one| one.fact("accepted") == proposal)
+        .count();
+    let size = acceptors(run.now).count();
     let lesson = format!("“tea” is chosen: {accepting} of {size} acceptors have accepted proposal {number}.");
     Verdict::when(accepting >= quorum(size), lesson)
 }
@@ -308,7 +311,8 @@ fn adoption(run: &Run<'_>) -> Verdict {
     if value != "tea" {
         return Verdict::missed("“tea” had not been chosen before.", 1);
     }
-    let (name, number) = (&second.name, second.number("number"));
+    let name = &second.name;
+    let number = second.number("number");
     Verdict::Shown(format!(
         "{name} wanted “milk”, but its proposal {number} had to be “tea”."
     ))
@@ -341,12 +345,11 @@ fn minority(run: &Run<'_>) -> Verdict {
             0,
         );
     }
-    let (number, size) = (proposer.number("number"), acceptors(run.now).count());
+    let number = proposer.number("number");
+    let size = acceptors(run.now).count();
     let promising = acceptors(run.now).filter(|one| one.is_answering && one.number("promised") == number);
-    let (promises, running) = (
-        promising.count(),
-        acceptors(run.now).filter(|one| one.is_answering).count(),
-    );
+    let promises = promising.count();
+    let running = acceptors(run.now).filter(|one| one.is_answering).count();
     let lesson = format!(
         "Prepare {number} got {promises} of {size} promises. That is no quorum, so nothing is chosen."
     );
@@ -365,7 +368,8 @@ fn recovery(run: &Run<'_>) -> Verdict {
 
 fn agreement(run: &Run<'_>) -> Verdict {
     decision(run.now).map_or(Verdict::Waiting, |(first, second, value)| {
-        let (first, second) = (first.number("number"), second.number("number"));
+        let first = first.number("number");
+        let second = second.number("number");
         Verdict::Shown(format!(
             "Both proposers know that “{value}” is chosen, by proposals {first} and {second}."
         ))
@@ -386,7 +390,8 @@ mod tests {
 
     #[test]
     fn steps_name_an_effect_that_did_not_occur() {
-        let (tea, milk) = (proposer("done", "3", "tea"), proposer("done", "2", "milk"));
+        let tea = proposer("done", "3", "tea");
+        let milk = proposer("done", "2", "milk");
         let trying = proposer("preparing", "3", "–");
         let check = |step: usize, now: [&Participant; 2]| {
             let now = now.map(Clone::clone);

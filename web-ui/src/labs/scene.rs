@@ -53,7 +53,8 @@ pub struct Figure {
 pub fn arrange(participants: &[(String, Part)]) -> Vec<Figure> {
     let figure = |(position, (name, part)): (usize, &(String, Part))| {
         let count = |among: &[(String, Part)]| among.iter().filter(|other| other.1 == *part).count() as f64;
-        let (index, count) = (count(&participants[..position]), count(participants));
+        let index = count(&participants[..position]);
+        let count = count(participants);
         let spread = |index: f64, count: f64| (index + 0.5) / count * 100.0;
         let place = match part {
             Part::Coordinator | Part::Proposer => (15.0, spread(index, count) * 0.96 - 2.0),
@@ -113,8 +114,10 @@ impl Scene {
 
     /// Returns what is wrong with a participant.
     pub fn condition(&self, figure: &Figure) -> Option<&'static str> {
-        let peers = self.figures.iter();
-        let peers = peers.filter(|peer| peer.name != figure.name && peer.part.talks_to(figure.part));
+        let peers = self
+            .figures
+            .iter()
+            .filter(|peer| peer.name != figure.name && peer.part.talks_to(figure.part));
         let is_cut = |peer: &&Figure| self.outages.link(&figure.name, &peer.name) == Some(CUT);
         let is_cut_off = || peers.clone().filter(is_cut).count() * 2 > peers.clone().count();
         let own = self.outages.participant(&figure.name);
@@ -153,8 +156,11 @@ impl Scene {
         };
         let conditions: Vec<_> = self.figures.iter().map(|figure| self.condition(figure)).collect();
         for condition in [STOPPED, "frozen", CUT_OFF] {
-            let affected = self.figures.iter().zip(&conditions);
-            let affected = affected.filter(|(_, own)| **own == Some(condition));
+            let affected = self
+                .figures
+                .iter()
+                .zip(&conditions)
+                .filter(|(_, own)| **own == Some(condition));
             let names: Vec<_> = affected.map(|(figure, _)| figure.name.as_str()).collect();
             if !names.is_empty() {
                 sentences.push(format!("{} {condition}", subject(&names)));
@@ -165,9 +171,9 @@ impl Scene {
 
     fn leaders(&self) -> Vec<String> {
         let is_up = |figure: &Figure| self.outages.participant(&figure.name) != Some(STOPPED);
-        let leaders = self.playing(Part::Raft);
-        let leaders = leaders.filter(|(figure, state)| state.word == "leader" && is_up(figure));
-        let mut leaders: Vec<_> = leaders
+        let mut leaders: Vec<_> = self
+            .playing(Part::Raft)
+            .filter(|(figure, state)| state.word == "leader" && is_up(figure))
             .map(|(figure, state)| (state.number("term"), &figure.name))
             .collect();
         leaders.sort();
@@ -225,7 +231,8 @@ impl Scene {
     }
 
     fn spreading(&self) -> Vec<String> {
-        let (rumour, all) = (self.newest_rumour(), self.states.len());
+        let rumour = self.newest_rumour();
+        let all = self.states.len();
         let count = |is_counted: &dyn Fn(&State) -> bool| {
             self.states.iter().filter(|state| is_counted(state)).count()
         };

@@ -65,7 +65,8 @@ pub fn with_recent_latency(mut edges: Vec<Edge>, history: &History) -> Vec<Edge>
 fn edge_at(edge: &EdgeHistory, at: usize, seconds: f64) -> Edge {
     let of = |list: &[u32]| list.get(at).copied().unwrap_or_default();
     let ns = |list: &[u64]| list.get(at).copied().unwrap_or_default();
-    let (calls, errors) = (of(&edge.calls), of(&edge.errors));
+    let calls = of(&edge.calls);
+    let errors = of(&edge.errors);
     Edge {
         caller: edge.caller.clone(),
         callee: edge.callee.clone(),

@@ -33,11 +33,11 @@ pub struct Dependency {
 /// Returns all third-party packages, sorted by name.
 pub fn compiled_in(project: &Project, machine: &str) -> Result<Vec<Dependency>> {
     let packages = project.packages()?;
-    let components = packages
+    let components: Vec<&str> = packages
         .iter()
         .filter(|package| package.module.is_some() && package.folder.starts_with(COMPONENTS))
-        .map(|package| package.name.as_str());
-    let components: Vec<&str> = components.collect();
+        .map(|package| package.name.as_str())
+        .collect();
     let native = format!("{machine}-unknown-linux-gnu");
     let mut names = tree(project, &[PRODUCT], &native)?;
     names.extend(tree(project, &[web_ui::PACKAGE], TARGET)?);
@@ -72,7 +72,8 @@ fn tree(project: &Project, packages: &[&str], target: &str) -> Result<BTreeSet<S
 /// Parses a line of `cargo tree`: `serde v1.0.228 (*)` is `serde 1.0.228`.
 fn name_and_version(line: &str) -> Option<String> {
     let mut words = line.split_whitespace();
-    let (name, version) = (words.next()?, words.next()?);
+    let name = words.next()?;
+    let version = words.next()?;
     Some(format!("{name} {}", version.strip_prefix('v')?))
 }
 

@@ -128,8 +128,10 @@ fn list(folder: &Path, prefix: &str, entries: &mut Vec<Entry>) -> Result<()> {
     for entry in fs::read_dir(folder)? {
         let entry = entry?;
         let metadata = entry.metadata()?;
-        let name = entry.file_name().into_string();
-        let name = name.map_err(|name| anyhow::anyhow!("{} is not UTF-8", name.display()))?;
+        let name = entry
+            .file_name()
+            .into_string()
+            .map_err(|name| anyhow::anyhow!("{} is not UTF-8", name.display()))?;
         if metadata.is_dir() {
             let path = format!("{prefix}{name}/");
             list(&entry.path(), &path, entries)?;
@@ -189,7 +191,8 @@ mod tests {
 
     #[test]
     fn archives_are_reproducible() {
-        let (one, other) = (tree("one"), tree("other"));
+        let one = tree("one");
+        let other = tree("other");
         one.add("b/text", "a letter").unwrap();
         one.add_program("a", "run").unwrap();
         other.add_program("a", "run").unwrap();

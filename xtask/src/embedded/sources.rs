@@ -28,8 +28,9 @@ impl Part {
         let entries = folder
             .read_dir()
             .with_context(|| format!("read {}", folder.display()))?;
-        let names = entries.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()));
-        let names: Vec<String> = names.collect::<Result<_>>()?;
+        let names: Vec<String> = entries
+            .map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()))
+            .collect::<Result<_>>()?;
         Ok(names
             .into_iter()
             .filter(|name| !EXCLUDED_DIRS.contains(&name.as_str()))
@@ -116,10 +117,9 @@ fn add(hasher: &mut blake3::Hasher, root: &Path, path: &Path) -> Result<()> {
         if EXCLUDED_DIRS.contains(&name.as_ref()) || name.ends_with("_tests") {
             return Ok(());
         }
-        let entries = path
+        let mut entries = path
             .read_dir()
-            .with_context(|| format!("read {}", path.display()))?;
-        let mut entries = entries
+            .with_context(|| format!("read {}", path.display()))?
             .map(|entry| Ok(entry?.path()))
             .collect::<Result<Vec<_>>>()?;
         entries.sort();
@@ -176,7 +176,8 @@ impl<'a> Lockfile<'a> {
     /// Returns the packages with this `name`, or `name version` if the lock file needs both.
     fn named(&self, dependency: &str) -> impl Iterator<Item = &Id> {
         let mut words = dependency.split(' ');
-        let (name, version) = (words.next().unwrap_or_default(), words.next());
+        let name = words.next().unwrap_or_default();
+        let version = words.next();
         self.packages
             .keys()
             .filter(move |(n, v)| n == name && version.is_none_or(|version| v == version))

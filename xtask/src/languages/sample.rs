@@ -241,8 +241,14 @@ fn environment(wasm_std: &WasmStd, project: &Project) -> Vec<(String, String)> {
 /// Returns the three commands of a project's README.
 fn readme_commands(directory: &Path) -> Result<Vec<String>> {
     let readme = fs::read_to_string(directory.join("README.md")).context("read the README of the project")?;
-    let commands = readme.split("```").nth(1).unwrap_or_default().lines().skip(1);
-    let commands: Vec<_> = commands.map(str::to_owned).collect();
+    let commands: Vec<_> = readme
+        .split("```")
+        .nth(1)
+        .unwrap_or_default()
+        .lines()
+        .skip(1)
+        .map(str::to_owned)
+        .collect();
     ensure!(
         commands.len() == 3,
         "the README must have three commands: {commands:?}"

@@ -128,7 +128,8 @@ impl Binary {
                 .map_while(Result::ok)
                 .try_for_each(|line| sender.send(line))
         });
-        let (mut output, mut last_end) = (Vec::new(), Instant::now());
+        let mut output = Vec::new();
+        let mut last_end = Instant::now();
         let mut has_passed = false;
         while let Ok(line) = lines.recv_timeout(timeout.saturating_sub(last_end.elapsed())) {
             let line = String::from_utf8_lossy(&line).into_owned();

@@ -23,7 +23,8 @@ impl Summary {
     /// Prints the summary. Fails if a test has failed, or if none has passed.
     pub fn report(&self, elapsed: &str) -> Result<()> {
         println!("\nSummary");
-        let (mut passed, mut failed) = (0, 0);
+        let mut passed = 0;
+        let mut failed = 0;
         for outcome in &self.outcomes {
             let result = outcome.output.iter().rfind(|line| line.starts_with(RESULT));
             let result = result.map_or("no result: timeout or crash", String::as_str);

@@ -130,7 +130,9 @@ mod tests {
 
     /// Decodes a chunked body that arrives in parts of `part` bytes. Returns the body and the number of bytes after it.
     fn decode(text: &[u8], part: usize) -> Result<Option<(Vec<u8>, usize)>, Malformed> {
-        let (mut body, mut out, mut input) = (Body::chunked(), Vec::new(), Vec::new());
+        let mut body = Body::chunked();
+        let mut out = Vec::new();
+        let mut input = Vec::new();
         let mut left = text.len();
         for bytes in text.chunks(part) {
             input.extend_from_slice(bytes);

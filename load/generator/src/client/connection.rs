@@ -115,7 +115,8 @@ impl Connection {
         if body.len() <= COPIED_BYTES_MAX {
             output.extend_from_slice(std::mem::take(&mut body));
         }
-        let (mut rest, mut sent) = (Buf::chain(output.as_slice(), body), Sent::Nothing);
+        let mut rest = Buf::chain(output.as_slice(), body);
+        let mut sent = Sent::Nothing;
         let writing = poll_fn(|cx| {
             loop {
                 let stream = Pin::new(&mut self.stream);

@@ -38,7 +38,8 @@ impl GrpcConnection {
             out.extend_from_slice(request.body());
             Ok::<_, Infallible>(())
         });
-        let (path, metadata) = (request.uri().path(), request.headers());
+        let path = request.uri().path();
+        let metadata = request.headers();
         body.clear();
         let (code, headers) = match self.0.unary(path, metadata, message, deadline).await {
             Ok(response) => {

@@ -78,8 +78,10 @@ impl Head {
         let Status::Complete(bytes) = status else {
             return incomplete(input);
         };
-        let status = parsed.code.and_then(|code| StatusCode::from_u16(code).ok());
-        let status = status.ok_or(Malformed)?;
+        let status = parsed
+            .code
+            .and_then(|code| StatusCode::from_u16(code).ok())
+            .ok_or(Malformed)?;
         let headers = header_map(&input[..bytes], parsed.headers)?;
         let body = body(method, status, &headers)?;
         let keeps_alive = match parsed.version {

@@ -20,12 +20,15 @@ const REFLECTION_TIMEOUT: Duration = Duration::from_secs(10);
 impl Workload {
     /// Binds the gRPC steps that no `.proto` file describes. Fails with the problems of all of them.
     pub async fn bind_by_reflection(scenario: &Scenario, target: &Target) -> anyhow::Result<()> {
-        let (url, mut problems, mut connection) = (target.url(), Vec::new(), None);
+        let url = target.url();
+        let mut problems = Vec::new();
+        let mut connection = None;
         let steps = scenario.setup.iter().chain(scenario.steps());
         let calls: Vec<_> = steps.filter_map(|step| step.grpc.as_deref()).collect();
         for call in calls.into_iter().filter(|call| call.method.get().is_none()) {
             let channel = &connection.get_or_insert(GrpcConnection::new(target)?).0;
-            let (service, deadline) = (call.name.0.split('/').next(), Instant::now() + REFLECTION_TIMEOUT);
+            let service = call.name.0.split('/').next();
+            let deadline = Instant::now() + REFLECTION_TIMEOUT;
             let pool = reflection_client::descriptors(channel, service, deadline).await;
             problems.extend(call.bind(&pool.map_err(|failure| match failure.stage {
                 Stage::Answered => anyhow!(

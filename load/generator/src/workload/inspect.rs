@@ -127,7 +127,9 @@ impl<'b> Visitor<'b> for Child<'_> {
     }
 
     fn visit_seq<A: SeqAccess<'b>>(self, mut items: A) -> Result<Self::Value, A::Error> {
-        let (wanted, mut index, mut found) = (self.0.parse::<usize>().ok(), 0, None);
+        let wanted = self.0.parse::<usize>().ok();
+        let mut index = 0;
+        let mut found = None;
         while let Some(item) = items.next_element()? {
             if wanted == Some(index) {
                 found = Some(item);

@@ -36,8 +36,11 @@ impl Workload {
         if self.scenario.setup.is_empty() {
             return Ok(());
         }
-        let (mut numbers, mut running, mut done) = (users.count()..count, JoinSet::new(), BTreeMap::new());
-        let (mut stop, mut next_message) = (stop.clone(), Instant::now());
+        let mut numbers = users.count()..count;
+        let mut running = JoinSet::new();
+        let mut done = BTreeMap::new();
+        let mut stop = stop.clone();
+        let mut next_message = Instant::now();
         while users.count() < count {
             if Instant::now() >= next_message {
                 sink(&Event::Phase(format!(
@@ -111,7 +114,8 @@ impl Workload {
             }
             let mut opening = JoinSet::new();
             for _ in 0..group.len() {
-                let (work, limit) = (self.clone(), self.scenario.timeout);
+                let work = self.clone();
+                let limit = self.scenario.timeout;
                 opening.spawn(async move { tokio::time::timeout(limit, work.open()).await.ok()?.ok() });
             }
             let opened = opening.join_all().await;

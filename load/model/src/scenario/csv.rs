@@ -119,7 +119,8 @@ impl<'t> Rows<'t> {
     /// Returns the next row that is not empty, with its line.
     fn next(&mut self) -> Result<Option<(usize, Vec<String>)>, Problem> {
         while !self.rest.is_empty() {
-            let (line, mut fields) = (self.line, vec![self.field()?]);
+            let line = self.line;
+            let mut fields = vec![self.field()?];
             while let Some(rest) = self.rest.strip_prefix(self.separator) {
                 self.rest = rest;
                 fields.push(self.field()?);

@@ -103,8 +103,9 @@ fn adapt(message: &MessageDescriptor, json: &mut Json, check: &dyn Fn(&Json) -> 
     let fits = |json: &Json| DynamicMessage::deserialize(message.clone(), json).is_ok();
     let fields = json.as_object_mut().filter(|_| !has_own_mapping(message));
     for (name, value) in fields.into_iter().flatten() {
-        let field = message.get_field_by_name(name);
-        let field = field.map_or_else(|| find_field(message, name), Ok)?;
+        let field = message
+            .get_field_by_name(name)
+            .map_or_else(|| find_field(message, name), Ok)?;
         let items: Vec<&mut Json> = match &mut *value {
             Json::Array(items) if field.is_list() => items.iter_mut().collect(),
             Json::Object(entries) if field.is_map() => entries.values_mut().collect(),

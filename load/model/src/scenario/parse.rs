@@ -146,8 +146,10 @@ impl Reader<'_> {
     fn operations(&mut self, item: &Item<'_, '_>) -> Vec<Operation> {
         let mut operations: Vec<Operation> = Vec::new();
         for table in tables(item, "`[[operations]]`", ENTRIES_MAX) {
-            let name = table.required("name").and_then(|item| item.read(non_empty));
-            let name = name.unwrap_or_default();
+            let name = table
+                .required("name")
+                .and_then(|item| item.read(non_empty))
+                .unwrap_or_default();
             if operations.iter().any(|earlier| earlier.name == name) {
                 table.report(format!("two operations are named `{name}`; rename one"));
             }
@@ -161,8 +163,8 @@ impl Reader<'_> {
         table.check_keys(&["name", "weight", "steps"], "");
         let weight = table
             .item("weight")
-            .and_then(|item| item.read(integer(1..=1_000_000)));
-        let weight = weight.unwrap_or(1);
+            .and_then(|item| item.read(integer(1..=1_000_000)))
+            .unwrap_or(1);
         let Some(steps) = table.item("steps") else {
             table.report(format!("has no `steps`; give at least one, e.g. {STEPS_EXAMPLE}"));
             return None;

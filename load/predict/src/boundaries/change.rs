@@ -49,8 +49,8 @@ impl CallCosts {
             None if measured.len() < CALLS_MIN => Vec::new(),
             None => measured,
         };
-        let repeats = REPLAYS_MIN.div_ceil(recording.requests.len().max(1));
-        let repeats = repeats
+        let repeats = REPLAYS_MIN
+            .div_ceil(recording.requests.len().max(1))
             .min(REPEATED_STEPS_MAX / recording.steps.len().max(1))
             .max(1);
         Self {
@@ -121,19 +121,18 @@ impl Change {
             .boundaries
             .iter()
             .filter(|boundary| boundary.ends.kind == PricedEdgeKind::Service);
-        let services = recording
+        let services: BTreeMap<&str, Name> = recording
             .services
             .iter()
             .copied()
-            .chain(callees.map(|boundary| boundary.ends.callee));
-        let services: BTreeMap<&str, Name> =
-            services.map(|name| (recording.names.text(name), name)).collect();
+            .chain(callees.map(|boundary| boundary.ends.callee))
+            .map(|name| (recording.names.text(name), name))
+            .collect();
         let mut groups: HashMap<Name, usize> = HashMap::new();
         for (group, names) in request.merge.iter().enumerate() {
             for name in names {
                 let service = services.get(name.as_str()).ok_or_else(|| {
-                    let near = suggest(name, services.keys().copied());
-                    let near = near
+                    let near = suggest(name, services.keys().copied())
                         .map(|near| format!(" (did you mean `{near}`?)"))
                         .unwrap_or_default();
                     Refused(format!(
@@ -243,7 +242,8 @@ impl Change {
         requests: &[&Request],
     ) -> Durations {
         let repeats = if self.sides.is_empty() { 1 } else { costs.repeats };
-        let (mut durations, mut extra) = (Durations::default(), Vec::new());
+        let mut durations = Durations::default();
+        let mut extra = Vec::new();
         for request in requests {
             let crossings = &recording.crossings[request.crossings.clone()];
             let steps = &recording.steps[request.steps.clone()];

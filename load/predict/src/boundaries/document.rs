@@ -92,16 +92,16 @@ fn change(ns: Option<i128>) -> Cell {
 fn summary(prediction: &Prediction) -> Vec<String> {
     // Rounded down, so that 100 % means all.
     let usable = (prediction.usable_spans * 1_000 / prediction.spans.max(1)) as f64 / 1e3;
-    let (spans, traces) = (
-        plural(prediction.spans, "span", "spans"),
-        plural(prediction.traces, "trace", "traces"),
-    );
+    let spans = plural(prediction.spans, "span", "spans");
+    let traces = plural(prediction.traces, "trace", "traces");
     let median = prediction
         .total
         .current_ns
         .map(|now| format!("The median request takes {} now.", precise(now.p50)));
-    let lacks = Some(lacks(prediction)).filter(|lacks| !lacks.is_empty());
-    let lacks = lacks.map(|lacks| format!(" ({lacks})")).unwrap_or_default();
+    let lacks = Some(lacks(prediction))
+        .filter(|lacks| !lacks.is_empty())
+        .map(|lacks| format!(" ({lacks})"))
+        .unwrap_or_default();
     let usable = format!("Usable: {} of {spans} in {traces}{lacks}.", percent(usable));
     median.into_iter().chain([usable]).collect()
 }
@@ -128,7 +128,8 @@ fn section(
     columns: &[&str],
     rows: impl ExactSizeIterator<Item = Vec<Cell>>,
 ) -> Option<Section> {
-    let (mut table, all) = (Table::new(columns), rows.len());
+    let mut table = Table::new(columns);
+    let all = rows.len();
     rows.take(ROWS_MAX).for_each(|row| table.row(row));
     let more =
         (all > ROWS_MAX).then(|| format!("The first {ROWS_MAX} of {}; `--json` has all.", count(all as u64)));
@@ -156,10 +157,8 @@ fn requests(prediction: &Prediction) -> Option<Section> {
         let quantiles: [fn(LatencyQuantiles) -> Option<u64>; 2] =
             [|latency| Some(latency.p50), |latency| latency.p99];
         for quantile in quantiles {
-            let (now, then) = (
-                row.current_ns.and_then(quantile),
-                row.predicted_ns.and_then(quantile),
-            );
+            let now = row.current_ns.and_then(quantile);
+            let then = row.predicted_ns.and_then(quantile);
             cells.push(known(now, precise));
             if is_change {
                 let difference = now

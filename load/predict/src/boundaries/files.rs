@@ -46,7 +46,8 @@ pub fn predict_files(
         skipped: found.errors.iter().map(ToString::to_string).collect(),
         reported: Instant::now(),
     });
-    let (converter, next) = (SpanConverter::new(Clock::system()), AtomicUsize::new(0));
+    let converter = SpanConverter::new(Clock::system());
+    let next = AtomicUsize::new(0);
     let work = || {
         while let Some(path) = found.files.get(next.fetch_add(1, Ordering::Relaxed)) {
             let mut used = 0;
@@ -74,8 +75,7 @@ pub fn predict_files(
     let mut read = read.into_inner();
     read.skipped.sort_unstable();
     if read.count == 0 {
-        let reason = read.skipped.first().or(read.rejection.as_ref());
-        let reason = reason.map_or(
+        let reason = read.skipped.first().or(read.rejection.as_ref()).map_or(
             "pass files of OTLP, Jaeger or Zipkin as JSON, or their folders",
             String::as_str,
         );

@@ -112,7 +112,8 @@ impl Findings {
 pub(super) fn cycles(recording: &Recording) -> Vec<Vec<String>> {
     let mut cycles = Vec::new();
     for kind in [PricedEdgeKind::Service, PricedEdgeKind::Module] {
-        let (mut callees, mut callers) = (Graph::new(), Graph::new());
+        let mut callees = Graph::new();
+        let mut callers = Graph::new();
         for ends in recording.edges.keys().filter(|ends| ends.kind == kind) {
             callees.entry(ends.caller).or_default().push(ends.callee);
             callers.entry(ends.callee).or_default().push(ends.caller);
@@ -126,8 +127,10 @@ pub(super) fn cycles(recording: &Recording) -> Vec<Vec<String>> {
         );
         seen.clear();
         for start in finished.into_iter().rev() {
-            let group = finish_order(&callers, start, &mut seen).into_iter();
-            let group: BTreeSet<String> = group.map(|name| recording.names.text(name).to_owned()).collect();
+            let group: BTreeSet<String> = finish_order(&callers, start, &mut seen)
+                .into_iter()
+                .map(|name| recording.names.text(name).to_owned())
+                .collect();
             cycles.extend((group.len() > 1).then(|| Vec::from_iter(group)));
         }
     }
@@ -139,7 +142,8 @@ type Graph = HashMap<Name, Vec<Name>>;
 
 /// Returns the unseen nodes that a node reaches, each after those that were first reached through it.
 fn finish_order(graph: &Graph, start: Name, seen: &mut HashSet<Name>) -> Vec<Name> {
-    let (mut finished, mut stack) = (Vec::new(), vec![(start, false)]);
+    let mut finished = Vec::new();
+    let mut stack = vec![(start, false)];
     while let Some((node, is_done)) = stack.pop() {
         if is_done {
             finished.push(node);

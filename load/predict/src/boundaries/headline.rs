@@ -44,14 +44,16 @@ pub(in super::super) fn of_ranking(prediction: &Prediction) -> Option<String> {
     };
     let merge = prediction.merges.first().and_then(|merge| {
         let gain = precise(merge.mean_change_ns?.min(0).unsigned_abs());
-        let (names, among) = (names(&merge.names), among(&prediction.merges));
+        let names = names(&merge.names);
+        let among = among(&prediction.merges);
         Some(format!(
             "Merging {names} saves most{among}: at most {gain} of an average request."
         ))
     });
     let split = prediction.splits.first().and_then(|split| {
         let cost = precise(split.mean_change_ns?.max(0).unsigned_abs());
-        let (names, among) = (names(&split.names), among(&prediction.splits));
+        let names = names(&split.names);
+        let among = among(&prediction.splits);
         Some(format!(
             "Splitting off {names} is cheapest{among}: it adds {cost} to an average request."
         ))
@@ -84,8 +86,11 @@ fn of_change(prediction: &Prediction) -> Option<String> {
     let (subject, (now, then)) = if prediction.operations.iter().all(|row| row.affected) {
         ("a request", medians(&prediction.total)?)
     } else {
-        let affected = prediction.operations.iter().filter(|row| row.affected);
-        let affected = affected.filter_map(|row| Some((row.name.as_str(), medians(row)?)));
+        let affected = prediction
+            .operations
+            .iter()
+            .filter(|row| row.affected)
+            .filter_map(|row| Some((row.name.as_str(), medians(row)?)));
         affected.max_by_key(|(_, (now, then))| now.abs_diff(*then))?
     };
     let (bound, limit) = match (request.merge.is_empty(), request.split.is_empty()) {
@@ -152,7 +157,8 @@ pub(super) fn lacks(prediction: &Prediction) -> String {
 }
 
 fn notes(prediction: &Prediction, recording: &Recording) -> Vec<String> {
-    let (request, total) = (&prediction.request, &prediction.total);
+    let request = &prediction.request;
+    let total = &prediction.total;
     let has_number = prediction.no_number.is_none();
     let merges = !request.merge.is_empty() || !prediction.merges.is_empty();
     let splits = !request.split.is_empty() || !prediction.splits.is_empty();

@@ -127,8 +127,8 @@ pub(super) fn tables(span: &Span) -> Vec<TableUse> {
 
 fn tables_in(statement: &str) -> Vec<TableUse> {
     // Every second part is a quoted text.
-    let code = Vec::from_iter(statement.split('\'').step_by(2)).join(" ");
-    let code = code
+    let code = Vec::from_iter(statement.split('\'').step_by(2))
+        .join(" ")
         .replace(['"', '`', '[', ']'], "")
         .replace('(', " ( ")
         .to_lowercase();

@@ -87,7 +87,8 @@ impl By {
     /// Returns true if a name of the user selects a value.
     fn selects(&self, name: &str, value: &str) -> bool {
         let is_segments = |(at, _): (usize, &str)| {
-            let (before, after) = (&value[..at], &value[at + name.len()..]);
+            let before = &value[..at];
+            let after = &value[at + name.len()..];
             (before.is_empty() || before.ends_with(SEPARATORS))
                 && (after.is_empty() || after.starts_with(SEPARATORS))
         };
@@ -210,7 +211,8 @@ impl Modules {
                 values.iter().map(|value| &modules[*value]).collect(),
             )
         });
-        let (by, services) = (by.clone(), Vec::from_iter(services));
+        let by = by.clone();
+        let services = Vec::from_iter(services);
         Ok(Self {
             by: Some(by),
             attributes,
@@ -285,7 +287,9 @@ impl Modules {
     /// Returns true for a path that is the only one of its services, so that it divides none of them.
     pub(super) fn is_whole_service(&self, module: &str) -> bool {
         let is_alone = |own: &ServiceModule| {
-            (self.reported.iter()).all(|other| other.service != own.service || other.name == module)
+            self.reported
+                .iter()
+                .all(|other| other.service != own.service || other.name == module)
         };
         let mut own = self.reported.iter().filter(|own| own.name == module).peekable();
         self.by.as_ref().is_some_and(By::is_path) && own.peek().is_some() && own.all(is_alone)
@@ -413,8 +417,8 @@ fn unknown_module(name: &str, attributes: &[ModuleAttribute], candidates: &[(Val
     let known = candidates
         .iter()
         .flat_map(|(values, _)| values.values().flatten());
-    let near = suggest(name, known.copied()).filter(|near| *near != name);
-    let near = near
+    let near = suggest(name, known.copied())
+        .filter(|near| *near != name)
         .map(|near| format!(" (did you mean `{near}`?)"))
         .unwrap_or_default();
     Refused(format!(

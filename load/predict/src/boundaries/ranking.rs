@@ -21,7 +21,8 @@ pub(super) fn rank(
     modules: &Modules,
     costs: &CallCosts,
 ) -> (Vec<RankedBoundary>, Vec<RankedBoundary>) {
-    let (merges, splits) = (merges(recording), splits(recording, modules));
+    let merges = merges(recording);
+    let splits = splits(recording, modules);
     let steps = recording.steps.len() * (merges.len() + splits.len() * costs.repeats);
     let requests = Vec::from_iter(
         recording

@@ -248,7 +248,8 @@ impl Recording {
         let is_complete = tops().all(|top| spans[top].parent_id == spans[main].parent_id);
         let mut steps = Steps::new(spans, trace);
         for tree in &trees {
-            let (top, root) = (tree[0], &spans[tree[0]]);
+            let top = tree[0];
+            let root = &spans[tree[0]];
             if root.parent_id != spans[main].parent_id {
                 self.add_gap(TraceGapKind::MissingParents, tree.len() as u64);
                 continue;
@@ -269,7 +270,8 @@ impl Recording {
             if !is_request {
                 continue;
             }
-            let (first_step, first_crossing) = (self.steps.len(), self.crossings.len());
+            let first_step = self.steps.len();
+            let first_crossing = self.crossings.len();
             for (step, index) in (0..).zip(steps.append(top, &mut self.steps)) {
                 let crossings = marks[index].crossings.into_iter().flatten();
                 self.crossings

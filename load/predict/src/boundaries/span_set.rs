@@ -165,9 +165,10 @@ impl SpanSet {
 
     /// Returns service, key and values of the further attributes that divide a service into a few parts.
     pub(super) fn offered(&self) -> impl Iterator<Item = (Name, &str, &BTreeSet<Name>)> {
-        let all = self.offered.iter();
-        let all =
-            all.flat_map(|(service, keys)| keys.iter().map(|(key, values)| (*service, key.as_str(), values)));
+        let all = self
+            .offered
+            .iter()
+            .flat_map(|(service, keys)| keys.iter().map(|(key, values)| (*service, key.as_str(), values)));
         all.filter(|(.., values)| (2..=OFFERED_MAX).contains(&values.len()))
     }
 }

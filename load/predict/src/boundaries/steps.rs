@@ -62,7 +62,8 @@ impl<'t> Steps<'t> {
             duration: spans[index].duration_ns.min(TIME_NS_MAX),
             children: 0..0,
         };
-        let (first, mut indexes) = (steps.len(), vec![root]);
+        let first = steps.len();
+        let mut indexes = vec![root];
         steps.push(step(0, root));
         let mut position = 0;
         while let Some(&index) = indexes.get(position) {
@@ -112,7 +113,8 @@ fn waiting_span(
     parents: &[Option<usize>],
     index: usize,
 ) -> Option<(usize, Option<u64>)> {
-    let (span, mut parent) = (&spans[index], parents[index]?);
+    let span = &spans[index];
+    let mut parent = parents[index]?;
     if span.kind == SpanKind::Consumer {
         return None;
     }

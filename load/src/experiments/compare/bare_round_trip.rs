@@ -16,8 +16,9 @@ pub(super) async fn add_to(report: &mut Report) {
     let calls = report
         .placements
         .iter()
-        .filter_map(|placement| placement.calls.as_ref());
-    let calls = calls.map(TracedCalls::remote_per_request).fold(0.0, f64::max);
+        .filter_map(|placement| placement.calls.as_ref())
+        .map(TracedCalls::remote_per_request)
+        .fold(0.0, f64::max);
     if calls <= 0.0 || !report.machine.same_host || report.other_machines() > 0 {
         return;
     }

@@ -20,7 +20,8 @@ pub(super) fn caveats(report: &Report) -> Vec<String> {
         for side in &level.placements {
             let share = side.shed as f64 / side.requests.max(1) as f64;
             if share > SHED_SHARE_MAX {
-                let (name, percent) = (&side.name, format::percent(share));
+                let name = &side.name;
+                let percent = format::percent(share);
                 caveats.push(format!(
                     "no verdict at {rate} requests/s: {name} shed {percent} of the requests"
                 ));

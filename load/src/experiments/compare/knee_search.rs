@@ -58,7 +58,8 @@ impl Run<'_> {
         warmup: Duration,
         slo: &Slo,
     ) -> anyhow::Result<bool> {
-        let (options, timing) = (&self.compare.options, self.compare.timing);
+        let options = &self.compare.options;
+        let timing = self.compare.timing;
         let name = &self.compare.sides[side].name;
         let label = format!("{name}, {slo} at {}/s", crate::format::significant(rate_per_s));
         let mut totals = PlacementTotals::new(name, options.scenario.operations.len());
@@ -83,8 +84,10 @@ impl Run<'_> {
         let solve = |side: usize| {
             let held = self.held[side];
             let lowest = held * knee::SHARES[0] * 0.95;
-            let loads = self.loads.iter().zip(&self.totals);
-            let loads: Vec<(f64, &PlacementTotals)> = loads
+            let loads: Vec<(f64, &PlacementTotals)> = self
+                .loads
+                .iter()
+                .zip(&self.totals)
                 .filter(|(load, _)| load.rate_per_s >= lowest && levels::is_measured(load, held))
                 .map(|(load, totals)| (load.rate_per_s, &totals[side]))
                 .collect();

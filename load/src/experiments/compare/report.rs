@@ -41,13 +41,15 @@ impl Run<'_> {
             looks: layout.looks,
             ..Test::new(questions * (self.compare.sides.len() - 1))
         };
-        let (loads, asked) = (self.shared_loads(), self.asked_operations().len());
+        let loads = self.shared_loads();
+        let asked = self.asked_operations().len();
         // The operations are the answer, so the other metrics take no evidence from them.
         let of_metrics = test(loads.len() * Comparison::METRICS + asked);
         let levels = loads.iter().zip(&self.totals);
         let mut levels = Vec::from_iter(levels.map(|(load, totals)| Level::new(*load, totals, of_metrics)));
         let detailed = self.detailed_load();
-        let (totals, level) = (&self.totals[detailed], &mut levels[detailed]);
+        let totals = &self.totals[detailed];
+        let level = &mut levels[detailed];
         // The answer of a focus is also given if the run is spoiled, with a warning.
         if !level.limited || self.compare.focus.is_some() {
             for (comparison, other) in level.comparisons.iter_mut().zip(&totals[1..]) {

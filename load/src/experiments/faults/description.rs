@@ -116,7 +116,8 @@ fn details(report: &FaultReport) -> String {
 /// Summarizes the effects of a kind of fault on one side.
 fn sentence(kind: FaultKind, side: Side, impacts: &[&Impact]) -> Option<String> {
     let percent = broken_percent(impacts)?;
-    let (placement, subject) = (format::capitalized(&name(side)), subject(kind));
+    let placement = format::capitalized(&name(side));
+    let subject = subject(kind);
     if impacts.iter().all(|impact| impact.failed == 0) {
         return Some(format!("{placement}, {subject} breaks nothing."));
     }

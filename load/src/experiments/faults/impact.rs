@@ -136,10 +136,8 @@ impl Impact {
             [handler] => handler.as_str(),
             _ => "all handlers",
         };
-        let (placement, fault) = (
-            side_name(self.placement.as_str(), self.policies),
-            self.fault.as_str(),
-        );
+        let placement = side_name(self.placement.as_str(), self.policies);
+        let fault = self.fault.as_str();
         format!(
             "{placement}, {handler} {fault}: {} failed{}",
             self.effect(),
@@ -171,7 +169,8 @@ mod tests {
     fn impact(fails: impl Fn(u64, usize) -> bool) -> Impact {
         let start = Instant::now();
         let attempts = (0..30).map(|index| {
-            let (ms, operation) = (index * 100, (index % 2) as usize);
+            let ms = index * 100;
+            let operation = (index % 2) as usize;
             let began = start + Duration::from_millis(ms);
             Attempt {
                 operation,

@@ -125,8 +125,10 @@ impl Run<'_> {
     /// Kills the process of a handler. Returns its node and incarnation.
     async fn kill(&mut self, handler: &HandlerName) -> anyhow::Result<(NodeName, u64)> {
         let nodes = self.api.nodes().await.context("list the nodes")?;
-        let node = nodes.into_iter().find(|node| node.handlers.contains(handler));
-        let node = node.with_context(|| format!("find the process of `{handler}`"))?;
+        let node = nodes
+            .into_iter()
+            .find(|node| node.handlers.contains(handler))
+            .with_context(|| format!("find the process of `{handler}`"))?;
         self.api.kill(&node.name).await?;
         Ok((node.name, node.incarnation))
     }

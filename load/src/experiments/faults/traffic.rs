@@ -97,7 +97,9 @@ impl Traffic {
 /// Performs the operations in turn. Never returns. Timeouts limit the number of visitors.
 async fn send(work: Arc<Workload>, seed: u64, operations_per_s: f64, log: Log) {
     let mut ticks = tokio::time::interval(Duration::from_secs_f64(1.0 / operations_per_s));
-    let (mut running, mut idle, mut visitors) = (JoinSet::new(), Vec::new(), 0);
+    let mut running = JoinSet::new();
+    let mut idle = Vec::new();
+    let mut visitors = 0;
     let operations = work.scenario.operations.len() as u64;
     for index in 0.. {
         let due = ticks.tick().await.into_std();
@@ -123,7 +125,8 @@ async fn send(work: Arc<Workload>, seed: u64, operations_per_s: f64, log: Log) {
             });
             log.len() - 1
         };
-        let (work, log) = (Arc::clone(&work), Arc::clone(&log));
+        let work = Arc::clone(&work);
+        let log = Arc::clone(&log);
         running.spawn(async move {
             let mut samples = Vec::new();
             work.perform(&mut session, &arrival, due, &mut samples).await;
@@ -173,7 +176,8 @@ mod tests {
 
     #[test]
     fn quiet_time_begins_after_the_last_failure() {
-        let (start, quiet) = (Instant::now(), Duration::from_secs(1));
+        let start = Instant::now();
+        let quiet = Duration::from_secs(1);
         let mut observed = Observation {
             attempts: Vec::new(),
             complete_until: start + quiet,

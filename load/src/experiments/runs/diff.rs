@@ -70,9 +70,11 @@ impl Metric {
     /// Returns the latency in consecutive parts of a stored run that has only its timeline. Neighbouring slices resemble
     /// each other, so many short parts would show less variation than there is.
     fn over_time(self, timeline: &[TimeSlice]) -> Vec<f64> {
-        let slices = timeline.iter();
-        let slices = slices.filter_map(|slice| if self == Self::P50 { slice.p50_ns } else { slice.p99_ns });
-        let slices: Vec<f64> = slices.map(|ns| ns as f64).collect();
+        let slices: Vec<f64> = timeline
+            .iter()
+            .filter_map(|slice| if self == Self::P50 { slice.p50_ns } else { slice.p99_ns })
+            .map(|ns| ns as f64)
+            .collect();
         slices
             .chunks((slices.len() / PARTS as usize).max(1))
             .map(mean)
@@ -166,8 +168,9 @@ fn pairs<'r>(
         several => several.iter().find(|placement| placement.name == name),
     };
     let pair = |placement: &'r PlacementResult| {
-        let earlier = baseline.runs.iter();
-        let earlier: Vec<_> = earlier
+        let earlier: Vec<_> = baseline
+            .runs
+            .iter()
             .filter_map(|earlier| find(earlier, &placement.name))
             .collect();
         (!earlier.is_empty()).then_some((placement, earlier))
@@ -193,7 +196,8 @@ impl MetricDiff {
     /// Returns `None` without earlier runs.
     fn of_series(metric: Metric, run: &Series, earlier: &[Series], test: Test) -> Option<Self> {
         let values = Vec::from_iter(earlier.iter().map(|earlier| earlier.value));
-        let (newest, value) = (earlier.first()?, mean(&values));
+        let newest = earlier.first()?;
+        let value = mean(&values);
         // The newest run shows the variation within a run. If it was stored with too few parts, this run must do.
         let pattern = if newest.parts.len() < OBSERVATIONS_MIN { run } else { newest };
         let parts = pattern
@@ -260,7 +264,8 @@ impl From<Verdict> for Change {
 
 /// Returns the edges with another number of calls, and the number of operations that both runs have.
 fn calls(earlier: &[OperationCalls], run: &[OperationCalls]) -> (Vec<CallsDiff>, usize) {
-    let (mut changed, mut compared) = (Vec::new(), 0);
+    let mut changed = Vec::new();
+    let mut compared = 0;
     for now in run {
         let Some(before) = earlier.iter().find(|before| before.operation == now.operation) else {
             continue;

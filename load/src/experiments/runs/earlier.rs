@@ -17,8 +17,11 @@ pub fn add_differences(store: &Store, report: &mut Report) {
     let similar = runs
         .iter()
         .filter(|run| run.scenario == report.scenario && run.placements.len() > 1);
-    let stored = similar.take(RUNS_MAX).filter_map(|run| store.read(run.id).ok());
-    let stored: Vec<Report> = stored.filter(|earlier| is_repetition(earlier, report)).collect();
+    let stored: Vec<Report> = similar
+        .take(RUNS_MAX)
+        .filter_map(|run| store.read(run.id).ok())
+        .filter(|earlier| is_repetition(earlier, report))
+        .collect();
     for (index, comparison) in report.comparisons.iter_mut().enumerate() {
         for operation in &mut comparison.operations {
             let found = |earlier: &Report| {

@@ -50,7 +50,8 @@ pub fn render(report: &Report) -> String {
          skipped=\"{skipped}\">\n"
     );
     for case in &cases {
-        let (class, name) = (escape(&case.class), escape(&case.name));
+        let class = escape(&case.class);
+        let name = escape(&case.name);
         let _ = write!(out, "    <testcase classname=\"{class}\" name=\"{name}\"");
         match &case.outcome {
             CaseOutcome::Passed => out.push_str("/>\n"),
@@ -91,8 +92,9 @@ fn cases(report: &Report) -> Vec<TestCase> {
             let threshold = checked.threshold.parse::<Threshold>();
             checked.placement == placement.name && checked.held && threshold.is_ok_and(|of| of.is_of_errors())
         });
-        let reason = warnings::errors(placement).filter(|_| is_dead || !is_allowed);
-        let reason = reason.or_else(|| is_dead.then(|| "no request was completed".to_owned()));
+        let reason = warnings::errors(placement)
+            .filter(|_| is_dead || !is_allowed)
+            .or_else(|| is_dead.then(|| "no request was completed".to_owned()));
         TestCase::new(&placement.name, "requests succeed", reason)
     }));
     if let Some(reason) = report
@@ -140,8 +142,10 @@ fn baseline_cases(diff: &RunDiff) -> Vec<TestCase> {
         }));
     }
     if diff.compared_operations > 0 {
-        let more = diff.calls.iter().filter(|edge| edge.is_regression());
-        let more: Vec<String> = more
+        let more: Vec<String> = diff
+            .calls
+            .iter()
+            .filter(|edge| edge.is_regression())
             .map(|edge| format!("{}: {}", edge.operation, edge.sentence()))
             .collect();
         let name = format!("no more calls per operation than {}", diff.baseline);

@@ -247,8 +247,9 @@ impl Store {
         let counted: u32 = text.trim().parse().unwrap_or(0);
         let existing = self.ids().ok().and_then(|ids| ids.first().copied());
         let highest = counted.max(existing.unwrap_or(0));
-        let next = highest.checked_add(1);
-        let next = next.ok_or_else(|| io::Error::other(format!("no number above {highest} is free")))?;
+        let next = highest
+            .checked_add(1)
+            .ok_or_else(|| io::Error::other(format!("no number above {highest} is free")))?;
         counter.set_len(0)?;
         counter.rewind()?;
         writeln!(counter, "{next}")?;

@@ -42,8 +42,11 @@ impl DedicatedCores {
             .filter(|demand| demand.seconds > 0.0)
             .min_by(|a, b| limit(a).total_cmp(&limit(b)))?;
         let throughput = limit(busiest);
-        let home = demands.iter().filter(|demand| demand.name == HOME);
-        let home: f64 = home.map(|demand| demand.seconds * throughput).sum();
+        let home: f64 = demands
+            .iter()
+            .filter(|demand| demand.name == HOME)
+            .map(|demand| demand.seconds * throughput)
+            .sum();
         let processes: usize = handlers().map(|demand| demand.processes).sum();
         Some(Self::new(
             processes as f64 + home,
@@ -85,15 +88,17 @@ pub(super) fn demands(blocks: &[&Block]) -> Vec<Demand> {
     let mut demands: Vec<Demand> = Vec::new();
     for (index, block) in blocks.iter().enumerate() {
         for (name, seconds) in &block.usage.processes {
-            let position = demands.iter().position(|demand| demand.name == *name);
-            let position = position.unwrap_or_else(|| {
-                demands.push(Demand {
-                    name: name.clone(),
-                    processes: 0,
-                    seconds: 0.0,
+            let position = demands
+                .iter()
+                .position(|demand| demand.name == *name)
+                .unwrap_or_else(|| {
+                    demands.push(Demand {
+                        name: name.clone(),
+                        processes: 0,
+                        seconds: 0.0,
+                    });
+                    demands.len() - 1
                 });
-                demands.len() - 1
-            });
             demands[position].seconds += seconds / requests.max(1) as f64;
             // Every block has the same processes.
             demands[position].processes += usize::from(index == 0);

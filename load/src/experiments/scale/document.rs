@@ -96,8 +96,8 @@ fn summary(report: &ScaleReport) -> Vec<String> {
     }
     let bottlenecks = one_of_each
         .and_then(|one| one.bottleneck.as_ref())
-        .zip(scaled.and_then(|scaled| scaled.bottleneck.as_ref()));
-    let bottlenecks = bottlenecks.filter(|_| !report.warnings.iter().any(|warning| warning.spoils));
+        .zip(scaled.and_then(|scaled| scaled.bottleneck.as_ref()))
+        .filter(|_| !report.warnings.iter().any(|warning| warning.spoils));
     found.extend(bottlenecks.and_then(|(before, after)| advice(report, before, after)));
     found
 }
@@ -113,7 +113,8 @@ fn capacity(dedicated: &DedicatedCores) -> String {
 /// Says which handler needs replicas, if it is another one. `before` and `after` are the bottlenecks without and with
 /// replicas.
 fn advice(report: &ScaleReport, before: &str, after: &str) -> Option<String> {
-    let (handler, replicas) = (&report.handler, report.replicas);
+    let handler = &report.handler;
+    let replicas = report.replicas;
     if before != handler {
         return Some(format!(
             "Replicas of {handler} do not help, because {before} is busy first. Try {replicas} of {before}."

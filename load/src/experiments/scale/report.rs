@@ -145,7 +145,8 @@ impl Run<'_> {
             .map(|side| self.rounds.iter().map(|round| &round[side]).collect())
             .collect();
         let variants = results(&self.sides, &blocks);
-        let (scaled, machine) = (&variants[Variant::OneHandler as usize], self.prepared.machine);
+        let scaled = &variants[Variant::OneHandler as usize];
+        let machine = self.prepared.machine;
         let options = &self.scale.options;
         let mut notes: Vec<String> = restore_error
             .map(|error| format!("the original placement could not be restored: {error:#}"))
@@ -160,12 +161,14 @@ impl Run<'_> {
             ));
         }
         let others = MachineTime::busy_share(blocks.iter().flatten().filter_map(|block| block.others));
-        let errors = variants.iter().filter_map(VariantResult::error_note);
-        let errors = errors.map(|note| LoadWarning {
-            kind: LoadWarningKind::Errors,
-            spoils: true,
-            text: format!("{note}."),
-        });
+        let errors = variants
+            .iter()
+            .filter_map(VariantResult::error_note)
+            .map(|note| LoadWarning {
+                kind: LoadWarningKind::Errors,
+                spoils: true,
+                text: format!("{note}."),
+            });
         ScaleReport {
             schema: SCHEMA,
             warnings: busy_machine(&machine, others).into_iter().chain(errors).collect(),

@@ -220,7 +220,8 @@ impl StepAnalysis<'_> {
         let mut repeated: BTreeMap<&str, Vec<(usize, u32, u32)>> = BTreeMap::new();
         let mut unstable: BTreeMap<&str, usize> = BTreeMap::new();
         for index in self.indexes {
-            let (expected, found) = (base.calls(*index), self.observed.calls(*index));
+            let expected = base.calls(*index);
+            let found = self.observed.calls(*index);
             if expected.len().min(found.len()) < TRACES_MIN {
                 continue;
             }
@@ -297,7 +298,8 @@ fn range(replays: &[&CallCounts], call: &str) -> (u32, u32) {
     let counts = replays
         .iter()
         .map(|calls| calls.get(call).copied().unwrap_or_default());
-    let (least, most) = (counts.clone().min(), counts.max());
+    let least = counts.clone().min();
+    let most = counts.max();
     (least.unwrap_or_default(), most.unwrap_or_default())
 }
 

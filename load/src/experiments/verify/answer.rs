@@ -164,7 +164,8 @@ pub(super) fn compare(expected: &[&AnswerResult], found: &[&AnswerResult]) -> Co
         let answers = outcomes.iter().filter_map(|outcome| outcome.as_ref().ok());
         answers.cloned().collect()
     };
-    let (expected, found) = (answers(expected), answers(found));
+    let expected = answers(expected);
+    let found = answers(found);
     let mut body = compare_texts(&expected, &found, |answer| &answer.body);
     let headers = compare_texts(&expected, &found, |answer| &answer.headers);
     body.noise.extend(headers.noise);
@@ -230,12 +231,14 @@ fn compare_texts(
 
 /// Returns the difference that all found texts have in common.
 fn shared_change(reference: &[&str], found: &[Vec<&str>], noise: &Noise) -> Option<AnswerChange> {
-    let hunks = found.iter().map(|found| {
-        let mut hunks = tokens::diff(reference, found);
-        hunks.retain(|hunk| !noise.explains(hunk));
-        hunks
-    });
-    let hunks: Vec<Vec<Hunk>> = hunks.collect();
+    let hunks: Vec<Vec<Hunk>> = found
+        .iter()
+        .map(|found| {
+            let mut hunks = tokens::diff(reference, found);
+            hunks.retain(|hunk| !noise.explains(hunk));
+            hunks
+        })
+        .collect();
     let (first, others) = found.split_first()?;
     let (first_hunks, other_hunks) = hunks.split_first()?;
     let is_shared = |hunk: &&Hunk| {
@@ -281,8 +284,9 @@ impl Noise {
 
     fn learn(&mut self, reference: &[&str], other: &[&str]) {
         for hunk in tokens::diff(reference, other) {
-            let different = words(&reference[hunk.old.clone()]);
-            let different = different.into_iter().chain(words(&other[hunk.new.clone()]));
+            let different = words(&reference[hunk.old.clone()])
+                .into_iter()
+                .chain(words(&other[hunk.new.clone()]));
             self.words.extend(different.map(str::to_owned));
             self.tokens[hunk.old.clone()].fill(true);
             self.gaps[hunk.old.start] = true;
@@ -304,7 +308,8 @@ impl Noise {
 /// that belong to one process differ between replays, and so have no word in common.
 fn is_same_change((a, a_text): (&Hunk, &[&str]), (b, b_text): (&Hunk, &[&str])) -> bool {
     let is_same_place = a.old.start <= b.old.end && b.old.start <= a.old.end;
-    let (a_words, b_words) = (words(&a_text[a.new.clone()]), words(&b_text[b.new.clone()]));
+    let a_words = words(&a_text[a.new.clone()]);
+    let b_words = words(&b_text[b.new.clone()]);
     let is_alike = if a_words.is_empty() {
         b_words.is_empty()
     } else {
@@ -327,7 +332,8 @@ fn classify(old: &[&str], new: &[&str], hunks: &[Hunk]) -> FindingKind {
         let parts = hunks.iter().flat_map(|hunk| words(&text[part(hunk).clone()]));
         parts.map(str::to_owned).collect()
     };
-    let (mut removed, mut added) = (collect(old, |hunk| &hunk.old), collect(new, |hunk| &hunk.new));
+    let mut removed = collect(old, |hunk| &hunk.old);
+    let mut added = collect(new, |hunk| &hunk.new);
     if removed.is_empty() && !added.is_empty() && hunks.iter().all(|hunk| is_repeated(new, hunk)) {
         return FindingKind::Duplicate;
     }
@@ -343,7 +349,8 @@ fn classify(old: &[&str], new: &[&str], hunks: &[Hunk]) -> FindingKind {
 /// Returns true if the added words also stand directly before or after them.
 fn is_repeated(text: &[&str], hunk: &Hunk) -> bool {
     let added = words(&text[hunk.new.clone()]);
-    let (before, after) = (words(&text[..hunk.new.start]), words(&text[hunk.new.end..]));
+    let before = words(&text[..hunk.new.start]);
+    let after = words(&text[hunk.new.end..]);
     before.ends_with(&added) || after.starts_with(&added)
 }
 
@@ -352,7 +359,8 @@ fn excerpt_of(text: &[&str], hunks: &[Hunk], part: fn(&Hunk) -> &Range<usize>) -
     let (Some(first), Some(last)) = (hunks.first(), hunks.last()) else {
         return String::new();
     };
-    let (start, end) = (part(first).start, part(last).end);
+    let start = part(first).start;
+    let end = part(last).end;
     let is_same_line = |token: &&&str| !token.contains('\n');
     let before = text[..start]
         .iter()

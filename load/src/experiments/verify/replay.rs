@@ -52,7 +52,8 @@ pub(super) struct ReplayPlan {
 
 /// Plans the requests of all visits. In each visit, a new visitor performs every operation once, in random order.
 pub(super) fn plan(scenario: &Scenario, visits: usize, seed: u64) -> ReplayPlan {
-    let (mut before, mut after) = (Vec::new(), Vec::new());
+    let mut before = Vec::new();
+    let mut after = Vec::new();
     for visitor in 0..visits as u64 {
         let mut requests = Vec::new();
         let draw = |operation| splitmix64(splitmix64(seed, visitor), operation as u64);
@@ -126,10 +127,8 @@ pub(super) async fn run(
 /// Returns the method and the path of a request, such as `GET /product/lamp`. Returns the name of its step if the path
 /// has values that are secret or differ between replays.
 pub(super) fn describe_request(work: &Workload, request: &PlannedRequest) -> String {
-    let (steps, variables) = (
-        &work.scenario.operations[request.operation].steps,
-        &work.scenario.variables,
-    );
+    let steps = &work.scenario.operations[request.operation].steps;
+    let variables = &work.scenario.variables;
     let step = &steps[request.step];
     let secrets = Secrets::of(&work.scenario);
     let mut values = vec![Value::default(); variables.len()];

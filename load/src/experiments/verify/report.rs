@@ -101,7 +101,8 @@ impl VerifyReport {
         };
         let mut table = Table::new(&["", ""]);
         if let Some(requests) = &finding.requests {
-            let (affected, compared) = (requests.affected, requests.compared);
+            let affected = requests.affected;
+            let compared = requests.compared;
             table.row([
                 "request".to_owned(),
                 format!("{} ({affected} of {compared} are affected)", requests.first),

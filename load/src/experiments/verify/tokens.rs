@@ -60,7 +60,8 @@ pub(super) fn is_word(token: &str) -> bool {
 pub(super) fn diff(old: &[&str], new: &[&str]) -> Vec<Hunk> {
     let equal = |(a, b): &(&&str, &&str)| a == b;
     let start = old.iter().zip(new).take_while(equal).count();
-    let (old_rest, new_rest) = (&old[start..], &new[start..]);
+    let old_rest = &old[start..];
+    let new_rest = &new[start..];
     let end = old_rest
         .iter()
         .rev()
@@ -175,7 +176,8 @@ mod tests {
 
     #[test]
     fn hunks_are_the_different_parts() {
-        let (old, new) = (split("a b c d"), split("a x c d e"));
+        let old = split("a b c d");
+        let new = split("a x c d e");
         assert_eq!(
             diff(&old, &new),
             [Hunk { old: 2..3, new: 2..3 }, Hunk { old: 7..7, new: 7..9 }]
@@ -217,8 +219,10 @@ mod tests {
             (1..=length).map(piece).collect::<String>()
         };
         for seed in 0..500 {
-            let (old, new) = (text(seed), text(seed + 10_000));
-            let (old, new) = (split(&old), split(&new));
+            let old = text(seed);
+            let new = text(seed + 10_000);
+            let old = split(&old);
+            let new = split(&new);
             assert_eq!(apply(&old, &new, &diff(&old, &new)), new, "{old:?}");
             assert_eq!(split(&new.concat()), new);
         }
@@ -227,7 +231,8 @@ mod tests {
     #[test]
     fn completely_different_texts_are_one_hunk() {
         let text = |from: u32| (from..from + 3_000).map(|n| format!("{n}|")).collect::<String>();
-        let (old, new) = (text(0), text(10_000));
+        let old = text(0);
+        let new = text(10_000);
         let hunks = diff(&split(&old), &split(&new));
         assert_eq!(hunks.len(), 1);
         assert_eq!(hunks[0].old, 0..5_999);

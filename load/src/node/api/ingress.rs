@@ -45,7 +45,8 @@ pub async fn serves(status: &Status, target: &Target) -> bool {
     let Ok(request) = request else {
         return false;
     };
-    let (mut connection, mut body) = (None, Vec::new());
+    let mut connection = None;
+    let mut body = Vec::new();
     let sending = Connection::send(&mut connection, target, &request, &mut body);
     let Ok(Ok(response)) = tokio::time::timeout(TIMEOUT, sending).await else {
         return false;

@@ -126,7 +126,8 @@ pub(super) fn html(groups: &[BarGroup], out: &mut String) {
                 // A negative part has no length, so the others share the added time.
                 let width = percent(part.ns / positive_ns * added_ns);
                 let _ = write!(pieces, "<i class=\"{class}\" style=\"width:{width:.2}%\"></i>");
-                let (label, time) = (escape(&part.label), format::signed_duration(part.ns));
+                let label = escape(&part.label);
+                let time = format::signed_duration(part.ns);
                 let _ = write!(
                     legend,
                     "<li><i class=\"{class}\"></i>{label} <strong>{time}</strong></li>"

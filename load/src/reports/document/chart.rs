@@ -72,8 +72,10 @@ impl Axis {
         let highest = if highest > 0.0 { highest } else { 1.0 };
         let unit = 10f64.powf((highest / 5.0).log10().floor());
         let steps = [1.0, 2.0, 5.0, 10.0].map(|step| step * unit);
-        let step = steps.into_iter().find(|step| highest / step <= 5.0);
-        let step = step.unwrap_or(10.0 * unit);
+        let step = steps
+            .into_iter()
+            .find(|step| highest / step <= 5.0)
+            .unwrap_or(10.0 * unit);
         let count = (highest / step).ceil() as u32;
         let marks = (0..=count).map(|mark| f64::from(mark) * step);
         Self {
@@ -88,14 +90,18 @@ impl Axis {
     pub fn logarithmic(lowest: f64, highest: f64, format: impl Fn(f64) -> String) -> Self {
         let first = lowest.log10().floor() as i32;
         let last = highest.log10().ceil() as i32 + 1;
-        let round = (first..=last).flat_map(|power| [1.0, 2.0, 5.0].map(|step| step * 10f64.powi(power)));
-        let round: Vec<f64> = round.collect();
+        let round: Vec<f64> = (first..=last)
+            .flat_map(|power| [1.0, 2.0, 5.0].map(|step| step * 10f64.powi(power)))
+            .collect();
         let start = round
             .iter()
             .rposition(|mark| *mark <= lowest * 1.001)
             .unwrap_or(0);
-        let end = round.iter().position(|mark| *mark >= highest * 0.999);
-        let end = end.unwrap_or(round.len() - 1).max(start + 1);
+        let end = round
+            .iter()
+            .position(|mark| *mark >= highest * 0.999)
+            .unwrap_or(round.len() - 1)
+            .max(start + 1);
         let marks = &round[start..=end];
         let is_marked = |(index, _): &(usize, &f64)| marks.len() <= 7 || (start + index).is_multiple_of(3);
         Self {
@@ -193,7 +199,8 @@ impl Plot<'_> {
     }
 
     fn axes(&self, out: &mut String) {
-        let (left, right) = (self.left, self.right);
+        let left = self.left;
+        let right = self.right;
         for (value, label) in &self.chart.y.marks {
             let y = self.y(&self.chart.y, *value);
             let _ = writeln!(
@@ -223,7 +230,8 @@ impl Plot<'_> {
     }
 
     fn line(&self, series: &Series, out: &mut String) {
-        let (colour, axis) = (colour(series), self.axis(series));
+        let colour = colour(series);
+        let axis = self.axis(series);
         for part in series.points.split(|point| !point.1.is_finite()) {
             if part.is_empty() {
                 continue;

@@ -163,24 +163,27 @@ fn compared_bars(report: &Report, operation: &str) -> Option<BarGroup> {
 
 /// Returns the slowest operations first.
 fn percentile_bars(placement: &PlacementResult) -> Vec<BarGroup> {
-    let groups = placement.operations.iter().filter_map(|operation| {
-        let time = operation.duration_ns?;
-        let tail = if has_quantile(operation.completed, 0.99) {
-            ("p99", time.p99)
-        } else {
-            ("max", time.max)
-        };
-        let bar = |(label, ns): (&str, u64)| Bar {
-            label: label.to_owned(),
-            ns: ns as f64,
-            ..Bar::default()
-        };
-        Some(BarGroup {
-            label: operation.name.clone(),
-            bars: [("p50", time.p50), tail].map(bar).into(),
+    let mut groups: Vec<BarGroup> = placement
+        .operations
+        .iter()
+        .filter_map(|operation| {
+            let time = operation.duration_ns?;
+            let tail = if has_quantile(operation.completed, 0.99) {
+                ("p99", time.p99)
+            } else {
+                ("max", time.max)
+            };
+            let bar = |(label, ns): (&str, u64)| Bar {
+                label: label.to_owned(),
+                ns: ns as f64,
+                ..Bar::default()
+            };
+            Some(BarGroup {
+                label: operation.name.clone(),
+                bars: [("p50", time.p50), tail].map(bar).into(),
+            })
         })
-    });
-    let mut groups: Vec<BarGroup> = groups.collect();
+        .collect();
     groups.sort_by(|a, b| b.bars[0].ns.total_cmp(&a.bars[0].ns));
     groups
 }

@@ -183,9 +183,9 @@ impl Comparison {
             ..
         } = difference;
         // The error shrinks with the square root of the rounds.
-        let needed =
-            resolution.map(|detectable| rounds as f64 * (detectable.ln_1p() / (other / base).ln()).powi(2));
-        let needed = needed.filter(|needed| verdict == Verdict::Undecided && *needed <= ROUNDS_ADVISED_MAX);
+        let needed = resolution
+            .map(|detectable| rounds as f64 * (detectable.ln_1p() / (other / base).ln()).powi(2))
+            .filter(|needed| verdict == Verdict::Undecided && *needed <= ROUNDS_ADVISED_MAX);
         ComparedMetric {
             quantity: quantity.to_owned(),
             base,

@@ -31,8 +31,10 @@ pub(super) fn critical_paths<'r>(
 /// Divides the time that a placement adds to an operation: the costliest edges, all others, and the remainder. The parts
 /// add up to the measured difference. There are none without a verdict or without traces.
 pub(super) fn added(report: &Report, comparison: &Comparison, operation: &str) -> Vec<BarPart> {
-    let metric = comparison.operation(operation).map(|compared| &compared.metric);
-    let metric = metric.filter(|metric| metric.verdict == Verdict::Longer);
+    let metric = comparison
+        .operation(operation)
+        .map(|compared| &compared.metric)
+        .filter(|metric| metric.verdict == Verdict::Longer);
     let Some((metric, (base, other))) = metric.zip(critical_paths(report, comparison, operation)) else {
         return Vec::new();
     };

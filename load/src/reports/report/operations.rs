@@ -12,10 +12,12 @@ pub(super) fn section(report: &Report, placement: &PlacementResult) -> Section {
         table.row(counts.into_iter().chain(Latency::cells(latency)));
     };
     for operation in &placement.operations {
-        let (requests, errors) = (operation.requests, operation.errors);
+        let requests = operation.requests;
+        let errors = operation.errors;
         row(&operation.name, requests, errors, operation.duration_ns);
     }
-    let (requests, errors) = (placement.requests, placement.errors);
+    let requests = placement.requests;
+    let errors = placement.errors;
     row("single requests", requests, errors, placement.latency_ns);
     row(
         "the same, from actual send",

@@ -15,7 +15,8 @@ pub(super) fn chart(report: &Report, messages: Vec<Series>) -> Option<Chart> {
         let ends = slices().flat_map(|slice| [slice.p50_ns, slice.p99_ns]);
         ends.flatten().map(|ns| ns.max(1) as f64)
     };
-    let (fastest, slowest) = (times().reduce(f64::min)?, times().reduce(f64::max)?);
+    let fastest = times().reduce(f64::min)?;
+    let slowest = times().reduce(f64::max)?;
     let points = || messages.iter().flat_map(|series| &series.points);
     let end = slices()
         .map(|slice| slice.start_seconds)

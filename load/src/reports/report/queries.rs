@@ -46,7 +46,8 @@ pub struct EdgeQueries {
 impl Queries {
     /// Returns `None` if no handler has a database, or if nothing could be counted.
     pub(super) fn new(totals: &PlacementTotals) -> Option<Self> {
-        let (counts, traced) = (&totals.queries, &totals.statements);
+        let counts = &totals.queries;
+        let traced = &totals.statements;
         let per_request = |queries: u64| queries as f64 / counts.requests as f64;
         let edges = counts.queries.iter().map(|(edge, queries)| EdgeQueries {
             handler: edge.0.clone(),
@@ -125,7 +126,8 @@ fn counts_section(report: &Report) -> Option<Section> {
 /// Lists each loop once, with the numbers of the first placement that has it.
 fn loops_section(report: &Report) -> Option<Section> {
     let mut table = Table::new(&["statement", "from", "#per call", "#time per call", "#in traces"]);
-    let (mut seen, mut example) = (BTreeSet::new(), None);
+    let mut seen = BTreeSet::new();
+    let mut example = None;
     for (_, queries) in with_queries(report) {
         let loops = queries.loops.iter();
         for found in loops.filter(|found| seen.insert((&found.handler, &found.database, &found.text))) {

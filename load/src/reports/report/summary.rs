@@ -142,9 +142,10 @@ fn resources(
             answers::change(cpu)
         )
     });
-    let memory = base.memory_bytes.zip(other.memory_bytes);
-    let memory =
-        memory.map(|(from, to)| format!("Memory{of}: {} → {}.", format::size(from), format::size(to)));
+    let memory = base
+        .memory_bytes
+        .zip(other.memory_bytes)
+        .map(|(from, to)| format!("Memory{of}: {} → {}.", format::size(from), format::size(to)));
     let capacity = base.capacity_per_s.zip(other.capacity_per_s).map(|(from, to)| {
         format!(
             "Capacity{of}: {} → {} requests/s.",
@@ -194,10 +195,8 @@ fn earlier_runs(operation: &ComparedOperation) -> Option<String> {
 
 /// Describes the delay of the messages that changes most.
 fn deliveries(base: &PlacementResult, other: &PlacementResult) -> Option<String> {
-    let (base, other) = (
-        &base.calls.as_ref()?.delivery_ns,
-        &other.calls.as_ref()?.delivery_ns,
-    );
+    let base = &base.calls.as_ref()?.delivery_ns;
+    let other = &other.calls.as_ref()?.delivery_ns;
     let both = other
         .iter()
         .filter_map(|(consumer, to)| Some((consumer, *base.get(consumer)?, *to)));

@@ -22,8 +22,10 @@ impl Report {
 
     /// Returns the warnings. `needs_headroom` is true if the times are of use only while the target keeps up.
     pub fn warnings_for(&self, needs_headroom: bool) -> Vec<LoadWarning> {
-        let shares = self.placements.iter();
-        let shares = shares.filter_map(|placement| placement.cores.other_processes_share);
+        let shares = self
+            .placements
+            .iter()
+            .filter_map(|placement| placement.cores.other_processes_share);
         let mut warnings = Vec::from_iter(busy_machine(&self.machine, shares.reduce(f64::max)));
         let mut warn = |kind, spoils, text| warnings.push(LoadWarning { kind, spoils, text });
         if !self.faults.is_empty() {
@@ -114,8 +116,8 @@ fn overload(report: &Report, placement: &PlacementResult) -> Option<String> {
     let users = report
         .generator
         .ran_out_of_users
-        .then_some(report.generator.users);
-    let users = users.map_or_else(String::new, |users| format!(", and all {users} users were busy"));
+        .then_some(report.generator.users)
+        .map_or_else(String::new, |users| format!(", and all {users} users were busy"));
     Some(format!(
         "In {}, {reason}{users}. Use a lower rate.",
         placement.name
@@ -126,7 +128,8 @@ fn overload(report: &Report, placement: &PlacementResult) -> Option<String> {
 pub(crate) fn errors(placement: &PlacementResult) -> Option<String> {
     let share = placement.errors as f64 / placement.requests.max(1) as f64;
     (share > ERRORS_MAX).then(|| {
-        let (name, percent) = (&placement.name, format::percent(share));
+        let name = &placement.name;
+        let percent = format::percent(share);
         format!(
             "In {name}, {percent} of the requests failed: {}.",
             placement.errors_text()

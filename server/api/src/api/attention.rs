@@ -82,7 +82,8 @@ pub(crate) async fn concerns(context: &Context) -> Vec<Concern> {
         .iter()
         .filter(|edge| edge.error_rate_per_s > 0.0)
     {
-        let (failed, callee) = (edge.error_rate_per_s, &edge.callee);
+        let failed = edge.error_rate_per_s;
+        let callee = &edge.callee;
         let share = percent(failed / edge.rate_per_s.max(failed));
         let text = format!("{share} failed in the last 10 s; see `cleave trace ls --status error`");
         all.push(Concern::new(
@@ -147,7 +148,8 @@ fn about_machine(machine: Machine) -> impl Iterator<Item = Concern> {
 }
 
 fn about_queue(queue: &Queue) -> impl Iterator<Item = Concern> {
-    let (name, mut texts) = (&queue.name, queue.obstacles());
+    let name = &queue.name;
+    let mut texts = queue.obstacles();
     if texts.is_empty() && queue.oldest_ready_ms > STUCK_AFTER_MS && queue.done_rate_per_s == 0.0 {
         texts.push(format!(
             "a message has waited for {}, and none was done in the last 10 s; see `cleave queue show {name}`",

@@ -80,7 +80,8 @@ fn encode(
     protocol: CallProtocol,
     (named, args): (&serde_json::Value, &[u8]),
 ) -> Result<(String, Vec<u8>), Failure> {
-    let (api, name) = (context.home.public_api(), path.interface.unversioned());
+    let api = context.home.public_api();
+    let name = path.interface.unversioned();
     let mut functions = api.interfaces.iter().flat_map(|interface| &interface.functions);
     let Some(function) = functions.find(|function| *function.path == *path) else {
         return Err(Failure::not_found(format!(
@@ -131,7 +132,8 @@ async fn repeat_rpc(
                 "{reason}; change the arguments or the placement"
             )));
         }
-        let (sent, received) = (args.len(), reply.value.len());
+        let sent = args.len();
+        let received = reply.value.len();
         // The head of this reply can only be a status byte and the length in the shortest LEB128.
         let reply_head_bytes = 1 + received.max(1).ilog2() as usize / 7 + 1;
         samples.push(Sample {

@@ -210,8 +210,11 @@ fn find_in_handler(
     let matches = exports.iter().filter(|export| has_function(export, function));
     match matches.collect::<Vec<_>>().as_slice() {
         [] => {
-            let functions = exports.iter().flat_map(|export| &export.functions);
-            let functions: Vec<&str> = functions.map(|known| known.name.as_str()).collect();
+            let functions: Vec<&str> = exports
+                .iter()
+                .flat_map(|export| &export.functions)
+                .map(|known| known.name.as_str())
+                .collect();
             let hint = did_you_mean(function, functions.iter().copied());
             Err(Failure::not_found(format!(
                 "`{name}` has no function `{function}`{hint}; see `cleave handler ls`"
@@ -249,10 +252,10 @@ fn suggest_alternatives(
         .iter()
         .filter(|known| handler.is_none_or(|name| known.name == *name));
     let exports: Vec<_> = of.flat_map(|known| &known.exports).collect();
-    let same = exports
+    let same: Vec<_> = exports
         .iter()
-        .filter(|export| export.interface.unversioned() == interface.unversioned());
-    let same: Vec<_> = same.collect();
+        .filter(|export| export.interface.unversioned() == interface.unversioned())
+        .collect();
     let others: Vec<_> = same
         .iter()
         .filter(|export| has_function(export, function))
@@ -265,8 +268,11 @@ fn suggest_alternatives(
             others.join(", ")
         );
     }
-    let functions = same.iter().flat_map(|export| &export.functions);
-    let functions: Vec<&str> = functions.map(|known| known.name.as_str()).collect();
+    let functions: Vec<&str> = same
+        .iter()
+        .flat_map(|export| &export.functions)
+        .map(|known| known.name.as_str())
+        .collect();
     if !functions.is_empty() {
         let hint = did_you_mean(function, functions.iter().copied());
         return format!(

@@ -133,7 +133,9 @@ pub(super) struct EmptyBody {}
 
 /// Refuses a text with too many values, without parsing it. Each value follows one of three characters.
 fn check_value_count(json: &str) -> Result<(), Failure> {
-    let (mut values, mut is_text, mut is_escaped) = (0, false, false);
+    let mut values = 0;
+    let mut is_text = false;
+    let mut is_escaped = false;
     let mut objects = 0;
     for byte in json.bytes() {
         is_text ^= byte == b'"' && !is_escaped;
@@ -155,7 +157,8 @@ pub(super) fn parse_json<T: DeserializeOwned>(json: &[u8]) -> Result<T, Failure>
     let unreadable = |error: &serde_json::Error| Failure::invalid(error.to_string());
     let mut reader = serde_json::Deserializer::from_slice(json);
     let value = serde_path_to_error::deserialize(&mut reader).map_err(|error| {
-        let (path, error) = (error.path().clone(), error.into_inner());
+        let path = error.path().clone();
+        let error = error.into_inner();
         if !error.is_data() {
             // The input is not JSON or incomplete, so the message keeps line and column.
             return unreadable(&error);

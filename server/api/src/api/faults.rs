@@ -117,9 +117,9 @@ pub(super) async fn delete(
     QueryParams(FaultSelection { from, replica, own }): QueryParams<FaultSelection>,
 ) -> Result<StatusCode, Failure> {
     // A fault outlasts the node of its replica, so a name is not looked up.
-    let replica =
-        replica.map(|text| NodeName::parse(&text).or_else(|_| find_replica(&shared, &handler, &text)));
-    let replica = replica.transpose()?;
+    let replica = replica
+        .map(|text| NodeName::parse(&text).or_else(|_| find_replica(&shared, &handler, &text)))
+        .transpose()?;
     let of = match (&from, &replica) {
         (Some(caller), _) => format!("the calls from `{caller}` to `{handler}` have"),
         (None, Some(node)) => format!("`{handler}` on `{node}` has"),

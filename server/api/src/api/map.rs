@@ -45,7 +45,8 @@ pub(super) async fn lay_out(
     State(shared): State<AppState>,
     JsonBody(graph): JsonBody<MapGraph>,
 ) -> Result<Json<Arc<MapLayout>>, Failure> {
-    let (input, layouts) = (graph_input(graph)?, Arc::clone(&shared.layouts));
+    let input = graph_input(graph)?;
+    let layouts = Arc::clone(&shared.layouts);
     run_blocking(move || layouts.get_or_compute(input))
         .await
         .map(Json)

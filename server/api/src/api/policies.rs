@@ -24,7 +24,11 @@ pub(super) async fn put_edge(
     State(shared): State<AppState>,
     JsonBody(change): JsonBody<EdgePolicyChange>,
 ) -> Result<Json<PolicySettings>, Failure> {
-    (shared.context.policies.set_edge(&change)).map_err(Failure::invalid)?;
+    shared
+        .context
+        .policies
+        .set_edge(&change)
+        .map_err(Failure::invalid)?;
     applied(&shared).await
 }
 

@@ -33,7 +33,8 @@ pub(super) async fn predict(
         .traces
         .foreign_traces(since, until, TRACES_MAX, SPANS_MAX)
         .await?;
-    let (read, stored) = (found.traces.len() as u64, found.stored);
+    let read = found.traces.len() as u64;
+    let stored = found.stored;
     let predicted = run_blocking(move || {
         // The work goes on if the client disconnects, so the turn ends only with it.
         let _turn = turn;

@@ -131,7 +131,8 @@ impl Hub {
         second.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut home = self.context.home.changes();
         let mut placement = self.context.placement.changes();
-        let (mut is_home_open, mut is_placement_open) = (true, true);
+        let mut is_home_open = true;
+        let mut is_placement_open = true;
         loop {
             let kinds: &[SnapshotKind] = tokio::select! {
                 _ = second.tick() => {
@@ -162,7 +163,8 @@ impl Hub {
     async fn refresh(&self, kinds: &[SnapshotKind]) {
         let events = join_all(kinds.iter().map(|kind| self.sample(*kind))).await;
         for (kind, event) in kinds.iter().zip(events) {
-            let (name, data) = (event.name(), to_json(&event));
+            let name = event.name();
+            let data = to_json(&event);
             self.snapshots.send_if_modified(|snapshots| {
                 let snapshot = &mut snapshots[*kind as usize];
                 let is_new = snapshot.version == 0 || *snapshot.data != *data;

@@ -36,7 +36,8 @@ pub(super) async fn list(
         |((parent, child), calls)| json!({ "parent": parent, "child": child, "callCount": count(calls) }),
     );
     let stored = foreign.edges.iter().map(|edge| {
-        let (parent, child) = (&edge.caller.name, &edge.callee.name);
+        let parent = &edge.caller.name;
+        let child = &edge.callee.name;
         json!({ "parent": parent, "child": child, "callCount": count(edge.calls), "source": "stored-traces" })
     });
     Ok(counted.chain(stored).collect())
@@ -61,8 +62,8 @@ fn period(parameters: &QueryPairs, now_ms: u64) -> Result<ForeignEdgesQuery, Fai
     let until = ms("endTs")?.or(time("endTime", "end_time")?.map(|ns| ns.div_ceil(1_000_000)));
     let since = until
         .zip(ms("lookback")?)
-        .map(|(until, lookback)| until.saturating_sub(lookback));
-    let since = since.or(time("startTime", "start_time")?.map(|ns| ns / 1_000_000));
+        .map(|(until, lookback)| until.saturating_sub(lookback))
+        .or(time("startTime", "start_time")?.map(|ns| ns / 1_000_000));
     let is_past = until.is_some_and(|until| until.saturating_add(NOW_MS) < now_ms);
     Ok(if is_past {
         ForeignEdgesQuery { since, until }

@@ -222,8 +222,8 @@ mod tests {
             ("tag", "error:false"),
             ("tag", "url.path:/a:b"),
             ("tags", "{\"cleave.cold\":\"true\"}"),
-        ]));
-        let wanted = wanted.unwrap();
+        ]))
+        .unwrap();
         let query = wanted.query.to_string();
         for part in [
             "handler = \"cart\"",
@@ -243,8 +243,8 @@ mod tests {
         let wanted = parse_v3_search(&parameters(&[
             ("query.startTimeMin", "2026-12-17T12:00:00+02:00"),
             ("query.start_time_max", "2026-12-17T11:00:00Z"),
-        ]));
-        let wanted = wanted.unwrap();
+        ]))
+        .unwrap();
         assert_eq!(wanted.to_ns - wanted.from_ns, 3_600_000_000_000);
         assert_eq!(wanted.limit, 100);
     }

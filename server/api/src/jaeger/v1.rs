@@ -134,8 +134,9 @@ fn scoped_spans(of: &ResourceSpans) -> impl Iterator<Item = (Option<&Instrumenta
 }
 
 fn process_json(resource: Option<&Resource>) -> Value {
-    let attributes = resource.map(|resource| resource.attributes.as_slice());
-    let attributes = attributes.unwrap_or_default();
+    let attributes = resource
+        .map(|resource| resource.attributes.as_slice())
+        .unwrap_or_default();
     let tags = attributes.iter().filter(|pair| pair.key != fields::SERVICE_NAME);
     json!({
         "serviceName": model::find_text(attributes, fields::SERVICE_NAME).unwrap_or_default(),
@@ -147,10 +148,11 @@ fn span_json(span: &Span, scope: Option<&InstrumentationScope>, process: &str) -
     let trace_id = model::trace_id(&span.trace_id);
     let reference =
         |kind: &str, trace: Value, of: Value| json!({ "refType": kind, "traceID": trace, "spanID": of });
-    let parent = model::span_id(&span.parent_span_id);
-    let parent = parent.map(|parent| reference("CHILD_OF", json!(trace_id), json!(parent)));
+    let parent = model::span_id(&span.parent_span_id)
+        .map(|parent| reference("CHILD_OF", json!(trace_id), json!(parent)));
     let links = span.links.iter().map(|link| {
-        let (trace, span) = (model::trace_id(&link.trace_id), model::span_id(&link.span_id));
+        let trace = model::trace_id(&link.trace_id);
+        let span = model::span_id(&link.span_id);
         reference("FOLLOWS_FROM", json!(trace), json!(span))
     });
     json!({

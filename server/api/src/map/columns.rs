@@ -21,12 +21,14 @@ pub(super) fn assign(input: &LayoutInput, handlers: &[usize], fitting: usize) ->
     let count = handlers.len();
     // A block is one vertex.
     let vertex = |handler: usize| blocks[handler].unwrap_or(handler);
-    let (mut callees, mut is_called) = (vec![Vec::new(); count], vec![false; count]);
+    let mut callees = vec![Vec::new(); count];
+    let mut is_called = vec![false; count];
     for &(from, to) in edges.iter().filter(|(from, to)| vertex(*from) != vertex(*to)) {
         callees[vertex(from)].push(vertex(to));
         is_called[vertex(to)] = true;
     }
-    let (mut finished, mut is_visited) = (Vec::with_capacity(count), vec![false; count]);
+    let mut finished = Vec::with_capacity(count);
+    let mut is_visited = vec![false; count];
     let entries = (0..count).filter(|at| input.handlers[*at].is_entry).map(vertex);
     for start in entries
         .chain((0..count).filter(|at| !is_called[*at]))
@@ -39,7 +41,8 @@ pub(super) fn assign(input: &LayoutInput, handlers: &[usize], fitting: usize) ->
         sizes[vertex(handler)] += 1;
     }
     // The first column of each vertex. Its width is set when the first column is final.
-    let (mut firsts, mut widths) = (vec![0; count], vec![0; count]);
+    let mut firsts = vec![0; count];
+    let mut widths = vec![0; count];
     for &at in finished.iter().rev() {
         let room = fitting.saturating_sub(firsts[at]).max(BLOCK_COLUMNS_MIN);
         widths[at] = room.min(sizes[at]).max(1);
@@ -47,7 +50,8 @@ pub(super) fn assign(input: &LayoutInput, handlers: &[usize], fitting: usize) ->
             firsts[callee] = firsts[callee].max(firsts[at] + widths[at]);
         }
     }
-    let (mut columns, mut filled) = (vec![0; count], vec![0; count]);
+    let mut columns = vec![0; count];
+    let mut filled = vec![0; count];
     for &handler in handlers {
         let at = vertex(handler);
         columns[handler] = firsts[at] + filled[at] % widths[at];
@@ -67,7 +71,8 @@ pub(super) fn find_sections(edges: &[(usize, usize)], blocks: &[Option<usize>]) 
         neighbours[from].push(to);
         neighbours[to].push(from);
     }
-    let (mut sections, mut is_visited) = (vec![2 * count; count], vec![false; count]);
+    let mut sections = vec![2 * count; count];
+    let mut is_visited = vec![false; count];
     for start in (0..count).filter(|at| !neighbours[*at].is_empty()) {
         let mut members = Vec::new();
         visit(start, &neighbours, &mut is_visited, &mut members);
@@ -82,7 +87,8 @@ pub(super) fn find_sections(edges: &[(usize, usize)], blocks: &[Option<usize>]) 
 /// Returns the block of each of `count` vertices: a strongly connected component with many edges, named by one
 /// of its members. `edges` has no duplicates and no self-loops.
 pub(super) fn find_blocks(count: usize, edges: &[(usize, usize)]) -> Vec<Option<usize>> {
-    let (mut callees, mut callers) = (vec![Vec::new(); count], vec![Vec::new(); count]);
+    let mut callees = vec![Vec::new(); count];
+    let mut callers = vec![Vec::new(); count];
     for &(from, to) in edges {
         callees[from].push(to);
         callers[to].push(from);
@@ -101,8 +107,11 @@ pub(super) fn find_blocks(count: usize, edges: &[(usize, usize)]) -> Vec<Option<
         for &member in &members {
             blocks[member] = Some(start);
         }
-        let inner = members.iter().flat_map(|&member| &callees[member]);
-        let inner = inner.filter(|&&callee| blocks[callee] == Some(start)).count();
+        let inner = members
+            .iter()
+            .flat_map(|&member| &callees[member])
+            .filter(|&&callee| blocks[callee] == Some(start))
+            .count();
         if members.len() < MEMBERS_MIN || inner < CALLEES_MIN * members.len() {
             for member in members {
                 blocks[member] = None;

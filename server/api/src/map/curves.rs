@@ -74,14 +74,16 @@ impl Route {
 
     fn curve(self, start: Point, end: Point) -> Curve {
         let ahead = STRAIGHT.copysign(end.0 - start.0);
-        let (first, last) = ((start.0 + ahead, start.1), (end.0 - ahead, end.1));
+        let first = (start.0 + ahead, start.1);
+        let last = (end.0 - ahead, end.1);
         let line = |a: Point, b: Point| [a, a, b, b];
         let bend = |a: Point, b: Point| [a, (a.0.midpoint(b.0), a.1), (a.0.midpoint(b.0), b.1), b];
         Curve(match self {
             Self::Direct => vec![line(start, first), bend(first, last), line(last, end)],
             Self::Track { left, right, y } => {
                 let (a, b) = if ahead > 0.0 { (left, right) } else { (right, left) };
-                let (a, b) = ((a, y), (b, y));
+                let a = (a, y);
+                let b = (b, y);
                 vec![
                     line(start, first),
                     bend(first, a),
@@ -95,8 +97,10 @@ impl Route {
                 let down = CORNER_RADIUS
                     .min((end.1 - start.1).abs() / 2.0)
                     .copysign(end.1 - start.1);
-                let (a, b) = ((before, start.1), (x, start.1 + down));
-                let (c, d) = ((x, end.1 - down), (before, end.1));
+                let a = (before, start.1);
+                let b = (x, start.1 + down);
+                let c = (x, end.1 - down);
+                let d = (before, end.1);
                 let corner = |a: Point, at: Point, b: Point| [a, at, at, b];
                 vec![
                     line(start, a),
@@ -130,7 +134,8 @@ impl Curve {
         let points_of = |&[a, b, c, d]: &[Point; 4]| {
             let count = ((d.0 - a.0).hypot(d.1 - a.1) / spacing).ceil();
             (0..count as usize).map(move |step| {
-                let (t, u) = (step as f64 / count, 1.0 - step as f64 / count);
+                let t = step as f64 / count;
+                let u = 1.0 - step as f64 / count;
                 let mix = |a: f64, b: f64, c: f64, d: f64| {
                     u * u * u * a + 3.0 * u * u * t * b + 3.0 * u * t * t * c + t * t * t * d
                 };

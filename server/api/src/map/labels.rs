@@ -31,9 +31,11 @@ pub(super) fn place(scene: &Scene, input: &LayoutInput, curves: &[Curve]) -> Vec
     }
     let lines: Vec<Vec<Point>> = curves.iter().map(|curve| curve.points(POINT_SPACING)).collect();
     // The points of all lines from left to right, each with its line.
-    let points = lines.iter().enumerate();
-    let points = points.flat_map(|(at, line)| line.iter().map(move |point| (*point, at)));
-    let mut points: Vec<(Point, usize)> = points.collect();
+    let mut points: Vec<(Point, usize)> = lines
+        .iter()
+        .enumerate()
+        .flat_map(|(at, line)| line.iter().map(move |point| (*point, at)))
+        .collect();
     points.sort_by(|a, b| a.0.0.total_cmp(&b.0.0));
     let covered_lines = |rect: &Rect| {
         let first = points.partition_point(|((x, _), _)| *x < rect.x);
@@ -64,7 +66,9 @@ pub(super) fn place(scene: &Scene, input: &LayoutInput, curves: &[Curve]) -> Vec
             .step_by(line.len().div_ceil(CANDIDATES_MAX).max(1));
         let best = candidates
             .map(|(step, &(x, y))| {
-                let (x, y, h) = (x - w / 2.0, y - HEIGHT / 2.0, HEIGHT);
+                let x = x - w / 2.0;
+                let y = y - HEIGHT / 2.0;
+                let h = HEIGHT;
                 (step.abs_diff(line.len() / 2), Rect { x, y, w, h })
             })
             .filter(|(_, rect)| rect.x >= 0.0 && rect.x + rect.w <= scene.width)
@@ -83,7 +87,8 @@ pub(super) fn place(scene: &Scene, input: &LayoutInput, curves: &[Curve]) -> Vec
 
 /// Returns the middle of a label. A line that passes there looks most like its owner.
 fn core(label: &Rect) -> Rect {
-    let (x, w) = (label.x + label.w / 3.0, label.w / 3.0);
+    let x = label.x + label.w / 3.0;
+    let w = label.w / 3.0;
     Rect { x, w, ..*label }
 }
 
@@ -94,7 +99,8 @@ fn obstacles(scene: &Scene) -> Vec<Rect> {
         w: rect.w + STRAIGHT,
         ..*rect
     });
-    let (w, h) = (HANDLER_WIDTH, HEADER_HEIGHT - 3.0 * MARGIN);
+    let w = HANDLER_WIDTH;
+    let h = HEADER_HEIGHT - 3.0 * MARGIN;
     let nodes = scene.nodes.values();
     let corners = nodes.flat_map(|node| [node.x, node.x + node.w - w].map(|x| Rect { x, y: node.y, w, h }));
     handlers.chain(corners).collect()

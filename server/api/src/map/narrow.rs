@@ -16,7 +16,8 @@ const LANES_SHARE_MAX: f64 = 0.34;
 
 pub(super) fn scene(input: &LayoutInput) -> Scene {
     let mut scene = stack_boxes(input);
-    let (mut lanes, mut counts) = (vec![0; input.edges.len()], [0; 2]);
+    let mut lanes = vec![0; input.edges.len()];
+    let mut counts = [0; 2];
     for (count, is_within) in counts.iter_mut().zip([true, false]) {
         *count = assign_lanes(input, &scene.handlers, is_within, &mut lanes);
     }
@@ -100,11 +101,13 @@ fn stack_boxes(input: &LayoutInput) -> Scene {
 /// at different heights share a lane. Returns the number of lanes.
 fn assign_lanes(input: &LayoutInput, handlers: &[Rect], is_within: bool, lanes: &mut [usize]) -> usize {
     let span = |at: usize| {
-        let (from, to) = (handlers[input.edges[at].0].y, handlers[input.edges[at].1].y);
+        let from = handlers[input.edges[at].0].y;
+        let to = handlers[input.edges[at].1].y;
         (from.min(to), from.max(to))
     };
-    let edges = (0..input.edges.len()).filter(|at| input.is_within_node(input.edges[*at]) == is_within);
-    let mut edges: Vec<usize> = edges.collect();
+    let mut edges: Vec<usize> = (0..input.edges.len())
+        .filter(|at| input.is_within_node(input.edges[*at]) == is_within)
+        .collect();
     edges.sort_by_key(|at| (span(*at).1 - span(*at).0) as u64);
     let mut used: Vec<Vec<(f64, f64)>> = Vec::new();
     for at in edges {

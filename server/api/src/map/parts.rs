@@ -98,12 +98,13 @@ impl Part {
             .zip(rooms())
             .map(|(top, (first, last))| top - (first + last) / 2.0);
         let origin = offsets.sum::<f64>() / self.parts.len().max(1) as f64;
-        let tops = wanted_tops().zip(rooms());
-        let tops: Vec<f64> = tops
+        let tops: Vec<f64> = wanted_tops()
+            .zip(rooms())
             .map(|(top, (first, last))| (top - origin).min(last).max(first))
             .collect();
         // The mean of two arrangements without overlap has none either.
-        let (down, up) = (self.push_down(tops.clone()), self.push_up(tops));
+        let down = self.push_down(tops.clone());
+        let up = self.push_up(tops);
         for (part, (down, up)) in self.parts.iter_mut().zip(down.into_iter().zip(up)) {
             part.top = above + (down + up) / 2.0;
         }

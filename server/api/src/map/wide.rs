@@ -40,7 +40,8 @@ struct Plan<'a> {
 }
 
 pub(super) fn scene(input: &LayoutInput) -> Scene {
-    let (machines, box_width) = (input.machines(), f64::from(input.box_width));
+    let machines = input.machines();
+    let box_width = f64::from(input.box_width);
     let margin = if machines.len() > 1 { 2.0 * PADDING } else { PADDING };
     let room = f64::from(input.width) - 2.0 * margin;
     let gap_min = if input.has_short_labels { LABELLED_GAP } else { COLUMN_GAP.0 };
@@ -63,13 +64,15 @@ pub(super) fn scene(input: &LayoutInput) -> Scene {
         ..Scene::default()
     };
     map.visit(0.0, &mut |part, top| {
-        let (y, h) = (top + ROW_GAP / 2.0, part.height - ROW_GAP);
+        let y = top + ROW_GAP / 2.0;
+        let h = part.height - ROW_GAP;
         let x = left(*part.columns.start());
         let w = left(*part.columns.end()) + box_width - x;
         match part.kind {
             Kind::Leaf(at) if at < input.handlers.len() => scene.handlers[at] = Rect { x, y, w, h },
             Kind::Node(at) => {
-                let (x, w) = (x - PADDING, w + 2.0 * PADDING);
+                let x = x - PADDING;
+                let w = w + 2.0 * PADDING;
                 let node = input.handlers[at].node.clone();
                 scene.nodes.extend(node.map(|node| (node, Rect { x, y, w, h })));
             }
@@ -105,7 +108,8 @@ impl<'a> Plan<'a> {
         }
         let mut leaves = handlers.len()..;
         let track = |&(from, to): &(usize, usize)| {
-            let (first, last) = (columns[from].min(columns[to]), columns[from].max(columns[to]));
+            let first = columns[from].min(columns[to]);
+            let last = columns[from].max(columns[to]);
             let passed = (first + 1 < last).then(|| first + 1..=last - 1)?;
             Some((leaves.next()?, passed))
         };
@@ -185,7 +189,8 @@ impl<'a> Plan<'a> {
         for (&(from, to), track) in self.input.edges.iter().zip(&self.tracks) {
             let nodes = [from, to].map(|handler| Kind::Node(self.nodes[handler]));
             let (left, right) = if self.columns[from] < self.columns[to] { (from, to) } else { (to, from) };
-            let (first, end) = (self.columns[left], self.columns[right]);
+            let first = self.columns[left];
+            let end = self.columns[right];
             let leaf_in = |column: usize| match track {
                 Some((leaf, passed)) if passed.contains(&column) => *leaf,
                 _ if column == first => left,

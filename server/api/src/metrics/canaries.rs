@@ -18,7 +18,8 @@ pub(super) fn write(text: &mut MetricsWriter, shared: &AppState) {
     }
     let versions = canaries.iter().flat_map(|canary| {
         [("stable", &canary.stable), ("canary", &canary.canary)].map(|(role, stats)| {
-            let (handler, version) = (canary.handler.to_string(), stats.version.clone());
+            let handler = canary.handler.to_string();
+            let version = stats.version.clone();
             (
                 [
                     ("handler", handler),

@@ -31,7 +31,8 @@ impl Format {
             .get_all(ACCEPT)
             .iter()
             .filter_map(|value| value.to_str().ok());
-        let (mut plain, mut open) = (0.0_f32, 0.0_f32);
+        let mut plain = 0.0_f32;
+        let mut open = 0.0_f32;
         for range in values.flat_map(|value| value.split(',')) {
             let range = range.to_ascii_lowercase();
             let mut parts = range.split(';').map(str::trim);
@@ -127,7 +128,8 @@ impl MetricsWriter {
         self.sample_with_labels("_bucket", labels, &[("le", bound)], count as f64);
         if let Some(exemplar) = exemplar.filter(|_| self.format == Format::OpenMetrics) {
             self.text.pop();
-            let (latency, at) = (exemplar.latency_ns as f64 / 1e9, exemplar.unix_ns as f64 / 1e9);
+            let latency = exemplar.latency_ns as f64 / 1e9;
+            let at = exemplar.unix_ns as f64 / 1e9;
             let id = exemplar.trace_id;
             // Writing to a `String` cannot fail.
             let _ = writeln!(self.text, " # {{trace_id=\"{id}\"}} {latency} {at:.3}");

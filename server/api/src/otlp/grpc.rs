@@ -91,7 +91,8 @@ async fn handle(
         .map_err(to_grpc_status)?;
     parts.headers.remove(GRPC_ENCODING);
     // Counting and decoding take tens of milliseconds of CPU time, so they must not run on a thread that serves calls.
-    let (handle, receiver) = (Handle::current(), Arc::clone(&receiver));
+    let handle = Handle::current();
+    let receiver = Arc::clone(&receiver);
     let answered = run_blocking(move || {
         let (message, dropped_values) =
             otlp::enforce_limits(message).map_err(|error| to_grpc_status(decode_failure(&error)))?;

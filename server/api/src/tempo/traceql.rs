@@ -50,7 +50,10 @@ fn strip_pipeline(text: &str) -> Result<&str, String> {
 
 /// Finds each single `|` and each `with` outside strings and braces.
 fn find_top_level(text: &str) -> impl Iterator<Item = usize> {
-    let (mut quote, mut is_escaped, mut depth, mut before) = (None, false, 0u32, ' ');
+    let mut quote = None;
+    let mut is_escaped = false;
+    let mut depth = 0u32;
+    let mut before = ' ';
     text.char_indices().filter_map(move |(at, char)| {
         let last = std::mem::replace(&mut before, char);
         match quote {
@@ -162,7 +165,9 @@ struct LikePattern {
 /// Splits a regular expression into its alternatives. Returns `None` if it has unsupported syntax.
 fn regex_alternatives(expression: &str) -> Option<Vec<LikePattern>> {
     let mut all = Vec::new();
-    let (mut text, mut is_plain, mut has_literal_wildcard) = (String::new(), true, false);
+    let mut text = String::new();
+    let mut is_plain = true;
+    let mut has_literal_wildcard = false;
     let mut chars = expression.chars().peekable();
     loop {
         let char = chars.next();

@@ -33,7 +33,8 @@ impl Escapes {
     /// Reads an escape from the text behind its marker. Returns its character and the remaining text.
     fn read(self, text: &str) -> Option<(char, &str)> {
         let mut characters = text.chars();
-        let (first, rest) = (characters.next()?, characters.as_str());
+        let first = characters.next()?;
+        let rest = characters.as_str();
         let (number, rest) = match (self, first) {
             (Self::Entity, _) => entity(text)?,
             (Self::Backslash, 'u') if rest.starts_with('{') => {
@@ -106,7 +107,9 @@ pub(super) struct Decoded {
 impl Decoded {
     /// Decodes a text. Returns `None` if it has no such escapes.
     pub(super) fn new(source: &str, escapes: Escapes) -> Option<Self> {
-        let (mut text, mut ends, mut rest) = (String::new(), Vec::new(), source);
+        let mut text = String::new();
+        let mut ends = Vec::new();
+        let mut rest = source;
         while let Some((before, after)) = rest.split_once(escapes.marker()) {
             text.push_str(before);
             rest = after;

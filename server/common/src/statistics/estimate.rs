@@ -23,7 +23,8 @@ impl Estimate {
         }
         values.sort_by(f64::total_cmp);
         let kept = trimmed(&values);
-        let (lowest, highest) = (*kept.first()?, *kept.last()?);
+        let lowest = *kept.first()?;
+        let highest = *kept.last()?;
         let winsorized: Vec<f64> = values
             .iter()
             .map(|value| value.max(lowest).min(highest))

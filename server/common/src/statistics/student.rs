@@ -6,7 +6,8 @@ pub(super) const FREEDOM_MAX: usize = 200;
 /// Returns the value below which a share `p` of the distribution lies. `p` is at least 0.5.
 pub(super) fn quantile(p: f64, freedom: usize) -> f64 {
     let freedom = freedom.min(FREEDOM_MAX);
-    let (mut low, mut high) = (0.0, 1e4);
+    let mut low = 0.0;
+    let mut high = 1e4;
     for _ in 0..60 {
         let middle = f64::midpoint(low, high);
         if share_below(middle, freedom) < p {
@@ -24,7 +25,8 @@ fn share_below(t: f64, freedom: usize) -> f64 {
     let is_odd = freedom % 2 == 1;
     // The closed form is a finite series in the cosine.
     let first = if is_odd { cosine } else { 1.0 };
-    let (mut term, mut sum) = (first, first);
+    let mut term = first;
+    let mut sum = first;
     for k in (if is_odd { 3 } else { 2 }..freedom).step_by(2) {
         term *= cosine * cosine * (k - 1) as f64 / k as f64;
         sum += term;

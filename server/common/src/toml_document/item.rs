@@ -134,8 +134,14 @@ impl<'r, 'i> Item<'r, 'i> {
         if self.value().is_table() {
             return None;
         }
-        let text = self.position.document.text().get(self.value.span())?;
-        let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
+        let text = self
+            .position
+            .document
+            .text()
+            .get(self.value.span())?
+            .split_whitespace()
+            .collect::<Vec<_>>()
+            .join(" ");
         let mut text = hide_credentials(text);
         if let Some((cut, _)) = text.char_indices().nth(VALUE_CHARS_MAX) {
             text.truncate(cut);

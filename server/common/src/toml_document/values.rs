@@ -84,8 +84,9 @@ pub fn fraction_ppm(value: &DeValue<'_>) -> Result<u32, InvalidValue> {
         DeValue::Float(number) => Some(number.as_str()),
         _ => None,
     };
-    let fraction = written.and_then(|text| text.parse::<f64>().ok());
-    let fraction = fraction.filter(|fraction| (0.0..=1.0).contains(fraction));
+    let fraction = written
+        .and_then(|text| text.parse::<f64>().ok())
+        .filter(|fraction| (0.0..=1.0).contains(fraction));
     fraction
         .map(|fraction| (fraction * 1e6).round() as u32)
         .ok_or_else(|| InvalidValue::from("expected a fraction from 0.0 to 1.0"))

@@ -99,7 +99,8 @@ impl BodyStream {
     pub async fn collect(&self, bytes_max: usize) -> Result<Bytes, BodyError> {
         let taken = || BodyError::Incomplete("it was already read".into());
         let mut body = self.take().ok_or_else(taken)?;
-        let (mut first, mut joined) = (Bytes::new(), BytesMut::new());
+        let mut first = Bytes::new();
+        let mut joined = BytesMut::new();
         while let Some(frame) = body.frame().await {
             let Ok(data) = frame?.into_data() else { continue };
             if first.len() + joined.len() + data.len() > bytes_max {
@@ -121,7 +122,8 @@ impl BodyStream {
     /// returns `None`, and the body can still be taken with everything that was read.
     pub async fn collect_if_short(&self, bytes_max: usize, timeout: Duration) -> Option<Bytes> {
         let mut body = self.take()?;
-        let (mut frames, mut bytes) = (Vec::new(), 0);
+        let mut frames = Vec::new();
+        let mut bytes = 0;
         let mut timeout = pin!(tokio::time::sleep(timeout));
         let is_short = loop {
             let frame = tokio::select! {

@@ -37,8 +37,8 @@ impl<'b> Source<'b> {
             style,
             error: Cell::new(None),
         };
-        let written = write(&Next(&source, ty));
-        let written = written.map_err(|_| source.error.get().expect("only reading can fail"))?;
+        let written =
+            write(&Next(&source, ty)).map_err(|_| source.error.get().expect("only reading can fail"))?;
         source.reader.get().finish().map(|()| written)
     }
 

@@ -105,13 +105,12 @@ impl Balancer {
             return Some(self.admit(due, now));
         }
         self.choices = self.choices.wrapping_add(splitmix64::INCREMENT);
-        let (drawn, count) = (
-            splitmix64::mix(self.choices) as usize,
-            usable.count_ones() as usize,
-        );
+        let drawn = splitmix64::mix(self.choices) as usize;
+        let count = usable.count_ones() as usize;
         let first = drawn.checked_rem(count)?;
         let second = (first + 1 + (drawn / count) % (count - 1).max(1)) % count;
-        let (first, second) = (positions(usable).nth(first)?, positions(usable).nth(second)?);
+        let first = positions(usable).nth(first)?;
+        let second = positions(usable).nth(second)?;
         for (one, other) in [(first, second), (second, first)] {
             if self.policies.balancing && self.is_avoided(one, other, &load) {
                 return Some(self.pass_over(one, now).unwrap_or_else(|| self.admit(other, now)));
@@ -163,7 +162,8 @@ impl Balancer {
 
     fn is_avoided(&self, one: usize, other: usize, load: impl Fn(usize) -> usize) -> bool {
         let load_ratio = (load(other) + 1) as f64 / (load(one) + 1) as f64;
-        let (one, other) = (&self.replicas[one], &self.replicas[other]);
+        let one = &self.replicas[one];
+        let other = &self.replicas[other];
         if one.failure_share.max(other.failure_share) > FAILING_SHARE {
             return other.is_healthy();
         }

@@ -77,7 +77,9 @@ mod tests {
 
     #[test]
     fn shorter_pause_applies_to_an_open_breaker() {
-        let (mut breaker, start, pause) = (Breaker::default(), Instant::now(), Duration::from_secs(1));
+        let mut breaker = Breaker::default();
+        let start = Instant::now();
+        let pause = Duration::from_secs(1);
         breaker.open(start + pause * 3_600);
         let admissions = [0, 1, 1, 2].map(|pauses| breaker.admit(pause, || start + pause * pauses));
         assert_eq!(

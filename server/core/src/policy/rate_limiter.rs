@@ -19,8 +19,8 @@ impl RateLimiter {
         // The limit can have changed, so the debt is cut to what this one allows.
         let debt = self
             .full_at
-            .map_or(Duration::ZERO, |at| at.saturating_duration_since(now));
-        let debt = debt.min(capacity);
+            .map_or(Duration::ZERO, |at| at.saturating_duration_since(now))
+            .min(capacity);
         let wait = (debt + interval).saturating_sub(capacity);
         self.full_at = Some(now + debt + if wait.is_zero() { interval } else { Duration::ZERO });
         if wait.is_zero() { Ok(()) } else { Err(wait) }
@@ -39,7 +39,8 @@ mod tests {
 
     #[test]
     fn lets_the_burst_through_and_then_the_rate() {
-        let (mut limiter, start) = (RateLimiter::default(), Instant::now());
+        let mut limiter = RateLimiter::default();
+        let start = Instant::now();
         let at_once = (0..50).filter(|_| limiter.try_take(LIMIT, start).is_ok());
         assert_eq!(at_once.count(), 20);
         assert_eq!(limiter.try_take(LIMIT, start), Err(Duration::from_millis(10)));
@@ -52,7 +53,8 @@ mod tests {
 
     #[test]
     fn higher_limit_applies_at_once() {
-        let (mut limiter, start) = (RateLimiter::default(), Instant::now());
+        let mut limiter = RateLimiter::default();
+        let start = Instant::now();
         let daily = RateLimit {
             calls: 1,
             period_ms: 86_400_000,

@@ -53,7 +53,8 @@ impl Edge {
             }),
             idempotent: vec!["get".to_owned()],
             retries: random.random_range(0..4),
-            fallback: (random.random_bool(0.5))
+            fallback: random
+                .random_bool(0.5)
                 .then(|| Fallback::Handler(HandlerName::parse("spare").unwrap())),
         };
         let callees = [
@@ -152,7 +153,10 @@ impl Edge {
             has_constant: false,
             remaining: Duration::from_secs(1),
         };
-        match (self.state).next_step(&self.policy, &attempt, self.successes, self.random.random()) {
+        match self
+            .state
+            .next_step(&self.policy, &attempt, self.successes, self.random.random())
+        {
             NextStep::Retry(pause) => {
                 let retries = retries + 1;
                 self.events
@@ -166,7 +170,9 @@ impl Edge {
 
 #[test]
 fn only_idempotent_calls_run_twice_and_every_breaker_closes_again() {
-    let (start, mut repeated, mut opened) = (Instant::now(), 0, 0);
+    let start = Instant::now();
+    let mut repeated = 0;
+    let mut opened = 0;
     for seed in 0..200 {
         let mut edge = Edge::new(seed, start + MS * 3_000);
         edge.run(start, 1_600);
@@ -205,9 +211,11 @@ fn dead_callee_gets_hardly_more_calls_than_were_sent() {
 
 /// Sends 200 calls per second to three replicas for 30 s. Returns the calls of each replica in each 10 s, and the ejections.
 fn balance(policies: DefaultPolicies, mut answer: impl FnMut(usize, u32) -> Outcome) -> ([[u32; 3]; 3], u32) {
-    let (mut balancer, start) = (Balancer::new(policies), Instant::now());
+    let mut balancer = Balancer::new(policies);
+    let start = Instant::now();
     (0..3).for_each(|at| assert_eq!(balancer.push(), at));
-    let (mut calls, mut ejections) = ([[0; 3]; 3], 0);
+    let mut calls = [[0; 3]; 3];
+    let mut ejections = 0;
     for number in 0..6_000 {
         let now = start + MS * 5 * number;
         let choice = balancer.choose(0b111, |_| 0, now).unwrap();
@@ -280,7 +288,9 @@ fn ejected_replica_comes_back_and_the_last_one_is_never_ejected() {
 /// A server that needs 10 ms for a call, from `ready_ms` on. Each request makes `calls` calls, one after the other. Returns
 /// the latencies of the requests that were not shed, in ms.
 fn serve(arrivals_ms: &[u32], calls: u32, ready_ms: u32, wait_max: Option<Duration>) -> Vec<u32> {
-    let (mut line, start, mut latencies) = (WaitingLine::new(1), Instant::now(), Vec::new());
+    let mut line = WaitingLine::new(1);
+    let start = Instant::now();
+    let mut latencies = Vec::new();
     let at = |ms: u32| start + MS * ms;
     let mut arrivals = arrivals_ms.iter().copied().peekable();
     for now in (ready_ms..).step_by(10) {

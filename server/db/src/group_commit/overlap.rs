@@ -188,8 +188,9 @@ mod tests {
         for distances in [&[4][..], &[1_000, 20, 300, 50]] {
             let mut overlap = after(&[64]);
             let distances = distances.iter().cycle().take(1_000);
-            let all = distances.map(|distance| commits(&mut overlap, 64, *distance * COMMIT));
-            let all: u32 = all.sum();
+            let all: u32 = distances
+                .map(|distance| commits(&mut overlap, 64, *distance * COMMIT))
+                .sum();
             // Three bursts in fifty need a second commit.
             assert_eq!(all, 1_060);
         }

@@ -52,7 +52,8 @@ impl<'r> Binder<'r> {
         parts: &[(String, WitType)],
         message: &MessageDescriptor,
     ) -> Result<Message, String> {
-        let (mut fields, mut bound) = (Vec::new(), Vec::new());
+        let mut fields = Vec::new();
+        let mut bound = Vec::new();
         for (name, ty) in parts {
             let mut oneofs = message.oneofs().filter(|oneof| !oneof.is_synthetic());
             let oneof = oneofs.find(|oneof| self.rules.key(message.name(), oneof.name()) == key(name));
@@ -305,7 +306,9 @@ fn encoding(kind: &Kind) -> Option<Encoding> {
 
 fn mismatch(ty: &WitType, field: &FieldDescriptor) -> String {
     let label = if field.is_list() || field.is_map() { "repeated " } else { "" };
-    let (parent, name, kind) = (field.parent_message(), field.name(), field.kind());
+    let parent = field.parent_message();
+    let name = field.name();
+    let kind = field.kind();
     // Only the kind of the type, because the whole structure can be long.
     let ty = ty.to_string();
     let ty = ty.split([' ', '<']).next().unwrap_or_default();

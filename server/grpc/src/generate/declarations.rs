@@ -70,7 +70,8 @@ impl Declarations {
                 service,
             )
         };
-        let (request, response) = (reserve(self, "Request"), reserve(self, "Response"));
+        let request = reserve(self, "Request");
+        let response = reserve(self, "Response");
         self.declare(&request, None, Form::Message, |all| all.fields(&function.params));
         self.declare(&response, None, Form::Message, |all| all.wrapped(ok));
         if err.is_some() {
@@ -111,13 +112,16 @@ impl Declarations {
         parts: impl FnOnce(&mut Self) -> Vec<Part>,
     ) {
         let position = self.declared.len();
-        let members = parts(self).into_iter().zip(i64::from(form != Form::Enum)..);
-        let members = members.map(|((name, docs, ty), number)| Member {
-            name,
-            docs,
-            ty,
-            number,
-        });
+        let members =
+            parts(self)
+                .into_iter()
+                .zip(i64::from(form != Form::Enum)..)
+                .map(|((name, docs, ty), number)| Member {
+                    name,
+                    docs,
+                    ty,
+                    number,
+                });
         let declaration = Declaration {
             name: name.to_owned(),
             origin: self.origins.remove(name),

@@ -31,7 +31,8 @@ pub(super) fn find(
             }
         }
     }
-    let (mut kept, mut seen) = (HashMap::new(), HashSet::new());
+    let mut kept = HashMap::new();
+    let mut seen = HashSet::new();
     while let Some((now, old)) = pairs.pop() {
         // A field that has got a type of another name is a change, which the caller reports.
         let is_same = |(_, name): &(String, String)| {

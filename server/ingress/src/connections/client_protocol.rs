@@ -178,8 +178,11 @@ impl OpenConnection {
 /// Joins all cookies in one header. Over HTTP/2, browsers send a header for each cookie, and many handlers read only the
 /// first one.
 fn join_cookies(headers: &mut HeaderMap) {
-    let cookies = headers.get_all(COOKIE).iter().map(HeaderValue::as_bytes);
-    let cookies: Vec<&[u8]> = cookies.collect();
+    let cookies: Vec<&[u8]> = headers
+        .get_all(COOKIE)
+        .iter()
+        .map(HeaderValue::as_bytes)
+        .collect();
     if cookies.len() > 1 {
         let joined = HeaderValue::try_from(cookies.join(&b"; "[..])).expect("its parts were header values");
         headers.insert(COOKIE, joined);
@@ -187,8 +190,11 @@ fn join_cookies(headers: &mut HeaderMap) {
 }
 
 fn redirect_to_https<B>(request: &Request<B>) -> Response<Full<Bytes>> {
-    let host = request.headers().get(HOST).and_then(|host| host.to_str().ok());
-    let host = host.filter(|host| host.parse::<Authority>().is_ok());
+    let host = request
+        .headers()
+        .get(HOST)
+        .and_then(|host| host.to_str().ok())
+        .filter(|host| host.parse::<Authority>().is_ok());
     let path = request.uri().path_and_query().map_or("/", PathAndQuery::as_str);
     let mut response = Response::new(Full::from("This address needs HTTPS.\n"));
     *response.status_mut() = StatusCode::TEMPORARY_REDIRECT;

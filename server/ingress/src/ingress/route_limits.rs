@@ -44,13 +44,14 @@ impl RouteLimits {
         routes: impl Iterator<Item = (RoutePattern, HandlerName, Option<RateLimit>)>,
         is_enabled: bool,
     ) -> Self {
-        let routes = routes.map(|(pattern, handler, limit)| LimitedRoute {
-            pattern,
-            handler,
-            limit,
-            limiter: RateLimiter::default(),
-        });
-        let mut routes: Vec<_> = routes.collect();
+        let mut routes: Vec<_> = routes
+            .map(|(pattern, handler, limit)| LimitedRoute {
+                pattern,
+                handler,
+                limit,
+                limiter: RateLimiter::default(),
+            })
+            .collect();
         routes.sort_by_key(|route| route.pattern.rank());
         let limits = Self::default();
         limits.update(|state| *state = State { is_enabled, routes });
@@ -60,11 +61,14 @@ impl RouteLimits {
     /// Returns the routes that have a limit.
     pub fn list(&self) -> Vec<RouteLimit> {
         let state = self.state.lock();
-        let limited = state.routes.iter().filter(|route| route.limit.is_some());
-        let limited = limited.map(|route| RouteLimit {
-            route: route.pattern.to_string(),
-            rate_limit: route.limit,
-        });
+        let limited = state
+            .routes
+            .iter()
+            .filter(|route| route.limit.is_some())
+            .map(|route| RouteLimit {
+                route: route.pattern.to_string(),
+                rate_limit: route.limit,
+            });
         limited.collect()
     }
 
@@ -81,10 +85,13 @@ impl RouteLimits {
             other => other.parse().ok(),
         };
         self.update(|State { routes, .. }| {
-            let Some(route) = (routes.iter_mut()).find(|route| Some(&route.pattern) == pattern.as_ref())
+            let Some(route) = routes
+                .iter_mut()
+                .find(|route| Some(&route.pattern) == pattern.as_ref())
             else {
                 let known: Vec<_> = routes.iter().map(|route| route.pattern.to_string()).collect();
-                let (route, known) = (&change.route, known.join("`, `"));
+                let route = &change.route;
+                let known = known.join("`, `");
                 return Err(format!(
                     "the ingress has no route `{route}`; its routes are `{known}`"
                 ));
@@ -101,7 +108,8 @@ impl RouteLimits {
         let mut state = self.state.lock();
         let outcome = change(&mut state);
         let has_limit = state.routes.iter().any(|route| route.limit.is_some());
-        (self.is_active).store(state.is_enabled && has_limit, Ordering::Relaxed);
+        self.is_active
+            .store(state.is_enabled && has_limit, Ordering::Relaxed);
         outcome
     }
 
@@ -149,7 +157,8 @@ impl RouteLimits {
             return Ok(());
         };
         route.limiter.try_take(limit, Instant::now()).map_err(|wait| {
-            let (route, rate) = (&route.pattern, limit.rate());
+            let route = &route.pattern;
+            let rate = limit.rate();
             let message = format!(
                 "the route `{route}` has reached its limit of {rate}; send less, or raise its `rate_limit`"
             );

@@ -197,7 +197,8 @@ impl IngressRoutes {
         if let Some((pattern, folder, path)) = find(&self.folders, host, uri.path())
             && route.is_none_or(|(route, ..)| pattern.rank() < route.rank())
         {
-            let (folder, path) = (folder.clone(), path.to_owned());
+            let folder = folder.clone();
+            let path = path.to_owned();
             return Ok(Target::File { folder, path });
         }
         Ok(match route {
@@ -253,8 +254,10 @@ fn find<'r, T>(
 /// put it in front of links, so it must not lead to another host.
 pub(super) fn outer_prefix(headers: &HeaderMap) -> &str {
     let value = headers.get(X_FORWARDED_PREFIX);
-    let prefix = value.and_then(|value| value.to_str().ok()).unwrap_or_default();
-    let prefix = prefix.trim_end_matches('/');
+    let prefix = value
+        .and_then(|value| value.to_str().ok())
+        .unwrap_or_default()
+        .trim_end_matches('/');
     let is_plain = |c: char| c.is_ascii_graphic() && !matches!(c, '\\' | '?' | '#' | ',' | '"' | '<' | '>');
     let is_path = prefix.starts_with('/') && !prefix.starts_with("//") && prefix.chars().all(is_plain);
     if is_path { prefix } else { "" }

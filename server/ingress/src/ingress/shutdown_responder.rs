@@ -24,8 +24,9 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Duplicates a listener, so that one copy can accept connections after the other is closed.
 pub(crate) fn duplicate_listener(listener: TcpListener) -> (TcpListener, Option<TcpListener>) {
-    let spare = std::os::fd::AsFd::as_fd(&listener).try_clone_to_owned();
-    let spare = spare.and_then(|spare| TcpListener::from_std(spare.into()));
+    let spare = std::os::fd::AsFd::as_fd(&listener)
+        .try_clone_to_owned()
+        .and_then(|spare| TcpListener::from_std(spare.into()));
     (listener, spare.ok())
 }
 

@@ -31,7 +31,8 @@ pub(super) async fn respond(
     request: &Request<()>,
     outer_prefix: &str,
 ) -> Result<Response<ResponseBody>, Failure> {
-    let (method, uri) = (request.method(), request.uri());
+    let method = request.method();
+    let uri = request.uri();
     if method != Method::GET && method != Method::HEAD {
         let status = Failure::method_not_allowed(method, uri.path()).status();
         return Ok(head(status, [(header::ALLOW, "GET, HEAD".to_owned())]));
@@ -98,7 +99,8 @@ fn select(
     file: &Metadata,
     content_type: &str,
 ) -> (Response<ResponseBody>, Option<Range<u64>>) {
-    let (headers, size) = (request.headers(), file.len());
+    let headers = request.headers();
+    let size = file.len();
     // Tools can set the time of modification, but not that of the last change.
     let etag = format!("\"{:x}-{:x}-{size:x}\"", file.ctime(), file.ctime_nsec());
     let modified = UNIX_EPOCH + Duration::from_secs(file.mtime().clamp(0, DATE_SECONDS_MAX) as u64);
@@ -165,7 +167,8 @@ fn parse_range(header: &str, size: u64) -> Option<Range<u64>> {
         ("", length) => Some(size.saturating_sub(number(length)?)..size),
         (first, "") => Some(number(first)?..size),
         (first, last) => {
-            let (first, last) = (number(first)?, number(last)?);
+            let first = number(first)?;
+            let last = number(last)?;
             (first <= last).then(|| first..size.min(last.saturating_add(1)))
         }
     }

@@ -38,7 +38,8 @@ impl Upgrade {
         let connection = request.extensions().get::<OnUpgrade>();
         let connection = connection.filter(|_| wanted.as_bytes().eq_ignore_ascii_case(b"websocket"))?;
         let authority = request_authority(request).ok()??;
-        let (routes, outer_prefix) = (&context.ingress_routes, outer_prefix(request.headers()));
+        let routes = &context.ingress_routes;
+        let outer_prefix = outer_prefix(request.headers());
         let mut target = routes.resolve(request.uri(), authority, outer_prefix).ok()?;
         // Browsers follow no redirect here, so `/chat` must work like `/chat/`.
         if let Target::Redirect(to) = target {
@@ -81,8 +82,9 @@ impl Upgrade {
             request,
             request_authority(request).ok().flatten().unwrap_or_default(),
         );
-        if let Some(refusal) =
-            (context.admission).limit_rate(&context.router, addressed, &self.handler, trace)
+        if let Some(refusal) = context
+            .admission
+            .limit_rate(&context.router, addressed, &self.handler, trace)
         {
             return refusal;
         }
@@ -90,8 +92,9 @@ impl Upgrade {
         let own = [
             (TRACEPARENT, trace.to_header()),
             (X_FORWARDED_PREFIX, self.prefix),
-        ];
-        let own = own.into_iter().filter(|(_, value)| !value.is_empty());
+        ]
+        .into_iter()
+        .filter(|(_, value)| !value.is_empty());
         headers.extend(own.map(|(name, value)| (name.to_owned(), value.into())));
         let open = OpenRequest {
             path: self.path,
@@ -114,7 +117,8 @@ fn offered_protocols(headers: &HeaderMap) -> Vec<String> {
     let lists = headers.get_all(SEC_WEBSOCKET_PROTOCOL).iter();
     let names = lists
         .filter_map(|list| list.to_str().ok())
-        .flat_map(|list| list.split(','));
-    let names = names.map(str::trim).filter(|name| !name.is_empty());
+        .flat_map(|list| list.split(','))
+        .map(str::trim)
+        .filter(|name| !name.is_empty());
     names.map(str::to_owned).collect()
 }

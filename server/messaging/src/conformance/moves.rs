@@ -29,7 +29,8 @@ async fn unfinished_messages_are_read_in_their_order(context: &Context) -> CaseR
         }))
         .await?;
     let expected = [dead, sent[1], sent[2], delayed];
-    let (mut ids, mut after) = (Vec::new(), 0);
+    let mut ids = Vec::new();
+    let mut after = 0;
     loop {
         let next = context.engine.ids_after(&context.queue, after, 3).await?;
         let Some(last) = next.last() else { break };

@@ -12,7 +12,8 @@ const BODIES: [&str; 9] = ["1", "2", "3", "4", "5", "6", "7", "8", "9"];
 
 /// Returns settings with a topic and its subscribed queue, and their maximum numbers of messages.
 fn limited(name: &str, topic_max: u64, queue_max: u64) -> EngineOptions {
-    let (mut options, topic) = (EngineOptions::default(), queue(&format!("{name}.topic")));
+    let mut options = EngineOptions::default();
+    let topic = queue(&format!("{name}.topic"));
     let settings = QueueOptions {
         messages_max: queue_max,
         ..QueueOptions::default()
@@ -61,7 +62,8 @@ pub async fn lowered_limit(
 pub async fn subscriber_elsewhere(
     open: &impl Fn(EngineOptions) -> BoxFuture<'static, Arc<dyn Engine>>,
 ) -> CaseResult {
-    let (topic, subscriber) = (queue("elsewhere.topic"), limited("elsewhere", 3, 100));
+    let topic = queue("elsewhere.topic");
+    let subscriber = limited("elsewhere", 3, 100);
     open(subscriber.clone()).await.close().await;
     let mut publisher = subscriber.clone();
     publisher.queues.clear();

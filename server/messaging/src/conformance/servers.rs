@@ -227,7 +227,8 @@ impl Server {
 
     fn command(&self) -> Command {
         let mut command = self.new_command(&self.executable);
-        let (port, directory) = (self.port.to_string(), self.directory.path());
+        let port = self.port.to_string();
+        let directory = self.directory.path();
         match self.program {
             Program::Redis if self.settings.iter().any(|(name, _)| name == "sentinel monitor") => {
                 // A Sentinel needs a file, in which it keeps what it has learned.

@@ -203,7 +203,8 @@ async fn duplicate_is_published_once(context: &Context) -> CaseResult {
 }
 
 async fn replay_delivers_messages_again(context: &Context) -> CaseResult {
-    let (engine, queue) = (&*context.engine, &context.queue);
+    let engine = &*context.engine;
+    let queue = &context.queue;
     let topic = topic_of(queue);
     let all = ["1", "2", "3"];
     let offsets = publish(engine, &topic, &all).await?;

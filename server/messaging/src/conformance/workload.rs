@@ -217,7 +217,8 @@ impl Clients<'_> {
 
     async fn consume(&self, client: u32, engine: &dyn Engine) {
         let mut random = self.random(client);
-        let (queue, length) = (&self.workload.queue, self.workload.lease);
+        let queue = &self.workload.queue;
+        let length = self.workload.lease;
         while !self.is_drained.load(Ordering::Relaxed) {
             let count = random.random_range(1..=4);
             let begin = self.begin(client, Operation::Lease { length });

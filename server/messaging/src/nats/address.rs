@@ -113,7 +113,8 @@ fn parse_servers(text: &str) -> Result<(Vec<String>, Credentials), String> {
     .collect();
     starts.sort_unstable();
     let ranges = [0].into_iter().chain(starts.iter().map(|comma| comma + 1));
-    let (mut servers, mut users) = (Vec::new(), Vec::new());
+    let mut servers = Vec::new();
+    let mut users = Vec::new();
     for (start, end) in ranges.zip(starts.iter().copied().chain([text.len()])) {
         let (scheme, rest) = text[start..end].split_once("://").unwrap_or_default();
         if !matches!(scheme, "nats" | "tls") {
@@ -155,8 +156,8 @@ fn parse_bytes(text: &str) -> Result<i64, &'static str> {
     let in_unit = |(name, unit): (&str, i64)| text.strip_suffix(name)?.parse::<i64>().ok()?.checked_mul(unit);
     let bytes = [("MiB", 1 << 20), ("GiB", 1 << 30), ("", 1)]
         .into_iter()
-        .find_map(in_unit);
-    let bytes = bytes.filter(|bytes| *bytes >= BYTES_MAX_MIN);
+        .find_map(in_unit)
+        .filter(|bytes| *bytes >= BYTES_MAX_MIN);
     bytes.ok_or("`max_bytes` must be a size from 1MiB, such as 500MiB or 2GiB")
 }
 

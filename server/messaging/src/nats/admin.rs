@@ -250,8 +250,10 @@ fn describe(name: &QueueName, id: MessageId, head: &Head, content: Content) -> S
     let attempts = content.attempts();
     let Content { envelope, body, .. } = content;
     let function = envelope.function();
-    let (type_hash, trace) = (envelope.type_hash(), envelope.trace());
-    let (backoff, timeout) = (envelope.backoff(), envelope.timeout());
+    let type_hash = envelope.type_hash();
+    let trace = envelope.trace();
+    let backoff = envelope.backoff();
+    let timeout = envelope.timeout();
     let last_attempt = attempts.last();
     StoredMessage {
         message: Message {

@@ -73,7 +73,8 @@ enum Failure {
 /// Connects, creates missing streams, and checks their settings.
 pub(super) async fn open(url: &str, options: &EngineOptions, required: Durability) -> Result<Opened> {
     let address = Address::parse(url).map_err(failed)?;
-    let (deadline, mut pauses) = (Instant::now() + OPEN_TIMEOUT, PAUSES);
+    let deadline = Instant::now() + OPEN_TIMEOUT;
+    let mut pauses = PAUSES;
     let mut last = failed(format!("no answer within {} s", OPEN_TIMEOUT.as_secs()));
     // On the heap, because the futures of the client library are large.
     while let Ok(outcome) = timeout_at(deadline, Box::pin(try_open(&address, options, required))).await {

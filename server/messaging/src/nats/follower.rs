@@ -133,7 +133,8 @@ impl Follower {
         if consumer.cached_info().num_pending == 0 {
             self.report(&mut position, 0, 0);
         }
-        let (mut checked, mut asked) = (Instant::now(), Instant::now());
+        let mut checked = Instant::now();
+        let mut asked = Instant::now();
         loop {
             let batch = consumer.batch().max_messages(BATCH).expires(BATCH_TIMEOUT);
             let mut records = batch.messages().await?;
@@ -210,7 +211,8 @@ impl Follower {
         if position.progress.is_loaded && age_ms > to_ms(FINISHED_KEPT / 2) {
             return Err("this machine reads too slowly, so records may have been removed unread".into());
         }
-        let (seq, pending) = (info.stream_sequence, info.pending);
+        let seq = info.stream_sequence;
+        let pending = info.pending;
         if let Some((name, kind)) = self.queues.names.parse(&message.subject) {
             self.apply_record(&name, kind, seq, message, position.progress.is_loaded);
         } else if message.subject.starts_with(&self.steps)
@@ -251,8 +253,9 @@ impl Follower {
             }
             Kind::Cursor => {
                 let written_ms = message.info().map_or(0, |info| unix_ms(info.published));
-                let cursor = decode(message).map(|cursor| Cursor { written_ms, ..cursor });
-                let cursor = cursor.map(|value| Versioned { seq, value });
+                let cursor = decode(message)
+                    .map(|cursor| Cursor { written_ms, ..cursor })
+                    .map(|value| Versioned { seq, value });
                 index.apply(name, |queue| queue.cursor = cursor);
             }
             Kind::Rate => {

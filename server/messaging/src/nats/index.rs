@@ -156,8 +156,10 @@ impl Index {
     /// Returns the cursors that any machine has stored for a topic.
     pub(super) fn cursors(&self, topic: &QueueName) -> Vec<(QueueName, Cursor)> {
         let state = self.state.lock();
-        let cursors =
-            (state.queues.iter()).filter_map(|(name, queue)| Some((name, &queue.cursor.as_ref()?.value)));
+        let cursors = state
+            .queues
+            .iter()
+            .filter_map(|(name, queue)| Some((name, &queue.cursor.as_ref()?.value)));
         let of_topic = cursors.filter(|(_, cursor)| cursor.topic == *topic);
         of_topic
             .map(|(name, cursor)| (name.clone(), cursor.clone()))

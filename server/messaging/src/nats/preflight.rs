@@ -59,7 +59,8 @@ struct StorageSettings {
 impl ServerSettings {
     /// Returns the space that the server has left for a stream of a cluster, or `None` if it does not store the stream.
     pub(super) fn free_bytes(&self, stream: &Info) -> Option<i64> {
-        let (limit, used) = (self.jetstream.config.max_storage, self.jetstream.stats.storage);
+        let limit = self.jetstream.config.max_storage;
+        let used = self.jetstream.stats.storage;
         let has_stream = is_in_cluster(stream) && server_names(stream).any(|name| *name == self.server_name);
         // The rest is for machines that write at the same moment.
         (has_stream && limit > 0).then(|| limit - limit / 20 - used)

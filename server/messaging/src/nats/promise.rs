@@ -63,7 +63,8 @@ impl Promise {
         let topics: Vec<_> = self.topics.iter().map(|topic| read_topic(topic)).collect();
         let shared = Shared::read(&self.context, self.address.monitors.clone());
         let (shared, queues, topics) = tokio::join!(shared, self.queues.info(), join_all(topics));
-        let (queues, topics) = (queues?, topics.into_iter().collect::<Result<Vec<_>>>()?);
+        let queues = queues?;
+        let topics = topics.into_iter().collect::<Result<Vec<_>>>()?;
         let free = self.queues.measure(&queues, &shared);
         for (topic, info) in self.topics.iter().zip(&topics) {
             topic.measure(info, &shared);

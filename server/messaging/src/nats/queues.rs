@@ -242,7 +242,9 @@ impl Queues {
     pub(super) fn problem(&self) -> Option<String> {
         let is_loaded = self.index.progress().is_loaded;
         let weakness = self.promise.require().err();
-        (weakness.as_ref().map(reason_of))
+        weakness
+            .as_ref()
+            .map(reason_of)
             .or_else(|| self.store.problem())
             .or_else(|| (!is_loaded).then(|| self.describe_reading()))
     }

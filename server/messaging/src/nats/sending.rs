@@ -171,7 +171,8 @@ impl Queues {
 
     /// Returns an error if a message with this content can outgrow the server's maximum.
     pub(super) fn check_size(&self, name: &QueueName, content_bytes: usize) -> Result<()> {
-        let (needed, bytes_max) = (content_bytes + GROWTH_BYTES_MAX, self.client.max_payload());
+        let needed = content_bytes + GROWTH_BYTES_MAX;
+        let bytes_max = self.client.max_payload();
         if needed <= bytes_max {
             return Ok(());
         }

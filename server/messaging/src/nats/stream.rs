@@ -122,7 +122,8 @@ impl Stream {
 
     /// Returns the existing settings with those that the configuration decides.
     pub(super) fn updated(&self, existing: &Info, address: &Address) -> Config {
-        let (wanted, state) = (&self.wanted, &existing.state);
+        let wanted = &self.wanted;
+        let state = &existing.state;
         // Half of the limit is left for what other machines write until the change arrives.
         let fits = |used: u64, limit: i64| u64::try_from(limit).ok().is_none_or(|limit| used <= limit / 2);
         let is_raised = |old: i64, new: i64| (1..=new).contains(&old);
@@ -200,7 +201,8 @@ impl Stream {
 
     /// Takes note of the current limits. Returns the free space in bytes, or `None` if no limit is known.
     pub(super) fn measure(&self, info: &Info, shared: &Shared) -> Option<i64> {
-        let (config, account) = (&info.config, shared.account);
+        let config = &info.config;
+        let account = shared.account;
         let is_limited = (1..=self.wanted.max_messages).contains(&config.max_messages);
         self.has_higher_limit.store(!is_limited, Relaxed);
         let bytes_max = usize::try_from(config.max_message_size)
@@ -208,19 +210,24 @@ impl Stream {
             .filter(|bytes| *bytes > 0);
         self.record_bytes_max
             .store(bytes_max.unwrap_or(usize::MAX), Relaxed);
-        let servers =
-            (shared.servers.iter()).filter_map(|(monitor, answer)| Some((monitor, answer.as_ref().ok()?)));
+        let servers = shared
+            .servers
+            .iter()
+            .filter_map(|(monitor, answer)| Some((monitor, answer.as_ref().ok()?)));
         *self.monitors.lock() = servers.clone().map(|(monitor, _)| monitor.clone()).collect();
         let left = |limit: i64, used: i64| (limit > 0).then(|| limit - used);
         let in_stream = left(
             config.max_bytes,
             i64::try_from(info.state.bytes).unwrap_or(i64::MAX),
         );
-        let in_account = left(account.limits.max_storage, account.storage);
-        let in_account = in_account.map(|free| free / config.num_replicas.max(1) as i64);
+        let in_account = left(account.limits.max_storage, account.storage)
+            .map(|free| free / config.num_replicas.max(1) as i64);
         let in_servers = servers.filter_map(|(_, server)| server.free_bytes(info));
-        let free = in_servers.chain(in_stream).chain(in_account).min();
-        let free = free.map(|free| free - MARGIN_BYTES);
+        let free = in_servers
+            .chain(in_stream)
+            .chain(in_account)
+            .min()
+            .map(|free| free - MARGIN_BYTES);
         self.allowance.store(free.unwrap_or(i64::MAX) / SHARES, Relaxed);
         free
     }

@@ -263,7 +263,8 @@ impl Topics {
 
     /// Returns the sequence number of the first message that was published at or after this time.
     async fn first_since(&self, topic: &Topic, state: &State, time_ms: i64) -> Result<u64> {
-        let (mut low, mut high) = (state.first_sequence.max(1), state.last_sequence + 1);
+        let mut low = state.first_sequence.max(1);
+        let mut high = state.last_sequence + 1;
         while low < high {
             let middle = low + (high - low) / 2;
             let record = self.queues.store.read_from(&topic.stream, middle).await?;
@@ -279,7 +280,8 @@ impl Topics {
 
     /// Returns the sequence number of the first message from a position on.
     async fn first_from(&self, topic: &Topic, state: &State, from: ReplayFrom) -> Result<u64> {
-        let (first, end) = (state.first_sequence.max(1), state.last_sequence + 1);
+        let first = state.first_sequence.max(1);
+        let end = state.last_sequence + 1;
         let position = match from {
             ReplayFrom::Earliest => first,
             ReplayFrom::Latest => end,

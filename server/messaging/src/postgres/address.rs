@@ -144,7 +144,8 @@ impl Address {
 
 /// Returns a host with its port.
 pub(super) fn host_name(options: &PgConnectOptions) -> String {
-    let (host, port) = (options.get_host(), options.get_port());
+    let host = options.get_host();
+    let port = options.get_port();
     match options.get_socket() {
         Some(socket) => format!("{}:{port}", socket.display()),
         None if host.contains(':') => format!("[{host}]:{port}"),

@@ -242,7 +242,8 @@ impl Connections {
 
     /// Connects. Repeats failed attempts until the deadline, unless waiting cannot help.
     async fn connect_until(&self, deadline: Instant) -> Result<PgConnection, String> {
-        let (mut pauses, mut reason) = (PAUSES, SILENT.to_owned());
+        let mut pauses = PAUSES;
+        let mut reason = SILENT.to_owned();
         while Instant::now() < deadline {
             let begun = Instant::now();
             match timeout_at(deadline, self.connect()).await {

@@ -35,7 +35,8 @@ impl Connector {
 
     /// Tries each host once. Returns the connection with the settings that it had at first.
     pub async fn connect(&self) -> Result<(PgConnection, Settings), Obstacle> {
-        let (hosts, limit) = (&self.address.hosts, self.address.connect_timeout);
+        let hosts = &self.address.hosts;
+        let limit = self.address.connect_timeout;
         let (first, _) = *self.preferred.lock();
         let mut reasons = Vec::new();
         for index in (first..first + hosts.len()).map(|index| index % hosts.len()) {
@@ -96,7 +97,8 @@ impl Connector {
     /// different ones in a row.
     async fn check_pooler(&self, first: &mut PgConnection, index: usize) -> Result<(), Obstacle> {
         let mut second = self.address.tls.connect(&self.address.hosts[index]).await?;
-        let (mut firsts, mut seconds) = (Vec::new(), Vec::new());
+        let mut firsts = Vec::new();
+        let mut seconds = Vec::new();
         for _ in 0..POOLER_ROUNDS {
             firsts.push(store::backend_process(first).await?);
             firsts.push(store::backend_process(first).await?);

@@ -162,7 +162,8 @@ impl HomeStore {
 
     /// Waits until no other node is home, and takes over. `address` names this node for people.
     pub async fn stand_by(&self, address: &str) -> HomeLease {
-        let (mut logged, mut watched) = (String::new(), None);
+        let mut logged = String::new();
+        let mut watched = None;
         loop {
             match self.take_over_if_due(address, &mut watched).await {
                 Ok(Some(lease)) => return lease,
@@ -223,7 +224,8 @@ impl HomeStore {
     async fn take_over(&self, address: &str) -> std::result::Result<Option<HomeLease>, Failure> {
         check_permission(&self.connections).await?;
         let mut session = self.connections.acquire().await?;
-        let (connection, former) = (session.connection(), self.former_epoch);
+        let connection = session.connection();
+        let former = self.former_epoch;
         let epoch = store::home::become_home(connection, address, self.takeover_after, former).await;
         let Some(epoch) = session.finish(epoch)? else {
             return Ok(None);

@@ -20,7 +20,8 @@ const SILENCE: Duration = Duration::from_secs(6);
 
 /// Works until the task is cancelled.
 pub(super) async fn run(shared: Arc<Shared>) {
-    let (connections, mut pauses) = (&shared.connections, PAUSES);
+    let connections = &shared.connections;
+    let mut pauses = PAUSES;
     loop {
         let begun = Instant::now();
         let mut connecting = pin!(connections.take());

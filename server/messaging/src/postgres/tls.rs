@@ -102,12 +102,14 @@ impl Tls {
             None => None,
         };
         if let Some(file) = &self.authorities {
-            let config = self.config(&read("sslrootcert", file)?, identity);
-            let config = config.map_err(|error| {
-                let reason =
-                    format!("`sslrootcert`, `sslcert` and `sslkey` must be PEM without a password: {error}");
-                Error::Configuration(reason.into())
-            })?;
+            let config = self
+                .config(&read("sslrootcert", file)?, identity)
+                .map_err(|error| {
+                    let reason = format!(
+                        "`sslrootcert`, `sslcert` and `sslkey` must be PEM without a password: {error}"
+                    );
+                    Error::Configuration(reason.into())
+                })?;
             return connect_through(handshake(host, config).await?, host).await;
         }
         let mut options = host.clone().ssl_mode(match self.mode {

@@ -179,7 +179,8 @@ impl Shared {
             .saturating_sub(queue_number)
             .div_euclid(keys::QUEUES_MAX)
             .max(0);
-        let (limit, mut ids) = (limit as usize, Vec::new());
+        let limit = limit as usize;
+        let mut ids = Vec::new();
         while top >= 0 && ids.len() < limit {
             let call = self
                 .queue_call(&script::IDS, queue)
@@ -246,7 +247,8 @@ impl Shared {
         numbers.retain(|number| *number <= top);
         numbers.reverse();
         let mut steps = numbers.chunks(IDS_MAX);
-        let (mut total, mut all) = (0_u64, Vec::new());
+        let mut total = 0_u64;
+        let mut all = Vec::new();
         while top > 0 && total < limit {
             let ids: &[i64] = match steps.next() {
                 Some(ids) => ids,
@@ -282,7 +284,8 @@ impl Shared {
         };
         let numbers = given_numbers(selection, queue);
         let mut steps = numbers.chunks(IDS_MAX);
-        let (mut bottom, mut total) = (0_i64, 0_u64);
+        let mut bottom = 0_i64;
+        let mut total = 0_u64;
         while bottom >= 0 {
             let ids: &[i64] = match steps.next() {
                 Some(ids) => ids,

@@ -218,11 +218,10 @@ mod tests {
     #[tokio::test]
     async fn ready_message_wakes_only_consumers_of_its_queue() {
         let events = Events::new(HashSet::new());
-        let (mail, news) = (
-            events.consumers_of(&name("mail")),
-            events.consumers_of(&name("news")),
-        );
-        let (mut mail, mut news) = (Box::pin(mail.notified()), Box::pin(news.notified()));
+        let mail = events.consumers_of(&name("mail"));
+        let news = events.consumers_of(&name("news"));
+        let mut mail = Box::pin(mail.notified());
+        let mut news = Box::pin(news.notified());
         mail.as_mut().enable();
         news.as_mut().enable();
         events.handle("ready mail");

@@ -309,8 +309,11 @@ impl ServerLink {
 
     fn judge(&self, settings: &ServerSettings) {
         let guarantee = self.target.guarantee(settings);
-        let weakness = self.target.require(settings).err();
-        let weakness: Option<Arc<str>> = weakness.map(|obstacle| obstacle.reason().into());
+        let weakness: Option<Arc<str>> = self
+            .target
+            .require(settings)
+            .err()
+            .map(|obstacle| obstacle.reason().into());
         let mut promise = self.promise.lock();
         if let Some(reason) = &weakness
             && promise.weakness != weakness

@@ -106,8 +106,7 @@ mod tests {
     fn entries_of_later_versions_are_ignored() {
         let registry = Registry::default();
         let mut watch = registry.watch();
-        let entries = [("mail", "7 1 0 3"), ("Mail", "8 1 0 3"), ("news", "later")];
-        let entries: HashMap<String, String> = entries
+        let entries: HashMap<String, String> = [("mail", "7 1 0 3"), ("Mail", "8 1 0 3"), ("news", "later")]
             .map(|(name, entry)| (name.to_owned(), entry.to_owned()))
             .into();
         registry.update(entries.clone());

@@ -47,7 +47,8 @@ impl Replicas {
 
     /// Waits until the replicas have all earlier changes of a connection.
     pub(super) async fn confirm(&self, connection: &MultiplexedConnection) -> RedisResult<()> {
-        let (mut waiting, mut counting) = (connection.clone(), connection.clone());
+        let mut waiting = connection.clone();
+        let mut counting = connection.clone();
         loop {
             let mut wait = ::redis::cmd("WAIT");
             wait.arg(self.needed.load(Ordering::Relaxed)).arg(WAIT_MS);

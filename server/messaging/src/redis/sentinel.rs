@@ -66,7 +66,8 @@ impl Sentinels {
                 answer.map_err(|obstacle| obstacle.at(&format!("the Sentinel at {host}")))
             });
         }
-        let (mut views, mut obstacles) = (Vec::new(), Vec::new());
+        let mut views = Vec::new();
+        let mut obstacles = Vec::new();
         for answer in join_all(questions).await {
             match answer {
                 Ok(view) => views.push(view),

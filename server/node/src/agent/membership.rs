@@ -81,8 +81,13 @@ impl Membership {
         let variable = std::env::var(TOKEN_VARIABLE)
             .ok()
             .filter(|token| !token.is_empty());
-        let token = args.token.clone().or(variable);
-        let token = token.as_deref().map(Token::parse).transpose()?;
+        let token = args
+            .token
+            .clone()
+            .or(variable)
+            .as_deref()
+            .map(Token::parse)
+            .transpose()?;
         let directory = args.data.join("identity");
         fs::DirBuilder::new()
             .recursive(true)
@@ -160,8 +165,10 @@ impl Membership {
         };
         let connection = self.connect(authority, valid).await?;
         let own_address = connection.local_ip().map(|ip| SocketAddr::new(ip, CLUSTER_PORT));
-        let listen = self.listen.or(own_address);
-        let listen = listen.ok_or_else(|| JoinFailure::Unreachable("the connection has ended".to_owned()))?;
+        let listen = self
+            .listen
+            .or(own_address)
+            .ok_or_else(|| JoinFailure::Unreachable("the connection has ended".to_owned()))?;
         // A machine that has joined before can work with a full disk.
         let is_member = identity.is_some();
         let check_saved = |saved: Result<(), String>| match saved {

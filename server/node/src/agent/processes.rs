@@ -220,7 +220,8 @@ impl Processes {
     fn supervise(&self, key: ProcessKey, process: Box<dyn NodeProcess>) -> RunningProcess {
         let (command, commands) = watch::channel(None);
         let (exited, exit_reason) = watch::channel(None);
-        let (pid, table) = (process.pid(), Arc::clone(&self.table));
+        let pid = process.pid();
+        let table = Arc::clone(&self.table);
         let tasks = &self.settings.tasks;
         let running = tasks.token().run_until_cancelled_owned(run(process, commands));
         tasks.spawn("node process", async move {

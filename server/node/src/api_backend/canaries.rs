@@ -54,7 +54,8 @@ impl ApiBackend {
         self.handlers.add_canary(&folder, name, file, settings).await?;
         let loaded = self.canary_published(name).await.and_then(|()| {
             let remedy = "upgrade its machine, or move the handler";
-            (self.nodes_without_canary(name)).map_or(Ok(()), |reason| Err(Rejection::new(reason, remedy)))
+            self.nodes_without_canary(name)
+                .map_or(Ok(()), |reason| Err(Rejection::new(reason, remedy)))
         });
         if let Err(rejection) = loaded {
             self.handlers.roll_back_canary(name, rejection.reason.clone())?;
@@ -96,7 +97,13 @@ impl ApiBackend {
             self.handlers.canary_nodes(name),
             self.nodes.published.borrow().clone(),
         );
-        if !(routes.policies.0.canaries.iter()).any(|canary| canary.handler == *name) {
+        if !routes
+            .policies
+            .0
+            .canaries
+            .iter()
+            .any(|canary| canary.handler == *name)
+        {
             return None;
         }
         let serving = routes.handlers.iter().filter(|handler| handler.name == *name);

@@ -93,7 +93,8 @@ impl Manifest {
         created_unix_ms: u64,
         servers: Option<Vec<String>>,
     ) -> Result<Self> {
-        let (mut content, mut format) = (Content::default(), 1);
+        let mut content = Content::default();
+        let mut format = 1;
         walk(sources, &mut |entry, name| {
             if name.starts_with(DATA_FOLDERS) || name.starts_with(DATABASES_FOLDER) {
                 format = FORMAT;
@@ -212,7 +213,8 @@ fn read_manifest(entry: Entry<'_, impl Read>) -> Option<Manifest> {
 }
 
 fn checked_name(entry: &Entry<'_, impl Read>) -> Result<PathBuf> {
-    let (name, kind) = (entry.path()?.into_owned(), entry.header().entry_type());
+    let name = entry.path()?.into_owned();
+    let kind = entry.header().entry_type();
     let is_inside = name.components().all(|part| matches!(part, Component::Normal(_)));
     let first = name.iter().next().and_then(|first| first.to_str());
     if !(is_inside && first.is_some_and(is_backed_up) && (kind.is_file() || kind.is_dir())) {

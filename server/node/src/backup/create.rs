@@ -148,7 +148,8 @@ fn copy_files(data: &Path, copies: &Path) -> Result<()> {
         copy_file(data, copies, name)?;
     }
     for folder in FOLDERS.iter().filter(|folder| data.join(folder).exists()) {
-        let (from, to) = (data.join(folder), copies.join(folder));
+        let from = data.join(folder);
+        let to = copies.join(folder);
         create_private_folder(&to)?;
         // Hidden files are still being written.
         for name in names_in(&from)?.iter().filter(|name| !name.starts_with('.')) {

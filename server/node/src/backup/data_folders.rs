@@ -24,14 +24,16 @@ pub(super) fn copy(
     temporary: &TemporaryFolder,
     progress: &mut dyn Progress,
 ) -> Result<()> {
-    let (from, to) = (data.join(DATA_FOLDERS), copies.join(DATA_FOLDERS));
+    let from = data.join(DATA_FOLDERS);
+    let to = copies.join(DATA_FOLDERS);
     if !from.is_dir() {
         return Ok(());
     }
     create_private_folder(&to)?;
     // Hidden files are the locks of instances.
     for handler in names_in(&from)?.iter().filter(|name| !name.starts_with('.')) {
-        let (from, to) = (from.join(handler), to.join(handler));
+        let from = from.join(handler);
+        let to = to.join(handler);
         let files = || {
             let entries = WalkDir::new(&from).min_depth(1).into_iter().flatten();
             entries.filter_map(|entry| Some((entry.metadata().ok().filter(Metadata::is_file)?, entry)))
@@ -60,7 +62,8 @@ fn complete(from: &Path, to: &Path, early: &Path) -> Result<()> {
     pause.lock()?;
     for entry in WalkDir::new(from) {
         let entry = entry?;
-        let (file, target) = (entry.metadata()?, to.join(entry.path().strip_prefix(from)?));
+        let file = entry.metadata()?;
+        let target = to.join(entry.path().strip_prefix(from)?);
         if entry.depth() == 0 || file.is_dir() {
             create_private_folder(&target)?;
         } else if file.is_file() && fs::hard_link(early_copy(early, &file), &target).is_err() {
@@ -77,7 +80,8 @@ fn early_copy(early: &Path, file: &Metadata) -> PathBuf {
 
 /// Copies a file with its time. Fails if the path no longer leads to the `expected` file.
 fn copy_file(from: &Path, to: &Path, expected: Option<&Metadata>) -> io::Result<()> {
-    let (mut source, mut copy) = (File::open(from)?, File::create_new(to)?);
+    let mut source = File::open(from)?;
+    let mut copy = File::create_new(to)?;
     let file = source.metadata()?;
     if expected.is_some_and(|expected| expected.ino() != file.ino()) {
         return Err(io::ErrorKind::NotFound.into());

@@ -106,8 +106,8 @@ fn restore_locked(
     sync_disk(&unpacked.0)?;
     // The last moment at which the user can stop.
     progress.advance(0)?;
-    let replaced = replace(data, &unpacked.0, &former);
-    let replaced = replaced.with_context(|| format!("cannot move the files in `{}`", data.display()))?;
+    let replaced = replace(data, &unpacked.0, &former)
+        .with_context(|| format!("cannot move the files in `{}`", data.display()))?;
     Ok(Restored {
         manifest,
         is_copy,

@@ -54,8 +54,12 @@ impl Outbox {
 
     /// Returns a message with spans and one with log lines, as far as there are any.
     pub(super) fn next_batches(&mut self) -> Vec<Control> {
-        let spans = self.spans.take(|span| text_bytes(span));
-        let spans: Vec<Span> = spans.into_iter().map(|span| *span).collect();
+        let spans: Vec<Span> = self
+            .spans
+            .take(|span| text_bytes(span))
+            .into_iter()
+            .map(|span| *span)
+            .collect();
         let log_lines = self.log_lines.take(|line| line.message.len());
         let spans = (!spans.is_empty()).then_some(Control::Spans(spans));
         let log_lines = (!log_lines.is_empty()).then_some(Control::Logs(log_lines));
@@ -128,7 +132,9 @@ mod tests {
     async fn only_full_batches_leave_early_and_an_empty_outbox_has_no_timer() {
         let (recorder, spans) = Recorder::channel(NodeName::home(), Clock::system());
         let mut outbox = Outbox::new(spans, recorder.log_lines());
-        let (trace, handler, name) = (unsampled_context(), HandlerName::ingress(), Arc::from("a"));
+        let trace = unsampled_context();
+        let handler = HandlerName::ingress();
+        let name = Arc::from("a");
         let mut next = async |recorded| {
             for _ in 0..recorded {
                 drop(OpenSpan::begin_always(
@@ -162,7 +168,8 @@ mod tests {
     fn spans_of_long_paths_fit_into_control_messages() {
         let (recorder, spans) = Recorder::channel(NodeName::home(), Clock::system());
         let path: Arc<str> = "x".repeat(CONTROL_BYTES_MAX / BATCH_MAX * 2).into();
-        let (trace, handler) = (unsampled_context(), HandlerName::ingress());
+        let trace = unsampled_context();
+        let handler = HandlerName::ingress();
         for _ in 0..BATCH_MAX {
             drop(OpenSpan::begin_always(
                 &recorder,

@@ -149,8 +149,11 @@ impl ClusterFiles {
         let stored: Hashes = listed.map(|file| (file.name, file.hash)).collect();
         let local = self.run_blocking(|files| Ok(files.hashes()?)).await?;
         let is_changed = |(name, hash): &(&String, &String)| stored.get(*name) != Some(*hash);
-        let changed = local.iter().filter(is_changed).map(|(name, _)| name.clone());
-        let mut changed: Vec<String> = changed.collect();
+        let mut changed: Vec<String> = local
+            .iter()
+            .filter(is_changed)
+            .map(|(name, _)| name.clone())
+            .collect();
         changed.sort_by_key(|name| name == AUTHORITY);
         for name in changed {
             let read = self.run_blocking(move |files| files.read(name)).await?;
@@ -335,9 +338,11 @@ mod tests {
             .await
             .unwrap();
         let lease = store.stand_by("a").await;
-        let (one, two) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let one = tempfile::tempdir().unwrap();
+        let two = tempfile::tempdir().unwrap();
         let open = |data: &Path, secret| ClusterFiles::new(data, SealingKey::derive(secret)).unwrap();
-        let (first, second) = (open(one.path(), SECRET), open(two.path(), SECRET));
+        let first = open(one.path(), SECRET);
+        let second = open(two.path(), SECRET);
         write(
             two.path(),
             &[("handlers/own.wasm", "own"), ("handlers/cart.wasm", "own")],

@@ -89,7 +89,8 @@ impl ClusterHome {
 /// Gives a new cluster its key, and the state that this node had before. The files are stored afterwards. So if the node
 /// fails now, the next one starts again.
 async fn prepare_database(data: &Path, lease: &HomeLease) -> Result<()> {
-    let (clock, former) = (Clock::system(), data.join("queue.db"));
+    let clock = Clock::system();
+    let former = data.join("queue.db");
     if ClusterFiles::are_missing(&lease.files()).await? {
         if !former.exists() && data.join("identity/authority.pem").exists() {
             tracing::warn!(

@@ -79,7 +79,8 @@ impl From<Error> for Refusal {
 impl MachineJoins {
     /// Answers requests that arrive at the endpoint, and lets only nodes on machines of the cluster connect to it.
     pub(crate) fn start(&self, quic: &Arc<PeerTransport>, tasks: &Tasks) {
-        let (mut changes, follower) = (self.store.changes(), Arc::clone(quic));
+        let mut changes = self.store.changes();
+        let follower = Arc::clone(quic);
         let follow = async move {
             loop {
                 let known = changes.borrow_and_update().machines.keys().cloned().collect();
@@ -124,8 +125,12 @@ impl MachineJoins {
         let request = &attempt.request;
         self.copies.check(&self.store.data(), attempt).await?;
         check_versions(request)?;
-        let token = request.token.as_deref().map(Token::parse).transpose();
-        let token = token.map_err(|error| error.to_string())?;
+        let token = request
+            .token
+            .as_deref()
+            .map(Token::parse)
+            .transpose()
+            .map_err(|error| error.to_string())?;
         let now_ms = self.clock.reread().now_ms();
         let admission = self
             .store
@@ -183,7 +188,8 @@ impl MachineJoins {
 
 /// Fails if home and the machine have no version of the wire protocol in common.
 fn check_versions(request: &JoinRequest) -> Result<(), String> {
-    let (own, theirs) = (wire_versions(), request.wire);
+    let own = wire_versions();
+    let theirs = request.wire;
     if own.0 <= theirs.1 && theirs.0 <= own.1 {
         return Ok(());
     }
@@ -245,7 +251,8 @@ fn check_clock(request: &JoinRequest, now_ms: u64) -> Result<(), Error> {
 
 /// Fails if home cannot reach the address of the machine.
 fn check_address(request: &JoinRequest, home: IpAddr) -> Result<(), Error> {
-    let (name, ip) = (&request.name, request.listen.ip());
+    let name = &request.name;
+    let ip = request.listen.ip();
     let reason = if ip.is_ipv4() != home.is_ipv4() {
         let version = if home.is_ipv4() { "IPv4" } else { "IPv6" };
         format!("home has an {version} address, and `{name}` would listen on {ip}")

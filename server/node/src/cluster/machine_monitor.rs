@@ -74,7 +74,8 @@ pub(crate) fn disk_problem(folder: &Path) -> Option<String> {
     let disk = rustix::fs::statvfs(folder).ok()?;
     let free = disk.f_bavail.saturating_mul(disk.f_frsize);
     (free < DISK_FREE_BYTES_MIN && disk.f_bavail < disk.f_blocks / 20).then(|| {
-        let (folder, free) = (folder.display(), protocol::format::size(free));
+        let folder = folder.display();
+        let free = protocol::format::size(free);
         format!("the disk of `{folder}` has only {free} free; make room")
     })
 }

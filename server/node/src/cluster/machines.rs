@@ -126,8 +126,11 @@ impl MachineRegistry {
         let data = self.store.data();
         let routes = Arc::clone(&self.local_node.routes.lock());
         let nodes_on = |machine: Option<&MachineName>| {
-            let names = routes.nodes.iter().map(|node| &node.name);
-            let names = names.filter(|name| name.machine().as_ref() == machine);
+            let names = routes
+                .nodes
+                .iter()
+                .map(|node| &node.name)
+                .filter(|name| name.machine().as_ref() == machine);
             names.cloned().collect()
         };
         let home = Machine {
@@ -243,10 +246,12 @@ impl MachineRegistry {
 
     /// Starts the tasks of a link.
     fn connect(&self, link: MachineLink) -> Member {
-        let (link, tasks) = (Arc::new(link), &self.local_node.tasks);
+        let link = Arc::new(link);
+        let tasks = &self.local_node.tasks;
         let removed = tasks.token().child_token();
         let running = {
-            let (link, runtime) = (Arc::clone(&link), Arc::clone(&self.local_node.runtime));
+            let link = Arc::clone(&link);
+            let runtime = Arc::clone(&self.local_node.runtime);
             let components = self.components.subscribe();
             async move {
                 tokio::join!(link.watch(), link.run_kills(), link.prepare(&runtime, components));

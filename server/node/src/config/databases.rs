@@ -136,7 +136,8 @@ impl Config {
         let folder = std::path::absolute(data)
             .unwrap_or_else(|_| data.to_owned())
             .join(DATABASES_FOLDER);
-        let (mut all, mut problems) = (Vec::new(), Vec::new());
+        let mut all = Vec::new();
+        let mut problems = Vec::new();
         for (name, database) in &self.databases {
             let address = match &database.url {
                 Some(_) if database.is_withheld => Ok(String::new()),

@@ -188,8 +188,11 @@ mod tests {
     #[test]
     fn reads_several_builds_in_the_order_of_the_file() {
         let builds = |text: &str| {
-            let builds = Config::parse(text).unwrap().dev.into_iter();
-            let builds = builds.map(|dev| format!("{} {}", dev.section, dev.directory.display()));
+            let builds = Config::parse(text)
+                .unwrap()
+                .dev
+                .into_iter()
+                .map(|dev| format!("{} {}", dev.section, dev.directory.display()));
             builds.collect::<Vec<_>>()
         };
         let named = "[dev.web]\n[dev.api]\ndirectory = \"services/api\"\n";
@@ -207,8 +210,11 @@ mod tests {
     #[test]
     fn invalid_values_are_reported_with_an_example() {
         let text = "[dev]\nbuild = \"npm run build\"\ntools = [\"node new\"]\nwatched = []\n";
-        let problems = Config::parse(text).unwrap_err();
-        let problems: Vec<_> = problems.iter().map(ToString::to_string).collect();
+        let problems: Vec<_> = Config::parse(text)
+            .unwrap_err()
+            .iter()
+            .map(ToString::to_string)
+            .collect();
         assert!(
             problems[0].contains("[\"npm\", \"run\", \"build\"]"),
             "{problems:?}"

@@ -58,8 +58,10 @@ pub(super) fn writable(section: &mut Section<'_, '_>, key: &'static str, path: &
 /// Gives handlers with a data folder one instance, and reports settings that contradict data on home's machine. Call
 /// it when all sections are read.
 pub(super) fn check_local_data(root: &Section<'_, '_>, config: &mut Config) {
-    let handlers = root.item("handler").filter(|item| item.value().is_table());
-    let handlers = handlers.and_then(|item| item.section());
+    let handlers = root
+        .item("handler")
+        .filter(|item| item.value().is_table())
+        .and_then(|item| item.section());
     for (name, item) in handlers.iter().flat_map(Section::items) {
         let Some(handler) = HandlerName::parse(name)
             .ok()
@@ -150,8 +152,9 @@ impl Config {
     ) -> io::Result<()> {
         for (handler, settings) in settings {
             if self.grants(handler).data_folder.is_some() {
-                let path = std::path::absolute(data.join(DATA_FOLDERS).join(handler.as_str()))?;
-                let path = path.into_os_string().into_string();
+                let path = std::path::absolute(data.join(DATA_FOLDERS).join(handler.as_str()))?
+                    .into_os_string()
+                    .into_string();
                 settings.data_folder =
                     path.map_err(|_| io::Error::other("the path of the data directory is not UTF-8"))?;
             }
@@ -218,7 +221,8 @@ mod tests {
 
     #[test]
     fn contradictions_are_refused_with_the_reason() {
-        let (folder, database) = ("data_folder = \"1GiB\"", "databases = [\"own\"]");
+        let folder = "data_folder = \"1GiB\"";
+        let database = "databases = [\"own\"]";
         for (first, second, reason) in [
             (
                 folder,

@@ -106,10 +106,11 @@ impl Config {
 
     /// Reads the `.proto` files of the public interfaces.
     pub fn public_sections(&self) -> Result<PublicSections, Error> {
-        let (mut sections, mut problems) = (Vec::new(), Vec::new());
+        let mut sections = Vec::new();
+        let mut problems = Vec::new();
         for section in &self.public {
-            let descriptors = self.proto_descriptors(&section.keys);
-            let descriptors = descriptors
+            let descriptors = self
+                .proto_descriptors(&section.keys)
                 .map_err(|problem| problems.push(problem))
                 .unwrap_or_default();
             let service = section.keys.service.as_deref();
@@ -126,7 +127,9 @@ impl Config {
 
     /// Returns true if an interface is listed as public. Without a version, any of its versions is enough.
     pub(crate) fn is_public(&self, name: &InterfaceName) -> bool {
-        (self.public.iter()).any(|section| section.interface.covers(name) || name.covers(&section.interface))
+        self.public
+            .iter()
+            .any(|section| section.interface.covers(name) || name.covers(&section.interface))
     }
 
     /// Returns the interfaces that are listed as public, in the order of the file.

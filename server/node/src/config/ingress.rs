@@ -85,17 +85,27 @@ impl Config {
     /// Returns the rate limits for the listener.
     pub(crate) fn route_limits(&self) -> RouteLimits {
         let root = (RoutePattern::default(), self.ingress.root.clone());
-        let routes = self.ingress.routes.iter().cloned().chain([root]);
-        let routes = routes.map(|(pattern, handler)| {
-            let limit = (self.ingress.rate_limits.iter()).find(|(limited, _)| *limited == pattern);
-            (pattern, handler, limit.map(|(_, limit)| *limit))
-        });
+        let routes = self
+            .ingress
+            .routes
+            .iter()
+            .cloned()
+            .chain([root])
+            .map(|(pattern, handler)| {
+                let limit = self
+                    .ingress
+                    .rate_limits
+                    .iter()
+                    .find(|(limited, _)| *limited == pattern);
+                (pattern, handler, limit.map(|(_, limit)| *limit))
+            });
         RouteLimits::new(routes, self.policies.is_enabled)
     }
 
     /// Fails if a folder of `static` cannot be served. `data` is the data directory.
     pub(crate) fn check_static_folders(&self, data: &Path) -> Result<(), Error> {
-        let (data, mut problems) = (data.canonicalize().ok(), Vec::new());
+        let data = data.canonicalize().ok();
+        let mut problems = Vec::new();
         let file = self.file.as_ref().and_then(|(file, _)| file.canonicalize().ok());
         for (_, folder, origin) in &self.ingress.folders {
             let folder = self.resolve_path(folder);
@@ -128,7 +138,10 @@ pub(super) fn read(root: &mut Section<'_, '_>, config: &mut Config) -> Option<Lo
     {
         add_handler_ref(config, &item.locate(()), root.clone());
         config.ingress.root = root;
-        (config.ingress.rate_limits).extend(limit.map(|limit| (RoutePattern::default(), limit)));
+        config
+            .ingress
+            .rate_limits
+            .extend(limit.map(|limit| (RoutePattern::default(), limit)));
     }
     let address = section.find("listen", text(listeners::address));
     if let Some(found) = &address {
@@ -179,7 +192,10 @@ fn read_routes(section: &mut Section<'_, '_>, config: &mut Config) {
             }
             Ok(pattern) => {
                 add_handler_ref(config, &key, handler.clone());
-                (config.ingress.rate_limits).extend(limit.map(|limit| (pattern.clone(), limit)));
+                config
+                    .ingress
+                    .rate_limits
+                    .extend(limit.map(|limit| (pattern.clone(), limit)));
                 config.ingress.routes.push((pattern, handler));
             }
             Err(reason) => section.report_at(&key, reason),

@@ -67,8 +67,8 @@ fn defaults(section: &mut Section<'_, '_>, config: &mut Config) {
     );
     let address = secret(no_queue(text(EngineAddress::parse)));
     section.set("engine", &mut settings.engine, address);
-    let levels = [Durability::Disk, Durability::Process, Durability::Memory];
-    let levels = levels.map(|level| (level.as_str(), level));
+    let levels =
+        [Durability::Disk, Durability::Process, Durability::Memory].map(|level| (level.as_str(), level));
     section.set("durability", &mut settings.durability, no_queue(choice(&levels)));
 }
 

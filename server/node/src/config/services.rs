@@ -72,10 +72,14 @@ fn free_interface(name: &str, config: &Config) -> Result<InterfaceName, String> 
 impl Config {
     /// Reads the `.proto` files of the services, and returns what nodes need to call them.
     pub fn service_routes(&self) -> Result<Vec<ServiceRoute>, Error> {
-        let (mut routes, mut problems) = (Vec::new(), Vec::new());
+        let mut routes = Vec::new();
+        let mut problems = Vec::new();
         for service in &self.services {
-            let roots = service.address.is_tls.then(|| self.read_roots(&mut problems));
-            let roots = roots.unwrap_or_default();
+            let roots = service
+                .address
+                .is_tls
+                .then(|| self.read_roots(&mut problems))
+                .unwrap_or_default();
             let settings = Settings {
                 address: service.address.url.clone(),
                 interface: service.interface.clone(),
@@ -84,8 +88,8 @@ impl Config {
                 system_roots: roots.system,
                 roots: roots.others.into_iter().map(Vec::from).collect(),
             };
-            let descriptors = self.proto_descriptors(&service.keys);
-            let descriptors = descriptors
+            let descriptors = self
+                .proto_descriptors(&service.keys)
                 .map_err(|problem| problems.push(problem))
                 .unwrap_or_default();
             if let Some(Err(reason)) = descriptors.as_ref().map(|pool| settings.find_in(pool)) {

@@ -281,14 +281,15 @@ impl Config {
 fn read_file(path: &Path) -> Result<String, String> {
     let shown = path.display();
     let file = File::open(path).map_err(TextError::Read);
-    let value = file.and_then(|file| read_text(file, VALUE_BYTES_MAX as u64 + 2));
-    let value = value.map_err(|error| match error {
-        TextError::Read(error) => {
-            format!("`{shown}` cannot be read: {error}; check its path and its permissions")
-        }
-        TextError::TooLong { .. } => format!("`{shown}` is longer than {} KiB", VALUE_BYTES_MAX >> 10),
-        TextError::Encoding { .. } => format!("`{shown}` is not text in UTF-8"),
-    })?;
+    let value = file
+        .and_then(|file| read_text(file, VALUE_BYTES_MAX as u64 + 2))
+        .map_err(|error| match error {
+            TextError::Read(error) => {
+                format!("`{shown}` cannot be read: {error}; check its path and its permissions")
+            }
+            TextError::TooLong { .. } => format!("`{shown}` is longer than {} KiB", VALUE_BYTES_MAX >> 10),
+            TextError::Encoding { .. } => format!("`{shown}` is not text in UTF-8"),
+        })?;
     let line = value.strip_suffix('\n').unwrap_or(&value);
     Ok(line.strip_suffix('\r').unwrap_or(line).to_owned())
 }

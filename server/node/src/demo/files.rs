@@ -147,7 +147,8 @@ mod tests {
     #[test]
     fn updates_only_unmodified_files() {
         let directory = tempfile::tempdir().unwrap();
-        let (data, shop) = (directory.path(), Content::shop().handlers);
+        let data = directory.path();
+        let shop = Content::shop().handlers;
         assert!(install(data, &shop).unwrap().is_empty());
         let [first, second, third] = [0, 1, 2].map(|at| embedded::components()[at].path);
         let path = |name: &str| data.join("handlers").join(name);

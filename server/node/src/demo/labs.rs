@@ -149,8 +149,12 @@ pub(super) fn placement(requested: Placement) -> Placement {
 pub(super) fn components(is_wanted: impl Fn(&str, &str) -> bool) -> Vec<Component> {
     let mut components = Vec::new();
     for role in &ROLES {
-        let files = role.handlers().into_iter().map(|name| format!("{name}.wasm"));
-        let files: Vec<_> = files.filter(|file| is_wanted(role.lab, file)).collect();
+        let files: Vec<_> = role
+            .handlers()
+            .into_iter()
+            .map(|name| format!("{name}.wasm"))
+            .filter(|file| is_wanted(role.lab, file))
+            .collect();
         let path = format!("{}.wasm", role.component);
         let embedded = embedded::labs().iter().find(|file| file.path == path);
         if let Some(bytes) = embedded.filter(|_| !files.is_empty()).map(embedded::File::bytes) {
@@ -171,8 +175,10 @@ pub(super) fn config() -> String {
 ",
     );
     let receivers = ROLES.iter().filter(|role| role.has_inbox);
-    let inboxes = receivers.flat_map(Role::handlers);
-    let inboxes: Vec<_> = inboxes.map(|name| format!("{name}-inbox")).collect();
+    let inboxes: Vec<_> = receivers
+        .flat_map(Role::handlers)
+        .map(|name| format!("{name}-inbox"))
+        .collect();
     for role in &ROLES {
         for name in role.handlers() {
             let mut queues = vec![name.clone()];

@@ -77,7 +77,9 @@ impl Release {
     }
 
     fn is_promoting(&self) -> bool {
-        (self.candidate.as_ref()).is_some_and(|candidate| candidate.is_promoting)
+        self.candidate
+            .as_ref()
+            .is_some_and(|candidate| candidate.is_promoting)
     }
 
     fn to_api(&self) -> Canary {
@@ -168,7 +170,8 @@ impl Handlers {
             // No share above 0 becomes 0.
             let ppm = (share * f64::from(ALL_PPM)).round() as u32;
             release.route.share_ppm = ppm.max(u32::from(share > 0.0));
-            let (version, share) = (&release.canary_version, percent(release.share()));
+            let version = &release.canary_version;
+            let share = percent(release.share());
             let text = format!(
                 "version {version} runs beside {}, with a share of {share}",
                 release.stable_version

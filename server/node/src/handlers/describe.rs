@@ -51,7 +51,9 @@ impl Handlers {
         handler.warnings.extend(self.public.api().notes(name).cloned());
         let artifact = entry.version.as_ref().map(Version::artifact);
         if let Some(artifact) = artifact {
-            (handler.warnings).extend(self.grpc_services.warnings(name, artifact, resolution));
+            handler
+                .warnings
+                .extend(self.grpc_services.warnings(name, artifact, resolution));
         }
         if artifact.is_some_and(|artifact| self.runtime.is_single_use(artifact)) {
             handler.policy = Some(InstancePolicy::Fresh);
@@ -107,15 +109,18 @@ fn describe_entry(
     if let Some(version) = &entry.version {
         warnings.extend(grants::import_warnings(version.artifact(), name, &terms.grants));
     }
-    let refused = entry.rejection.as_ref().filter(|_| entry.version.is_some());
-    let refused = refused.map(|rejection| RefusedFile {
-        version: entry
-            .pending_version
-            .as_ref()
-            .map(|newer| newer.short_hash().to_owned()),
-        reason: rejection.reason.clone(),
-        remedy: rejection.remedy.clone(),
-    });
+    let refused = entry
+        .rejection
+        .as_ref()
+        .filter(|_| entry.version.is_some())
+        .map(|rejection| RefusedFile {
+            version: entry
+                .pending_version
+                .as_ref()
+                .map(|newer| newer.short_hash().to_owned()),
+            reason: rejection.reason.clone(),
+            remedy: rejection.remedy.clone(),
+        });
     let compiling = entry
         .loading
         .as_ref()

@@ -90,7 +90,9 @@ impl Handlers {
         let file = self.read(path, name).await?;
         let terms = configured_terms(&self.config, name);
         let progress = file.compile_progress();
-        let (runtime, own_name, own_terms) = (Arc::clone(&self.runtime), name.clone(), terms.clone());
+        let runtime = Arc::clone(&self.runtime);
+        let own_name = name.clone();
+        let own_terms = terms.clone();
         let compile = move || file.compile(&runtime, &own_name, own_terms);
         let compiled = match progress {
             None => spawn_blocking(compile).await.ok(),
@@ -112,8 +114,10 @@ impl Handlers {
 
     async fn read(&self, path: &Path, name: &HandlerName) -> Result<ComponentFile, Rejection> {
         let _permit = self.reads.acquire().await;
-        let (runtime, path) = (Arc::clone(&self.runtime), path.to_owned());
-        let (folders, wit) = (self.config.folder_sources(name), self.config.wit_folder(name));
+        let runtime = Arc::clone(&self.runtime);
+        let path = path.to_owned();
+        let folders = self.config.folder_sources(name);
+        let wit = self.config.wit_folder(name);
         let read = spawn_blocking(move || ComponentFile::read(&runtime, &path, &folders, wit.as_deref()));
         read.await.unwrap_or_else(|_| Err(unexpected_failure()))
     }
@@ -190,7 +194,8 @@ impl Handlers {
 
     pub(super) fn log_rejection(&self, name: &HandlerName, rejection: &Rejection) {
         tracing::warn!(handler = %name, "`{name}.wasm` is rejected: {rejection}");
-        (self.event_log).record_handler(name, EventKind::HandlerRefused, rejection.to_string());
+        self.event_log
+            .record_handler(name, EventKind::HandlerRefused, rejection.to_string());
     }
 
     /// Removes a handler whose file was deleted.

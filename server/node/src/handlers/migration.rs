@@ -11,7 +11,8 @@ use super::{Handlers, Version};
 impl Handlers {
     /// Checks and migrates the databases of a handler.
     pub(super) async fn migrate(&self, name: &HandlerName) -> Result<(), Rejection> {
-        let (databases, is_replacement) = (self.config.grants(name).databases, self.version(name).is_some());
+        let databases = self.config.grants(name).databases;
+        let is_replacement = self.version(name).is_some();
         self.databases.prepare(&databases, is_replacement).await
     }
 
@@ -22,7 +23,8 @@ impl Handlers {
         name: &HandlerName,
         version: &Version,
     ) -> Result<Option<Rejection>, Rejection> {
-        let (active, hash) = (self.version(name), &version.artifact().hash);
+        let active = self.version(name);
+        let hash = &version.artifact().hash;
         if active
             .as_ref()
             .is_some_and(|active| active.artifact().hash != *hash)
@@ -54,7 +56,11 @@ impl Handlers {
         let Some(entry) = table.entries.get_mut(name) else {
             return;
         };
-        if (entry.pending_version.as_ref()).is_none_or(|pending| pending.artifact().hash != hash) {
+        if entry
+            .pending_version
+            .as_ref()
+            .is_none_or(|pending| pending.artifact().hash != hash)
+        {
             return;
         }
         match outcome {

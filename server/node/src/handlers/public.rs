@@ -69,7 +69,8 @@ impl PublicInterfaces {
         }
         exported.sort_by_key(|(rank, _)| *rank);
         let exported: Vec<_> = exported.into_iter().map(|(_, export)| export).collect();
-        let (listed, before) = (self.sections.select(&exported), self.api());
+        let listed = self.sections.select(&exported);
+        let before = self.api();
         let served = before
             .interfaces
             .iter()

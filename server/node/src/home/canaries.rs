@@ -15,7 +15,8 @@ const JUDGE_INTERVAL: Duration = Duration::from_secs(1);
 impl Home {
     /// Rolls back canaries by their rules, until the background tasks end.
     pub(super) fn spawn_canary_rules(&self) {
-        let (handlers, token) = (Arc::clone(&self.handlers), self.background_tasks.token());
+        let handlers = Arc::clone(&self.handlers);
+        let token = self.background_tasks.token();
         let judging = token.run_until_cancelled_owned(async move {
             loop {
                 tokio::time::sleep(JUDGE_INTERVAL).await;
@@ -29,7 +30,10 @@ impl Home {
 /// Adds canaries to an inventory. Their handlers may call what either version imports.
 pub(super) fn add_canaries(inventory: &mut Inventory, canaries: Vec<(CanaryRoute, Vec<FunctionPath>)>) {
     for (canary, calls) in canaries {
-        if let Some(handler) = (inventory.handlers.iter_mut()).find(|handler| handler.name == canary.handler)
+        if let Some(handler) = inventory
+            .handlers
+            .iter_mut()
+            .find(|handler| handler.name == canary.handler)
         {
             handler.calls.extend(calls);
             handler.calls.sort();

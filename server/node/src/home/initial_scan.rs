@@ -106,8 +106,11 @@ impl Home {
             unknown.into_iter().partition(|problem| problem.nearest.is_some());
         if self.handlers.loading().is_empty() {
             let handlers = self.handlers.list();
-            let exported = handlers.iter().flat_map(|handler| &handler.exports);
-            let exported: Vec<_> = exported.map(|export| &export.interface).collect();
+            let exported: Vec<_> = handlers
+                .iter()
+                .flat_map(|handler| &handler.exports)
+                .map(|export| &export.interface)
+                .collect();
             gone.extend(self.config.unknown_public_interfaces(&exported));
         }
         let queued = resolve_queued_edges(&self.handlers).problems.into_iter();

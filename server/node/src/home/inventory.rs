@@ -19,7 +19,8 @@ const REFLECTION_PAUSE: Duration = Duration::from_secs(5);
 impl Home {
     /// Asks the gRPC services for their methods until they answer, for the warnings of the handlers that call them.
     pub(super) fn spawn_reflection(self: &Arc<Self>) {
-        let (home, token) = (Arc::clone(self), self.background_tasks.token());
+        let home = Arc::clone(self);
+        let token = self.background_tasks.token();
         let asking = token.run_until_cancelled_owned(async move {
             while !home.local_node.grpc_services.reflect().await {
                 tokio::time::sleep(REFLECTION_PAUSE).await;

@@ -27,8 +27,10 @@ impl Home {
             Some(store) => store.clone(),
             None => ClusterStore::open(cluster_document(&self.data)).await?,
         };
-        let (authority, audit) = (self.nodes.authority.fingerprint(), self.data.join(AUDIT_FILE));
-        let (clock, tasks) = (self.clock.clone(), &self.background_tasks);
+        let authority = self.nodes.authority.fingerprint();
+        let audit = self.data.join(AUDIT_FILE);
+        let clock = self.clock.clone();
+        let tasks = &self.background_tasks;
         // Only this function sets it, once.
         let _ = self
             .access

@@ -40,9 +40,12 @@ impl InstanceTotals {
             .reported
             .insert(node.clone(), report.iter().cloned().collect());
         for (handler, now) in report {
-            let before = before.as_ref().and_then(|before| before.get(handler));
-            let before = before.filter(|before| before.created <= now.created);
-            let before = before.copied().unwrap_or_default();
+            let before = before
+                .as_ref()
+                .and_then(|before| before.get(handler))
+                .filter(|before| before.created <= now.created)
+                .copied()
+                .unwrap_or_default();
             let total = self.totals.entry(handler.clone()).or_default();
             total.all += now.created - before.created;
             total.cold += now.cold_starts.saturating_sub(before.cold_starts);

@@ -70,10 +70,8 @@ mod tests {
 
     #[test]
     fn end_of_a_process_ends_only_its_own_requests() {
-        let (cart, email) = (
-            NodeName::parse("cart").unwrap(),
-            NodeName::parse("email").unwrap(),
-        );
+        let cart = NodeName::parse("cart").unwrap();
+        let email = NodeName::parse("email").unwrap();
         let pending = PendingReplies::default();
         let mut ended = pending.add(ExpectedReply::Ready(cart.clone(), 1), 4);
         let mut restarted = pending.add(ExpectedReply::Ready(cart.clone(), 2), 5);

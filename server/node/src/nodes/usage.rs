@@ -113,7 +113,8 @@ mod tests {
 
     #[test]
     fn usage_is_measured_between_samples_of_one_process() {
-        let (history, second) = (UsageHistory::default(), Duration::from_secs(1));
+        let history = UsageHistory::default();
+        let second = Duration::from_secs(1);
         history.add(&[node("cart", 1, 40.0), node("ad", 1, 1.0)], second);
         history.add(&[node("cart", 1, 40.5)], second);
         history.add(&[node("cart", 2, 0.25)], second);

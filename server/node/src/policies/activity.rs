@@ -50,25 +50,32 @@ impl Activity {
             let is_open =
                 status.breaker > Some(BreakerState::Closed) || now.breaker_opened > before.breaker_opened;
             let breaker = is_open.then(|| Condition::OpenBreaker(edge.clone()));
-            let ejected =
-                (status.ejected.iter()).map(|node| Condition::Ejected(edge.callee.clone(), node.clone()));
-            let actions = ACTIONS.into_iter();
-            let actions = actions.filter(|action| count(&now, *action) > count(&before, *action));
-            let actions = actions.map(|action| Condition::Action(edge.clone(), action));
+            let ejected = status
+                .ejected
+                .iter()
+                .map(|node| Condition::Ejected(edge.callee.clone(), node.clone()));
+            let actions = ACTIONS
+                .into_iter()
+                .filter(|action| count(&now, *action) > count(&before, *action))
+                .map(|action| Condition::Action(edge.clone(), action));
             for condition in breaker.into_iter().chain(ejected).chain(actions) {
                 if self.conditions.insert(condition.clone(), 0).is_none() {
                     condition.record(true, log);
                 }
             }
         }
-        let ended = (self.conditions).extract_if(.., |_, quiet| *quiet >= QUIET_OBSERVATIONS);
+        let ended = self
+            .conditions
+            .extract_if(.., |_, quiet| *quiet >= QUIET_OBSERVATIONS);
         ended.for_each(|(condition, _)| condition.record(false, log));
     }
 
     /// Returns what policies have done to the calls of an edge in the last seconds.
     pub(super) fn actions(&self, edge: &EdgeKey) -> Vec<PolicyAction> {
-        let is_current =
-            |action: &_| (self.conditions).contains_key(&Condition::Action(edge.clone(), *action));
+        let is_current = |action: &_| {
+            self.conditions
+                .contains_key(&Condition::Action(edge.clone(), *action))
+        };
         ACTIONS.into_iter().filter(is_current).collect()
     }
 }
@@ -122,7 +129,8 @@ mod tests {
 
     #[test]
     fn storm_with_a_flapping_breaker_is_one_beginning_and_one_end() {
-        let (log, mut activity) = (EventLog::new(Clock::test(1)), Activity::default());
+        let log = EventLog::new(Clock::test(1));
+        let mut activity = Activity::default();
         let edge = EdgeKey {
             caller: "frontend".parse().unwrap(),
             callee: "ad".parse().unwrap(),

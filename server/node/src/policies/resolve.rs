@@ -59,7 +59,9 @@ pub fn resolve_policies(
             let results = called.check_fallback(config, &edge.caller, policy, artifacts);
             let problem = called.check_idempotent(policy).err();
             let problem = problem.or_else(|| results.as_ref().err().cloned());
-            (resolved.problems).extend(problem.map(|reason| (edge.clone(), reason)));
+            resolved
+                .problems
+                .extend(problem.map(|reason| (edge.clone(), reason)));
             resolved.edges.push(EdgePolicyRoute {
                 caller: edge.caller.clone(),
                 interface: called.interface.clone(),
@@ -128,8 +130,10 @@ fn called<'a>(config: &Config, edge: &EdgeName, artifacts: &'a Artifacts) -> Res
     if edge.is_http() {
         return Ok(vec![http]);
     }
-    let (imports, others): (Vec<_>, Vec<_>) =
-        (artifact.imports.iter()).partition(|import| import.kind == ImportKind::Handler);
+    let (imports, others): (Vec<_>, Vec<_>) = artifact
+        .imports
+        .iter()
+        .partition(|import| import.kind == ImportKind::Handler);
     let covered = imports.iter().filter(|import| interface.covers(&import.name));
     let covered = covered.map(|import| Called {
         interface: &import.name,
@@ -190,7 +194,8 @@ impl Called<'_> {
             ),
         };
         known.iter().position(|known| *known == name).ok_or_else(|| {
-            let (interface, known) = (self.interface.unversioned(), known.join("`, `"));
+            let interface = self.interface.unversioned();
+            let known = known.join("`, `");
             format!("`{key}`: `{name}` is no {kind} that is called in `{interface}`; write one of `{known}`")
         })
     }

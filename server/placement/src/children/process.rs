@@ -198,7 +198,8 @@ impl StderrReader {
         stderr: Option<impl AsyncBufRead + Send + Unpin + 'static>,
     ) -> Self {
         let last_line = Arc::new(Mutex::new(String::new()));
-        let (last, node) = (Arc::clone(&last_line), node.clone());
+        let last = Arc::clone(&last_line);
+        let node = node.clone();
         let reader = stderr.map(|mut stderr| {
             tasks.spawn("child stderr", async move {
                 while let Some(line) = next_line(&mut stderr).await {

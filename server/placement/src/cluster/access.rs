@@ -123,7 +123,8 @@ impl Access {
 
     /// Completes when the token of a user is no longer valid, or the session by which the user was authenticated.
     pub async fn access_ended(&self, user: &User, session: Option<&str>) {
-        let (mut tokens, mut logouts) = (self.store.changes(), self.logouts.subscribe());
+        let mut tokens = self.store.changes();
+        let mut logouts = self.logouts.subscribe();
         let is_open = |session| self.find_session(session).is_some();
         while self.find_user(&user.token).is_some() && session.is_none_or(is_open) {
             tokio::select! {

@@ -79,8 +79,10 @@ impl<F: NodeManager> Reconciler<F> {
                 return false;
             }
             let is_up = matches!(node.health, NodeHealth::Up);
-            let kept = node.spec.handlers.iter();
-            let kept: Vec<&HandlerName> = kept
+            let kept: Vec<&HandlerName> = node
+                .spec
+                .handlers
+                .iter()
                 .filter(|handler| is_up && unserved.contains(*handler))
                 .collect();
             for handler in &kept {

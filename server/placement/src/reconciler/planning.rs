@@ -59,8 +59,11 @@ impl<F: NodeManager> Reconciler<F> {
         };
         let pending = self.pending.keys().filter(is_startable);
         let restarting = self.drained_for_restart.keys().filter(is_startable);
-        let existing = pending.chain(self.serving.keys()).chain(restarting);
-        let existing: Vec<NodeName> = existing.cloned().collect();
+        let existing: Vec<NodeName> = pending
+            .chain(self.serving.keys())
+            .chain(restarting)
+            .cloned()
+            .collect();
         let (plan, waiting) = machines::assign(plan, &desired.machines, &existing, may_move);
         let running: Vec<NodeSpec> = self.serving.values().map(|node| node.spec.clone()).collect();
         PlannedNodes {

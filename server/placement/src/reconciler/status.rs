@@ -72,8 +72,10 @@ impl<F: NodeManager> Reconciler<F> {
         is_changing: bool,
     ) -> (Vec<NodeName>, &'static str) {
         let applied = self.applied.as_ref();
-        let nodes = applied.and_then(|applied| applied.places.get(&handler.name));
-        let nodes = nodes.cloned().unwrap_or_default();
+        let nodes = applied
+            .and_then(|applied| applied.places.get(&handler.name))
+            .cloned()
+            .unwrap_or_default();
         let serves = |node: &&NodeName| {
             let key = (handler.name.clone(), (*node).clone());
             let has_failed = applied.is_some_and(|applied| applied.load_failures.contains_key(&key));

@@ -47,12 +47,10 @@ impl<F: NodeManager> Reconciler<F> {
         let mut phase = StartPhase::WaitingForDrain;
         if !self.draining.contains(&name) {
             phase = StartPhase::Starting;
-            let (node_manager, spec, cancel, name) = (
-                Arc::clone(&self.nodes),
-                spec.clone(),
-                cancel.clone(),
-                name.clone(),
-            );
+            let node_manager = Arc::clone(&self.nodes);
+            let spec = spec.clone();
+            let cancel = cancel.clone();
+            let name = name.clone();
             self.running_steps.push(Box::pin(async move {
                 match with_timeout(&cancel, "start", START_TIMEOUT, node_manager.start(spec)).await {
                     Some(outcome) => StepOutcome::Started { name, outcome },
@@ -129,8 +127,11 @@ impl<F: NodeManager> Reconciler<F> {
         }
         let cancel = CancellationToken::new();
         node.health = NodeHealth::Restoring(route.clone(), cancel.clone());
-        let others = self.serving.values().filter(|node| node.route.name != route.name);
-        let others = others.map(|node| node.route.clone());
+        let others = self
+            .serving
+            .values()
+            .filter(|node| node.route.name != route.name)
+            .map(|node| node.route.clone());
         let nodes = [self.home.clone(), route.clone()]
             .into_iter()
             .chain(others)

@@ -84,10 +84,8 @@ impl VersionStats {
 
     /// Describes the errors: `12 of 100 calls (12%)`.
     pub fn errors_text(&self) -> String {
-        let (errors, calls) = (
-            count(self.failed + self.returned_errors),
-            plural(self.calls, "call", "calls"),
-        );
+        let errors = count(self.failed + self.returned_errors);
+        let calls = plural(self.calls, "call", "calls");
         format!("{errors} of {calls} ({})", percent(self.error_share()))
     }
 }
@@ -125,7 +123,8 @@ impl RollbackRule {
         let factor = self
             .p99_factor
             .filter(|_| has_times(stable) && has_times(canary))?;
-        let (old, new) = (stable.p99_ns?, canary.p99_ns?);
+        let old = stable.p99_ns?;
+        let new = canary.p99_ns?;
         (new as f64 > old as f64 * factor && new > old + LATENCY_NOISE_NS).then(|| {
             format!(
                 "its p99 was {} in {}, that of the stable version {} in {}; the rule allows {factor}x",
@@ -139,9 +138,12 @@ impl RollbackRule {
 
     /// Describes the rule: `if errors exceed the stable version's by 5%, after 100 calls`.
     pub fn text(&self) -> String {
-        let errors = (self.error_margin)
+        let errors = self
+            .error_margin
             .map(|margin| format!("its share of errors is more than {} above", percent(margin)));
-        let latency = (self.p99_factor).map(|factor| format!("its p99 is more than {factor} times"));
+        let latency = self
+            .p99_factor
+            .map(|factor| format!("its p99 is more than {factor} times"));
         let conditions: Vec<String> = errors.into_iter().chain(latency).collect();
         if conditions.is_empty() {
             return "never".to_owned();

@@ -106,8 +106,9 @@ impl Edge {
         let breaker = self.has_open_breaker().then(|| "breaker open".to_owned());
         let ejected = self.policy_status.iter().flat_map(|status| &status.ejected);
         let actions = self.policy_actions.iter().map(|action| action.label().to_owned());
-        let notes = breaker.into_iter();
-        let notes = notes.chain(ejected.map(|node| format!("{node} ejected")));
+        let notes = breaker
+            .into_iter()
+            .chain(ejected.map(|node| format!("{node} ejected")));
         notes.chain(actions).collect()
     }
 }

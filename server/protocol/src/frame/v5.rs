@@ -47,7 +47,8 @@ pub fn encode_control(control: &Control) -> Result<Option<Bytes>, FrameError> {
         Control::Routes(routes) => (ROUTES, routes),
         Control::Prepare(routes) => (PREPARE, routes),
         Control::Faults { generation, faults } => {
-            let (generation, mut faults) = (*generation, faults.clone());
+            let generation = *generation;
+            let mut faults = faults.clone();
             faults.retain(|fault| !fault.handler.is_external());
             return encode_message(&Control::Faults { generation, faults }).map(Some);
         }
@@ -57,7 +58,9 @@ pub fn encode_control(control: &Control) -> Result<Option<Bytes>, FrameError> {
         _ => return Ok(None),
     };
     let mut routes: Routes<Handler, (), ()> = map_handlers(Routes::clone(routes), Handler::from_route);
-    (routes.interfaces).retain(|route| !route.providers.iter().any(HandlerName::is_external));
+    routes
+        .interfaces
+        .retain(|route| !route.providers.iter().any(HandlerName::is_external));
     encode_message(&(tag, routes)).map(Some)
 }
 
@@ -77,7 +80,10 @@ pub fn decode_control(bytes: &[u8]) -> Result<Control, FrameError> {
     let permissions = routes.permissions.iter();
     let with_settings: HashSet<HandlerName> = permissions
         .filter(|allowed| {
-            (allowed.functions.iter()).any(|path| path.interface.as_str() == settings::INTERFACE)
+            allowed
+                .functions
+                .iter()
+                .any(|path| path.interface.as_str() == settings::INTERFACE)
         })
         .map(|allowed| allowed.caller.clone())
         .collect();
@@ -90,7 +96,8 @@ pub fn decode_control(bytes: &[u8]) -> Result<Control, FrameError> {
 
 impl Handler {
     fn from_route(route: HandlerRoute) -> Self {
-        let (limits, grants) = (route.limits, route.grants);
+        let limits = route.limits;
+        let grants = route.grants;
         Self {
             name: route.name,
             node: route.node,

@@ -101,7 +101,8 @@ impl fmt::Display for Delay {
 
 impl fmt::Display for Loss {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (whole, fraction) = (self.0 / 10_000, self.0 % 10_000);
+        let whole = self.0 / 10_000;
+        let fraction = self.0 % 10_000;
         match fraction {
             0 => write!(f, "{whole}%"),
             fraction => write!(f, "{whole}.{}%", format!("{fraction:04}").trim_end_matches('0')),

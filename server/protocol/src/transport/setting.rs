@@ -40,8 +40,9 @@ impl TransportSetting {
         let setting = Self::ALL.into_iter().find(|setting| setting.as_str() == name);
         setting.ok_or_else(|| {
             let names = Self::ALL.map(Self::as_str);
-            let suggestion = suggest(name, names).map(|suggestion| format!("; did you mean `{suggestion}`?"));
-            let suggestion = suggestion.unwrap_or_default();
+            let suggestion = suggest(name, names)
+                .map(|suggestion| format!("; did you mean `{suggestion}`?"))
+                .unwrap_or_default();
             format!("not a transport; write one of {}{suggestion}", names.join(", "))
         })
     }

@@ -65,7 +65,8 @@ impl ActiveRoutes {
         let mut rules = self.routes.edge_transports.iter();
         let rule = rules.rfind(|edge| is_edge(&edge.caller, &edge.interface));
         let config = rule.map_or(self.routes.transport, |edge| edge.transport);
-        let (from, to) = (self.first_node(&key.caller)?, self.first_node(&key.callee)?);
+        let from = self.first_node(&key.caller)?;
+        let to = self.first_node(&key.callee)?;
         let choice = match config.between_nodes {
             _ if from == to => config.in_process,
             // A Unix socket does not reach another machine.

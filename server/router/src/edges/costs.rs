@@ -66,8 +66,11 @@ pub fn cost_report(edges: Vec<Edge>, requests: &[Request], since_unix_ns: u64) -
             calls.retain(|call| is_current(&requests[call.request]));
         }
     }
-    let current = requests.iter().filter(|request| is_current(request));
-    let current = current.filter(|request| !request.is_continuation).count();
+    let current = requests
+        .iter()
+        .filter(|request| is_current(request))
+        .filter(|request| !request.is_continuation)
+        .count();
     report(edges, &by_edge, requests, current)
 }
 
@@ -124,8 +127,9 @@ fn report(
 ) -> EdgeCosts {
     let medians = medians(by_edge);
     let durations: Vec<u64> = requests.iter().map(|request| request.duration_ns).collect();
-    let sampled = edges.iter().zip(by_edge);
-    let sampled: Vec<&[StoredCall<'_>]> = sampled
+    let sampled: Vec<&[StoredCall<'_>]> = edges
+        .iter()
+        .zip(by_edge)
         .map(|(edge, by_transport)| calls_over(by_transport, edge.transport))
         .collect();
     let handlers = requests_by_handler(&edges, &sampled);
@@ -226,7 +230,9 @@ fn sample(calls: &[StoredCall<'_>], durations: &[u64]) -> CostSample {
     for call in calls {
         by_request.entry(call.request).or_default().push(call);
     }
-    let (mut total_ns, mut busy_ns, mut overhead_ns) = (0.0, 0.0, 0.0);
+    let mut total_ns = 0.0;
+    let mut busy_ns = 0.0;
+    let mut overhead_ns = 0.0;
     for (request, calls) in &by_request {
         let duration = durations.get(*request).copied().unwrap_or_default();
         let awaited = calls.iter().filter(|call| call.is_awaited);

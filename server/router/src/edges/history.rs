@@ -210,8 +210,10 @@ impl History {
         let buckets = end.checked_sub(first).filter(|buckets| *buckets > 0)?;
         let calls: u64 = match self.edges.get(key) {
             Some(series) => {
-                let points = series.points.iter();
-                let points = points.filter(|point| (first..end).contains(&point.bucket));
+                let points = series
+                    .points
+                    .iter()
+                    .filter(|point| (first..end).contains(&point.bucket));
                 points.map(|point| u64::from(point.calls)).sum()
             }
             None if self.omitted_edges > 0 => return None,

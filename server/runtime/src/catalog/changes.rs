@@ -21,7 +21,8 @@ pub struct Contract {
 impl Contract {
     pub fn of(artifact: &Artifact) -> Self {
         // The name only selects from the resolution.
-        let (name, resolution) = (protocol::HandlerName::ingress(), Resolution::default());
+        let name = protocol::HandlerName::ingress();
+        let resolution = Resolution::default();
         Self {
             http: artifact.http,
             exports: describe::exports(&name, artifact, &Docs::new(), &resolution),
@@ -93,7 +94,9 @@ impl Changes {
             .filter(|import| import.kind != ImportKind::Types)
         {
             let mut import = import.clone();
-            (import.functions).retain(|function| !old.imports(&import.interface, function));
+            import
+                .functions
+                .retain(|function| !old.imports(&import.interface, function));
             if !import.functions.is_empty() {
                 changes.new_imports.push(import);
             }
@@ -104,7 +107,9 @@ impl Changes {
 
 /// Returns a signature without `async` and the names of its parameters, on which no call depends.
 fn types(signature: &str) -> String {
-    let (mut types, mut depth, mut is_name) = (String::new(), 0, false);
+    let mut types = String::new();
+    let mut depth = 0;
+    let mut is_name = false;
     for character in signature.trim_start_matches("async ").chars() {
         if is_name && character != ')' {
             is_name = character != ':';

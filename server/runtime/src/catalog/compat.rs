@@ -110,8 +110,10 @@ impl CompatCheck<'_> {
                     .before
                     .served_by
                     .get(&(importer.clone(), import.name.clone()));
-                let blamed = [Some(importer), callee, before];
-                let blamed = blamed.into_iter().flatten().find(|name| chosen.contains(*name));
+                let blamed = [Some(importer), callee, before]
+                    .into_iter()
+                    .flatten()
+                    .find(|name| chosen.contains(*name));
                 if let Some(blamed) = blamed {
                     let found = incompatibilities.entry(blamed.clone()).or_default();
                     found.add(importer, import, callee, missing, blamed);
@@ -140,8 +142,12 @@ impl CompatCheck<'_> {
         import: &ImportedInterface,
         missing: &[MissingFunction],
     ) -> bool {
-        let before = self.before.missing.get(importer).into_iter().flatten();
-        let before: BTreeSet<String> = before
+        let before: BTreeSet<String> = self
+            .before
+            .missing
+            .get(importer)
+            .into_iter()
+            .flatten()
             .filter(|missing| missing.interface.is_compatible_with(&import.name))
             .flat_map(|missing| &missing.functions)
             .map(|function| FunctionPath::new(import.name.clone(), function).to_string())

@@ -225,6 +225,7 @@ fn define_echo(linker: &mut Linker<()>, ty: &FunctionType, seen: &Captured<Vec<u
             }
         };
     }
-    let (params, results) = (ty.flat_params().unwrap_or(0), ty.flat_results().unwrap_or(0));
+    let params = ty.flat_params().unwrap_or(0);
+    let results = ty.flat_results().unwrap_or(0);
     by_count!(params, results, 0 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16)
 }

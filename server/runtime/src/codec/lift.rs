@@ -173,7 +173,8 @@ impl<'a, 'cx> Lifter<'a, 'cx> {
     }
 
     fn list(&mut self, element: &ElementLayout, pointer: u32, length: u32) -> Result<()> {
-        let (base, count) = (pointer as usize, length as usize);
+        let base = pointer as usize;
+        let count = length as usize;
         let end = count
             .checked_mul(element.size)
             .and_then(|bytes| bytes.checked_add(base));
@@ -256,7 +257,8 @@ impl<'a, 'cx> Lifter<'a, 'cx> {
                 self.trim_flags(*count, start);
             }
             ValueKind::String | ValueKind::Bytes | ValueKind::List(_) => {
-                let (pointer, length) = (next().get_u32(), next().get_u32());
+                let pointer = next().get_u32();
+                let length = next().get_u32();
                 self.sequence(kind, pointer, length)?;
             }
             ValueKind::Case(cases) => {

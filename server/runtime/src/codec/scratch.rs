@@ -110,7 +110,8 @@ mod tests {
             .collect();
         for offset in 0..LINE_BYTES {
             let source = &memory[offset..][..2 * COPIED_BYTES_MAX];
-            let (mut scratch, mut expected) = (Scratch::take(), Vec::new());
+            let mut scratch = Scratch::take();
+            let mut expected = Vec::new();
             for part in [&memory[..offset], source] {
                 scratch.put_bytes(part);
                 put_bytes(&mut expected, part);
@@ -128,7 +129,8 @@ mod tests {
     #[test]
     fn only_the_first_long_bytes_are_aligned() {
         let long = [7; COPIED_BYTES_MAX + 2];
-        let (mut scratch, mut expected) = (Scratch::take(), Vec::new());
+        let mut scratch = Scratch::take();
+        let mut expected = Vec::new();
         for part in [&long[1..], &long[..], &long[..3]] {
             scratch.put_bytes(part);
             put_bytes(&mut expected, part);

@@ -45,7 +45,8 @@ fn section(path: &str, folder: &Path, own_folder: Option<&Path>, room_bytes: u64
     if !root.is_dir() {
         return Err("it is not a folder".to_owned());
     }
-    let (mut entries, mut count) = (Vec::new(), 0);
+    let mut entries = Vec::new();
+    let mut count = 0;
     let walk = WalkDir::new(&root).follow_links(true).sort_by_file_name();
     for entry in walk.into_iter().filter_entry(is_included) {
         let entry = entry.map_err(|error| error.to_string())?;
@@ -66,8 +67,10 @@ fn section(path: &str, folder: &Path, own_folder: Option<&Path>, room_bytes: u64
             let limit = format_size(FILE_BYTES_MAX);
             return Err(format!("with `{name}`, the component is larger than {limit}"));
         }
-        let content = entry.file_type().is_file().then(|| fs::read(entry.path()));
-        let content = content
+        let content = entry
+            .file_type()
+            .is_file()
+            .then(|| fs::read(entry.path()))
             .transpose()
             .map_err(|error| format!("`{name}`: {error}"))?;
         put_str(&mut entries, name);

@@ -64,13 +64,15 @@ impl Unpacked {
 impl Sections<'_> {
     /// Writes the files, unless they exist. If a version with the same code is compiled, this one gets its code. Blocks.
     pub(crate) fn unpack(&self, cache: &CodeCache, hash: &str) -> io::Result<()> {
-        let (target, code_hash) = (directory(cache, hash), self.code_hash());
+        let target = directory(cache, hash);
+        let code_hash = self.code_hash();
         if !is_unpacked(cache, hash) {
             let temporary = cache
                 .directory()
                 .join(format!(".{hash}.{:08x}", rand::random::<u32>()));
-            let written = self.write(&temporary, &code_hash);
-            let written = written.and_then(|()| fs::rename(&temporary, &target));
+            let written = self
+                .write(&temporary, &code_hash)
+                .and_then(|()| fs::rename(&temporary, &target));
             let _ = fs::remove_dir_all(&temporary);
             // Another thread may have been faster.
             written.or_else(|error| if is_unpacked(cache, hash) { Ok(()) } else { Err(error) })?;

@@ -77,11 +77,13 @@ impl Capability for Blobstore {
             container_exists(guest, args).boxed()
         })?;
         store.function("copy-object", |guest, (from, to)| {
-            let (from, to) = (ObjectName::into(from), ObjectName::into(to));
+            let from = ObjectName::into(from);
+            let to = ObjectName::into(to);
             change(guest, Request::CopyObject { from, to }).boxed()
         })?;
         store.function("move-object", |guest, (from, to)| {
-            let (from, to) = (ObjectName::into(from), ObjectName::into(to));
+            let from = ObjectName::into(from);
+            let to = ObjectName::into(to);
             change(guest, Request::MoveObject { from, to }).boxed()
         })
     }

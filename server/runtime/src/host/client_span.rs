@@ -66,8 +66,10 @@ impl ClientSpan {
 /// Sets the `traceparent` header. A guest that has its own trace keeps it; one that only forwards the header of its
 /// caller does not.
 pub(super) fn continue_trace(headers: &mut HeaderMap, context: TraceContext) {
-    let sent = headers.get(TRACEPARENT).and_then(|header| header.to_str().ok());
-    let sent = sent.and_then(TraceContext::from_header);
+    let sent = headers
+        .get(TRACEPARENT)
+        .and_then(|header| header.to_str().ok())
+        .and_then(TraceContext::from_header);
     if sent.is_some_and(|sent| sent.trace_id != context.trace_id) {
         return;
     }

@@ -89,8 +89,9 @@ impl Folders {
     }
 
     fn add(&mut self, dir: Dir, path: &str, quota: Option<Quota>) {
-        let mounts = Arc::get_mut(self.mounts.get_or_insert_default());
-        let mounts = mounts.expect("the guest has no descriptor yet").get_mut();
+        let mounts = Arc::get_mut(self.mounts.get_or_insert_default())
+            .expect("the guest has no descriptor yet")
+            .get_mut();
         mounts.add(&dir, path, quota);
         self.preopens.push((dir, path.to_owned()));
     }
@@ -170,8 +171,11 @@ impl<'l> Types<'l> {
             {
                 folders.add(root, "/", None);
             }
-            let handles = folders.preopens.iter().cloned();
-            let handles = handles.map(|(dir, path)| Ok((table.push(Descriptor::Dir(dir))?, path)));
+            let handles = folders
+                .preopens
+                .iter()
+                .cloned()
+                .map(|(dir, path)| Ok((table.push(Descriptor::Dir(dir))?, path)));
             Ok((handles.collect::<wasmtime::Result<Vec<_>>>()?,))
         })?;
         let instance = linker.instance(&format!("wasi:filesystem/types@{version}"))?;

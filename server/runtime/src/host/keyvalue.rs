@@ -76,8 +76,9 @@ pub(super) struct KeyValue;
 
 impl Capability for KeyValue {
     fn serves(&self, interface: &str) -> bool {
-        let name = interface.strip_prefix(PACKAGE);
-        let name = name.and_then(|name| name.split_once('@'));
+        let name = interface
+            .strip_prefix(PACKAGE)
+            .and_then(|name| name.split_once('@'));
         name.is_some_and(|(name, _)| INTERFACES.contains(&name))
             || is_one_of(interface, &[spin::PLAIN, spin::ASYNC])
     }
@@ -200,14 +201,13 @@ fn call_store(
     bucket: &str,
     operation: Operation,
 ) -> impl Future<Output = Result<Response, StoreError>> + use<> {
-    let (bucket, began) = (bucket.to_owned(), Instant::now());
+    let bucket = bucket.to_owned();
+    let began = Instant::now();
     let request = Request { bucket, operation };
     let function = request.function();
     let call = guest.built_in_call(state::INTERFACE, function.as_str(), request.encode(), began);
-    let (router, waiting) = (
-        Arc::clone(&guest.router),
-        guest.call.outgoing_time.begin(Some(began)),
-    );
+    let router = Arc::clone(&guest.router);
+    let waiting = guest.call.outgoing_time.begin(Some(began));
     async move {
         let outcome = router.dispatch(call).await;
         drop(waiting);

@@ -94,8 +94,10 @@ impl Message {
 
     /// Returns the size that counts for the limit of the instance, in bytes.
     fn size(&self) -> usize {
-        let metadata = self.metadata.iter();
-        let metadata = metadata.map(|entry| entry.0.len() + entry.1.len() + size_of_val(entry));
+        let metadata = self
+            .metadata
+            .iter()
+            .map(|entry| entry.0.len() + entry.1.len() + size_of_val(entry));
         let content_type = self.content_type.as_ref().map_or(0, String::len);
         self.data.len() + content_type + metadata.sum::<usize>()
     }

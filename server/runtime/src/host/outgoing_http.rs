@@ -317,7 +317,8 @@ impl WasiHttpHooks for OutgoingHttp {
         options: Option<RequestOptions>,
         _sent: ConnectionTask,
     ) -> Exchange {
-        let (uri, options) = (request.uri(), options.unwrap_or_default());
+        let uri = request.uri();
+        let options = options.unwrap_or_default();
         let host = uri.host().unwrap_or_default();
         let problem = format!("{host}, failed");
         let sending = match to_handler::callee(uri, &self.handler, &self.policy.grants) {
@@ -325,7 +326,8 @@ impl WasiHttpHooks for OutgoingHttp {
             Some(Ok(callee)) => self.send_to_handler(callee, request, options),
             Some(Err(reason)) => Err(self.deny(host, port(uri), &reason)),
         };
-        let (handler, denials) = (self.handler.clone(), Arc::clone(&self.denials));
+        let handler = self.handler.clone();
+        let denials = Arc::clone(&self.denials);
         let outgoing_time = self.outgoing_time.clone();
         Box::new(async move {
             let _waiting = outgoing_time.begin(None);

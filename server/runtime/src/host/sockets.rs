@@ -141,7 +141,8 @@ fn create<S: 'static, E: std::error::Error + Send + Sync + 'static>(
     let Some(permit) = admit(guest) else {
         return Ok((Err(refusal),));
     };
-    let (ctx, table) = (&mut OUTGOING_TCP.clone(), &mut guest.table);
+    let ctx = &mut OUTGOING_TCP.clone();
+    let table = &mut guest.table;
     let socket = create(WasiSocketsCtxView { ctx, table });
     let permits = &mut guest.sockets.permits;
     to_guest(socket.inspect(|socket| _ = permits.insert(socket.rep(), Arc::new(permit))))
@@ -181,7 +182,8 @@ fn granted_address(grant: &HostGrant) -> Option<SocketAddr> {
 
 /// Checks the destination of a socket, and starts to record the attempt. Returns `None` if it is denied.
 fn begin_connect(guest: &mut StoreState, to: SocketAddr) -> Option<Connection> {
-    let (policy, port) = (Arc::clone(&guest.policy), to.port());
+    let policy = Arc::clone(&guest.policy);
+    let port = to.port();
     let to = SocketAddr::new(to.ip(), port);
     let known = guest.sockets.resolved.iter().filter(|(ip, _)| *ip == to.ip());
     let mut names = known.map(|(_, name)| name.clone()).peekable();
@@ -221,7 +223,8 @@ fn begin_lookup(guest: &mut StoreState, name: &str) -> BoxFuture<'static, Lookup
         deny(guest, &format!("the lookup of `{name}`"), &format!("{name}:PORT"));
         Err(LookupError::AccessDenied)
     };
-    let (name, waiting) = (name.to_owned(), guest.call.outgoing_time.begin(None));
+    let name = name.to_owned();
+    let waiting = guest.call.outgoing_time.begin(None);
     Box::pin(async move {
         let held = (permit?, waiting);
         // The resolver cannot be interrupted, so its thread keeps the permit.

@@ -166,7 +166,8 @@ fn close(guest: &mut StoreState, session: &SharedSession) {
 
 /// Returns the session of a connection in the current call.
 fn session(guest: &mut StoreState, connection: &Resource<Connection>) -> wasmtime::Result<SharedSession> {
-    let (connection, of_call) = (guest.table.get_mut(connection)?, &mut guest.call.sessions.0);
+    let connection = guest.table.get_mut(connection)?;
+    let of_call = &mut guest.call.sessions.0;
     let is_own = |session: &&SharedSession| {
         connection
             .sessions
@@ -207,7 +208,8 @@ fn execute(
         .active_calls
         .is_shared()
         .then(|| guest.call.moving_deadline());
-    let (handler, denials) = (guest.handler.clone(), Arc::clone(&guest.denials));
+    let handler = guest.handler.clone();
+    let denials = Arc::clone(&guest.denials);
     // Nothing would end the session of a task that outlives its call.
     let has_call = !matches!(guest.call.name, CallName::None);
     Ok(async move {

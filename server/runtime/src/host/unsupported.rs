@@ -107,7 +107,8 @@ fn define_failures(
     // An interface may use the resource of one before it, which must keep its type.
     let mut served = Vec::new();
     for import in &artifact.imports {
-        let (interface, fails) = (import.name.as_str(), kinds.contains(&import.kind));
+        let interface = import.name.as_str();
+        let fails = kinds.contains(&import.kind);
         let item = ty.get_import(engine, interface).map(|item| item.ty);
         let Some(ComponentItem::ComponentInstance(items)) = item else {
             continue;

@@ -26,8 +26,9 @@ pub(super) fn plain_functions(resolve: &Resolve, world: WorldId) -> impl Iterato
 /// Returns the interfaces of a world: first its exports, then its imports.
 pub(super) fn interfaces(resolve: &Resolve, world: WorldId) -> Vec<Interface> {
     let mut out = Vec::new();
-    let plain = plain_functions(resolve, world).map(|function| signature(resolve, function));
-    let plain: Vec<Signature> = plain.collect();
+    let plain: Vec<Signature> = plain_functions(resolve, world)
+        .map(|function| signature(resolve, function))
+        .collect();
     if !plain.is_empty() {
         out.push(Interface {
             name: PLAIN_FUNCTIONS.to_owned(),
@@ -101,13 +102,17 @@ fn type_def(resolve: &Resolve, owner: InterfaceId, name: &str, id: TypeId) -> Op
     let describe = |name: &str, ty: Option<&Type>, docs: &Docs| member(resolve, name, ty, Some(docs));
     let (kind, members) = match &definition.kind {
         TypeDefKind::Record(record) => {
-            let fields = record.fields.iter();
-            let fields = fields.map(|field| describe(&field.name, Some(&field.ty), &field.docs));
+            let fields = record
+                .fields
+                .iter()
+                .map(|field| describe(&field.name, Some(&field.ty), &field.docs));
             (TypeKind::Record, fields.collect())
         }
         TypeDefKind::Variant(variant) => {
-            let cases = variant.cases.iter();
-            let cases = cases.map(|case| describe(&case.name, case.ty.as_ref(), &case.docs));
+            let cases = variant
+                .cases
+                .iter()
+                .map(|case| describe(&case.name, case.ty.as_ref(), &case.docs));
             (TypeKind::Variant, cases.collect())
         }
         TypeDefKind::Enum(cases) => {

@@ -37,9 +37,10 @@ pub(super) fn interfaces(resolve: &Resolve, world: WorldId) -> Vec<Arc<Interface
 }
 
 fn convert_function(resolve: &Resolve, function: &wit_parser::Function) -> Function {
-    let params = function.params.iter();
-    let params =
-        params.map(|param| member(&param.name, &Docs::default(), convert_type(resolve, param.ty, 0)));
+    let params = function
+        .params
+        .iter()
+        .map(|param| member(&param.name, &Docs::default(), convert_type(resolve, param.ty, 0)));
     Function {
         name: function.name.clone(),
         docs: docs(&function.docs),
@@ -94,8 +95,10 @@ fn compound(resolve: &Resolve, mut id: TypeId, depth: usize) -> Type {
             )
         }
         TypeDefKind::Variant(variant) => {
-            let cases = variant.cases.iter();
-            let cases = cases.map(|one| member(&one.name, &one.docs, one.ty.map(part)));
+            let cases = variant
+                .cases
+                .iter()
+                .map(|one| member(&one.name, &one.docs, one.ty.map(part)));
             Kind::Variant(cases.collect())
         }
         TypeDefKind::Enum(all) => Kind::Enum(

@@ -280,8 +280,10 @@ impl HttpExchange {
             return Ok(None);
         };
         let completed = finished.and_then(|finished| self.complete(finished, parsed, since, false));
-        let status = completed.as_ref().map(|completed| completed.finished.http_status);
-        let status = status.map_err(CallError::clone);
+        let status = completed
+            .as_ref()
+            .map(|completed| completed.finished.http_status)
+            .map_err(CallError::clone);
         send_early(early, completed);
         status
     }

@@ -126,8 +126,11 @@ impl SharedImport {
 
     /// Dispatches a call in a separate task, which is aborted when the caller's own call ends.
     async fn dispatch(&self, started: StartedCall) -> Result<Reply, CallError> {
-        let (function, token) = (&self.import.function, started.cancelled);
-        let (call, route, _waiting) = (started.call, started.route, started.waiting);
+        let function = &self.import.function;
+        let token = started.cancelled;
+        let call = started.call;
+        let route = started.route;
+        let _waiting = started.waiting;
         let calling = self
             .tasks
             .spawn("outgoing-call", async move { route.dispatch(call).await });

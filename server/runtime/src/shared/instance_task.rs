@@ -143,7 +143,8 @@ impl InstanceTask {
         store: &mut Store<StoreState>,
         instance: &wasmtime::component::Instance,
     ) -> TerminationReason {
-        let (pool, id) = (Arc::clone(&self.pool), self.id);
+        let pool = Arc::clone(&self.pool);
+        let id = self.id;
         let jobs = &mut self.jobs;
         let kill_switch = &pool.spec.kill_switch;
         let serving = store.run_concurrent(async |accessor| {
@@ -235,7 +236,8 @@ async fn serve(
     pool: &PoolState,
 ) -> Option<TerminationReason> {
     let AssignedJob { job, permit, cold } = assigned;
-    let (token, deadline) = (job.cancelled.clone(), job.call.moving_deadline());
+    let token = job.cancelled.clone();
+    let deadline = job.call.moving_deadline();
     if token.is_cancelled() {
         return None;
     }
@@ -300,7 +302,8 @@ fn finish(
     // A failed HTTP request has its own error.
     let output = output.map_err(|error| {
         error.downcast().unwrap_or_else(|error| {
-            let (handler, name) = (&pool.spec.handler, name.to_text());
+            let handler = &pool.spec.handler;
+            let name = name.to_text();
             let message = format!("`{handler}` returned no result of `{name}`: {error:#}");
             CallError::new(ErrorCode::Internal, message)
         })
@@ -347,7 +350,8 @@ fn finish(
 /// Fails the calls that are still active because their handler was killed, or its data folder was `taken`.
 fn end_killed(pool: &PoolState, guest: &mut StoreState, taken: Option<&wasmtime::Error>) {
     for (_, active_call) in active_calls::take_all(guest) {
-        let (context, what) = (pool.spec.context(), active_call.name.to_text());
+        let context = pool.spec.context();
+        let what = active_call.name.to_text();
         let error = match taken {
             Some(taken) => failure::call_error(context, &what, guest, taken),
             None => failure::interrupted(context, &what),

@@ -74,7 +74,8 @@ pub(crate) async fn run_job(
 ) -> Result<Box<EndedCall>, CallError> {
     loop {
         let (call, work) = create();
-        let (deadline, name) = (call.moving_deadline(), call.name.clone());
+        let deadline = call.moving_deadline();
+        let name = call.name.clone();
         let cancelled = CancellationToken::new();
         // Cancels the token even if this future is dropped.
         let _guard = cancelled.clone().drop_guard();

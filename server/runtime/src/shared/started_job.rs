@@ -40,9 +40,11 @@ impl<'a> StartedJob<'a> {
         let stopwatch = started_at.map(|_| Arc::new(Stopwatch::default()));
         let started = match job.work {
             JobWork::Function { index, results, args } => accessor.with(|mut access| {
-                let export = instance.get_func(access.as_context_mut(), index);
-                let export = export.ok_or_else(|| wasmtime::format_err!("it has no such function"))?;
-                let (store, stopwatch) = (access.as_context_mut(), stopwatch.clone());
+                let export = instance
+                    .get_func(access.as_context_mut(), index)
+                    .ok_or_else(|| wasmtime::format_err!("it has no such function"))?;
+                let store = access.as_context_mut();
+                let stopwatch = stopwatch.clone();
                 match args {
                     JobArguments::Encoded(args) => start(store, accessor, &export, results, args, stopwatch),
                     JobArguments::Message(message) => {
@@ -68,8 +70,9 @@ impl<'a> StartedJob<'a> {
             }
             Err(error) => {
                 let error = error.downcast().unwrap_or_else(|error| {
-                    let (handler, name, reason) =
-                        (&spec.handler, job.call.name.to_text(), error.root_cause());
+                    let handler = &spec.handler;
+                    let name = job.call.name.to_text();
+                    let reason = error.root_cause();
                     let message = format!("`{handler}` could not start `{name}`: {reason}");
                     CallError::new(ErrorCode::Internal, message)
                 });

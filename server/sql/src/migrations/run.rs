@@ -99,7 +99,9 @@ impl<C: Driver> Run<'_, C> {
         connection.ensure_migrations_table(MIGRATIONS_TABLE).await?;
         let begun = connection.dirty_version(MIGRATIONS_TABLE).await?;
         let applied = connection.list_applied_migrations(MIGRATIONS_TABLE).await?;
-        let checksums = (applied.into_iter()).map(|record| (record.version, record.checksum.into_owned()));
+        let checksums = applied
+            .into_iter()
+            .map(|record| (record.version, record.checksum.into_owned()));
         Ok((begun, checksums.collect()))
     }
 
@@ -112,7 +114,8 @@ impl<C: Driver> Run<'_, C> {
         };
         applied.map_err(|error| {
             let has_begun = migration.no_tx && matches!(error, MigrateError::ExecuteMigration(..));
-            let (name, database) = (&file.name, &self.settings.name);
+            let name = &file.name;
+            let database = &self.settings.name;
             let failed = format!("the migration `{name}` of the database `{database}` has failed");
             match self.explain(error) {
                 error if has_begun => {
@@ -144,7 +147,8 @@ impl<C: Driver> Run<'_, C> {
     }
 
     async fn apply_without_transaction(&mut self, migration: &Migration) -> Result<(), MigrateError> {
-        let (connection, number) = (&mut self.connection, migration.version);
+        let connection = &mut self.connection;
+        let number = migration.version;
         connection.run(store::BEGIN).await?;
         connection.skip(MIGRATIONS_TABLE, migration).await?;
         connection.run(store::set_success(number, false)).await?;

@@ -49,7 +49,10 @@ pub(super) fn encode(text: &str) -> Option<Vec<u8>> {
 
 pub(super) fn decode(rest: &mut &[u8]) -> Option<String> {
     let mut word = || take(rest).map(u16::from_be_bytes);
-    let (count, weight, sign, scale) = (word()?, word()?.cast_signed(), word()?, usize::from(word()?));
+    let count = word()?;
+    let weight = word()?.cast_signed();
+    let sign = word()?;
+    let scale = usize::from(word()?);
     if let Some((name, _)) = SPECIAL.iter().find(|(_, special)| *special == sign) {
         return Some((*name).to_owned());
     }

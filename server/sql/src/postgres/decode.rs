@@ -91,7 +91,9 @@ fn element(rest: &mut &[u8], ty: &DataType) -> Option<Value> {
 }
 
 fn array(rest: &mut &[u8], ty: &DataType) -> Option<Vec<Value>> {
-    let (dimensions, _has_null, _element_id) = (int32(rest)?, int32(rest)?, int32(rest)?);
+    let dimensions = int32(rest)?;
+    let _has_null = int32(rest)?;
+    let _element_id = int32(rest)?;
     let (length, _first_index) = match dimensions {
         0 => (0, 0),
         1 => (int32(rest)?, int32(rest)?),

@@ -102,7 +102,9 @@ fn put_element(out: &mut Vec<u8>, value: &Value, ty: &DataType) -> Option<()> {
 }
 
 fn array(values: &[Value], element: &DataType, element_id: u32) -> Option<Vec<u8>> {
-    let (dimensions, has_null, first_index) = (1, u32::from(values.contains(&Value::Null)), 1);
+    let dimensions = 1;
+    let has_null = u32::from(values.contains(&Value::Null));
+    let first_index = 1;
     let head = [
         dimensions,
         has_null,
@@ -118,7 +120,8 @@ fn array(values: &[Value], element: &DataType, element_id: u32) -> Option<Vec<u8
 }
 
 fn range(bounds: &[Bound; 2], element: &DataType) -> Option<Vec<u8>> {
-    let (mut flags, mut ends) = (0, Vec::new());
+    let mut flags = 0;
+    let mut ends = Vec::new();
     for (bound, (inclusive, unbounded)) in bounds.iter().zip(RANGE_ENDS) {
         match bound {
             None => flags |= unbounded,

@@ -85,7 +85,8 @@ fn add_functions(connection: Connection) -> rusqlite::Result<()> {
     }
     for (name, function) in BINARY {
         connection.create_scalar_function(name, 2, flags, move |call| {
-            let (x, y) = (number(call, 0), number(call, 1));
+            let x = number(call, 0);
+            let y = number(call, 1);
             // `pow` of 1 is 1, even with an exponent that is no number.
             Ok(if x.is_nan() || y.is_nan() { f64::NAN } else { function(x, y) })
         })?;

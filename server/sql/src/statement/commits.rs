@@ -77,7 +77,9 @@ impl Part<'_> {
 /// Splits a script at each `;` that is not in the body of a trigger or a function.
 fn split(text: &str, system: System) -> Vec<Part<'_>> {
     let mut parts: Vec<Part<'_>> = Vec::new();
-    let (mut before, mut is_first, mut is_in_body) = (None::<Token<'_>>, true, false);
+    let mut before = None::<Token<'_>>;
+    let mut is_first = true;
+    let mut is_in_body = false;
     for token in Lexer::new(text, system) {
         let follows = |words: &[&str]| before.is_some_and(|before| before.is_any(words));
         is_in_body |= match system {
@@ -89,7 +91,8 @@ fn split(text: &str, system: System) -> Vec<Part<'_>> {
         if token.is(";") && !is_in_body {
             is_first = true;
         } else if std::mem::take(&mut is_first) {
-            let (head, range) = (vec![token], token.start..token.end());
+            let head = vec![token];
+            let range = token.start..token.end();
             parts.push(Part { head, range });
         } else if let Some(part) = parts.last_mut() {
             part.range.end = token.end();

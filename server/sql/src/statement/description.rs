@@ -75,7 +75,8 @@ fn operation<'t>(tokens: &[Token<'t>]) -> Option<&'t str> {
 
 fn without_values(tokens: &[Token<'_>], system: System) -> String {
     let mut text = String::new();
-    let (mut end, mut expects_value) = (0, false);
+    let mut end = 0;
+    let mut expects_value = false;
     for (at, token) in tokens.iter().enumerate() {
         let is_column = || {
             let next = tokens.get(at + 1);

@@ -75,7 +75,8 @@ impl Tables {
     pub(super) fn find(tokens: &[Token<'_>], system: System) -> Self {
         let mut tables = Self::default();
         let mut defined = HashSet::new();
-        let (mut level, mut outer) = (Level::default(), Vec::new());
+        let mut level = Level::default();
+        let mut outer = Vec::new();
         let mut expected = None;
         for (at, token) in tokens.iter().enumerate() {
             if expected.is_some() && token.is_any(&MODIFIERS) {
@@ -162,7 +163,8 @@ fn read_name(tokens: &[Token<'_>], system: System) -> Option<(String, bool)> {
     };
     let (name, rest) = match tokens {
         [schema, dot, table, rest @ ..] if dot.is(".") => {
-            let (schema, table) = (part(schema)?, part(table)?);
+            let schema = part(schema)?;
+            let table = part(table)?;
             let is_default = schema == if system == System::Postgres { "public" } else { "main" };
             (if is_default { table } else { format!("{schema}.{table}") }, rest)
         }

@@ -61,7 +61,9 @@ pub(super) async fn run(
             let started = runtime
                 .try_start(&old.name, &new.artifact, old.terms.clone())
                 .await;
-            (changes.breaking).extend(started.err().map(|rejection| rejection.to_string()));
+            changes
+                .breaking
+                .extend(started.err().map(|rejection| rejection.to_string()));
             (
                 changes,
                 grants::import_warnings(&new.artifact, &old.name, &old.terms.grants),
@@ -136,8 +138,8 @@ fn from_file(runtime: &Runtime, old: &Path, new: &Path, config: &Config) -> Resu
     let names = [old, new]
         .into_iter()
         .filter_map(|file| folder::handler_name(file).ok());
-    let name = names.min_by_key(|name| terms(name) == HandlerPolicy::default());
-    let name = name
+    let name = names
+        .min_by_key(|name| terms(name) == HandlerPolicy::default())
         .map_or_else(|| folder::handler_name(old), Ok)
         .map_err(failed)?;
     let terms = terms(&name);
@@ -164,8 +166,9 @@ fn load(
 }
 
 fn details(changes: &Changes, warnings: &[String]) -> String {
-    let imports = changes.new_imports.iter();
-    let imports: Vec<String> = imports
+    let imports: Vec<String> = changes
+        .new_imports
+        .iter()
         .map(|import| format!("{}: {}", import.interface, list(&import.functions)))
         .collect();
     let groups = [
@@ -174,7 +177,8 @@ fn details(changes: &Changes, warnings: &[String]) -> String {
         ("new import", &imports),
         ("warning", warnings),
     ];
-    let lines = (groups.iter())
+    let lines = groups
+        .iter()
         .flat_map(|(label, lines)| lines.iter().map(move |line| format!("  {label:<12}{line}\n")));
     lines.collect()
 }

@@ -143,7 +143,8 @@ impl<'a> Report<'a> {
             text.push_str(&format!("  needs     {}  from {by}\n", import.interface));
         }
         for folder in &good.accepted.artifact.files.folders {
-            let (files, bytes) = (plural(folder.files, "file", "files"), size(folder.size_bytes));
+            let files = plural(folder.files, "file", "files");
+            let bytes = size(folder.size_bytes);
             text.push_str(&format!("  files     {}  {files}, {bytes}\n", folder.path));
         }
         if let Some(unsupported) = describe_unsupported(&good.imports(resolution)) {

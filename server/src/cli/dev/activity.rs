@@ -81,8 +81,10 @@ impl<'s> Activity<'s> {
         let status = trace
             .http_status
             .map_or_else(String::new, |status| format!(" {status}"));
-        let failure = trace.error.as_ref();
-        let failure = failure.map_or_else(String::new, |error| format!("    {}\n", log_text(error)));
+        let failure = trace
+            .error
+            .as_ref()
+            .map_or_else(String::new, |error| format!("    {}\n", log_text(error)));
         format!(
             "  {}{status} in {}: {}/traces/{}\n{failure}",
             escape(&trace.name),

@@ -47,7 +47,8 @@ pub(super) async fn run(build: &Build) -> Result<(), Error> {
 /// Reads the result of the last build. A module is completed to a component. The comments of the WIT and the folders in
 /// `files` are added.
 pub(super) fn component(build: &Build) -> Result<Vec<u8>, Error> {
-    let (dev, wit) = (&build.dev, build.wit());
+    let dev = &build.dev;
+    let wit = build.wit();
     let mut bytes = std::fs::read(build.output()).map_err(|error| {
         Error::Failed(format!(
             "the build did not write `{}`, which `component` in cleave.toml names: {error}",

@@ -136,10 +136,12 @@ impl<'p> Session<'p> {
 
     /// Builds and deploys the changed handlers. Returns true if one has failed.
     async fn update(&self, changes: &BTreeSet<Change>, deployments: &mut Deployments) -> Result<bool, Error> {
-        let (mut has_failed, mut has_deployed) = (false, false);
+        let mut has_failed = false;
+        let mut has_deployed = false;
         let is_changed = |build: &&Build| changes.contains(&Change::Sources(build.handler.clone()));
         for build in self.project.chosen().filter(is_changed) {
-            let (name, began) = (&build.handler, Instant::now());
+            let name = &build.handler;
+            let began = Instant::now();
             let sources = Sources::read(self.project, build);
             if !sources.are_built() {
                 print(&format!("building {name}\n"))?;

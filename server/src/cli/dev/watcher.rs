@@ -49,7 +49,8 @@ impl Watcher {
             watched.extend(paths.map(|path| (Change::Sources(build.handler.clone()), path)));
         }
         let changes = Arc::new(Changes::default());
-        let (sender, owners) = (Arc::clone(&changes), watched.clone());
+        let sender = Arc::clone(&changes);
+        let owners = watched.clone();
         let watcher = notify::recommended_watcher(move |event: notify::Result<Event>| {
             for (owner, path) in &owners {
                 // After an error, files may have changed unnoticed.

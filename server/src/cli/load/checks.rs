@@ -48,8 +48,8 @@ pub(super) struct ToleranceArgs {
 fn tolerance(text: &str) -> Result<f64, String> {
     let percent = text
         .strip_suffix('%')
-        .and_then(|number| number.trim().parse::<f64>().ok());
-    let percent = percent.filter(|percent| (0.0..=1_000.0).contains(percent));
+        .and_then(|number| number.trim().parse::<f64>().ok())
+        .filter(|percent| (0.0..=1_000.0).contains(percent));
     Ok(percent.ok_or("must be a percentage from 0% to 1000%, such as `5%`")? / 100.0)
 }
 
@@ -81,12 +81,14 @@ pub(super) fn find_baseline(
     }
     let store = folder.store()?;
     let runs = store.list().map_err(|error| Error::Failed(error.to_string()))?;
-    let similar = runs.iter().filter(|run| {
-        run.id != id
-            && run.name.as_deref() == Some(selector)
-            && baseline.check(&run.scenario, run.rate_per_s).is_ok()
-    });
-    let similar = similar.take(BASELINE_RUNS_MAX - 1);
+    let similar = runs
+        .iter()
+        .filter(|run| {
+            run.id != id
+                && run.name.as_deref() == Some(selector)
+                && baseline.check(&run.scenario, run.rate_per_s).is_ok()
+        })
+        .take(BASELINE_RUNS_MAX - 1);
     let earlier: Vec<Report> = similar.filter_map(|run| store.read(run.id).ok()).collect();
     baseline.runs.extend(earlier);
     baseline.name = match baseline.runs.len() {

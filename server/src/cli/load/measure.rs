@@ -59,7 +59,8 @@ async fn send_load(args: &LoadArgs, options: Options, stop: &Stop) -> anyhow::Re
     }
     if args.compare.is_empty() {
         let rate = args.rate.first().copied().unwrap_or(RATE);
-        let (warmup, duration) = (args.warmup.unwrap_or(WARMUP), args.duration.unwrap_or(DURATION));
+        let warmup = args.warmup.unwrap_or(WARMUP);
+        let duration = args.duration.unwrap_or(DURATION);
         if let Some(plan) = args.peak.plan(rate, warmup, duration, args.compare_policies) {
             return load::experiments::peak::run(&options, &plan, stop, &sink).await;
         }

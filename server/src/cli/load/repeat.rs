@@ -58,8 +58,9 @@ impl RepeatArgs {
             .plan
             .ok_or_else(|| fail("its report has no `plan`".to_owned()))?;
         let file = self.scenario.as_deref().map(|path| read_scenario(Some(path)));
-        let scenario = plan.scenario(file.transpose()?);
-        let scenario = scenario.map_err(|error| fail(format!("{error:#}")))?;
+        let scenario = plan
+            .scenario(file.transpose()?)
+            .map_err(|error| fail(format!("{error:#}")))?;
         args.shop.demo = self.shop.demo || (plan.demo && self.target.is_none() && self.server.is_none());
         // The addresses of a demo shop are gone, so the usual defaults remain.
         if !plan.demo {

@@ -42,7 +42,8 @@ pub(super) struct ScenarioArgs {
 
 impl ScenarioArgs {
     pub(super) fn run(&self) -> Result<(), Error> {
-        let (file, is_piped) = (self.from.display(), self.from == Path::new("-"));
+        let file = self.from.display();
+        let is_piped = self.from == Path::new("-");
         let text = if is_piped {
             text::read(std::io::stdin().lock(), RECORDING_BYTES_MAX)
         } else {
@@ -57,8 +58,8 @@ impl ScenarioArgs {
             .file_stem()
             .filter(|_| !is_piped)
             .map_or_else(|| "recorded".into(), |stem| stem.to_string_lossy());
-        let converted = convert(&text, &name, self.host.as_deref());
-        let converted = converted.map_err(|problem| Error::Usage(format!("`{file}`: {problem}")))?;
+        let converted = convert(&text, &name, self.host.as_deref())
+            .map_err(|problem| Error::Usage(format!("`{file}`: {problem}")))?;
         match &self.output {
             Some(path) => write_new(path, &converted.toml)?,
             None => output::print(&converted.toml)?,

@@ -42,11 +42,12 @@ pub(super) fn render(report: &ForeignEdges) -> String {
             .iter()
             .any(|edge| [&edge.caller, &edge.callee].contains(&service))
     };
-    let alone = report
+    let alone: Vec<String> = report
         .services
         .iter()
-        .filter(|service| service.known_as.is_none() && !has_edge(service));
-    let alone: Vec<String> = alone.map(name).collect();
+        .filter(|service| service.known_as.is_none() && !has_edge(service))
+        .map(name)
+        .collect();
     if !alone.is_empty() {
         text += &format!("Foreign services without calls: {}\n", list(alone));
     }

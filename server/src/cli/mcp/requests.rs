@@ -118,8 +118,10 @@ impl Requests {
         let server = self.remote.server.clone();
         // The replay computes for a while, and must not delay the other tools.
         let predicted = tokio::task::spawn_blocking(move || {
-            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-            let runtime = runtime.map_err(|error| Error::Failed(error.to_string()))?;
+            let runtime = tokio::runtime::Builder::new_current_thread()
+                .enable_all()
+                .build()
+                .map_err(|error| Error::Failed(error.to_string()))?;
             runtime.block_on(predict_stored(server, split, placement, since))
         });
         let report = predicted

@@ -260,8 +260,12 @@ impl Tool {
             schema["description"] = parameter.description.into();
             (parameter.name.to_owned(), schema)
         });
-        let required = self.parameters.iter().filter(|parameter| parameter.is_required);
-        let required: Vec<_> = required.map(|parameter| parameter.name).collect();
+        let required: Vec<_> = self
+            .parameters
+            .iter()
+            .filter(|parameter| parameter.is_required)
+            .map(|parameter| parameter.name)
+            .collect();
         Map::from_iter([
             ("type".to_owned(), "object".into()),
             ("properties".to_owned(), Value::Object(properties.collect())),

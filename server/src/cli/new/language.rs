@@ -98,20 +98,25 @@ impl Language {
 
     /// Returns code that imports the interfaces, and a call of each function. It is part of the project's README.
     pub(super) fn example_calls(self, project: &str, interfaces: &[Interface]) -> String {
-        let imports = interfaces.iter().map(|interface| self.import(project, interface));
-        let imports: String = imports.filter(|line| !line.is_empty()).collect();
-        let calls = interfaces.iter().flat_map(|interface| {
-            let functions = interface.functions.iter();
-            functions.map(move |(function, parameters)| {
-                let arguments = if *parameters == 0 { "" } else { "…" };
-                format!(
-                    "{}({arguments}){}\n",
-                    self.function(interface, function),
-                    self.end()
-                )
+        let imports: String = interfaces
+            .iter()
+            .map(|interface| self.import(project, interface))
+            .filter(|line| !line.is_empty())
+            .collect();
+        let calls: String = interfaces
+            .iter()
+            .flat_map(|interface| {
+                let functions = interface.functions.iter();
+                functions.map(move |(function, parameters)| {
+                    let arguments = if *parameters == 0 { "" } else { "…" };
+                    format!(
+                        "{}({arguments}){}\n",
+                        self.function(interface, function),
+                        self.end()
+                    )
+                })
             })
-        });
-        let calls: String = calls.collect();
+            .collect();
         let separator = if imports.is_empty() || calls.is_empty() { "" } else { "\n" };
         format!("```{}\n{imports}{separator}{calls}```", self.name())
     }

@@ -76,9 +76,11 @@ impl Scaffold {
         if let Some(patch) = language.wasi_patch() {
             packages.set_wasi_patch(patch);
         }
-        let own = kind.own_imports().iter();
-        let own = own.map(|name| InterfaceName::parse(name).expect("the constant is an interface name"));
-        let own: Vec<_> = own.collect();
+        let own: Vec<_> = kind
+            .own_imports()
+            .iter()
+            .map(|name| InterfaceName::parse(name).expect("the constant is an interface name"))
+            .collect();
         let mut roots = Vec::new();
         for import in imports.iter().chain(&own) {
             let found = packages.find(import);
@@ -153,8 +155,10 @@ impl Scaffold {
     /// Returns the commands of the README, one on each line.
     pub(super) fn steps(&self) -> String {
         let files = self.files();
-        let readme = files.iter().find(|(path, _)| path == "README.md");
-        let readme = readme.map_or("", |(_, text)| text.as_str());
+        let readme = files
+            .iter()
+            .find(|(path, _)| path == "README.md")
+            .map_or("", |(_, text)| text.as_str());
         let commands = readme
             .split_once("```sh\n")
             .and_then(|(_, rest)| rest.split_once("```"));

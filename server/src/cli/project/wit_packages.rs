@@ -113,8 +113,9 @@ impl WitPackages {
 
     /// Returns the version of `wasi:http`, which most packages of WASI share.
     pub(in crate::cli) fn wasi_version(&self) -> String {
-        let http = self.resolve.interfaces[self.http_handler()].package;
-        let http = http.and_then(|package| self.resolve.packages[package].name.version.as_ref());
+        let http = self.resolve.interfaces[self.http_handler()]
+            .package
+            .and_then(|package| self.resolve.packages[package].name.version.as_ref());
         http.map_or_else(String::new, ToString::to_string)
     }
 
@@ -196,8 +197,9 @@ impl WitPackages {
     pub(in crate::cli) fn files(&mut self, roots: &[InterfaceId]) -> Vec<(String, String)> {
         let mut roots = roots.to_vec();
         for id in self.with_dependencies(&roots) {
-            let package = self.resolve.interfaces[id].package;
-            let package = package.map(|package| &self.resolve.packages[package]);
+            let package = self.resolve.interfaces[id]
+                .package
+                .map(|package| &self.resolve.packages[package]);
             let complete = package.filter(|package| package.name.namespace != "wasi");
             roots.extend(
                 complete
@@ -210,8 +212,11 @@ impl WitPackages {
             package.interfaces.retain(|_, id| used.contains(id));
             package.worlds.clear();
         }
-        let packages = self.resolve.packages.iter();
-        let packages = packages.filter(|(_, package)| !package.interfaces.is_empty());
+        let packages = self
+            .resolve
+            .packages
+            .iter()
+            .filter(|(_, package)| !package.interfaces.is_empty());
         packages.map(|(id, _)| self.file(id)).collect()
     }
 

@@ -141,12 +141,14 @@ fn name_lines(numbers: &[u64]) -> String {
             _ => ranges.push((number, number)),
         }
     }
-    let ranges = ranges.iter().map(
-        |(start, end)| {
-            if start == end { start.to_string() } else { format!("{start}-{end}") }
-        },
-    );
-    let ranges: Vec<String> = ranges.collect();
+    let ranges: Vec<String> = ranges
+        .iter()
+        .map(
+            |(start, end)| {
+                if start == end { start.to_string() } else { format!("{start}-{end}") }
+            },
+        )
+        .collect();
     let noun = noun(numbers.len() as u64, "line", "lines");
     format!("{noun} {}", ranges.join(", "))
 }

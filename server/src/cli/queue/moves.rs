@@ -46,10 +46,8 @@ pub(super) async fn run(args: &MoveArgs) -> Result<(), Error> {
     let last_move = endpoints::QUEUE_MOVE.at(&args.queue);
     let mut state: QueueMove = match &args.to {
         Some(to) => {
-            let (start, request) = (
-                endpoints::MOVE_QUEUE.at(&args.queue),
-                MoveRequest { to: to.clone() },
-            );
+            let start = endpoints::MOVE_QUEUE.at(&args.queue);
+            let request = MoveRequest { to: to.clone() };
             client.waiting(CONNECT_TIMEOUT).send(&start, &request).await?
         }
         None => client.fetch(&last_move).await?,

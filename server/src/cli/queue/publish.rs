@@ -170,9 +170,8 @@ pub(super) fn open(file: &Path) -> Result<Box<dyn Read>, Error> {
     if file == Path::new("-") {
         return Ok(Box::new(std::io::stdin().lock()));
     }
-    let opened = File::open(file);
-    let opened =
-        opened.map_err(|error| Error::Usage(format!("cannot open `{}`: {error}", file.display())))?;
+    let opened = File::open(file)
+        .map_err(|error| Error::Usage(format!("cannot open `{}`: {error}", file.display())))?;
     Ok(Box::new(opened))
 }
 

@@ -74,7 +74,8 @@ impl Queues {
             outgoing: Vec::new(),
         };
         for pending in effects.messages() {
-            let (is_topic, mut message) = (pending.is_topic, pending.message.clone());
+            let is_topic = pending.is_topic;
+            let mut message = pending.message.clone();
             if is_topic && routes.of_topic(&message.queue).is_home() {
                 attempt.publications.push(message);
             } else if !is_topic && self.stores_directly(&routes, &message.queue).await {

@@ -128,8 +128,11 @@ impl Consumers {
             }
             // A queue can have moved to a new engine.
             let current = Arc::clone(&routes.borrow_and_update());
-            let engines = current.engines().iter();
-            let mut engines: Vec<_> = engines.map(|connected| connected.engine.watch()).collect();
+            let mut engines: Vec<_> = current
+                .engines()
+                .iter()
+                .map(|connected| connected.engine.watch())
+                .collect();
             for (connected, engine) in current.engines().iter().zip(&mut engines) {
                 let watched = Arc::clone(&engine.borrow_and_update());
                 for (queue, _) in watched.iter().filter(|(_, settings)| settings.calls) {
@@ -411,7 +414,8 @@ async fn next_messages(arrival: &mut Option<Arrival>) -> Option<(Vec<LeasedMessa
 
 /// Returns a future that resolves when a queue may have messages to lease.
 pub(super) fn wait_until_ready(context: &AttemptContext) -> BoxFuture<'static, ()> {
-    let (queues, queue) = (context.queues.clone(), context.queue.clone());
+    let queues = context.queues.clone();
+    let queue = context.queue.clone();
     async move { queues.ready(&queue).await }.boxed()
 }
 

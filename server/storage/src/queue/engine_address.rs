@@ -96,8 +96,7 @@ impl EngineAddress {
 
     /// Returns the URL of a Postgres server, or the reason why this is none. Reads the variable if there is one.
     pub fn postgres_url(&self) -> Result<EngineUrl, String> {
-        let url = self.resolve()?;
-        let url = url.filter(|url| url.kind == EngineKind::Postgres);
+        let url = self.resolve()?.filter(|url| url.kind == EngineKind::Postgres);
         url.ok_or_else(|| "only Postgres can be used here; write `postgres://USER@HOST/DATABASE`".to_owned())
     }
 

@@ -168,8 +168,10 @@ impl HomeEngine {
 
 /// Converts an attempt for the database of a cluster.
 fn to_attempt(commit: Commit) -> Attempt {
-    let outgoing = commit.outgoing.into_iter();
-    let outgoing = outgoing.map(|(is_topic, message)| Outgoing { is_topic, message });
+    let outgoing = commit
+        .outgoing
+        .into_iter()
+        .map(|(is_topic, message)| Outgoing { is_topic, message });
     Attempt {
         fence: commit.fence,
         entries: to_entries(&commit.effects),

@@ -164,7 +164,8 @@ mod tests {
 
         import_state(&file, &lease, &harness.clock).await.unwrap();
         assert!(!file.exists());
-        let (settings, clock) = (harness.queues.settings().clone(), harness.clock.clone());
+        let settings = harness.queues.settings().clone();
+        let clock = harness.clock.clone();
         let tasks = Tasks::new();
         let queues = Queues::open_in_cluster(&lease, &file, settings, clock, &tasks);
         let queues = queues.await.unwrap();

@@ -144,8 +144,12 @@ impl Queues {
             // Another engine can still have messages of a queue that was moved to this one.
             let is_own = |name: &&QueueName| Arc::ptr_eq(routes.of_queue(name), connected);
             let declared = self.declared_names();
-            let known = snapshot.watched.keys().chain(&declared).chain(routes.moving());
-            let known = known.filter(|name| self.handler_problem(name) != Some(HandlerProblem::NotRequested));
+            let known = snapshot
+                .watched
+                .keys()
+                .chain(&declared)
+                .chain(routes.moving())
+                .filter(|name| self.handler_problem(name) != Some(HandlerProblem::NotRequested));
             let names: BTreeSet<&QueueName> = known.filter(is_own).collect();
             let own = names.into_iter().map(|name| self.describe(name, snapshot));
             queues.extend(own.filter(|queue| snapshot.failure.is_some() || !self.is_leftover(queue)));
@@ -199,7 +203,8 @@ impl Queues {
         for connected in routes.engines() {
             reading.push(ask(connected, REQUEST_TIMEOUT, self.topics_of(connected)));
         }
-        let (mut topics, mut failure) = (Vec::new(), None);
+        let mut topics = Vec::new();
+        let mut failure = None;
         for (connected, outcome) in routes.engines().iter().zip(join_all(reading).await) {
             match outcome {
                 Ok(found) => topics.extend(found.into_iter().map(to_api_topic)),

@@ -143,7 +143,8 @@ impl Queues {
         check_queue(self.settings(), queue, &target.engine.guarantee())
             .map_err(|error| refused(error.to_string()))?;
         let state = |connected: &ConnectedEngine| connected.engine.watch().borrow().get(queue).cloned();
-        let (old, new) = (state(source), state(target));
+        let old = state(source);
+        let new = state(target);
         if let (Some(old), Some(new)) = (&old, &new)
             && old.calls != new.calls
         {
@@ -184,7 +185,8 @@ impl Queues {
     pub async fn last_move(&self, queue: &QueueName) -> Option<QueueMove> {
         let record = self.shared.moves.get(queue).await?;
         let routes = self.shared.engines.routes();
-        let (mut remaining, mut problem) = (Some(0), None);
+        let mut remaining = Some(0);
+        let mut problem = None;
         if let Some(old) = routes.old_route(queue) {
             problem = old.problem();
             let status = old.engine.engine.status().await;

@@ -27,7 +27,8 @@ impl Harness {
     }
 
     pub async fn with_settings(settings: QueueSettings, clock: Clock) -> Self {
-        let (folder, tasks) = (tempfile::tempdir().unwrap(), Tasks::new());
+        let folder = tempfile::tempdir().unwrap();
+        let tasks = Tasks::new();
         let file = folder.path().join("queue.db");
         let queues = Queues::open(&file, settings, clock.clone(), &tasks)
             .await

@@ -160,7 +160,9 @@ impl Worker {
     }
 
     async fn process(&mut self, lease: LeasedMessage, (started, ended): EventPermits) {
-        let (id, attempt, tries) = (lease.id, lease.attempt, self.context.tries(&lease));
+        let id = lease.id;
+        let attempt = lease.attempt;
+        let tries = self.context.tries(&lease);
         started.send(WorkEvent::Started { id, attempt, tries });
         let context = Arc::clone(&self.context);
         let processing = self.tasks.spawn("queue-attempt", async move {

@@ -99,8 +99,8 @@ mod tests {
             keys: keys(&["b", "d", "f"]),
             cursor: Some("f".into()),
         };
-        let written = [("a", true), ("b", true), ("d", false), ("e", false), ("z", true)];
-        let written = written.map(|(key, exists)| (key.to_owned(), exists));
+        let written = [("a", true), ("b", true), ("d", false), ("e", false), ("z", true)]
+            .map(|(key, exists)| (key.to_owned(), exists));
         let merged = merge(page, written.clone().into());
         assert_eq!(
             (merged.keys, merged.cursor),

@@ -103,7 +103,8 @@ impl StateWriter {
         };
         for write in writes {
             let Some(expected) = write.expected else { continue };
-            let (bucket, key) = (&write.entry.bucket, &write.entry.key);
+            let bucket = &write.entry.bucket;
+            let key = &write.entry.key;
             if store::version(connection, handler, bucket, key)? != expected {
                 return Ok(Some(key.clone()));
             }

@@ -103,15 +103,18 @@ impl Effects {
 
     /// Returns the entries to store and their owner. `None` if there are none.
     pub fn writes(&self) -> Option<(&HandlerName, Vec<Write<'_>>)> {
-        let writes = self.entries.iter().filter_map(|(entry, used)| {
-            let written = used.written.as_ref()?;
-            Some(Write {
-                entry,
-                expected: used.read,
-                value: written.as_ref().map(|entry| &entry.value),
+        let writes: Vec<Write<'_>> = self
+            .entries
+            .iter()
+            .filter_map(|(entry, used)| {
+                let written = used.written.as_ref()?;
+                Some(Write {
+                    entry,
+                    expected: used.read,
+                    value: written.as_ref().map(|entry| &entry.value),
+                })
             })
-        });
-        let writes: Vec<Write<'_>> = writes.collect();
+            .collect();
         self.handler
             .as_ref()
             .filter(|_| !writes.is_empty())
@@ -187,8 +190,11 @@ impl Effects {
         message: NewMessage,
     ) -> Result<String, Error> {
         self.check_changes()?;
-        let headers = message.headers.iter();
-        let headers: usize = headers.map(|(name, value)| name.len() + value.len()).sum();
+        let headers: usize = message
+            .headers
+            .iter()
+            .map(|(name, value)| name.len() + value.len())
+            .sum();
         self.memory
             .resize(0, OVERHEAD_BYTES + headers + message.body.len())?;
         self.changes += 1;

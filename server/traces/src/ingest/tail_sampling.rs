@@ -125,8 +125,12 @@ impl TailSampler {
 
     /// Decides all traces whose root has ended, without waiting for more spans.
     pub(crate) fn flush_ended(&mut self) -> Vec<Span> {
-        let ended = self.traces.iter().filter(|(_, pending)| pending.root.is_some());
-        let ended: Vec<TraceId> = ended.map(|(trace_id, _)| *trace_id).collect();
+        let ended: Vec<TraceId> = self
+            .traces
+            .iter()
+            .filter(|(_, pending)| pending.root.is_some())
+            .map(|(trace_id, _)| *trace_id)
+            .collect();
         let mut kept = Vec::new();
         for trace_id in ended {
             let is_kept = self.should_keep(trace_id);

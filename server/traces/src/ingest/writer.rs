@@ -300,7 +300,8 @@ impl TraceWriter {
 
     /// Stores the confirmed time. After a failure, the next process knows an older one and deletes later.
     async fn save_confirmed_time(&mut self) {
-        let (unix_ns, steady_ns) = (self.clock.unix_ns(), self.clock.steady_ns());
+        let unix_ns = self.clock.unix_ns();
+        let steady_ns = self.clock.steady_ns();
         let saved = self
             .store
             .save_confirmed_time(&mut self.confirmed, unix_ns, steady_ns)

@@ -262,8 +262,10 @@ impl Exporter {
         if !is_retryable {
             return Err(ExportError::Permanent(reason));
         }
-        let after = parts.headers.get(RETRY_AFTER);
-        let after = after.and_then(|after| retry_after(after, Clock::system().unix_ns()));
+        let after = parts
+            .headers
+            .get(RETRY_AFTER)
+            .and_then(|after| retry_after(after, Clock::system().unix_ns()));
         Err(ExportError::Transient { reason, after })
     }
 }
@@ -274,8 +276,10 @@ fn retry_after(header: &HeaderValue, now_ns: u64) -> Option<Duration> {
     let delay = match text.parse() {
         Ok(seconds) => Duration::from_secs(seconds),
         Err(_) => {
-            let date = httpdate::parse_http_date(text).ok()?;
-            let date = date.duration_since(UNIX_EPOCH).ok()?;
+            let date = httpdate::parse_http_date(text)
+                .ok()?
+                .duration_since(UNIX_EPOCH)
+                .ok()?;
             date.saturating_sub(Duration::from_nanos(now_ns))
         }
     };
@@ -284,8 +288,9 @@ fn retry_after(header: &HeaderValue, now_ns: u64) -> Option<Duration> {
 
 /// Returns the number of rejected spans in a response.
 fn rejected_spans(body: Bytes) -> u64 {
-    let partial = ExportTraceServiceResponse::decode(body).ok();
-    let partial = partial.and_then(|response| response.partial_success);
+    let partial = ExportTraceServiceResponse::decode(body)
+        .ok()
+        .and_then(|response| response.partial_success);
     partial.map_or(0, |partial| {
         u64::try_from(partial.rejected_spans).unwrap_or_default()
     })

@@ -40,7 +40,9 @@ pub struct Part {
 /// Reads the next part of a file, or returns `None` at its end.
 pub fn read_part(documents: &mut Documents) -> Option<Part> {
     budget::reset();
-    let (mut part, mut zipkin, mut bytes) = (Part::default(), Vec::new(), 0);
+    let mut part = Part::default();
+    let mut zipkin = Vec::new();
+    let mut bytes = 0;
     while bytes < PART_BYTES
         && let Some(document) = documents.next()
     {

@@ -186,12 +186,13 @@ impl SpanConverter {
     /// Returns the node of a span. For a foreign one it is named after the host or, without a host, after the service.
     fn node(&self, resource: &Resource, handler: &HandlerName) -> NodeName {
         let own = find_text(&resource.attributes, fields::NODE).and_then(|node| NodeName::parse(node).ok());
-        let node = own.or_else(|| {
-            let host = find_text(&resource.attributes, fields::HOST_NAME)?;
-            let node = NodeName::parse(&slug(host, "host")).expect("a slug is a valid node name");
-            Some(if node == NodeName::home() { NodeName::parse("host-home").ok()? } else { node })
-        });
-        let node = node.filter(|node| self.intern_name(node.as_str()));
+        let node = own
+            .or_else(|| {
+                let host = find_text(&resource.attributes, fields::HOST_NAME)?;
+                let node = NodeName::parse(&slug(host, "host")).expect("a slug is a valid node name");
+                Some(if node == NodeName::home() { NodeName::parse("host-home").ok()? } else { node })
+            })
+            .filter(|node| self.intern_name(node.as_str()));
         node.unwrap_or_else(|| {
             let name =
                 HandlerName::parse(handler.as_str()).unwrap_or_else(|_| slug_as_handler(handler.as_str()));
@@ -235,8 +236,8 @@ impl SpanConverter {
         let pairs = span
             .attributes
             .iter()
-            .filter(|pair| !DERIVED_KEYS.contains(&pair.key.as_str()) || is_own(&pair.key));
-        let pairs = pairs.filter(|pair| self.is_storable_name(pair));
+            .filter(|pair| !DERIVED_KEYS.contains(&pair.key.as_str()) || is_own(&pair.key))
+            .filter(|pair| self.is_storable_name(pair));
         let mut attributes = BoundedAttributes::new(ATTRIBUTES_MAX);
         pairs.for_each(|pair| attributes.add("", pair));
         out.attributes = attributes.all;
@@ -314,8 +315,12 @@ impl SpanConverter {
         let is_field = |pair: &&KeyValue| [fields::SERVICE_NAME, fields::NODE].contains(&pair.key.as_str());
         let resource_attributes = resource.attributes.iter().filter(|pair| !is_field(pair));
         resource_attributes.for_each(|pair| attributes.add(fields::RESOURCE, pair));
-        let received = resource.attributes.iter().chain(&span.attributes);
-        let received = received.filter(|pair| !is_field(pair)).count();
+        let received = resource
+            .attributes
+            .iter()
+            .chain(&span.attributes)
+            .filter(|pair| !is_field(pair))
+            .count();
         let dropped = received.saturating_sub(attributes.all.len()) as u64;
         logs::keep_event_details(&span.events, &mut attributes);
         let (attributes, displaced) = attributes.finish();

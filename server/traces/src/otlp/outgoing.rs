@@ -42,15 +42,15 @@ pub fn traces_data(spans: &[Span]) -> TracesData {
         let index = resource_spans
             .scope_spans
             .iter()
-            .position(|existing| existing.scope.as_ref() == Some(&scope));
-        let index = index.unwrap_or_else(|| {
-            resource_spans.scope_spans.push(ScopeSpans {
-                scope: Some(scope),
-                spans: Vec::new(),
-                schema_url: schema_url.to_owned(),
+            .position(|existing| existing.scope.as_ref() == Some(&scope))
+            .unwrap_or_else(|| {
+                resource_spans.scope_spans.push(ScopeSpans {
+                    scope: Some(scope),
+                    spans: Vec::new(),
+                    schema_url: schema_url.to_owned(),
+                });
+                resource_spans.scope_spans.len() - 1
             });
-            resource_spans.scope_spans.len() - 1
-        });
         resource_spans.scope_spans[index].spans.push(to_otlp_span(span));
     }
     TracesData {

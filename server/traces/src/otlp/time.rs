@@ -31,7 +31,8 @@ fn parse_utc_offset(text: &str) -> Option<i64> {
         let [tens, ones] = digits.map(|digit| digit.checked_sub(b'0').filter(|digit| *digit < 10));
         Some(i64::from(tens?) * 10 + i64::from(ones?))
     };
-    let (hours, minutes) = (number(hours)?, number(minutes)?);
+    let hours = number(hours)?;
+    let minutes = number(minutes)?;
     let seconds = (hours < 24 && minutes < 60).then_some(hours * 3_600 + minutes * 60)?;
     Some(if sign == b'-' { -seconds } else { seconds })
 }

@@ -165,8 +165,8 @@ fn number(text: &str, at: usize) -> Result<(Token, &str), ParseError> {
     let size = UNITS
         .iter()
         .find(|(known, _)| *known == unit)
-        .map(|(_, size)| *size);
-    let size = size.ok_or_else(|| fault("a number, or a duration with `ns`, `us`, `ms`, `s`, `m` or `h`"))?;
+        .map(|(_, size)| *size)
+        .ok_or_else(|| fault("a number, or a duration with `ns`, `us`, `ms`, `s`, `m` or `h`"))?;
     let integer = plain
         .parse::<u64>()
         .ok()

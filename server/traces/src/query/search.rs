@@ -83,9 +83,9 @@ impl Search {
             .map(|condition| {
                 let mut detail_tests = Vec::new();
                 let predicate = Predicate::from_condition(condition, &columns, facts, &mut detail_tests);
-                let results =
-                    (0..columns.len()).map(|at| predicate.evaluate_columns(&columns, at, &detail_tests));
-                let results = results.collect();
+                let results = (0..columns.len())
+                    .map(|at| predicate.evaluate_columns(&columns, at, &detail_tests))
+                    .collect();
                 Evaluation {
                     predicate,
                     detail_tests,
@@ -171,8 +171,10 @@ impl Search {
             holds.collect::<Vec<bool>>()
         });
         let ancestry = Ancestry::from_query(&self.query, &self.columns);
-        let matches = combine(&self.query, &mut masks, &ancestry);
-        let matches = matches.into_iter().zip(0u32..).filter(|(is_found, _)| *is_found);
+        let matches = combine(&self.query, &mut masks, &ancestry)
+            .into_iter()
+            .zip(0u32..)
+            .filter(|(is_found, _)| *is_found);
         matches.map(|(_, at)| at).collect()
     }
 }

@@ -163,7 +163,8 @@ impl Inner {
         else {
             return Ok(None);
         };
-        let (shared_columns, facts) = (Arc::clone(&columns), trace_facts(stored));
+        let shared_columns = Arc::clone(&columns);
+        let facts = trace_facts(stored);
         let mut search = if columns.len() < BLOCKING_SEARCH_SPANS_MIN {
             Search::begin(query, shared_columns, &facts)
         } else {

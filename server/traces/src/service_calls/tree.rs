@@ -33,13 +33,14 @@ pub(super) fn build(spans: &[SpanFacts]) -> (Vec<usize>, Vec<Option<usize>>) {
     };
     let mut parents = vec![None; spans.len()];
     // The children of each span as a linked list, the last one first.
-    let (mut last_child, mut previous) = (parents.clone(), parents.clone());
+    let mut last_child = parents.clone();
+    let mut previous = parents.clone();
     for &index in &distinct {
         let span = &spans[index];
         let twin = (span.kind == SpanKind::Server)
             .then(|| side(span.id.0, false))
-            .flatten();
-        let twin = twin.filter(|twin| spans[*twin].kind == SpanKind::Client);
+            .flatten()
+            .filter(|twin| spans[*twin].kind == SpanKind::Client);
         let parent = twin.or_else(|| {
             match (span.parent_id != 0).then(|| (side(span.parent_id, true), side(span.parent_id, false)))? {
                 (Some(server), Some(client))
@@ -60,7 +61,8 @@ pub(super) fn build(spans: &[SpanFacts]) -> (Vec<usize>, Vec<Option<usize>>) {
         .copied()
         .filter(|index| parents[*index].is_none())
         .collect();
-    let (mut order, mut is_visited) = (Vec::with_capacity(distinct.len()), vec![false; spans.len()]);
+    let mut order = Vec::with_capacity(distinct.len());
+    let mut is_visited = vec![false; spans.len()];
     let mut stack = Vec::new();
     // Spans that no top leads to are in a cycle or below one.
     for top in tops.into_iter().chain(distinct) {

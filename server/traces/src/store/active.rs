@@ -68,7 +68,8 @@ impl TailBlocks {
             return None;
         }
         let small = std::mem::take(&mut self.small);
-        let (first, last) = (small.first()?.0, small.last()?.0);
+        let first = small.first()?.0;
+        let last = small.last()?.0;
         self.record(first, small.iter().map(|(_, spans)| spans).sum());
         Some((first, last))
     }

@@ -82,8 +82,9 @@ impl ConfirmedTime {
                 .fetch_optional(connection)
                 .await?;
         Ok(row.map(|(confirmed_at, clock_at, ahead_ns)| {
-            let stopped_ns = unix_ns.saturating_sub(clock_at.unsigned_abs());
-            let stopped_ns = stopped_ns.min(STOPPED_MAX.as_nanos() as u64);
+            let stopped_ns = unix_ns
+                .saturating_sub(clock_at.unsigned_abs())
+                .min(STOPPED_MAX.as_nanos() as u64);
             let since_ns =
                 |ahead_ns: i64| steady_ns.saturating_sub(ahead_ns.unsigned_abs().saturating_add(stopped_ns));
             Self {

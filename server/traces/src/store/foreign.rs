@@ -21,7 +21,8 @@ pub(super) struct Origin {
 impl Origin {
     /// Returns `None` if Cleave has just recorded all these spans, which is the usual case.
     pub(super) fn new<'a>(trace: i64, spans: impl Iterator<Item = &'a Span>, now_ns: u64) -> Option<Self> {
-        let (mut has_foreign, mut is_late) = (false, false);
+        let mut has_foreign = false;
+        let mut is_late = false;
         for span in spans {
             has_foreign = has_foreign || (span.transport.is_none() && is_foreign(span));
             is_late |= now_ns.saturating_sub(span.start_unix_ns.saturating_add(span.duration_ns)) > LATE_NS;

@@ -87,7 +87,8 @@ mod tests {
     proptest! {
         #[test]
         fn behaves_like_hash_set(ids in prop::collection::vec(prop_oneof![0u64..50, any::<u64>()], 0..400)) {
-            let (mut ours, mut expected) = (IdSet::default(), HashSet::new());
+            let mut ours = IdSet::default();
+            let mut expected = HashSet::new();
             for id in ids {
                 prop_assert_eq!(ours.contains(id), expected.contains(&id));
                 prop_assert_eq!(ours.insert(id), expected.insert(id));

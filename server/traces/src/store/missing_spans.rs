@@ -67,7 +67,8 @@ mod tests {
     use crate::test_harness::{span, string_ids, with_edge};
 
     fn missing_count(spans: &[Span]) -> u32 {
-        let (mut missing_spans, mut ids) = (MissingSpans::default(), IdSet::default());
+        let mut missing_spans = MissingSpans::default();
+        let mut ids = IdSet::default();
         for span in spans {
             ids.insert(span.span_id.0);
             missing_spans.add(&SpanFacts::from_span(span, string_ids(span)), |id| {

@@ -23,7 +23,8 @@ pub(super) fn block_number(id: i64) -> u32 {
 
 /// Returns the error for a corrupt block.
 pub(super) fn corrupt_block(id: i64, damage: &CorruptBlock) -> sqlx::Error {
-    let (trace, number) = (id >> NUMBER_BITS, block_number(id));
+    let trace = id >> NUMBER_BITS;
+    let number = block_number(id);
     sqlx::Error::Decode(format!("block {number} of trace {trace} is damaged: {damage}").into())
 }
 

@@ -59,7 +59,8 @@ impl Traces {
             .await?
             .unwrap_or_default();
         let has_head = view.has_head;
-        let (for_window, links) = (Arc::clone(&layout), linked.clone());
+        let for_window = Arc::clone(&layout);
+        let links = linked.clone();
         let mut rows = run_blocking(move || window(&for_window, &view, &links)).await?;
         if has_head {
             let mut head = self.head(stored, &layout).await?;
@@ -131,7 +132,8 @@ impl Traces {
         let Some(stored) = stored.await.map_err(|error| inner.db.error(error))? else {
             return Ok(None);
         };
-        let (cache, spans) = (&inner.layout_cache, stored.summary.spans);
+        let cache = &inner.layout_cache;
+        let spans = stored.summary.spans;
         if let Some(layout) = cache.get(trace_id, spans) {
             return Ok(Some((stored, layout)));
         }

@@ -56,8 +56,9 @@ impl Traces {
         });
         let is_cut = cut.await?.is_some();
         let (opened, nodes, edges) = self.count_nodes_and_edges(&rows.traces_to_open).await?;
-        let status = [("ok", rows.traces - rows.failed), ("error", rows.failed)];
-        let status = status.into_iter().filter(|(_, count)| *count > 0);
+        let status = [("ok", rows.traces - rows.failed), ("error", rows.failed)]
+            .into_iter()
+            .filter(|(_, count)| *count > 0);
         Ok(Facets {
             traces: rows.traces,
             is_cut,
@@ -78,7 +79,9 @@ impl Traces {
     ) -> Result<(u32, Counts<u32>, Counts<u32>), Error> {
         let inner = &self.0;
         let fault = |error| inner.db.error(error);
-        let (mut opened, mut nodes, mut edges) = (0, Counts::new(), Counts::new());
+        let mut opened = 0;
+        let mut nodes = Counts::new();
+        let mut edges = Counts::new();
         if traces.is_empty() {
             return Ok((opened, nodes, edges));
         }
@@ -96,7 +99,8 @@ impl Traces {
                 .await
                 .map_err(fault)?;
             for its in packed.values() {
-                let (mut at, mut edge_ids) = (HashSet::new(), HashSet::new());
+                let mut at = HashSet::new();
+                let mut edge_ids = HashSet::new();
                 for block in its {
                     let head = block.head().map_err(fault)?;
                     at.extend(head.node.iter().copied());

@@ -69,8 +69,9 @@ fn report(read: &ForeignTraces) -> ForeignEdges {
             .filter(|_| kind == EdgeEndKind::Service)
             .cloned(),
     };
-    let edges = sums.edges.into_iter();
-    let mut edges: Vec<ForeignEdge> = edges
+    let mut edges: Vec<ForeignEdge> = sums
+        .edges
+        .into_iter()
         .map(|((caller, callee), sums)| sums.into_edge(describe(caller), describe(callee)))
         .collect();
     let edges_omitted = edges.len().saturating_sub(EDGES_MAX) as u64;
@@ -114,7 +115,8 @@ impl Sums {
             // Without a client span, the parent of the callee's span belongs to the caller.
             let from = call.client.or_else(|| found.parents[call.server?]);
             let is_foreign = |span: Option<usize>| span.map(|index| facts[index].is_foreign);
-            let (from_foreign, to_foreign) = (is_foreign(from), is_foreign(call.server));
+            let from_foreign = is_foreign(from);
+            let to_foreign = is_foreign(call.server);
             if from_foreign != Some(true) && to_foreign != Some(true) {
                 continue;
             }
@@ -152,7 +154,8 @@ impl EdgeSums {
     /// Adds the calls of one trace.
     fn add(&mut self, calls: &[&ServiceCall], facts: &[SpanFacts], request_ns: u64) {
         self.traces += 1;
-        let (mut intervals, mut overhead_ns) = (Vec::new(), 0.0);
+        let mut intervals = Vec::new();
+        let mut overhead_ns = 0.0;
         for call in calls {
             self.durations_ns
                 .push(call.client_ns.or(call.server_ns).unwrap_or(0));
@@ -193,7 +196,9 @@ impl EdgeSums {
 /// at once. Each call is given as its start and its duration.
 fn sequential_share(mut calls: Vec<(u64, u64)>) -> f64 {
     calls.sort_unstable();
-    let (mut covered_ns, mut total_ns, mut last_end_ns) = (0.0, 0.0, 0);
+    let mut covered_ns = 0.0;
+    let mut total_ns = 0.0;
+    let mut last_end_ns = 0;
     for (start_ns, duration_ns) in calls {
         let end_ns = start_ns.saturating_add(duration_ns);
         covered_ns += end_ns.saturating_sub(start_ns.max(last_end_ns)) as f64;

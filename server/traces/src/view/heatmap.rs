@@ -100,8 +100,10 @@ fn build_heatmap(points: &[Point], range: (Option<u64>, Option<u64>), columns: u
     let mut cells: BTreeMap<(u32, u32), HeatmapCell> = BTreeMap::new();
     for point in points {
         let column = ((point.start_ms - from_unix_ms) / column_ms) as u32;
-        let row = bounds_ns.partition_point(|bound| *bound <= point.duration_ns);
-        let row = row.clamp(1, bounds_ns.len() - 1) as u32 - 1;
+        let row = bounds_ns
+            .partition_point(|bound| *bound <= point.duration_ns)
+            .clamp(1, bounds_ns.len() - 1) as u32
+            - 1;
         let cell = cells.entry((column, row)).or_insert(HeatmapCell {
             column,
             row,
@@ -218,7 +220,8 @@ mod tests {
             for cell in &map.cells {
                 let from = map.from_unix_ms + u64::from(cell.column) * map.column_ms;
                 let row = cell.row as usize;
-                let (low, high) = (map.bounds_ns[row], map.bounds_ns[row + 1]);
+                let low = map.bounds_ns[row];
+                let high = map.bounds_ns[row + 1];
                 let its: Vec<&Point> = points
                     .iter()
                     .filter(|point| (from..from + map.column_ms).contains(&point.start_ms))

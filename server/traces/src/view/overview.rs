@@ -132,7 +132,8 @@ fn accumulate(layout: &TraceLayout, viewport: Viewport, rows: std::ops::Range<u3
         let failed = u32::from(table.has_failed(columns, row));
         let step = if is_coarse { ((last - first) / 2).max(1) } else { 1 };
         for column in (first..=last).step_by(step as usize) {
-            let (start, end) = (viewport.start(column), viewport.start(column + 1));
+            let start = viewport.start(column);
+            let end = viewport.start(column + 1);
             let ns = outer.1.min(end).saturating_sub(outer.0.max(start)).max(1);
             let cell = &mut cells[(level * viewport.columns + column) as usize];
             cell.calls += 1;

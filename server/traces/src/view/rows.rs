@@ -292,7 +292,8 @@ fn ungrouped_rows(columns: &SpanColumns, tree: &Tree, row_of: &mut [u32]) -> Ung
 /// trace.
 fn is_same_call(columns: &SpanColumns, ungrouped: &UngroupedRows, one: usize, other: usize) -> bool {
     let server = |row: usize| Some(ungrouped.server[row]).filter(|server| *server < GROUP);
-    let (a, b) = (ungrouped.span[one], ungrouped.span[other]);
+    let a = ungrouped.span[one];
+    let b = ungrouped.span[other];
     columns.name[a as usize] == columns.name[b as usize]
         && bar(columns, a) != RowBar::Queued
         && bar(columns, a) == bar(columns, b)

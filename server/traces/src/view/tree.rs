@@ -244,7 +244,8 @@ impl<'a> TreeBuilder<'a> {
             self.tree.children.count[at] = u32::try_from(next_slot - first).unwrap_or(NONE);
             let children = &mut self.tree.children.list[first..next_slot];
             if children.len() > 1 {
-                let (starts, ids) = (&self.starts, self.spans.id);
+                let starts = &self.starts;
+                let ids = self.spans.id;
                 children.sort_unstable_by_key(|child| (starts[*child as usize], ids[*child as usize]));
             }
             self.waiting.extend(children.iter().rev());
@@ -260,7 +261,8 @@ impl<'a> TreeBuilder<'a> {
             self.starts[child] = raw.saturating_add(shift);
             return;
         }
-        let (child_ns, parent_ns) = (spans.duration_ns[child], spans.duration_ns[parent]);
+        let child_ns = spans.duration_ns[child];
+        let parent_ns = spans.duration_ns[parent];
         let clock = self.clock_index(child);
         let start = raw.saturating_add(self.clock_offsets[clock]);
         let sticks_out = start < self.starts[parent]

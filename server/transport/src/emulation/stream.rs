@@ -230,8 +230,7 @@ mod tests {
 
     #[tokio::test]
     async fn delivers_bytes_in_order_after_delay() {
-        let options = ["1ms", "~500us", "5%", "100Mbit/s"];
-        let options = options
+        let options = ["1ms", "~500us", "5%", "100Mbit/s"]
             .into_iter()
             .try_fold(TransportOptions::default(), TransportOptions::with_suffix_part)
             .unwrap();

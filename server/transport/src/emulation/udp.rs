@@ -210,7 +210,8 @@ impl AsyncUdpSocket for EmulatedUdpSocket {
                 break;
             };
             let len = datagram.bytes.len().min(buffer.len());
-            let (bytes, target) = (datagram.bytes.get(..len), buffer.get_mut(..len));
+            let bytes = datagram.bytes.get(..len);
+            let target = buffer.get_mut(..len);
             if let (Some(bytes), Some(target)) = (bytes, target) {
                 target.copy_from_slice(bytes);
             }

@@ -35,7 +35,8 @@ impl PeerTransport {
         key: &SideConnectionKey,
     ) -> Result<Arc<SideConnection>, CallError> {
         let unreachable = |reason: String| {
-            let (node, transport) = (&peer_connection.peer.node, key.transport.as_str());
+            let node = &peer_connection.peer.node;
+            let transport = key.transport.as_str();
             CallError::new(
                 ErrorCode::Unreachable,
                 format!("cannot reach node `{node}` over {transport}: {reason}"),
@@ -132,13 +133,14 @@ impl PeerTransport {
             socket.map_err(|error| format!("cannot open a socket for the network emulation: {error}"))?;
         let socket = EmulatedUdpSocket::new(socket, key.emulation, self.emulation_seed());
         let endpoint = EndpointConfig::default();
-        let endpoint = Endpoint::new_with_abstract_socket(endpoint, None, socket, DriverRuntime::current());
-        let endpoint = endpoint.map_err(|error| error.to_string())?;
+        let endpoint = Endpoint::new_with_abstract_socket(endpoint, None, socket, DriverRuntime::current())
+            .map_err(|error| error.to_string())?;
         let mut config =
             quinn::ClientConfig::new(self.tls.load().side_quic_client(&peer_connection.peer.node));
         config.transport_config(Arc::new(quic_config::emulated_transport_config()));
-        let connecting = endpoint.connect_with(config, peer_connection.address, SERVER_NAME);
-        let connecting = connecting.map_err(|error| error.to_string())?;
+        let connecting = endpoint
+            .connect_with(config, peer_connection.address, SERVER_NAME)
+            .map_err(|error| error.to_string())?;
         let connection = connecting.await.map_err(|error| error.to_string())?;
         let (send, recv) = connection.open_bi().await.map_err(|error| error.to_string())?;
         handshake::handshake_client(&mut join(recv, send), peer_connection, key.transport).await?;
@@ -156,11 +158,9 @@ impl PeerTransport {
         side_connection: &Arc<SideConnection>,
         endpoint: Option<Endpoint>,
     ) {
-        let (quic, peer_connection, side_connection) = (
-            Arc::clone(self),
-            Arc::clone(peer_connection),
-            Arc::clone(side_connection),
-        );
+        let quic = Arc::clone(self);
+        let peer_connection = Arc::clone(peer_connection);
+        let side_connection = Arc::clone(side_connection);
         self.tasks.spawn("side connection idle timeout", async move {
             tokio::select! {
                 biased;

@@ -198,7 +198,8 @@ impl PeerTransport {
                 self.reject_unauthenticated(Some(address), TOO_MANY_HANDSHAKES);
                 continue;
             };
-            let (quic, permits) = (Arc::clone(&self), Arc::clone(&permits));
+            let quic = Arc::clone(&self);
+            let permits = Arc::clone(&permits);
             self.tasks.spawn("side connection", async move {
                 let accepted = timeout(HANDSHAKE_TIMEOUT, quic.accept_tcp(stream, address)).await;
                 drop(handshake);

@@ -109,7 +109,8 @@ impl PeerTransport {
         let mux = Mux::new(true, self.streams_max);
         let side_connection =
             SideConnection::new(TransportChoice::Quic, CallConnection::Mux(Arc::clone(&mux)));
-        let (quic, peer_connection) = (Arc::clone(self), Arc::clone(peer_connection));
+        let quic = Arc::clone(self);
+        let peer_connection = Arc::clone(peer_connection);
         self.tasks.spawn("shared stream", async move {
             let opened = open_marked_stream(&peer_connection.connection).await;
             match opened {

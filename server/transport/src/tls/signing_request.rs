@@ -82,7 +82,8 @@ mod tests {
     fn rejects_request_with_another_signature() {
         let node = NodeName::home();
         let request = || signing_request(&node, &generate_key(&node).unwrap()).unwrap();
-        let (one, other) = (request(), request());
+        let one = request();
+        let other = request();
         // The signature is at the end of both.
         let forged: Vec<&str> = one.lines().take(3).chain(other.lines().skip(3)).collect();
         assert!(hash_of_request(&forged.join("\n")).is_err());

@@ -60,9 +60,9 @@ fn charts_and_lists(
     };
     fetch_repeatedly(read, REFRESH_INTERVAL);
     let charts = move || {
-        let activity =
-            history.with(|history| history.ready().map(|history| Activity::new(history, &includes)));
-        let activity = activity.unwrap_or_default();
+        let activity = history
+            .with(|history| history.ready().map(|history| Activity::new(history, &includes)))
+            .unwrap_or_default();
         view! {
             {chart("calls", &activity.calls_per_s, "", format::rate)}
             {chart("failed", &activity.errors_per_s, "bad", format::rate)}

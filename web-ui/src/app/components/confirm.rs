@@ -48,7 +48,8 @@ pub fn button_after(
         warning: RwSignal::new(None),
         error: RwSignal::new(None),
     };
-    let (has_asked, prepare) = (StoredValue::new(false), StoredValue::new(prepare));
+    let has_asked = StoredValue::new(false);
+    let prepare = StoredValue::new(prepare);
     let press = move |_| {
         has_asked.set_value(true);
         question.error.set(None);

@@ -99,7 +99,9 @@ fn field_id(pointer: &str) -> String {
 fn field(form: Form, ty: &WitType, at: &str, name: &str, docs: Option<&str>) -> AnyView {
     let id = field_id(at);
     let docs = docs.map(|docs| view! { <span class="small soft field-docs">{docs.to_owned()}</span> });
-    let (inside, name, word) = (input_field(form, ty, at, name), name.to_owned(), ty.type_name());
+    let inside = input_field(form, ty, at, name);
+    let name = name.to_owned();
+    let word = ty.type_name();
     let wrong = field_errors(form, at);
     if ty.is_leaf() {
         return view! {
@@ -121,7 +123,8 @@ fn field(form: Form, ty: &WitType, at: &str, name: &str, docs: Option<&str>) -> 
 
 /// Returns the errors at exactly this pointer.
 fn field_errors(form: Form, at: &str) -> AnyView {
-    let (pointer, id) = (at.to_owned(), format!("wrong{at}"));
+    let pointer = at.to_owned();
+    let id = format!("wrong{at}");
     let errors_text = move || {
         form.errors.with(|errors| {
             let own = errors.iter().filter(|error| error.pointer == pointer);
@@ -147,7 +150,8 @@ fn input_field(form: Form, ty: &WitType, at: &str, name: &str) -> AnyView {
         }
         WitType::Bytes => bytes(form, at, name),
         WitType::Enum(names) => {
-            let (pointer, chosen) = (at.to_owned(), form::field_text(&form.value_at(at)));
+            let pointer = at.to_owned();
+            let chosen = form::field_text(&form.value_at(at));
             choice(at, name, (names, &chosen), move |name| {
                 form.set_value(&pointer, json!(name))
             })
@@ -180,7 +184,8 @@ fn input_field(form: Form, ty: &WitType, at: &str, name: &str) -> AnyView {
 
 fn text(form: Form, ty: WitType, at: &str, name: &str) -> AnyView {
     let name = name.to_owned();
-    let (pointer, value) = (at.to_owned(), form::field_text(&form.value_at(at)));
+    let pointer = at.to_owned();
+    let value = form::field_text(&form.value_at(at));
     let hint = match &ty {
         WitType::Integer { signed, bits } => {
             let (least, most) = form::integer_range(*signed, *bits);
@@ -189,7 +194,8 @@ fn text(form: Form, ty: WitType, at: &str, name: &str) -> AnyView {
         _ => String::new(),
     };
     let is_number = matches!(ty, WitType::Integer { .. } | WitType::Float);
-    let (id, described) = (field_id(at), format!("wrong{at}"));
+    let id = field_id(at);
+    let described = format!("wrong{at}");
     let write = move |typed: String| {
         let value = if is_number { form::parse_number(&ty, &typed) } else { Value::String(typed) };
         form.set_value(&pointer, value);
@@ -266,7 +272,8 @@ fn choice(
             view! { <option value=name.clone() selected=is_chosen>{name.clone()}</option> }
         })
         .collect();
-    let (id, label) = (field_id(at), label.to_owned());
+    let id = field_id(at);
+    let label = label.to_owned();
     view! { <select id=id aria-label=label on:change=move |event| act(event_target_value(&event))>{options}</select> }.into_any()
 }
 
@@ -274,7 +281,8 @@ fn flags(form: Form, names: &[WitMember], at: &str) -> AnyView {
     let boxes: Vec<_> = names
         .iter()
         .map(|part| {
-            let (pointer, name) = (at.to_owned(), part.name.clone());
+            let pointer = at.to_owned();
+            let name = part.name.clone();
             let on = form
                 .value_at(at)
                 .as_array()
@@ -318,7 +326,8 @@ fn list(form: Form, of: &WitType, at: &str, name: &str) -> AnyView {
         .collect();
     let more = (count > FIELDS_MAX)
         .then(|| view! { <p class="small soft">{format!("{}: see the JSON.", plural((count - FIELDS_MAX) as u64, "more entry", "more entries"))}</p> });
-    let (pointer, new) = (at.to_owned(), form::initial(of));
+    let pointer = at.to_owned();
+    let new = form::initial(of);
     let add = move |_| {
         let mut values = form.value_at(&pointer).as_array().cloned().unwrap_or_default();
         values.push(new.clone());
@@ -330,7 +339,8 @@ fn list(form: Form, of: &WitType, at: &str, name: &str) -> AnyView {
 
 fn option(form: Form, of: &WitType, at: &str, name: &str) -> AnyView {
     let value = form.value_at(at);
-    let (pointer, new) = (at.to_owned(), form::initial_some(of));
+    let pointer = at.to_owned();
+    let new = form::initial_some(of);
     let is_some = !value.is_null();
     // The option and its value share a pointer. The field of the value has the plain ID.
     let toggle = check_box(&format!("{at}?"), "has a value", is_some, move |on| {

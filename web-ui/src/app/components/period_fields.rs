@@ -48,7 +48,8 @@ fn times(period: Memo<Period>, change: impl Fn(Period) + Copy + Send + Sync + 's
     let Period::Between(from, to) = period.get_untracked() else {
         return ().into_any();
     };
-    let (from, to) = (RwSignal::new(from), RwSignal::new(to));
+    let from = RwSignal::new(from);
+    let to = RwSignal::new(to);
     let field = move |label: &'static str, time: RwSignal<Option<u64>>| {
         let set = move |event| {
             time.set(parse_local(&event_target_value(&event)));

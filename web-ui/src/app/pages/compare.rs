@@ -211,7 +211,8 @@ fn row(path: &DiffPath, is_tree: bool) -> AnyView {
 
 fn failures(path: &DiffPath) -> Option<AnyView> {
     let failed = |side: &Option<PathSide>| side.as_ref().map_or(0, |side| side.failed);
-    let (a, b) = (failed(&path.a), failed(&path.b));
+    let a = failed(&path.a);
+    let b = failed(&path.b);
     (a + b > 0).then(|| view! { <span class="bad small">{format!("{a} and {b} failed")}</span> }.into_any())
 }
 
@@ -221,7 +222,8 @@ fn call_counts(path: &DiffPath) -> String {
         Some(side) if side.calls_per_trace.fract() == 0.0 => format::count(side.calls_per_trace as u64),
         Some(side) => format!("{:.1}", side.calls_per_trace),
     };
-    let (a, b) = (count(&path.a), count(&path.b));
+    let a = count(&path.a);
+    let b = count(&path.b);
     if a == b { a } else { format!("{a} → {b}") }
 }
 

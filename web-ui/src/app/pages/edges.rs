@@ -84,8 +84,8 @@ fn fetch_costs(costs: RwSignal<FetchState<EdgeCosts>>, period: Memo<Period>) {
         return;
     };
     let (since, until) = requested.range(js_sys::Date::now() as u64);
-    let parameters = [("since", since), ("until", until)].into_iter();
-    let parameters: Vec<_> = parameters
+    let parameters: Vec<_> = [("since", since), ("until", until)]
+        .into_iter()
         .filter_map(|(name, time)| Some((name, time?.to_string())))
         .collect();
     let path = endpoints::EDGE_COSTS.with_all(&parameters);

@@ -63,8 +63,10 @@ pub fn page(name: HandlerName) -> AnyView {
     })
     .path();
     let title = badges::handler_label(&name);
-    let (control, remove) = (control::buttons(&name), delete_button(&name));
-    let (newer, shown) = (name.clone(), name.clone());
+    let control = control::buttons(&name);
+    let remove = delete_button(&name);
+    let newer = name.clone();
+    let shown = name.clone();
     let about = move || {
         live.handlers.with(|list| {
             list.ready()
@@ -82,8 +84,10 @@ pub fn page(name: HandlerName) -> AnyView {
 
 /// Returns the button that deletes the handler. Its confirmation names the callers.
 fn delete_button(name: &HandlerName) -> AnyView {
-    let (live, go) = (live(), navigation());
-    let (called, path) = (name.clone(), endpoints::DELETE_HANDLER.at(name));
+    let live = live();
+    let go = navigation();
+    let called = name.clone();
+    let path = endpoints::DELETE_HANDLER.at(name);
     let warning = move || {
         live.handlers.with_untracked(|list| {
             let handlers = list.ready().map(Vec::as_slice).unwrap_or_default();
@@ -138,7 +142,9 @@ fn body(detail: Detail, name: &HandlerName) -> AnyView {
     });
     let imported =
         Memo::new(move |_| detail.with(|detail| detail.ready().map(|detail| detail.handler.imports.clone())));
-    let (called, own, canary) = (name.clone(), name.clone(), canary::follow(name));
+    let called = name.clone();
+    let own = name.clone();
+    let canary = canary::follow(name);
     view! {
         {part(warnings_card)}
         {canary::card(canary, name)}
@@ -266,13 +272,11 @@ fn cpu(stats: &HandlerStats) -> String {
 
 /// Returns the limits and permissions, by their keys in `[handler.NAME]`.
 fn limits_and_grants(handler: &Handler) -> AnyView {
-    let pairs = handler
+    let pairs: Vec<_> = handler
         .limits
         .to_config_values()
         .into_iter()
-        .chain(handler.grants.to_config_values());
-    let pairs: Vec<_> = pairs
-        .map(|(key, value)| view! { <div><dt>{key.replace('_', " ")}</dt><dd class="num-left">{value}</dd></div> })
+        .chain(handler.grants.to_config_values()).map(|(key, value)| view! { <div><dt>{key.replace('_', " ")}</dt><dd class="num-left">{value}</dd></div> })
         .collect();
     view! { <section class="card limits"><h2>"Limits and grants"</h2><dl class="facts" aria-label="Limits and grants">{pairs}</dl></section> }.into_any()
 }

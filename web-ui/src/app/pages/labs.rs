@@ -117,8 +117,10 @@ pub fn page(id: &str, number: Option<u8>) -> AnyView {
             deployment.offer()
         }
     };
-    let paragraphs = step.paragraphs.iter();
-    let paragraphs = paragraphs.map(|text| view! { <p class="lesson-words">{*text}</p> });
+    let paragraphs = step
+        .paragraphs
+        .iter()
+        .map(|text| view! { <p class="lesson-words">{*text}</p> });
     let titles = lab.steps.iter().map(|step| step.title);
     let route = |number| Route::Lab(lab.id.to_owned(), Some(number));
     let is_done = move |number: u8| {
@@ -146,10 +148,14 @@ pub fn page(id: &str, number: Option<u8>) -> AnyView {
 
 /// Returns what the user should remember at the end of a lab: corrected simplifications, and real systems.
 fn summary(lab: &'static Lab) -> AnyView {
-    let corrections = lab.corrections.iter();
-    let corrections = corrections.map(|(wrong, right)| view! { <tr><td>{*wrong}</td><td>{*right}</td></tr> });
-    let systems = lab.systems.iter();
-    let systems = systems.map(|(name, text)| view! { <li><b>{*name}</b>" "{*text}</li> });
+    let corrections = lab
+        .corrections
+        .iter()
+        .map(|(wrong, right)| view! { <tr><td>{*wrong}</td><td>{*right}</td></tr> });
+    let systems = lab
+        .systems
+        .iter()
+        .map(|(name, text)| view! { <li><b>{*name}</b>" "{*text}</li> });
     view! {
         <section class="card lab-summary" data-summary=lab.id>
             <h2>"Often simplified too much"</h2>
@@ -167,7 +173,8 @@ fn summary(lab: &'static Lab) -> AnyView {
 impl StepPage {
     /// Performs an action, and checks the claim of the step after the last one. The page may be closed meanwhile.
     fn perform(self, index: usize, action: &'static Action) {
-        let (known, earlier) = (self.participants.get_untracked(), self.before.get_untracked());
+        let known = self.participants.get_untracked();
+        let earlier = self.before.get_untracked();
         // A repeated action makes the later ones necessary again.
         self.reset(index, ActionState::Running);
         let press = self.presses.get_untracked();

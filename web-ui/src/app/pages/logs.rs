@@ -99,7 +99,8 @@ impl LogState {
 
     /// Fetches the newest lines and replaces the list.
     fn fetch(self) {
-        let (path, asked) = (self.path(None), self.query.get_untracked());
+        let path = self.path(None);
+        let asked = self.query.get_untracked();
         spawn_local(async move {
             let response = api::fetch(&path).await;
             // The filters may have changed, or the page was closed.
@@ -129,10 +130,8 @@ impl LogState {
             return;
         }
         let after = self.after.get_value();
-        let (path, asked) = (
-            self.path(Some(("after", after.to_string()))),
-            self.query.get_untracked(),
-        );
+        let path = self.path(Some(("after", after.to_string())));
+        let asked = self.query.get_untracked();
         self.is_polling.set_value(true);
         spawn_local(async move {
             let response = api::fetch(&path).await;
@@ -171,7 +170,8 @@ impl LogState {
         let Some(cursor) = self.older.get_untracked() else {
             return;
         };
-        let (path, asked) = (self.path(Some(("before", cursor))), self.query.get_untracked());
+        let path = self.path(Some(("before", cursor)));
+        let asked = self.query.get_untracked();
         // The list must not be truncated at its end meanwhile.
         self.is_paused.set(true);
         spawn_local(async move {

@@ -100,7 +100,8 @@ pub fn page() -> AnyView {
 fn handlers_page(services: ForeignState) -> AnyView {
     let view = MapState::start();
     let live = view.live;
-    let (traffic, toggle) = (Traffic::start(live), PlacementToggle::new(live));
+    let traffic = Traffic::start(live);
+    let toggle = PlacementToggle::new(live);
     let steps = FirstSteps::start(live, traffic, toggle);
     let is_loading = services.loading();
     let empty = move || {
@@ -366,11 +367,10 @@ fn title(view: MapState) -> String {
 fn subtitle(view: MapState) -> String {
     if let Some(at) = view.shown_unix_ms.get() {
         return view.history.with(|history| {
-            let placed = history.ready().and_then(|history| {
+let placed = history.ready().and_then(|history| {
                 let places = history.places.iter().rev();
                 places.into_iter().find(|placed| placed.unix_ms <= at)
-            });
-            let placed = placed.map_or_else(String::new, |placed| format!("{} · ", placed.placement));
+            }).map_or_else(String::new, |placed| format!("{} · ", placed.placement));
             format!(
                 "{placed}10-second figures from that moment. Press L or drag the slider to the right to return to now."
             )

@@ -161,7 +161,8 @@ fn actions(page: MessagePage) -> AnyView {
 }
 
 fn delete_button(page: MessagePage) -> AnyView {
-    let (live, navigation) = (live(), navigation());
+    let live = live();
+    let navigation = navigation();
     let warning = move || {
         let is_leased = page.detail.with_untracked(|detail| {
             let message = detail.ready().map(|detail| &detail.shown.message);
@@ -175,10 +176,8 @@ fn delete_button(page: MessagePage) -> AnyView {
     };
     confirm::button("Delete", "delete", warning, move |error| {
         let name = page.name.get_value();
-        let (path, queue) = (
-            endpoints::DELETE_MESSAGES.at(&name),
-            Route::Queue(name, MessageSearch::default()),
-        );
+        let path = endpoints::DELETE_MESSAGES.at(&name);
+        let queue = Route::Queue(name, MessageSearch::default());
         spawn_local(async move {
             match api::send(&path, &page.selection()).await {
                 Ok(_) => {

@@ -196,7 +196,8 @@ fn chart(
 
 /// Returns the buttons that drain and kill the node. Only killing fails calls; it simulates a crash.
 fn actions(name: &NodeName) -> AnyView {
-    let (drained, killed) = (name.clone(), name.clone());
+    let drained = name.clone();
+    let killed = name.clone();
     let drain = confirm::button(
         "Drain",
         "drain",

@@ -166,8 +166,10 @@ fn row(live: Live, name: QueueName) -> AnyView {
 
 /// Returns the engine with its guarantee, and the topic with the number of messages that the queue still has to receive.
 fn origin(queue: &Queue) -> String {
-    let engine = queue.engine.as_ref();
-    let engine = engine.map(|engine| format!("{}, {}", engine.name, engine.durability));
+    let engine = queue
+        .engine
+        .as_ref()
+        .map(|engine| format!("{}, {}", engine.name, engine.durability));
     let topic = queue.topic.as_ref().map(|topic| match queue.lag {
         0 => format!("topic {topic}"),
         lag => format!("topic {topic}, {} behind", format::count(lag)),

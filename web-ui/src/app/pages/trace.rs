@@ -253,7 +253,8 @@ fn linked_traces(links: &[LinkedTrace]) -> AnyView {
 /// Returns a link to a trace on the other side of a queue.
 fn linked_trace(link: &LinkedTrace) -> AnyView {
     let name = &link.name;
-    let (wait, duration) = (format::duration(link.wait_ns), format::duration(link.duration_ns));
+    let wait = format::duration(link.wait_ns);
+    let duration = format::duration(link.duration_ns);
     // A message can be delivered before the call that sent it has ended.
     let link_text = match (link.follows, link.wait_ns) {
         (true, 0) => format!("continued by {name} at once ({duration})"),

@@ -49,7 +49,8 @@ pub struct Step<'a> {
 impl<'a> Step<'a> {
     /// Parses a line, whose first part names the lab. Fields that are not understood are left out.
     pub fn parse(line: &'a str) -> Self {
-        let (mut step, mut peer) = (Self::default(), None);
+        let mut step = Self::default();
+        let mut peer = None;
         for (name, value) in line
             .split(" | ")
             .skip(1)

@@ -9,7 +9,9 @@ pub(super) fn election(run: &Run<'_>) -> Verdict {
     let Some(leader) = leader(run.now) else {
         return Verdict::Waiting;
     };
-    let (name, won, size) = (&leader.name, term(leader), run.now.len());
+    let name = &leader.name;
+    let won = term(leader);
+    let size = run.now.len();
     let votes = count(run.now, |one| term(one) == won && one.fact("vote") == name);
     let lesson = format!("{name} is the leader of term {won}, with {votes} of {size} votes.");
     Verdict::when(votes >= quorum(size), lesson)
@@ -19,7 +21,8 @@ pub(super) fn split_vote(run: &Run<'_>) -> Verdict {
     let Some(leader) = new_leader(run) else {
         return Verdict::Waiting;
     };
-    let (name, won) = (&leader.name, term(leader));
+    let name = &leader.name;
+    let won = term(leader);
     let reporting = |text: String| {
         count(run.now, |one| {
             one.status.events.iter().any(|event| event.text == text)
@@ -62,7 +65,8 @@ pub(super) fn divergence(run: &Run<'_>) -> Verdict {
     let Some(former) = former_leader(run.now) else {
         return Verdict::missed(NO_FORMER_LEADER, 1);
     };
-    let (name, index) = (&former.name, committed(former) + 1);
+    let name = &former.name;
+    let index = committed(former) + 1;
     let Some(own) = value(former, index) else {
         return Verdict::Waiting;
     };
@@ -79,7 +83,8 @@ pub(super) fn replacement(run: &Run<'_>) -> Verdict {
     let Some(former) = former_leader(run.before) else {
         return Verdict::missed(NO_FORMER_LEADER, 2);
     };
-    let (name, index) = (&former.name, committed(former) + 1);
+    let name = &former.name;
+    let index = committed(former) + 1;
     let Some(lost) = value(former, index) else {
         return Verdict::missed(format!("{name} had no uncommitted entry."), 2);
     };
@@ -100,7 +105,8 @@ pub(super) fn replacement(run: &Run<'_>) -> Verdict {
 }
 
 pub(super) fn minority(run: &Run<'_>) -> Verdict {
-    let (index, size) = (next_index(run.before_last), run.now.len());
+    let index = next_index(run.before_last);
+    let size = run.now.len();
     let running = count(run.now, |_| true);
     if running >= quorum(size) {
         return Verdict::missed(
@@ -216,7 +222,8 @@ mod tests {
             participant.status.events = events.collect();
             participant
         };
-        let (asked, won) = ("wants to be leader in term 2", "is elected leader of term 2");
+        let asked = "wants to be leader in term 2";
+        let won = "is elected leader of term 2";
         let before = [with("a", "leader", "1", &[]), with("b", "follower", "1", &[])];
         let check = |term, events: &[&str]| {
             let now = [

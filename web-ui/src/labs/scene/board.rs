@@ -111,8 +111,11 @@ fn promises(scene: &Scene) -> Board {
 fn orders(scene: &Scene) -> Board {
     let mut orders = BTreeSet::new();
     for (figure, state) in scene.playing(Part::Coordinator) {
-        let numbers = state.facts.iter().rev();
-        let numbers = numbers.filter_map(|(name, _)| name.strip_prefix("order ")?.parse::<u32>().ok());
+        let numbers = state
+            .facts
+            .iter()
+            .rev()
+            .filter_map(|(name, _)| name.strip_prefix("order ")?.parse::<u32>().ok());
         // The latest order of each coordinator comes first.
         orders.extend(
             numbers

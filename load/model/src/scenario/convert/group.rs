@@ -43,9 +43,9 @@ pub(super) fn keep_needed_cookies(requests: &mut [Recorded], has_login: bool) {
         .iter()
         .position(|request| request.headers.get("cookie").is_some());
     let cookies = first.and_then(|first| requests[first].headers.get("cookie"));
-    let needed =
-        cookies.filter(|cookies| !has_login && first == Some(0) && cookies.split(';').any(is_session));
-    let needed = needed.map(str::to_owned);
+    let needed = cookies
+        .filter(|cookies| !has_login && first == Some(0) && cookies.split(';').any(is_session))
+        .map(str::to_owned);
     for request in requests.iter_mut().filter(|request| request.response.is_some()) {
         request
             .headers
@@ -96,8 +96,10 @@ pub(super) fn operations(requests: &[Recorded], links: &[Links], setup: &BTreeSe
                 .as_ref()
                 .is_some_and(|it| it.headers.get("location").is_some())
         };
-        let sources = links[index].values().map(|origin| origin.request);
-        let sources = sources.chain(first_write.filter(|_| !requests[index].is_read()));
+        let sources = links[index]
+            .values()
+            .map(|origin| origin.request)
+            .chain(first_write.filter(|_| !requests[index].is_read()));
         for source in sources.chain(index.checked_sub(1).filter(is_redirect)) {
             let [a, b] = [source, index].map(|index| first(&earlier, index));
             if !setup.contains(&source) {

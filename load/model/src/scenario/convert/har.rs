@@ -133,10 +133,8 @@ fn headers(pairs: Option<Vec<Pair>>) -> Headers {
 }
 
 fn body(content: Content, media_type: &str) -> Body {
-    let (text, params) = (
-        content.text.unwrap_or_default(),
-        content.params.unwrap_or_default(),
-    );
+    let text = content.text.unwrap_or_default();
+    let params = content.params.unwrap_or_default();
     let is_multipart = media_type.starts_with("multipart/form-data");
     let boundary = media_type
         .split_once("boundary=")

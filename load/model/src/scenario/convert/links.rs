@@ -210,8 +210,10 @@ fn regex_for(text: &str, value: &str) -> Option<String> {
 
 fn regex_after(before: &str, text: &str, value: &str) -> Option<String> {
     // Text with digits may be another id or a secret. A tag or a line begins the part that belongs to the value.
-    let context = before.chars().rev().take(CONTEXT_CHARS);
-    let context: Vec<char> = context
+    let context: Vec<char> = before
+        .chars()
+        .rev()
+        .take(CONTEXT_CHARS)
         .take_while(|char| !char.is_numeric() && !"<>\n".contains(*char))
         .collect();
     let context: String = context.into_iter().rev().collect();

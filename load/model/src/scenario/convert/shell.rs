@@ -47,7 +47,8 @@ pub(super) fn commands(text: &str) -> Result<Vec<Command>, Problem> {
 
 /// Translates the escapes of `cmd.exe`.
 fn from_windows(text: &str) -> String {
-    let (mut out, mut chars) = (String::new(), text.chars());
+    let mut out = String::new();
+    let mut chars = text.chars();
     while let Some(char) = chars.next() {
         match if char == '^' { (true, chars.next()) } else { (false, Some(char)) } {
             (true, Some('\n')) => out.push_str("\\\n"),
@@ -83,7 +84,9 @@ impl Shell<'_> {
     }
 
     fn command(&mut self) -> Result<Command, Problem> {
-        let (mut words, mut word, mut is_piped) = (Command::new(), None::<(usize, String)>, false);
+        let mut words = Command::new();
+        let mut word = None::<(usize, String)>;
+        let mut is_piped = false;
         loop {
             let line = self.line;
             let char = self.next().unwrap_or('\n');

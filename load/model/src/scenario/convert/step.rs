@@ -136,7 +136,8 @@ impl Builder<'_, '_> {
             let regex = r#"([\w-]+)(?:["']?\s*[:=]\s*(?:"([^"]*)"|'([^']*)'|([^\s"'<>&,;(){}\[\]]+))|>([^<>]+)</)|(eyJ[\w.-]+)"#;
             Regex::new(regex).expect("the expression is valid")
         });
-        let (mut out, mut done) = (String::new(), 0);
+        let mut out = String::new();
+        let mut done = 0;
         for named in NAMED.captures_iter(text) {
             let name = named.get(1).map_or("token", |name| name.as_str());
             // `$password: String` declares a variable of GraphQL, and `password: $password` uses it.
@@ -145,8 +146,8 @@ impl Builder<'_, '_> {
                 .skip(2)
                 .flatten()
                 .next()
-                .filter(|value| !value.as_str().starts_with('$'));
-            let value = value.filter(|_| !text[..named.get_match().start()].ends_with('$'));
+                .filter(|value| !value.as_str().starts_with('$'))
+                .filter(|_| !text[..named.get_match().start()].ends_with('$'));
             if let Some(value) = value
                 && let Some((variable, _)) = self.variable(name, value.as_str(), false, false)
             {
@@ -162,7 +163,8 @@ impl Builder<'_, '_> {
 
     fn path(&mut self, path: &str) -> String {
         let (route, query) = path.split_once('?').unwrap_or((path, ""));
-        let (mut out, mut previous) = (String::new(), "");
+        let mut out = String::new();
+        let mut previous = "";
         for segment in route.split('/').skip(1) {
             let value = percent_decode_str(segment).decode_utf8_lossy();
             let is_secret = is_secret_name(previous) && is_distinctive(&value);

@@ -95,20 +95,20 @@ fn secret_values(requests: &[Recorded]) -> BTreeSet<String> {
 
 /// Returns what the user has to do before the scenario works.
 fn advice(requests: &[Recorded], links: &[Links], login: Option<usize>) -> Vec<String> {
-    let files = requests.iter().flat_map(|request| match &request.body {
-        Body::File(file) => vec![file],
-        Body::Multipart(fields) => {
-            let files =
-                fields.iter().filter_map(
-                    |(_, field)| {
+    let files: BTreeSet<_> =
+        requests
+            .iter()
+            .flat_map(|request| match &request.body {
+                Body::File(file) => vec![file],
+                Body::Multipart(fields) => {
+                    let files = fields.iter().filter_map(|(_, field)| {
                         if let Field::File(file) = field { Some(file) } else { None }
-                    },
-                );
-            files.collect()
-        }
-        _ => Vec::new(),
-    });
-    let files: BTreeSet<_> = files.collect();
+                    });
+                    files.collect()
+                }
+                _ => Vec::new(),
+            })
+            .collect();
     let mut notes: Vec<_> = files
         .iter()
         .map(|file| format!("put the file `{file}` beside the scenario"))
@@ -166,7 +166,8 @@ impl Writer<'_> {
             self.setup = indexes.to_vec();
         }
         self.local_names.clear();
-        let (requests, links) = (self.requests, self.links);
+        let requests = self.requests;
+        let links = self.links;
         let step = |index: &usize| {
             let text = step::build(&requests[*index], &mut |usage| {
                 let is_known = |origin: &&Origin| {
@@ -222,14 +223,15 @@ impl Writer<'_> {
             .split(|char: char| !char.is_ascii_alphanumeric())
             .filter(|word| !word.is_empty())
             .collect();
-        let wanted = Some(words.join("_").to_ascii_lowercase()).filter(|name| !name.is_empty());
-        let wanted = wanted.unwrap_or_else(|| "value".to_owned());
+        let wanted = Some(words.join("_").to_ascii_lowercase())
+            .filter(|name| !name.is_empty())
+            .unwrap_or_else(|| "value".to_owned());
         let others = if is_shared { &self.all_local_names } else { &self.local_names };
         let mut names =
             std::iter::once(wanted.clone()).chain((2..).map(|number| format!("{wanted}_{number}")));
-        let name =
-            names.find(|name| name != "session" && !self.names.contains(name) && !others.contains(name));
-        let name = name.expect("there are endless numbers");
+        let name = names
+            .find(|name| name != "session" && !self.names.contains(name) && !others.contains(name))
+            .expect("there are endless numbers");
         if is_shared {
             self.names.insert(name.clone())
         } else {
@@ -256,7 +258,8 @@ impl Writer<'_> {
     fn blocks(&self, setup: &[Step], operations: &[Vec<Step>], notes: &mut Vec<String>) -> Vec<String> {
         let mut blocks: Vec<String> = setup.iter().map(|step| self.step("setup", step)).collect();
         let mut merged: Vec<(String, usize, String)> = Vec::new();
-        let (mut left_out, mut routes) = (0, BTreeMap::new());
+        let mut left_out = 0;
+        let mut routes = BTreeMap::new();
         for steps in operations {
             let texts: Vec<String> = steps
                 .iter()

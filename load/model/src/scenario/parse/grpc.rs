@@ -48,8 +48,10 @@ impl Reader<'_> {
 /// Returns the JSON pointers of the checks and captures of a step, each with its line.
 fn pointers(step: &Section<'_, '_>) -> Vec<(String, usize)> {
     let [checks, captures] = ["check", "capture"].map(|key| step.item(key)?.section());
-    let captures = captures.iter().flat_map(Section::items);
-    let captures = captures.filter_map(|(_, at)| Some((at.value().get("json")?.get_ref().as_str()?, at)));
+    let captures = captures
+        .iter()
+        .flat_map(Section::items)
+        .filter_map(|(_, at)| Some((at.value().get("json")?.get_ref().as_str()?, at)));
     let all = checks.iter().flat_map(Section::items).chain(captures);
     all.map(|(pointer, at)| (pointer.to_owned(), at.line())).collect()
 }

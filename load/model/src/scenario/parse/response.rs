@@ -65,8 +65,11 @@ fn grpc_status(value: &DeValue<'_>) -> Result<u16, InvalidValue> {
 
 fn capture(variable: usize, item: &Item<'_, '_>) -> Option<Capture> {
     const KEYS: [&str; 3] = ["json", "header", "regex"];
-    let table = item.value().as_table().and_then(|_| item.section());
-    let table = table.inspect(|table| table.check_keys(&KEYS, ""));
+    let table = item
+        .value()
+        .as_table()
+        .and_then(|_| item.section())
+        .inspect(|table| table.check_keys(&KEYS, ""));
     let [json, header, expression] = KEYS.map(|key| table.as_ref()?.item(key));
     let part = match (json, header, &expression) {
         (Some(json), None, _) => ResponsePart::Json(json.read(text(pointer))?),

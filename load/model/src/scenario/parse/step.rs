@@ -75,10 +75,10 @@ impl Reader<'_> {
     pub(super) fn complete(&mut self, step: &mut Step, media_type: Option<&str>) {
         let fields = step.expect.fields.iter().map(|(_, expected)| expected);
         let templates = step.headers.iter().map(|(_, value)| value).chain(fields);
-        let own = templates
+        let own: BTreeSet<usize> = templates
             .chain([&step.path, &step.body])
-            .flat_map(Template::variables);
-        let own: BTreeSet<usize> = own.collect();
+            .flat_map(Template::variables)
+            .collect();
         let media_type = media_type.map(|text| (CONTENT_TYPE, Template::literal(text, Place::Header)));
         for (name, value) in self.headers.iter().chain(&media_type) {
             let is_replaced = step.headers.iter().any(|(own, _)| own == name)

@@ -170,8 +170,9 @@ impl Reader<'_> {
     fn columns(&mut self, name: &str, at: &Item<'_, '_>, definition: usize) -> Option<()> {
         let file = at.read(non_empty)?;
         let text = self.input(at, &format!("`{file}`"), |inputs| inputs.text(&file))?;
-        let table = csv::parse(&text).map_err(|problem| at.report(format!("`{file}`, {problem}")));
-        let table = table.ok()?;
+        let table = csv::parse(&text)
+            .map_err(|problem| at.report(format!("`{file}`, {problem}")))
+            .ok()?;
         for (column, values) in table.columns {
             let source = Source::Values(values.into_iter().map(Value::text).collect());
             self.definitions
@@ -323,9 +324,9 @@ impl Reader<'_> {
             .files
             .get(definition)
             .filter(|_| name.contains('.'));
-        let line =
-            file.and_then(|(file, lines)| Some(format!("`{file}`, line {}: ", lines.get::<usize>(index)?)));
-        let line = line.unwrap_or_default();
+        let line = file
+            .and_then(|(file, lines)| Some(format!("`{file}`, line {}: ", lines.get::<usize>(index)?)))
+            .unwrap_or_default();
         at.report(format!("{line}a value of `{name}` {reason}; correct it"));
     }
 }
@@ -350,8 +351,8 @@ fn generated(key: &str, value: &DeValue<'_>) -> Result<Source, InvalidValue> {
         "random" => {
             let range = serde_json::from_value(json)
                 .ok()
-                .filter(|(low, high)| low <= high);
-            let range = range.map(|(low, high)| Source::Random(low..=high));
+                .filter(|(low, high)| low <= high)
+                .map(|(low, high)| Source::Random(low..=high));
             (
                 range,
                 "the lowest and the highest whole number, such as `[1, 10]`",

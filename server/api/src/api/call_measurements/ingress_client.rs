@@ -40,9 +40,11 @@ impl IngressCall {
 
     async fn repeat(&self, address: &str, counters: &ByteCounters) -> anyhow::Result<Measurement> {
         let target = Target::resolve(&format!("http://{address}")).await?;
-        let (grpc, mut connection) = (GrpcConnection::new(&target)?, None);
+        let grpc = GrpcConnection::new(&target)?;
+        let mut connection = None;
         let media_type = if self.is_grpc { "application/grpc" } else { "application/json" };
-        let (mut body, mut samples) = (Vec::new(), Vec::new());
+        let mut body = Vec::new();
+        let mut samples = Vec::new();
         for _ in 0..WARMUP_CALLS + CALLS {
             let request = Request::post(&self.path)
                 .header("content-type", media_type)

@@ -83,11 +83,14 @@ pub(super) async fn find(
 /// Converts a message with its content and its failed attempts.
 pub(super) fn detail(context: &Context, stored: StoredMessage) -> MessageDetail {
     let arguments = decode_arguments(context, &stored);
-    let body = stored.body.as_deref().filter(|_| arguments.is_none());
-    let body = body.map(|body| match stored.function {
-        None => content::encode(body),
-        Some(_) => content::encode_as_base64(body),
-    });
+    let body = stored
+        .body
+        .as_deref()
+        .filter(|_| arguments.is_none())
+        .map(|body| match stored.function {
+            None => content::encode(body),
+            Some(_) => content::encode_as_base64(body),
+        });
     let attempts = stored.attempts.into_iter().map(|attempt| Attempt {
         ended_unix_ms: attempt.ended_ms,
         error: attempt.error,

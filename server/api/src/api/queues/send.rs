@@ -150,8 +150,7 @@ fn prepare(
     destination: QueueName,
     request: SendRequest,
 ) -> Result<(NewMessage, Option<OpenSpan>), Failure> {
-    let body = content::decode(request.text, request.base64)?;
-    let body = body
+    let body = content::decode(request.text, request.base64)?
         .ok_or_else(|| Failure::invalid("the message has no content; write `text`, or `base64` for bytes"))?;
     let head = context.sampler.sample(None);
     let name: Arc<str> = format!("send {destination}").into();

@@ -27,11 +27,16 @@ pub(in crate::api) async fn start(
     JsonBody(request): JsonBody<WorkRequest>,
 ) -> Result<Response, Failure> {
     check(&request)?;
-    let registration = shared.work_streams.register(queue.clone());
-    let registration = registration.ok_or_else(|| Failure::too_many_consumers(STREAMS_MAX))?;
+    let registration = shared
+        .work_streams
+        .register(queue.clone())
+        .ok_or_else(|| Failure::too_many_consumers(STREAMS_MAX))?;
     let location = endpoints::STOP_CONSUMER.at(&queue).at(registration.id());
-    let events = shared.context.consumers.work(queue, request);
-    let events = events.map_err(|error| Failure::from_call_error(&error))?;
+    let events = shared
+        .context
+        .consumers
+        .work(queue, request)
+        .map_err(|error| Failure::from_call_error(&error))?;
     let mut response = registration.into_body(events).into_response();
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static(JSON_LINES));

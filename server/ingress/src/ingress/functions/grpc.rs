@@ -77,8 +77,9 @@ async fn answer(exchange: &Exchange<'_>, body: ClientBody) -> Result<Response<Re
         }
     };
     let malformed = || Status::invalid_argument("`grpc-timeout` must be digits and a unit, such as `500m`");
-    let asked = request.headers().get(timeout::HEADER);
-    let asked = asked
+    let asked = request
+        .headers()
+        .get(timeout::HEADER)
         .map(|asked| timeout::parse(asked).ok_or_else(malformed))
         .transpose()?;
     let timeout = asked.map_or(context.ingress_timeout, |asked| {
@@ -100,11 +101,14 @@ async fn answer(exchange: &Exchange<'_>, body: ClientBody) -> Result<Response<Re
     let reply = exchange.call(function, args.await??.into(), deadline).await;
     let reply = reply.map_err(|error| Failed::new(status::from_call_error(&error), error))?;
     if reply.is_err {
-        let error = function.errors.describe(&reply.value, context.recorder.secrets());
-        let error = error.map_err(|error| Status::internal(format!("the error is invalid: {error}")))?;
+        let error = function
+            .errors
+            .describe(&reply.value, context.recorder.secrets())
+            .map_err(|error| Status::internal(format!("the error is invalid: {error}")))?;
         return Err(Failed(binding(function).encode_error(&error), SpanStatus::Err));
     }
-    let (own, value) = (Arc::clone(function), reply.value);
+    let own = Arc::clone(function);
+    let value = reply.value;
     let body = convert(value.len(), move || {
         encode_response(binding(&own), &value, is_gzip)
     })
@@ -119,9 +123,8 @@ async fn answer(exchange: &Exchange<'_>, body: ClientBody) -> Result<Response<Re
 }
 
 fn encode_response(binding: &Binding, result: &[u8], is_gzip: bool) -> Result<Bytes, Status> {
-    let body = frame::encode(|out| binding.encode_response(result, out));
-    let body =
-        body.map_err(|error| Status::internal(format!("the response cannot hold the result: {error}")))?;
+    let body = frame::encode(|out| binding.encode_response(result, out))
+        .map_err(|error| Status::internal(format!("the response cannot hold the result: {error}")))?;
     Ok(if is_gzip && body.len() >= COMPRESSED_BYTES_MIN {
         frame::compress(&body)
     } else {

@@ -155,8 +155,10 @@ async fn call(
     let invalid =
         |error| Failure::bad_gateway(format!("`{}` returned an invalid value: {error}", function.path));
     if reply.is_err {
-        let error = function.errors.describe(&reply.value, context.recorder.secrets());
-        let error = error.map_err(invalid)?;
+        let error = function
+            .errors
+            .describe(&reply.value, context.recorder.secrets())
+            .map_err(invalid)?;
         let failure = Failure::from_handler_error(&error).with_trace_id(exchange.trace.trace_id);
         let mut problem = serde_json::to_value(failure.problem()).expect("a problem is text and numbers");
         problem["error"] = error.json;
@@ -165,7 +167,8 @@ async fn call(
             SpanStatus::Err,
         ));
     }
-    let (own, value) = (Arc::clone(function), reply.value);
+    let own = Arc::clone(function);
+    let value = reply.value;
     let text = convert(value.len(), move || {
         let value = value
             .get(usize::from(own.ty.returns_result())..)
@@ -214,7 +217,8 @@ fn no_content() -> Response<ResponseBody> {
 
 /// Lets pages of the listed origins read the response. They cannot send cookies.
 fn add_cors_headers(exchange: &Exchange<'_>, headers: &mut HeaderMap) {
-    let (origins, asked) = (&exchange.context.origins, exchange.request.headers());
+    let origins = &exchange.context.origins;
+    let asked = exchange.request.headers();
     if !origins.0.is_empty() {
         headers.insert(VARY, HeaderValue::from_static("origin"));
     }

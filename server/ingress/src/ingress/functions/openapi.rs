@@ -21,7 +21,8 @@ const BASE64: &str = "^([A-Za-z0-9+/]{4})*([A-Za-z0-9+/][AQgw]==|[A-Za-z0-9+/]{2
 pub(super) fn document(api: &PublicApi, outer_prefix: &str) -> Value {
     let mut schemas = Schemas::default();
     schemas.named.insert("Problem".to_owned(), problem(None));
-    let (mut paths, mut tags) = (Map::new(), Vec::new());
+    let mut paths = Map::new();
+    let mut tags = Vec::new();
     for interface in &api.interfaces {
         let tag = interface.wit.name.unversioned();
         tags.push(described(json!({ "name": tag }), interface.wit.docs.as_deref()));
@@ -167,7 +168,8 @@ impl Schemas {
         suffix: &str,
         create: impl FnOnce(&mut Self) -> Value,
     ) -> Value {
-        let (owner, name) = (&definition.owner, format!("{}{suffix}", definition.name));
+        let owner = &definition.owner;
+        let name = format!("{}{suffix}", definition.name);
         self.define(
             &format!("{owner} {} {suffix}", definition.name),
             definition.package(),
@@ -189,12 +191,13 @@ impl Schemas {
             return reference(known);
         }
         let numbered = (2..).map(|number| format!("{scope}-{name}-{number}"));
-        let candidates = [name.to_owned(), format!("{scope}-{name}")]
+        let mut candidates = [name.to_owned(), format!("{scope}-{name}")]
             .into_iter()
-            .chain(numbered);
-        let mut candidates = candidates.map(|name| name.to_upper_camel_case());
-        let name = candidates.find(|name| !self.named.contains_key(name));
-        let name = name.expect("there are more numbers than names");
+            .chain(numbered)
+            .map(|name| name.to_upper_camel_case());
+        let name = candidates
+            .find(|name| !self.named.contains_key(name))
+            .expect("there are more numbers than names");
         self.names.insert(key.to_owned(), name.clone());
         // Takes the name before the members take theirs.
         self.named.insert(name.clone(), Value::Null);
@@ -207,8 +210,9 @@ impl Schemas {
             let names: Vec<&str> = members.iter().map(|member| member.name.as_str()).collect();
             let lines = members
                 .iter()
-                .filter_map(|one| Some(format!("- `{}`: {}", one.name, one.docs.as_ref()?)));
-            let lines = lines.collect::<Vec<_>>().join("\n");
+                .filter_map(|one| Some(format!("- `{}`: {}", one.name, one.docs.as_ref()?)))
+                .collect::<Vec<_>>()
+                .join("\n");
             described(
                 json!({ "type": "string", "enum": names }),
                 Some(&*lines).filter(|lines| !lines.is_empty()),
@@ -229,8 +233,11 @@ impl Schemas {
     }
 
     fn object(&mut self, fields: &[Member<Type>]) -> Value {
-        let required = fields.iter().filter(|field| !matches!(field.ty, Type::Option(_)));
-        let required: Vec<&str> = required.map(|field| field.name.as_str()).collect();
+        let required: Vec<&str> = fields
+            .iter()
+            .filter(|field| !matches!(field.ty, Type::Option(_)))
+            .map(|field| field.name.as_str())
+            .collect();
         let property = |field: &Member<Type>| {
             (
                 field.name.clone(),
@@ -279,7 +286,8 @@ impl Schemas {
 fn positive_up_to(max: u64) -> String {
     let digits = max.to_string();
     let smaller = digits.bytes().enumerate().filter_map(|(at, digit)| {
-        let (low, high) = (u8::from(at == 0), (digit - b'0').checked_sub(1)?);
+        let low = u8::from(at == 0);
+        let high = (digit - b'0').checked_sub(1)?;
         (low <= high).then(|| {
             format!(
                 "|{}[{low}-{high}][0-9]{{{}}}",

@@ -124,7 +124,8 @@ mod tests {
 
     #[test]
     fn writes_and_attempts_see_the_changes_before_them() {
-        let (one, missing) = (name("one"), name("missing"));
+        let one = name("one");
+        let missing = name("missing");
         let stored = StoredEntries::from([
             (
                 &one,

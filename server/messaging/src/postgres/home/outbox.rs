@@ -67,7 +67,8 @@ mod tests {
 
     #[test]
     fn removing_messages_that_were_not_counted_leaves_room() {
-        let (queue, caller) = (QueueName::parse("mail"), HandlerName::parse("shop"));
+        let queue = QueueName::parse("mail");
+        let caller = HandlerName::parse("shop");
         let options = QueueOptions::default();
         let outgoing = Outgoing {
             is_topic: false,

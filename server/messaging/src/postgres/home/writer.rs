@@ -351,8 +351,12 @@ impl Batch for HomeWriter {
             HomeWrite::State(write) => return ENTRY_BYTES + write.kind.value_bytes(),
             HomeWrite::Attempt(attempt) => attempt,
         };
-        let values = attempt.entries.iter().filter_map(|entry| entry.value.as_ref());
-        let values: usize = values.map(bytes::Bytes::len).sum();
+        let values: usize = attempt
+            .entries
+            .iter()
+            .filter_map(|entry| entry.value.as_ref())
+            .map(bytes::Bytes::len)
+            .sum();
         let messages: usize = attempt.all_messages().map(message_bytes).sum();
         ENTRY_BYTES * (attempt.entries.len() + 1) + values + messages
     }

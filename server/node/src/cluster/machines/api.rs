@@ -60,10 +60,10 @@ impl MachineApi for MachineRegistry {
     }
 
     fn tokens(&self) -> Vec<MachineToken> {
-        let (data, now_ms) = (self.store.data(), self.context.clock.reread().now_ms());
+        let data = self.store.data();
+        let now_ms = self.context.clock.reread().now_ms();
         let is_listed = |token: &&TokenRecord| token.role == Role::Machine && token.check(now_ms).is_ok();
-        let tokens = data.tokens.iter().filter(is_listed);
-        let tokens = tokens.map(|token| MachineToken {
+        let tokens = data.tokens.iter().filter(is_listed).map(|token| MachineToken {
             id: token.id.clone(),
             name: token.name.clone(),
             expires_unix_ms: token.expires_unix_ms,

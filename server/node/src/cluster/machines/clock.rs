@@ -109,7 +109,8 @@ mod tests {
     #[test]
     fn spans_move_to_the_clock_of_home() {
         let (recorder, mut spans) = Recorder::channel(NodeName::home(), Clock::test(5_000));
-        let (trace, handler) = (unsampled_context(), HandlerName::ingress());
+        let trace = unsampled_context();
+        let handler = HandlerName::ingress();
         drop(OpenSpan::begin_always(
             &recorder,
             &trace,

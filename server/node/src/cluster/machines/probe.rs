@@ -26,12 +26,14 @@ impl MachineRegistry {
     /// Tests all connections. Machines that home does not reach only have to answer.
     pub(super) async fn probe_all(&self) -> Vec<TestedConnection> {
         let machines = self.list();
-        let agents = machines.iter().filter_map(|machine| {
-            let node = if machine.is_home { NodeName::home() } else { NodeName::agent(&machine.name) };
-            let address: SocketAddr = machine.address.as_ref()?.parse().ok()?;
-            Some((machine.name.clone(), (node, address)))
-        });
-        let agents: Vec<(MachineName, Target)> = agents.collect();
+        let agents: Vec<(MachineName, Target)> = machines
+            .iter()
+            .filter_map(|machine| {
+                let node = if machine.is_home { NodeName::home() } else { NodeName::agent(&machine.name) };
+                let address: SocketAddr = machine.address.as_ref()?.parse().ok()?;
+                Some((machine.name.clone(), (node, address)))
+            })
+            .collect();
         let last_nodes = self.last_nodes();
         let sources = machines
             .iter()
@@ -69,14 +71,16 @@ impl MachineRegistry {
         } else {
             self.probe_from_agent(&from, &targets).await
         };
-        let tested = targets.into_iter().zip(outcomes);
-        let tested = tested.map(|((to, address), outcome)| TestedConnection {
-            from: from.clone(),
-            to,
-            address: address.to_string(),
-            round_trip_us: outcome.as_ref().ok().copied(),
-            error: outcome.err(),
-        });
+        let tested = targets
+            .into_iter()
+            .zip(outcomes)
+            .map(|((to, address), outcome)| TestedConnection {
+                from: from.clone(),
+                to,
+                address: address.to_string(),
+                round_trip_us: outcome.as_ref().ok().copied(),
+                error: outcome.err(),
+            });
         tested.collect()
     }
 

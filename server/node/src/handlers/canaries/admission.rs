@@ -32,7 +32,9 @@ impl Handlers {
         file: Bytes,
         settings: &CanarySettings,
     ) -> Result<(), Rejection> {
-        let rule = (settings.rule()).map_err(|reason| Rejection::new(reason, "correct the rule"))?;
+        let rule = settings
+            .rule()
+            .map_err(|reason| Rejection::new(reason, "correct the rule"))?;
         // Before the compilation, and again after it and after the migrations, because the handler can change meanwhile.
         let stable = self.stable_version(&self.table.read(), name)?;
         self.sticky_key(name, stable.artifact(), settings.sticky.as_deref())?;
@@ -91,7 +93,12 @@ impl Handlers {
             let reason = format!("`{name}` has a data folder, which only one version can use at a time");
             return Err(Rejection::new(reason, DEPLOY_INSTEAD));
         }
-        if (self.canaries.lock().get(name)).is_some_and(|release| release.candidate.is_some()) {
+        if self
+            .canaries
+            .lock()
+            .get(name)
+            .is_some_and(|release| release.candidate.is_some())
+        {
             let reason = format!("`{name}` has a canary already");
             return Err(Rejection::new(reason, "promote it or roll it back first"));
         }
@@ -170,9 +177,7 @@ impl Handlers {
 
     fn canary_notes(&self, name: &HandlerName, canary: &Artifact) -> Vec<String> {
         let granted = self.config.grants(name);
-        let migrated =
-            (granted.databases.iter()).filter(|database| self.config.migrations_folder(database).is_some());
-        let migrated = migrated.map(|database| {
+        let migrated = granted.databases.iter().filter(|database| self.config.migrations_folder(database).is_some()).map(|database| {
             format!("the start has applied all migrations of the database `{database}`; a rollback does not undo them")
         });
         migrated

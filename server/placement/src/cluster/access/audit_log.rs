@@ -39,7 +39,8 @@ impl AuditLog {
             entries,
             lost: Arc::default(),
         };
-        let (path, lost) = (Arc::clone(&log.path), Arc::clone(&log.lost));
+        let path = Arc::clone(&log.path);
+        let lost = Arc::clone(&log.lost);
         tasks.spawn("audit", write_entries(path, waiting, lost, tasks.token()));
         log
     }
@@ -97,7 +98,8 @@ async fn write_entries(
 }
 
 async fn write(path: &Arc<Path>, entries: Vec<AuditEntry>, lost: &AtomicU64) {
-    let (file, count) = (Arc::clone(path), entries.len());
+    let file = Arc::clone(path);
+    let count = entries.len();
     let written = tokio::task::spawn_blocking(move || append(&file, &entries)).await;
     if let Err(error) = written.unwrap_or_else(|panic| Err(io::Error::other(panic))) {
         tracing::error!("cannot write {count} entries to `{}`: {error}", path.display());

@@ -104,7 +104,8 @@ pub(crate) fn any_value(random: &mut dyn RngCore, ty: &WitType) -> Val {
         WitType::Result(ok, err) => {
             let mut payload =
                 |ty: &Option<Box<WitType>>| ty.as_ref().map(|ty| Box::new(any_value(random, ty)));
-            let (ok, err) = (payload(ok), payload(err));
+            let ok = payload(ok);
+            let err = payload(err);
             Val::Result(if random.random() { Ok(ok) } else { Err(err) })
         }
         WitType::Flags(names) => Val::Flags(
@@ -143,7 +144,8 @@ pub(crate) fn pass_through(ty: &WitType) -> String {
     } else {
         (list(&param_types), list(&results), format!("(call $f {gets})"))
     };
-    let (params, results) = (list(&param_types), list(&results));
+    let params = list(&param_types);
+    let results = list(&results);
     let Types { text, aliases, .. } = types;
     format!(
         r#"(component

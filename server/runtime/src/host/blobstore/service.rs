@@ -114,7 +114,8 @@ impl BlobDispatch {
     async fn folder(&self, handler: &HandlerName) -> Result<Arc<Folder>, Error> {
         let folder = Arc::clone(self.folders.lock().entry(handler.clone()).or_default());
         let opened = folder.get_or_try_init(|| {
-            let (path, bytes_max) = (self.path.join(handler.as_str()), self.bytes_max);
+            let path = self.path.join(handler.as_str());
+            let bytes_max = self.bytes_max;
             blocking(move || Folder::open(path, bytes_max).map(Arc::new))
         });
         opened.await.cloned()
@@ -201,8 +202,10 @@ async fn write(folder: Arc<Folder>, content: Option<BoxedBody>) -> Result<Respon
             }
             Err(frame) => frame.into_trailers().unwrap_or_default(),
         };
-        let object = trailers.get(OBJECT_TRAILER).and_then(|value| value.to_str().ok());
-        let object = object.and_then(ObjectId::from_trailer);
+        let object = trailers
+            .get(OBJECT_TRAILER)
+            .and_then(|value| value.to_str().ok())
+            .and_then(ObjectId::from_trailer);
         let object = object.ok_or_else(|| refused("the name of the object is missing"))?;
         file.flush().await?;
         let file = file.into_inner().into_std().await;

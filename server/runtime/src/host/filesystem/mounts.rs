@@ -247,8 +247,7 @@ impl Mounts {
         let parent = file
             .parent()
             .filter(|parent| parent.starts_with(folder))
-            .and_then(Path::to_str);
-        let parent = parent
+            .and_then(Path::to_str)
             .filter(|parent| check_guest_path(parent).is_ok())
             .unwrap_or(folder);
         let is_free = |path: &str| self.all.iter().all(|(taken, _)| taken != path);
@@ -331,7 +330,8 @@ fn call<T, const N: usize>(
     folders: [&Descriptor; N],
     function: impl AsyncFnOnce(&mut WasiFilesystemCtxView<'_>, [Handle; N]) -> FsResult<T>,
 ) -> FsResult<T> {
-    let (mut ctx, mut table) = (WasiFilesystemCtx::default(), ResourceTable::new());
+    let mut ctx = WasiFilesystemCtx::default();
+    let mut table = ResourceTable::new();
     let mut handles = Vec::new();
     for folder in folders {
         let Descriptor::Dir(dir) = folder else {

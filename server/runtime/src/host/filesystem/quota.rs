@@ -108,8 +108,10 @@ impl Quota {
             has_names && total.content_bytes.saturating_add(names * NAME_BYTES) <= self.bytes_max
         };
         if cost != Usage::default() && !fits(self.used) {
-            let deleted = open.filter_map(|file| file.metadata().ok().filter(|file| file.nlink() == 0));
-            let deleted: HashMap<_, _> = deleted.map(|file| (file.ino(), Usage::of(&file))).collect();
+            let deleted: HashMap<_, _> = open
+                .filter_map(|file| file.metadata().ok().filter(|file| file.nlink() == 0))
+                .map(|file| (file.ino(), Usage::of(&file)))
+                .collect();
             let mut used = deleted.into_values().fold(Usage::default(), Usage::plus);
             for entry in WalkDir::new(&self.root).min_depth(1) {
                 used = used.plus(Usage::of(&entry?.metadata()?));

@@ -78,14 +78,16 @@ impl FolderSource {
         settings: &Settings,
         deadline: Instant,
     ) -> Result<Folders, CallError> {
-        let (handler, grants) = (&self.handler, &self.policy.grants);
+        let handler = &self.handler;
+        let grants = &self.policy.grants;
         if self.artifact.files.folders.is_empty()
             && grants.temp_folder.is_none()
             && grants.data_folder.is_none()
         {
             return Ok(self.without_folders());
         }
-        let (source, data) = (Arc::clone(self), PathBuf::from(&settings.data_folder));
+        let source = Arc::clone(self);
+        let data = PathBuf::from(&settings.data_folder);
         let (sender, opened) = oneshot::channel();
         tokio::task::spawn_blocking(move || {
             let opened = source.open_all(&data, &|| {
@@ -147,7 +149,8 @@ impl FolderSource {
     }
 
     fn open_all(self: &Arc<Self>, data: &Path, is_cancelled: &dyn Fn() -> bool) -> io::Result<Folders> {
-        let (grants, read_only) = (&self.policy.grants, &self.artifact.files.folders);
+        let grants = &self.policy.grants;
+        let read_only = &self.artifact.files.folders;
         let mut folders = self.without_folders();
         folders.is_granted = true;
         if self.read_only.get().is_none() {
@@ -180,7 +183,8 @@ impl FolderSource {
 
     fn lock_data(&self, data: &Path, is_cancelled: &dyn Fn() -> bool) -> io::Result<File> {
         let create = |kind: &str| File::create(data.with_file_name(format!(".{}.{kind}", self.handler)));
-        let (lock, waiting) = (create("lock")?, create("waiting")?);
+        let lock = create("lock")?;
+        let waiting = create("waiting")?;
         waiting.lock_shared()?;
         while let Err(error) = lock.try_lock() {
             if is_cancelled() || !matches!(error, TryLockError::WouldBlock) {

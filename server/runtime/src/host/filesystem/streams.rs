@@ -214,7 +214,8 @@ impl StreamConsumer<StoreState> for Consumer {
         source: Source<'_, u8>,
         _finish: bool,
     ) -> Poll<wasmtime::Result<StreamResult>> {
-        let (mut source, writer) = (source.as_direct(store), &mut self.writer);
+        let mut source = source.as_direct(store);
+        let writer = &mut self.writer;
         let pending = writer.pending.take().unwrap_or_else(|| {
             let part = source.remaining().chunks(WRITE_BYTES_MAX).next();
             writer.start(Bytes::copy_from_slice(part.unwrap_or_default()))

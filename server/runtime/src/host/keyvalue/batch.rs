@@ -50,8 +50,7 @@ pub(super) async fn get_many(
     let operations = keys.iter().map(|key| Operation::Get { key: key.clone() });
     let replies = call_store_for_each(guest, bucket, operations.collect()).await?;
     Ok(replies.and_then(|replies| {
-        let entries = keys.into_iter().zip(replies);
-        let entries = entries.map(|(key, reply)| match reply {
+        let entries = keys.into_iter().zip(replies).map(|(key, reply)| match reply {
             Response::Entry(entry) => Ok((key, to_vec(entry))),
             other => Err(unexpected(&other)),
         });

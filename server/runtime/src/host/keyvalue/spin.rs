@@ -107,7 +107,9 @@ async fn all_keys(
     bytes_max: u64,
     mut read_page: impl FnMut((Resource<Bucket>, Option<String>)) -> BoxFuture<'static, Fallible<KeyResponse>>,
 ) -> Fallible<Vec<String>> {
-    let (mut keys, mut bytes, mut cursor) = (Vec::new(), 0, None);
+    let mut keys = Vec::new();
+    let mut bytes = 0;
+    let mut cursor = None;
     loop {
         let page = match read_page((Resource::new_borrow(store.rep()), cursor)).await? {
             Ok(page) => page,

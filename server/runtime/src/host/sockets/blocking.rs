@@ -79,7 +79,8 @@ pub(super) fn add_to_linker(linker: &mut Linker<StoreState>, enter: HostCallHook
 }
 
 async fn start_connect(guest: &mut StoreState, (socket, network, to): AddressParams) -> SocketResult<()> {
-    let (index, deadline) = (socket.rep(), blocking_deadline(guest));
+    let index = socket.rep();
+    let deadline = blocking_deadline(guest);
     let mut connection = super::begin_connect(guest, to.into()).ok_or(ErrorCode::AccessDenied)?;
     let started = guest.sockets().start_connect(socket, network, to);
     started.inspect_err(|error| connection.end(Some(&error.to_string())))?;
@@ -96,8 +97,12 @@ async fn start_connect(guest: &mut StoreState, (socket, network, to): AddressPar
 }
 
 fn finish_connect(guest: &mut StoreState, socket: Resource<TcpSocket>) -> SocketResult<Streams> {
-    let connection = guest.sockets.connections.get(&socket.rep()).cloned();
-    let connection = connection.ok_or(ErrorCode::NotInProgress)?;
+    let connection = guest
+        .sockets
+        .connections
+        .get(&socket.rep())
+        .cloned()
+        .ok_or(ErrorCode::NotInProgress)?;
     let finished = guest.sockets().finish_connect(socket);
     let error = finished.as_ref().err().and_then(SocketError::downcast_ref);
     if !matches!(error, Some(ErrorCode::WouldBlock | ErrorCode::NotInProgress)) {
@@ -132,13 +137,14 @@ impl Pollable for Addresses {
 
 async fn resolve(guest: &mut StoreState, name: &str) -> SocketResult<Resource<Addresses>> {
     let found = before(blocking_deadline(guest), super::begin_lookup(guest, name)).await;
-    let found = found.map_err(SocketError::trap)?;
-    let found = found.and_then(|found| super::finish_lookup(guest, name, found));
-    let found = found.map_err(|error| match error {
-        LookupError::InvalidArgument => ErrorCode::InvalidArgument,
-        LookupError::AccessDenied => ErrorCode::AccessDenied,
-        LookupError::TemporaryResolverFailure => ErrorCode::TemporaryResolverFailure,
-        _ => ErrorCode::NameUnresolvable,
-    })?;
+    let found = found
+        .map_err(SocketError::trap)?
+        .and_then(|found| super::finish_lookup(guest, name, found))
+        .map_err(|error| match error {
+            LookupError::InvalidArgument => ErrorCode::InvalidArgument,
+            LookupError::AccessDenied => ErrorCode::AccessDenied,
+            LookupError::TemporaryResolverFailure => ErrorCode::TemporaryResolverFailure,
+            _ => ErrorCode::NameUnresolvable,
+        })?;
     Ok(guest.table.push(Addresses(found.into_iter()))?)
 }

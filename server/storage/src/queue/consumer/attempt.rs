@@ -164,7 +164,8 @@ impl Attempt {
     /// Settles the message. Returns `None` if another consumer has it.
     async fn try_settle(&mut self) -> Result<Option<Settled>, Error> {
         let context = Arc::clone(&self.context);
-        let (queues, queue) = (&context.queues, &context.queue);
+        let queues = &context.queues;
+        let queue = &context.queue;
         if let Some(effects) = &self.effects {
             let committed = queues
                 .commit(queue, &self.lease, self.fence.trace, effects, self.ran)
@@ -267,7 +268,8 @@ async fn call_in_transaction(
 
 /// Makes the call and keeps the lease while it runs.
 async fn call_handler(context: &AttemptContext, lease: &LeasedMessage, call: Call) -> AttemptOutcome {
-    let (deadline, deadline_error) = (call.deadline, call.deadline_error());
+    let deadline = call.deadline;
+    let deadline_error = call.deadline_error();
     let called = Arc::clone(&call.function);
     let reply = context.config.dispatcher.dispatch(call);
     let extend = || context.queues.extend(&context.queue, lease, context.lease);
@@ -305,7 +307,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn attempt_ends_with_the_last_lease_that_its_engine_confirmed() {
-        let (began, lease) = (tokio::time::Instant::now(), Duration::from_secs(30));
+        let began = tokio::time::Instant::now();
+        let lease = Duration::from_secs(30);
         for is_silent in [true, false] {
             let started = began.elapsed();
             let extend = || async move {

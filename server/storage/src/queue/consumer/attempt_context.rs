@@ -153,13 +153,16 @@ impl AttemptContext {
 
     /// Returns the arguments of `wasi:messaging/incoming-handler.handle`.
     fn to_wasi_message(&self, lease: &Lease) -> Bytes {
-        let (id, attempt) = (lease.id.to_string(), lease.attempt.to_string());
+        let id = lease.id.to_string();
+        let attempt = lease.attempt.to_string();
         let own = [
             (wasi_messaging::ID_HEADER, id.as_str()),
             (wasi_messaging::ATTEMPT_HEADER, attempt.as_str()),
         ];
-        let headers = lease.headers.iter();
-        let headers = headers.map(|(name, value)| (name.as_str(), value.as_str()));
+        let headers = lease
+            .headers
+            .iter()
+            .map(|(name, value)| (name.as_str(), value.as_str()));
         let message = wasi_messaging::Message {
             topic: published_topic(lease).unwrap_or(self.queue.as_str()),
             headers: own.into_iter().chain(headers).collect(),

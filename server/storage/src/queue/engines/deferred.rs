@@ -133,9 +133,13 @@ pub(super) fn attempt(
     url: &EngineUrl,
     settings: &QueueSettings,
 ) -> Attempt {
-    let (plan, url, settings) = (Arc::clone(plan), url.clone(), settings.clone());
+    let plan = Arc::clone(plan);
+    let url = url.clone();
+    let settings = settings.clone();
     Box::new(move || -> BoxFuture<'static, Connected> {
-        let (plan, url, settings) = (Arc::clone(&plan), url.clone(), settings.clone());
+        let plan = Arc::clone(&plan);
+        let url = url.clone();
+        let settings = settings.clone();
         Box::pin(async move {
             let options = plan.options(index, &settings.options);
             let connected = connect(&url, options, &settings, CONNECT_TIMEOUT).await;

@@ -176,7 +176,8 @@ impl Copier {
             attempts: stored.attempts.clone(),
             is_dead: false,
         };
-        let (original, due_ms) = (message.id, message.due_unix_ms);
+        let original = message.id;
+        let due_ms = message.due_unix_ms;
         let is_dead = message.state == MessageState::Dead;
         let copy = target.clean(target.engine.enqueue(to_copy(stored, self.id)).await)?;
         if history.attempt > 0 || !history.attempts.is_empty() {

@@ -20,11 +20,15 @@ impl Queues {
     pub fn schedules(&self) -> Vec<schedules::Schedule> {
         let now_ms = self.shared.clock.unix_ms();
         let progress = self.shared.schedules.lock().clone();
-        let schedules = self.settings().schedules.iter().map(|schedule| {
-            let progress = progress.get(&schedule.name).cloned().unwrap_or_default();
-            to_api(schedule, progress, now_ms)
-        });
-        let mut schedules: Vec<_> = schedules.collect();
+        let mut schedules: Vec<_> = self
+            .settings()
+            .schedules
+            .iter()
+            .map(|schedule| {
+                let progress = progress.get(&schedule.name).cloned().unwrap_or_default();
+                to_api(schedule, progress, now_ms)
+            })
+            .collect();
         schedules.sort_by(|a, b| a.name.cmp(&b.name));
         schedules
     }

@@ -35,7 +35,9 @@ impl SentTimes {
         let text = std::fs::read_to_string(file).unwrap_or_default();
         let parse = |line: &str| {
             let mut parts = line.splitn(3, ' ');
-            let (name, until_ms, times) = (parts.next()?, parts.next()?, parts.next()?);
+            let name = parts.next()?;
+            let until_ms = parts.next()?;
+            let times = parts.next()?;
             let handled = Handled {
                 until_ms: until_ms.parse().ok()?,
                 times: times.to_owned(),
@@ -51,8 +53,10 @@ impl SentTimes {
 
     /// Returns the latest time of a schedule that has passed and was not handled yet, unless it is older than a day.
     pub(super) fn due(&mut self, schedule: &Schedule, now_ms: i64) -> Option<i64> {
-        let handled = self.schedules.get(&schedule.name);
-        let handled = handled.filter(|handled| handled.times == schedule.times());
+        let handled = self
+            .schedules
+            .get(&schedule.name)
+            .filter(|handled| handled.times == schedule.times());
         // A time far in the future was recorded while the clock was wrong.
         let Some(handled) = handled.filter(|handled| handled.until_ms <= now_ms + DAY_MS) else {
             self.record(schedule, now_ms);
@@ -98,8 +102,10 @@ impl SentTimes {
         }
         let is_configured = |name: &QueueName| schedules.iter().any(|schedule| schedule.name == *name);
         self.schedules.retain(|name, _| is_configured(name));
-        let lines = self.schedules.iter();
-        let lines = lines.map(|(name, handled)| format!("{name} {} {}\n", handled.until_ms, handled.times));
+        let lines = self
+            .schedules
+            .iter()
+            .map(|(name, handled)| format!("{name} {} {}\n", handled.until_ms, handled.times));
         if let Err(error) = atomic_file::write(&self.file, lines.collect::<String>().as_bytes()) {
             tracing::warn!(%error, "cannot write `{}`; after a restart, missed messages of schedules are not sent", self.file.display());
         }

@@ -170,8 +170,10 @@ fn parse_trace(header: Option<&str>) -> Option<TraceContext> {
 
 /// Parses headers, which are stored as a JSON list of pairs.
 fn parse_headers(text: Option<&str>) -> Result<messaging::Headers> {
-    let headers = text.map(serde_json::from_str).transpose();
-    let headers = headers.map_err(|error| sqlx::Error::Decode(error.into()))?;
+    let headers = text
+        .map(serde_json::from_str)
+        .transpose()
+        .map_err(|error| sqlx::Error::Decode(error.into()))?;
     Ok(headers.unwrap_or_default())
 }
 

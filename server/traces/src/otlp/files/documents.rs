@@ -151,7 +151,8 @@ impl Documents {
                     continue;
                 }
             };
-            let (length, line) = (json.len(), self.line);
+            let length = json.len();
+            let line = self.line;
             self.list = if length > PART_BYTES {
                 LongList::find(json, &self.buffer, line)?
             } else {

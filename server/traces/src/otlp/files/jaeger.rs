@@ -178,14 +178,14 @@ impl Trace {
             let index = resource_spans
                 .scope_spans
                 .iter()
-                .position(|group| group.scope.as_ref() == Some(&scope));
-            let index = index.unwrap_or_else(|| {
-                resource_spans.scope_spans.push(ScopeSpans {
-                    scope: Some(scope),
-                    ..ScopeSpans::default()
+                .position(|group| group.scope.as_ref() == Some(&scope))
+                .unwrap_or_else(|| {
+                    resource_spans.scope_spans.push(ScopeSpans {
+                        scope: Some(scope),
+                        ..ScopeSpans::default()
+                    });
+                    resource_spans.scope_spans.len() - 1
                 });
-                resource_spans.scope_spans.len() - 1
-            });
             resource_spans.scope_spans[index].spans.push(span);
         }
         all
@@ -216,8 +216,10 @@ impl JaegerSpan {
             version: take(fields::SCOPE_VERSION),
             ..InstrumentationScope::default()
         };
-        let (kind, trace_state) = (take("span.kind"), take("w3c.tracestate"));
-        let (code, message) = (take(fields::STATUS_CODE), take("otel.status_description"));
+        let kind = take("span.kind");
+        let trace_state = take("w3c.tracestate");
+        let code = take(fields::STATUS_CODE);
+        let message = take("otel.status_description");
         let has_failed = |pair: &KeyValue| pair.key == "error" && is_true(pair);
         let code = match code.as_str() {
             "OK" => StatusCode::Ok,
@@ -230,8 +232,11 @@ impl JaegerSpan {
         let is_parent = |reference: &Reference| {
             reference.kind == "CHILD_OF" && parse_id(&reference.trace, 32) == trace_id
         };
-        let parent = self.references.iter().find(|reference| is_parent(reference));
-        let parent = parent.map_or("", |parent| parent.span.as_str());
+        let parent = self
+            .references
+            .iter()
+            .find(|reference| is_parent(reference))
+            .map_or("", |parent| parent.span.as_str());
         let links = self.references.iter().filter(|reference| !is_parent(reference));
         let start = self.start_us.saturating_mul(1_000);
         let span = Span {

@@ -34,7 +34,8 @@ mod tests {
     fn all_text_encodings_are_read() {
         let text = "{\"name\": \"Käse 🧀\"}";
         let units = |bytes: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(bytes).collect::<Vec<u8>>();
-        let (little, big) = (units(u16::to_le_bytes), units(u16::to_be_bytes));
+        let little = units(u16::to_le_bytes);
+        let big = units(u16::to_be_bytes);
         for file in [
             text.as_bytes().to_vec(),
             [&[0xef, 0xbb, 0xbf], text.as_bytes()].concat(),

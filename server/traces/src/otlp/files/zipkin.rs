@@ -118,10 +118,9 @@ struct Converted {
 /// Gives shared spans of servers their own ids. A child of such an id belongs to the server if it is from its service.
 fn separate_shared_ids(spans: &mut [Converted]) {
     let key = |span: &Span, id: &[u8]| model::trace_id(&span.trace_id).zip(model::span_id(id));
-    let clients = spans
+    let clients: HashSet<_> = spans
         .iter()
-        .filter(|one| one.span.kind == SpanKind::Client as i32);
-    let clients: HashSet<_> = clients
+        .filter(|one| one.span.kind == SpanKind::Client as i32)
         .filter_map(|one| key(&one.span, &one.span.span_id))
         .collect();
     let mut servers = HashMap::new();
@@ -167,7 +166,8 @@ impl ZipkinSpan {
             (None, _) => (StatusCode::Unset, String::new()),
         };
         let kind = parse_kind(&self.kind.to_ascii_lowercase());
-        let (local, remote) = (self.local.unwrap_or_default(), self.remote.unwrap_or_default());
+        let local = self.local.unwrap_or_default();
+        let remote = self.remote.unwrap_or_default();
         let is_message = matches!(kind, SpanKind::Producer | SpanKind::Consumer);
         let port = if remote.port == 0 { String::new() } else { remote.port.to_string() };
         for (key, text) in [

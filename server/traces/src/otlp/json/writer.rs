@@ -32,7 +32,8 @@ trait Fields {
 
 impl<T: Fields> Serialize for JsonMessage<'_, T> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let (map, format) = (serializer.serialize_map(None)?, self.1);
+        let map = serializer.serialize_map(None)?;
+        let format = self.1;
         let mut object = Object { map, format };
         self.0.write(&mut object)?;
         object.map.end()

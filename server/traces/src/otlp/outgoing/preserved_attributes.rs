@@ -19,8 +19,8 @@ pub(super) struct PreservedAttributes<'a> {
 
 impl<'a> PreservedAttributes<'a> {
     pub(super) fn from_span(span: &'a Span) -> Self {
-        let types = super::find_text(span, fields::VALUE_KINDS);
-        let types = types.and_then(|types| serde_json::from_str(types).ok());
+        let types =
+            super::find_text(span, fields::VALUE_KINDS).and_then(|types| serde_json::from_str(types).ok());
         Self {
             attributes: &span.attributes,
             original_types: types.unwrap_or_default(),

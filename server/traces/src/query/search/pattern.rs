@@ -25,7 +25,8 @@ impl Pattern {
             return text.contains(&self.text);
         }
         let text: Vec<char> = text.chars().collect();
-        let (mut at, mut in_pattern) = (0, 0);
+        let mut at = 0;
+        let mut in_pattern = 0;
         // Positions in the pattern and the text to resume from after the last `*`.
         let mut star: Option<(usize, usize)> = None;
         while at < text.len() {

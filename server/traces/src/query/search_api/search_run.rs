@@ -112,10 +112,11 @@ impl<'a> SearchRun<'a> {
         connection: &mut SqliteConnection,
         group: &[StoredTrace],
     ) -> Result<usize, sqlx::Error> {
-        let batched = group
+        let batched: Vec<i64> = group
             .iter()
-            .filter(|row| row.summary.spans <= BATCHED_TRACE_SPANS_MAX);
-        let batched: Vec<i64> = batched.map(|row| row.id).collect();
+            .filter(|row| row.summary.spans <= BATCHED_TRACE_SPANS_MAX)
+            .map(|row| row.id)
+            .collect();
         let with_details = reads_details(&self.query);
         let packed_blocks = blocks::read_blocks_of_traces(&mut *connection, &batched, with_details).await?;
         for (at, row) in group.iter().enumerate() {

@@ -71,7 +71,8 @@ mod tests {
         const ROWS: usize = 24;
         let mut state = 5;
         let mut row = |ns| {
-            let (a, b) = (drifting(1e6, &mut state), drifting(ns, &mut state));
+            let a = drifting(1e6, &mut state);
+            let b = drifting(ns, &mut state);
             shift(&a, &b, Test::new(ROWS))
         };
         let pages = (0..40).filter(|_| (0..ROWS).any(|_| row(1e6).verdict.has_winner()));
@@ -84,8 +85,9 @@ mod tests {
             .count();
         assert!(longer >= 190, "{longer} of 200");
         let intervals = slower.iter().filter_map(|found| found.interval_ns);
-        let covered = intervals.filter(|(low, high)| (*low..=*high).contains(&1_000_000));
-        let covered = covered.count();
+        let covered = intervals
+            .filter(|(low, high)| (*low..=*high).contains(&1_000_000))
+            .count();
         assert!((176..=198).contains(&covered), "{covered} of 200");
     }
 }

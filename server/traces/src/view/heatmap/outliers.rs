@@ -64,13 +64,12 @@ fn periods(starts: &[u64]) -> Vec<(u64, u64, usize)> {
 
 /// Returns the row bounds for these durations, which must be sorted and not empty. Outliers share the top row.
 pub(super) fn row_bounds_with_outliers(durations: &[u64], max: u32) -> Vec<u64> {
-    let (shortest, longest) = (durations[0], durations[durations.len() - 1]);
+    let shortest = durations[0];
+    let longest = durations[durations.len() - 1];
     let outliers_max = (durations.len() / OUTLIER_SHARE).max(1);
     let longest_usual = (1..=outliers_max.min(durations.len() - 1)).find_map(|outliers| {
-        let (next, first) = (
-            durations[durations.len() - 1 - outliers],
-            durations[durations.len() - outliers],
-        );
+        let next = durations[durations.len() - 1 - outliers];
+        let first = durations[durations.len() - outliers];
         (next > 0 && first / next >= OUTLIER_FACTOR).then_some(next)
     });
     let Some(longest_usual) = longest_usual.filter(|_| max > 1) else {

@@ -29,7 +29,8 @@ impl TraceLayout {
         let mut by_handler: HashMap<u32, u64> = HashMap::new();
         let mut travel_ns = 0;
         for segment in &self.critical_path {
-            let (at, ns) = (segment.span as usize, segment.end - segment.start);
+            let at = segment.span as usize;
+            let ns = segment.end - segment.start;
             match columns
                 .transport(at)
                 .filter(|_| columns.kind(at) == SpanKind::Client)

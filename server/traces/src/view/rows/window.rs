@@ -208,8 +208,12 @@ fn visible_critical_path(
     (from, to): (u64, u64),
 ) -> Vec<CriticalSegment> {
     let first = layout.critical_path.partition_point(|part| part.end <= from);
-    let segments = layout.critical_path.get(first..).unwrap_or_default();
-    let segments = segments.iter().take_while(|part| part.start < to);
+    let segments = layout
+        .critical_path
+        .get(first..)
+        .unwrap_or_default()
+        .iter()
+        .take_while(|part| part.start < to);
     let mut merged: Vec<CriticalSegment> = Vec::new();
     let end = layout.critical_path.last().map_or(0, |last| last.end).min(to);
     let min_ns = end.saturating_sub(from) / PATH_PARTS;

@@ -41,7 +41,7 @@ impl Streams {
         len <= INLINE_BYTES_MAX.min(self.send_credit)
             && self.encoded_frames.len() < ENCODED_BYTES_MAX
             && self.close_reason.is_none()
-            && (self.streams.get(&id)).is_some_and(|stream| {
+            && self.streams.get(&id).is_some_and(|stream| {
                 stream.is_read() && stream.outgoing.is_empty() && len <= stream.send_credit
             })
     }

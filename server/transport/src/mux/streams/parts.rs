@@ -46,7 +46,8 @@ impl Streams {
         let unread = stream.buffered_bytes();
         stream.incoming.clear();
         stream.tail.clear();
-        let (wire_id, is_open) = (stream.id, !stream.is_finished && stream.peer_end.is_none());
+        let wire_id = stream.id;
+        let is_open = !stream.is_finished && stream.peer_end.is_none();
         self.return_credit(unread);
         if is_open && self.is_dialer {
             self.reset(id);

@@ -38,10 +38,8 @@ pub fn cell(edge: Memo<Option<EdgeCost>>, period: Memo<Period>) -> AnyView {
 /// Returns the effect of the suggested change on a request, and the same with its transport and basis.
 fn suggested_effect(edge: &EdgeCost) -> Option<(String, String)> {
     let predicted = edge_costs::suggested_change(edge)?.predicted;
-    let (transport, basis) = (
-        predicted.transport.as_str(),
-        edge_costs::prediction_basis(&predicted),
-    );
+    let transport = predicted.transport.as_str();
+    let basis = edge_costs::prediction_basis(&predicted);
     Some(match edge.sample {
         Some(_) => {
             let text = format!("≈ {}", edge_costs::signed(predicted.request_ns));

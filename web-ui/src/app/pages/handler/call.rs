@@ -118,8 +118,14 @@ impl CallForm {
     fn view(self) -> AnyView {
         let options = self.callables.with_value(|all| {
             let option = |(index, each): (usize, &Callable)| {
-                let name = each.interface.rsplit('/').next().unwrap_or_default();
-                let name = name.split('@').next().unwrap_or_default();
+                let name = each
+                    .interface
+                    .rsplit('/')
+                    .next()
+                    .unwrap_or_default()
+                    .split('@')
+                    .next()
+                    .unwrap_or_default();
                 view! { <option value=index.to_string()>{format!("{name}.{}", each.function)}</option> }
             };
             all.iter().enumerate().map(option).collect::<Vec<_>>()
@@ -299,8 +305,10 @@ impl CallForm {
             let mut recorded = Vec::new();
             for queue in queues {
                 for state in ["dead", "done"] {
-                    let path = endpoints::MESSAGES.at(&queue).with("state", state);
-                    let path = path.with("limit", RECORDED_MAX);
+                    let path = endpoints::MESSAGES
+                        .at(&queue)
+                        .with("state", state)
+                        .with("limit", RECORDED_MAX);
                     if let Ok(page) = api::fetch(&path).await {
                         recorded.extend(
                             page.items

@@ -78,11 +78,10 @@ fn comparison(shown: &Canary) -> AnyView {
         (_, Some(reason)) => format!("Rolled back, because {reason}."),
         (_, None) => "It has replaced the stable version.".to_owned(),
     };
-    let notes = shown
+    let notes: Vec<_> = shown
         .notes
         .iter()
-        .map(|note| format!("{}.", headlines::sentence_case(note)));
-    let notes: Vec<_> = notes
+        .map(|note| format!("{}.", headlines::sentence_case(note)))
         .map(|note| view! { <p class="small warn">{prose::with_code(&note)}</p> })
         .collect();
     view! {
@@ -146,9 +145,11 @@ fn controls(shown: Shown, name: &HandlerName) -> AnyView {
 /// Returns the list of shares. A button applies the choice, so that arrow keys do not move calls.
 fn share_choice(shown: Shown, name: &HandlerName) -> AnyView {
     let current = Memo::new(move |_| shown.with(|canary| canary.as_ref().map_or(0.0, |canary| canary.share)));
-    let (chosen, error) = (RwSignal::new(None::<f64>), RwSignal::new(None::<String>));
+    let chosen = RwSignal::new(None::<f64>);
+    let error = RwSignal::new(None::<String>);
     let options = move || {
-        let (current, mut shares) = (current.get(), SHARES.to_vec());
+        let current = current.get();
+        let mut shares = SHARES.to_vec();
         chosen.set(None);
         shares.push(current);
         shares.sort_by(f64::total_cmp);
@@ -161,7 +162,8 @@ fn share_choice(shown: Shown, name: &HandlerName) -> AnyView {
     };
     let endpoint = endpoints::SET_CANARY_SHARE.at(name);
     let apply = move |_| {
-        let (endpoint, share) = (endpoint.clone(), chosen.get_untracked());
+        let endpoint = endpoint.clone();
+        let share = chosen.get_untracked();
         let Some(share) = share else { return };
         spawn_local(async move { store(shown, error, api::send(&endpoint, &CanaryShare { share }).await) });
     };

@@ -155,8 +155,8 @@ fn member(all: &Arc<Vec<Interface>>, at: &Interface, member: &Member) -> AnyView
 
 /// Returns the text of a type, with links to the types that are defined on this page.
 fn linked_type(all: &Arc<Vec<Interface>>, at: &Interface, text: &str) -> AnyView {
-    let pieces = wit_type::tokens(text).into_iter();
-    let pieces: Vec<AnyView> = pieces
+    let pieces: Vec<AnyView> = wit_type::tokens(text)
+        .into_iter()
         .map(|(piece, is_word)| {
             if is_word && at.types.iter().any(|ty| ty.name == piece) {
                 link(all, at, piece, piece)
@@ -169,8 +169,9 @@ fn linked_type(all: &Arc<Vec<Interface>>, at: &Interface, text: &str) -> AnyView
 }
 
 fn link(all: &Arc<Vec<Interface>>, at: &Interface, name: &str, shown: &str) -> AnyView {
-    let target = wit_type::definition(all, at, name).map(|(interface, name)| anchor(interface, name));
-    let target = target.unwrap_or_default();
+    let target = wit_type::definition(all, at, name)
+        .map(|(interface, name)| anchor(interface, name))
+        .unwrap_or_default();
     let href = format!("#{target}");
     let go = move |event: web_sys::MouseEvent| {
         event.prevent_default();

@@ -53,7 +53,9 @@ fn restart(name: &HandlerName) -> AnyView {
 }
 
 fn stop(name: &HandlerName) -> AnyView {
-    let (live, called, name) = (live(), name.clone(), name.clone());
+    let live = live();
+    let called = name.clone();
+    let name = name.clone();
     let warning = move || {
         live.handlers.with_untracked(|list| {
             let handlers = list.ready().map(Vec::as_slice).unwrap_or_default();

@@ -14,7 +14,8 @@ use crate::route::Route;
 
 /// Returns the tables of callers and callees.
 pub fn tables(name: &HandlerName) -> AnyView {
-    let (called, calling) = (name.clone(), name.clone());
+    let called = name.clone();
+    let calling = name.clone();
     let callers = table(
         "No calls since startup.",
         move |edge| edge.callee == called,
@@ -72,7 +73,8 @@ fn table(
 /// Returns the row of an edge. Its figures are updated in place.
 fn row(edges: Memo<Vec<Edge>>, first: &Edge, other: &HandlerName) -> AnyView {
     let own = EdgeId::from(first);
-    let (query, id) = (own.trace_query(), own.clone());
+    let query = own.trace_query();
+    let id = own.clone();
     let interface = move || edges.with(|edges| id.distinction(edges.iter().map(EdgeId::from)));
     let edge =
         Memo::new(move |_| edges.with(|edges| edges.iter().find(|edge| EdgeId::from(*edge) == own).cloned()));

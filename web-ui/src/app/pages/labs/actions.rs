@@ -222,8 +222,8 @@ async fn freeze(participants: &[Participant], seconds: u32) -> Result<ActionResu
     let result = inject_each(&all, frozen, seconds, "Frozen").await?;
     let pairs = names
         .iter()
-        .flat_map(|callee| names.iter().map(move |caller| (callee, caller)));
-    let pairs = pairs.filter(|(callee, caller)| callee != caller);
+        .flat_map(|callee| names.iter().map(move |caller| (callee, caller)))
+        .filter(|(callee, caller)| callee != caller);
     inject(
         pairs
             .map(|(callee, caller)| fault(callee, Some(caller), slow))

@@ -31,10 +31,8 @@ fn chart(curves: &[Curve], unit: &'static str) -> AnyView {
         .iter()
         .enumerate()
         .map(|(index, curve)| {
-            let (measured, expected) = (
-                polyline(&curve.measured, end, SIZE),
-                polyline(&curve.expected, end, SIZE),
-            );
+            let measured = polyline(&curve.measured, end, SIZE);
+            let expected = polyline(&curve.expected, end, SIZE);
             view! {
                 <g class=hue(index)>
                     <polyline class="crowd-curve" points=measured></polyline>

@@ -128,7 +128,8 @@ impl Player {
 
     /// Pauses at the stop that `choose` selects from those so far.
     fn go_to(self, choose: impl FnOnce(&[f64], f64) -> Option<&f64>) {
-        let (time, now) = (self.time.get_untracked(), js_sys::Date::now());
+        let time = self.time.get_untracked();
+        let now = js_sys::Date::now();
         self.mode.set(Mode::Paused);
         if let Some(stop) = reel::with(self.lab, |film| choose(film.stops(now), time).copied()) {
             self.time.set(stop);

@@ -179,7 +179,8 @@ async fn split_under_calls(report: OnProgress<'_>) -> Result<(u64, u64), String>
     spawn_local(async move {
         slot.replace(Some(split_catalog(&|_| ()).await));
     });
-    let (mut calls, mut failed) = (0, 0);
+    let mut calls = 0;
+    let mut failed = 0;
     loop {
         calls += 1;
         failed += u64::from(shop::first_product().await.is_err());
@@ -232,7 +233,9 @@ async fn kill_node(report: OnProgress<'_>) -> Result<StepResult, String> {
     let killed = api::fetch(&endpoints::KILL_NODE.at(&before.name)).await;
     killed.map_err(|problem| problem_text(&problem))?;
     let began = js_sys::Date::now();
-    let (mut failed, mut others_failed, mut attempts) = (0_u64, 0_u64, 0_u64);
+    let mut failed = 0_u64;
+    let mut others_failed = 0_u64;
+    let mut attempts = 0_u64;
     let after = loop {
         attempts += 1;
         // Only success or failure matters here.

@@ -43,7 +43,9 @@ pub async fn absorb_spike(report: OnProgress<'_>) -> Result<StepResult, String> 
     for buyer in 0..BUYERS {
         spawn_local(buy(Rc::clone(&orders), product.clone(), buyer));
     }
-    let (mut line, mut highest, mut bought) = (Series::default(), 0, None);
+    let mut line = Series::default();
+    let mut highest = 0;
+    let mut bought = None;
     loop {
         let waiting = queue_depth().await?;
         highest = highest.max(waiting);

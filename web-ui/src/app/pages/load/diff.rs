@@ -54,8 +54,10 @@ fn body(diff: &LoadDiff) -> AnyView {
 }
 
 fn section(section: &LoadDiffSection) -> AnyView {
-    let paragraphs = section.paragraphs.iter();
-    let paragraphs = paragraphs.map(|text| view! { <p class="soft">{text.clone()}</p> });
+    let paragraphs = section
+        .paragraphs
+        .iter()
+        .map(|text| view! { <p class="soft">{text.clone()}</p> });
     let has_table = !section.columns.is_empty();
     // Keyboard users can scroll a table that is wider than the window.
     let tab_stop = has_table.then_some("0");

@@ -84,7 +84,8 @@ fn comparison(selected: SelectedRuns) -> AnyView {
             [] => view! { <span class="small faint">"Tick two runs to compare them"</span> }.into_any(),
             [a, b] => {
                 // The earlier run is the baseline.
-                let (run, baseline) = (*a.max(b), *a.min(b));
+                let run = *a.max(b);
+                let baseline = *a.min(b);
                 let href = Route::LoadDiff { run, baseline }.path();
                 view! { <a class="btn small go" data-action="compare-runs" href=href>{format!("Compare {baseline} and {run}")}</a> }
                     .into_any()

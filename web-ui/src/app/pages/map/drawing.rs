@@ -165,7 +165,8 @@ pub(super) fn css_rect(rect: Rect) -> (String, String, String) {
 }
 
 fn handler_box(view: MapState, name: HandlerName) -> AnyView {
-    let (live, issues) = (view.live, view.health_issues);
+    let live = view.live;
+    let issues = view.health_issues;
     let wanted = name.clone();
     let at = Memo::new(move |_| handler_rect(view, &wanted));
     let area = DragArea {

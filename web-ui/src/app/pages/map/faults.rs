@@ -126,7 +126,8 @@ fn row(view: MapState, own_key: FaultKey) -> AnyView {
         None => Subject::Handler(handler.clone()),
         Some(caller) => Subject::Edge(caller.clone(), handler.clone()),
     };
-    let (name, parameter) = (subject.to_string(), subject.to_parameter());
+    let name = subject.to_string();
+    let parameter = subject.to_parameter();
     let href = side_panel::address(view, subject);
     let text = move || {
         view.live.faults.with(|faults| {
@@ -201,7 +202,8 @@ fn form(live: Live, subject: Subject) -> AnyView {
     let seconds = move || {
         let has_end = effect.get() != FaultEffect::Kill;
         has_end.then(|| {
-            let (label, default) = ("Seconds until it ends", FaultForm::SECONDS_DEFAULT.to_string());
+            let label = "Seconds until it ends";
+            let default = FaultForm::SECONDS_DEFAULT.to_string();
             text_field(state.form, state.error, "seconds", label, default, |form| {
                 &mut form.seconds
             })

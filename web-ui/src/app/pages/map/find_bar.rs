@@ -151,7 +151,8 @@ fn hidden(view: MapState) -> Option<AnyView> {
     }
     let more = names.len().saturating_sub(LISTED_MAX);
     let chips = names.into_iter().take(LISTED_MAX).map(|name| {
-        let (label, title) = (name.to_string(), format!("Show {name}"));
+        let label = name.to_string();
+        let title = format!("Show {name}");
         let show = move |_| {
             view.edit_address(|address| {
                 address.hidden.remove(&name);
@@ -162,8 +163,7 @@ fn hidden(view: MapState) -> Option<AnyView> {
                 {label.clone()} <span aria-hidden="true">"×"</span>
             </button>
         }
-    });
-    let chips = chips.collect_view();
+    }).collect_view();
     let more = (more > 0).then(|| format!("and {more} more"));
     Some(
         view! {

@@ -174,7 +174,8 @@ impl FirstSteps {
             .into_any()
         };
         let path = move || {
-            let (typed, served) = (traffic.typed_path(), traffic.served_path);
+            let typed = traffic.typed_path();
+            let served = traffic.served_path;
             traffic.needs_path.get()?.then(|| view! {
                 <label class="small">"GET "<input name="path" aria-label="Path to GET" autocomplete="off" placeholder=move || served.get() bind:value=typed /></label>
             })

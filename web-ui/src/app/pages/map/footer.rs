@@ -77,10 +77,13 @@ pub fn health_card(live: Live, issues: Memo<Vec<HealthIssue>>) -> AnyView {
     let concerns = poll_concerns(issues);
     let is_healthy = Memo::new(move |_| issues.with(Vec::is_empty) && concerns.with(Vec::is_empty));
     let list = move || {
-        let items = concerns.get().into_iter().map(|concern| {
-            view! { <li><b>{concern.kind}" "{concern.name}": "</b>{prose::with_code(&concern.text)}</li> }
-        });
-        let items: Vec<_> = items.collect();
+        let items: Vec<_> = concerns
+            .get()
+            .into_iter()
+            .map(|concern| {
+                view! { <li><b>{concern.kind}" "{concern.name}": "</b>{prose::with_code(&concern.text)}</li> }
+            })
+            .collect();
         (!items.is_empty()).then(|| {
             view! { <div class="ailment" data-attention=""><h2 class="warn">"Needs attention"</h2><ul class="small soft">{items}</ul></div> }
         })
@@ -131,8 +134,9 @@ fn health_issue(issues: Memo<Vec<HealthIssue>>, handler: HandlerName, is_failing
         ..Subject::Handler(handler.clone()).trace_query()
     });
     let traces = is_failing.then(|| view! { <a class="btn small" href=failed.path()>"Failed traces"</a> });
-    let page = (!handler.is_external()).then(|| Route::Handler(handler.clone()).path());
-    let page = page.map(|href| view! { <a class="btn small" href=href>"Handler"</a> });
+    let page = (!handler.is_external())
+        .then(|| Route::Handler(handler.clone()).path())
+        .map(|href| view! { <a class="btn small" href=href>"Handler"</a> });
     let issue =
         Memo::new(move |_| issues.with(|all| all.iter().find(|issue| issue.handler == handler).cloned()));
     let title = move || issue.with(|issue| issue.as_ref().map(|issue| issue.title.clone()));
@@ -173,7 +177,7 @@ pub fn recent_traces(live: Live, steps: FirstSteps) -> AnyView {
     let backlog = StoredValue::new(Backlog::default());
     let read = move || {
         let request = backlog.write_value().begin();
-        leptos::task::spawn_local(async move {
+        spawn_local(async move {
             let page = api::fetch(&endpoints::TRACES.with("limit", FETCHED)).await;
             // Another request may have started, or the page may have been closed.
             let Some(fresh) = backlog.try_update_value(|backlog| backlog.end(request)).flatten() else {

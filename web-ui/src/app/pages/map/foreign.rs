@@ -100,7 +100,8 @@ impl ForeignState {
 
     /// Returns true while the foreign services have the page to themselves.
     pub fn alone(self) -> Memo<bool> {
-        let (handlers, is_loading) = (live().handlers, self.loading());
+        let handlers = live().handlers;
+        let is_loading = self.loading();
         Memo::new(move |previous: Option<&bool>| {
             let has_no_handlers = handlers.with(|list| list.ready().is_some_and(Vec::is_empty));
             let has_services = self.has_services.get() || is_loading.get() && previous == Some(&true);
@@ -142,10 +143,8 @@ impl ForeignState {
             let (Some(plan), Some(_), period) = (plan.get(), traces.get(), self.period.get()) else {
                 return;
             };
-            let (request, current) = (
-                plan.request(period.range(js_sys::Date::now() as u64)),
-                version.get_value(),
-            );
+            let request = plan.request(period.range(js_sys::Date::now() as u64));
+            let current = version.get_value();
             spawn_local(async move {
                 let response = api::send(&endpoints::PREDICTIONS, &request).await;
                 if version.try_get_value() == Some(current) {

@@ -89,8 +89,7 @@ impl MapLink {
             other => format!(" by {}", other.as_str()),
         };
         let rate = format::rate(*rate);
-        let notes = self.policy_notes.iter().flat_map(|note| [", ", note]);
-        let notes: String = notes.collect();
+        let notes: String = self.policy_notes.iter().flat_map(|note| [", ", note]).collect();
         format!("{from} → {to}{by}: {rate}{latency}{failing}{waiting}{notes}")
     }
 

@@ -120,7 +120,9 @@ fn possible_moves(view: MapState, handler: &HandlerName) -> Vec<(Move, String)> 
 }
 
 fn list(view: MapState, handler: HandlerName, place: impl Fn() -> String + Send + Sync + 'static) -> AnyView {
-    let (name, moved, hidden) = (handler.clone(), handler.clone(), handler.clone());
+    let name = handler.clone();
+    let moved = handler.clone();
+    let hidden = handler.clone();
     let moves = move || possible_moves(view, &moved);
     let leave = move || {
         view.change.menu.set(None);

@@ -41,7 +41,8 @@ struct PendingChange {
 impl PendingChange {
     /// Returns true if another placement was requested later. Its calls say nothing about this change.
     fn is_replaced(&self, status: &PlacementStatus) -> bool {
-        let (wanted, desired) = (&self.wanted, &status.desired);
+        let wanted = &self.wanted;
+        let desired = &status.desired;
         let is_same = (wanted.mode, &wanted.groups, wanted.transport_options())
             == (desired.mode, &desired.groups, desired.transport_options());
         status.generation > self.generation && !is_same
@@ -279,7 +280,8 @@ fn undo(state: ChangeState, before: Placement) {
 /// Returns a table of predicted and measured overhead for each edge.
 fn comparison_table(outcomes: &[Outcome]) -> AnyView {
     let row = |outcome: &Outcome| {
-        let (caller, callee) = (&outcome.edge.caller, &outcome.edge.callee);
+        let caller = &outcome.edge.caller;
+        let callee = &outcome.edge.callee;
         let interface = outcome
             .edge
             .distinction(outcomes.iter().map(|other| other.edge.clone()));

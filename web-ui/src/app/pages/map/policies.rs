@@ -35,8 +35,9 @@ struct Section {
 /// Returns what policies do now to the requests that the ingress sends to a handler, which have no line on the map.
 pub fn ingress_note(view: MapState, handler: &HandlerName) -> Option<String> {
     view.edges.with(|edges| {
-        let mut own =
-            (edges.iter()).filter(|edge| edge.callee == *handler && edge.caller == HandlerName::ingress());
+        let mut own = edges
+            .iter()
+            .filter(|edge| edge.callee == *handler && edge.caller == HandlerName::ingress());
         own.find_map(|edge| edge.policy_notes().into_iter().next())
     })
 }
@@ -51,7 +52,8 @@ pub fn controls(live: Live, subject: Subject) -> AnyView {
     if callee.is_reserved() && callee.as_service().is_none() {
         return ().into_any();
     }
-    let (from, to) = (caller.clone(), callee.clone());
+    let from = caller.clone();
+    let to = callee.clone();
     let interfaces = Memo::new(move |_| interfaces(live, &from, &to));
     let section = move |interface| {
         let caller = caller.clone();
@@ -145,10 +147,11 @@ impl Section {
             decision_counts(status.unwrap_or_default())
         });
         let counts = move || {
-            let counts = decisions.get().into_iter();
-            let counts = counts
-                .map(|(label, count)| view! { <div><dt>{label}</dt><dd>{format::count(count)}</dd></div> });
-            let counts: Vec<_> = counts.collect();
+            let counts: Vec<_> = decisions
+                .get()
+                .into_iter()
+                .map(|(label, count)| view! { <div><dt>{label}</dt><dd>{format::count(count)}</dd></div> })
+                .collect();
             (!counts.is_empty())
                 .then(|| view! { <dl class="facts small" title="Since the start">{counts}</dl> })
         };
@@ -170,7 +173,8 @@ impl Section {
     }
 
     fn summary(self) -> Option<String> {
-        let (name, settings) = (self.name.get_value(), self.settings.get()?);
+        let name = self.name.get_value();
+        let settings = self.settings.get()?;
         let mut text = match settings.of_edge(&name.caller, &name.interface) {
             None => "Only those that apply to all calls.".to_owned(),
             Some(setting) => {

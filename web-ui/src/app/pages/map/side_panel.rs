@@ -45,7 +45,8 @@ fn activity_panel(view: MapState, subject: Subject, opener: Opener) -> AnyView {
         // Fails only if the element cannot have the focus. It can.
         let _ = heading.focus();
     });
-    let (title, parameter) = (subject.to_string(), subject.to_parameter());
+    let title = subject.to_string();
+    let parameter = subject.to_parameter();
     let (href, text) = match &subject {
         Subject::Handler(name) if !name.is_external() => (Route::Handler(name.clone()).path(), "Handler"),
         _ => (Route::Edges(EdgesUrl::default()).path(), "Cost of edges"),

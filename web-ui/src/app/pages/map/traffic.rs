@@ -224,12 +224,15 @@ impl Traffic {
     }
 
     fn body(self) -> AnyView {
-        let names = self.change.placements.with(|placements| {
-            let (before, after) = placements.as_ref()?;
-            let [before, after] = ComparedPlacement::pair(before, after);
-            Some(format!("“{}” and “{}”", before.name, after.name))
-        });
-        let names = names.unwrap_or_default();
+        let names = self
+            .change
+            .placements
+            .with(|placements| {
+                let (before, after) = placements.as_ref()?;
+                let [before, after] = ComparedPlacement::pair(before, after);
+                Some(format!("“{}” and “{}”", before.name, after.name))
+            })
+            .unwrap_or_default();
         let (text, action) = match self.change.measurement.get() {
             Measurement::Offered => {
                 let how = format!(

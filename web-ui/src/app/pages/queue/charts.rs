@@ -46,8 +46,10 @@ pub fn card(name: &QueueName) -> AnyView {
     // Without data, the charts are flat and already have their size.
     let charts = move || {
         detail.with(|detail| {
-            let history = detail.ready().map(|detail| detail.history.as_slice());
-            let history = history.unwrap_or_default();
+            let history = detail
+                .ready()
+                .map(|detail| detail.history.as_slice())
+                .unwrap_or_default();
             let counts = COUNTS
                 .map(|(name, figure, class)| chart(name, &last_hour(history, figure), class, per_minute));
             let durations = DURATIONS

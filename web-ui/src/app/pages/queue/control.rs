@@ -26,7 +26,8 @@ pub fn buttons(name: QueueName, queue: Memo<Option<Queue>>, panel: RwSignal<Opti
     let is = move |test: fn(&Queue) -> bool| {
         Memo::new(move |_| queue.with(|queue| queue.as_ref().is_some_and(test)))
     };
-    let (is_paused, is_subscribed) = (is(|queue| queue.paused), is(|queue| queue.topic.is_some()));
+    let is_paused = is(|queue| queue.paused);
+    let is_subscribed = is(|queue| queue.topic.is_some());
     let accepts_messages = accepts_messages(&name);
     view! {
         <div class="buttons">
@@ -41,7 +42,8 @@ pub fn buttons(name: QueueName, queue: Memo<Option<Queue>>, panel: RwSignal<Opti
 
 /// Returns false for the queue of an edge. It holds calls, which only handlers send.
 fn accepts_messages(name: &QueueName) -> Memo<bool> {
-    let (edges, name) = (live().edges, name.to_string());
+    let edges = live().edges;
+    let name = name.to_string();
     Memo::new(move |_| {
         edges.with(|edges| {
             let mut edges = edges.ready().into_iter().flatten();
@@ -92,12 +94,10 @@ fn pause(name: &QueueName, is_paused: Memo<bool>) -> AnyView {
     let path = StoredValue::new(endpoints::PAUSE_QUEUE.at(name));
     let error = RwSignal::new(None::<String>);
     let press = move |_| {
-        let (path, request) = (
-            path.get_value(),
-            Paused {
-                paused: !is_paused.get_untracked(),
-            },
-        );
+        let path = path.get_value();
+        let request = Paused {
+            paused: !is_paused.get_untracked(),
+        };
         spawn_local(async move {
             let response = api::send(&path, &request).await;
             // The page may have been closed.
@@ -121,10 +121,8 @@ fn pause(name: &QueueName, is_paused: Memo<bool>) -> AnyView {
 /// Returns the button that deletes all messages, also those that are being processed.
 fn purge(name: &QueueName) -> AnyView {
     let live = live();
-    let (count, delete) = (
-        endpoints::COUNT_MESSAGES.at(name),
-        endpoints::DELETE_MESSAGES.at(name),
-    );
+    let count = endpoints::COUNT_MESSAGES.at(name);
+    let delete = endpoints::DELETE_MESSAGES.at(name);
     let prepare = move |question: confirm::Question| {
         let path = count.clone();
         spawn_local(async move {

@@ -198,7 +198,8 @@ impl MessagesState {
         });
         let selected: RwSignal<BTreeSet<i64>> = RwSignal::new(BTreeSet::new());
         let list: RwSignal<FetchState<Vec<Message>>> = RwSignal::new(FetchState::Loading);
-        let (is_paused, has_older_pages) = (RwSignal::new(false), RwSignal::new(false));
+        let is_paused = RwSignal::new(false);
+        let has_older_pages = RwSignal::new(false);
         let is_stopped = Memo::new(move |_| {
             is_paused.get() || has_older_pages.get() || !selected.with(BTreeSet::is_empty)
         });
@@ -304,7 +305,8 @@ impl MessagesState {
     }
 
     fn fetch_newest(self, is_automatic: bool) {
-        let (path, version) = (self.path(None), self.begin_request());
+        let path = self.path(None);
+        let version = self.begin_request();
         self.is_outdated.set(false);
         spawn_local(async move {
             let page = api::fetch(&path).await;
@@ -327,7 +329,8 @@ impl MessagesState {
     /// Fetches the next page and adds it at the end.
     fn fetch_older(self) {
         self.has_older_pages.set(true);
-        let (path, version) = (self.path(self.next.get_untracked()), self.begin_request());
+        let path = self.path(self.next.get_untracked());
+        let version = self.begin_request();
         spawn_local(async move {
             let page = api::fetch(&path).await;
             if !self.end_request(version) {

@@ -21,7 +21,8 @@ const STARTS: [(&str, &str); 4] = [
 
 pub fn form(name: &QueueName, queue: Memo<Option<Queue>>) -> AnyView {
     let live = live();
-    let (start, value) = (RwSignal::new("earliest".to_owned()), RwSignal::new(String::new()));
+    let start = RwSignal::new("earliest".to_owned());
+    let value = RwSignal::new(String::new());
     let replayed = RwSignal::new(None::<u64>);
     let path = StoredValue::new(endpoints::REPLAY_QUEUE.at(name));
     let request = move || start.with_untracked(|start| value.with_untracked(|value| parse(start, value)));

@@ -114,7 +114,8 @@ fn name(state: TraceState, leg: &PathSegment) -> AnyView {
 fn bar(leg: &PathSegment, at: usize, x: impl Fn(u64) -> f64) -> AnyView {
     let y = at as f64 * LEG_HEIGHT + 9.0;
     let wait = leg.from.map(|from| {
-        let (left, right) = (x(from.sent_ns), x(leg.start_ns));
+        let left = x(from.sent_ns);
+        let right = x(leg.start_ns);
         let above = f64::from(from.leg) * LEG_HEIGHT + 17.0;
         view! {
             <path class="journey-wait" d=format!("M{left:.1} {above:.1} V{:.1} H{right:.1}", y + 8.0)></path>
@@ -124,12 +125,14 @@ fn bar(leg: &PathSegment, at: usize, x: impl Fn(u64) -> f64) -> AnyView {
         .parts
         .iter()
         .map(|part| {
-            let (left, right) = (x(part.start_ns), x(part.end_ns));
+            let left = x(part.start_ns);
+            let right = x(part.end_ns);
             let width = (right - left).max(1.5);
             view! { <rect class=format!("journey-part {}", class(&part.handler)) x=left y=y width=width height="16"></rect> }
         })
         .collect();
-    let (left, right) = (x(leg.start_ns), x(leg.end_ns));
+    let left = x(leg.start_ns);
+    let right = x(leg.end_ns);
     let seam = leg.is_critical.then(|| {
         view! { <path class="journey-seam" d=format!("M{left:.1} {:.1} H{right:.1}", y + 20.0)></path> }
     });

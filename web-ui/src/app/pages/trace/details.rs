@@ -78,7 +78,8 @@ fn steps_query(detail: &CallDetail) -> Option<StepsQuery> {
 }
 
 fn details(state: TraceState, detail: &CallDetail, typical: TypicalByTransport) -> AnyView {
-    let (own, server) = (&detail.own, detail.server.as_ref());
+    let own = &detail.own;
+    let server = detail.server.as_ref();
     let (explanation, table) = stages(own, server, typical);
     let fault = attribute_text(own, server, "cleave.fault").map(|text| {
         view! { <section class="card note" data-fault=""><h2>"Injected fault"</h2><p>{text}</p></section> }
@@ -104,8 +105,10 @@ fn attribute_text(own: &SpanRow, server: Option<&SpanRow>, key: &str) -> Option<
         .attributes
         .iter()
         .chain(server.iter().flat_map(|server| &server.span.attributes));
-    let effects = both.filter(|(name, _)| name.as_ref() == key);
-    let effects: Vec<String> = effects.map(|(_, value)| value_text(value)).collect();
+    let effects: Vec<String> = both
+        .filter(|(name, _)| name.as_ref() == key)
+        .map(|(_, value)| value_text(value))
+        .collect();
     (!effects.is_empty()).then(|| format!("{}.", headlines::sentence_case(&effects.join(", "))))
 }
 

@@ -263,7 +263,8 @@ fn bar(
     (left, width): (f64, f64),
     (y, chosen): (f64, Option<SpanId>),
 ) {
-    let (x, width) = (left * pen.width, (width * pen.width).max(1.0));
+    let x = left * pen.width;
+    let width = (width * pen.width).max(1.0);
     if x > pen.width || x + width < 0.0 {
         return;
     }
@@ -278,7 +279,8 @@ fn bar(
     if run.span.is_some() && run.span == chosen {
         pen.ring(x + 2.0, y + 2.0, width - 5.0, LEVEL_HEIGHT - 6.0, &colours.ink);
     }
-    let (left, right) = (x.max(0.0), (x + width).min(pen.width));
+    let left = x.max(0.0);
+    let right = (x + width).min(pen.width);
     let room = ((right - left - 10.0) / CHAR_WIDTH).max(0.0) as usize;
     if room >= 4 {
         let text = format!("{} {}", word(run.handler), run.label.map_or("", word));

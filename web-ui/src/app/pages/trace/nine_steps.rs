@@ -65,10 +65,8 @@ fn shape(step: &CallStep, left: f64, width: f64) -> AnyView {
     let lane = if step.at_callee { BOTTOM_LANE } else { TOP_LANE };
     let y = lane - BAR / 2.0;
     let text = lane - BAR / 2.0 - 5.0;
-    let (x, w) = (
-        format!("{:.1}", left + 0.75),
-        format!("{:.1}", (width - 1.5).max(2.0)),
-    );
+    let x = format!("{:.1}", left + 0.75);
+    let w = format!("{:.1}", (width - 1.5).max(2.0));
     let number = step.kind.is_numbered().then_some(number);
     view! {
         <g class=class>
@@ -172,7 +170,8 @@ fn matching_step_ns(step: &CallStep, typical: &TypicalSteps, callee: &str) -> Op
 
 /// Compares two durations: `51× less than this call`.
 fn ratio(here: u64, there: u64) -> String {
-    let (more, less) = (here.max(there) as f64, here.min(there).max(1) as f64);
+    let more = here.max(there) as f64;
+    let less = here.min(there).max(1) as f64;
     match more / less {
         near if near < 1.05 => "as long as this call".to_owned(),
         times => format!(
@@ -187,8 +186,10 @@ fn ratio(here: u64, there: u64) -> String {
 pub fn table(steps: &[CallStep], other: Option<&TypicalTimes>) -> AnyView {
     let longest = steps.iter().map(|step| step.ns).max().unwrap_or(1).max(1);
     let whole = total(steps);
-    let rows = steps.iter().map(|step| row(step, (longest, whole), other));
-    let rows: Vec<_> = rows.collect();
+    let rows: Vec<_> = steps
+        .iter()
+        .map(|step| row(step, (longest, whole), other))
+        .collect();
     let head = other.map(|other| view! { <th class="num">{other.mode}</th> });
     let footer = other
         .cloned()

@@ -24,7 +24,8 @@ pub fn card(detail: &CallDetail) -> AnyView {
     let error: RwSignal<Option<String>> = RwSignal::new(None);
     let waits = RwSignal::new(false);
     let act = move |_| {
-        let (path, args) = (path.clone(), arguments.clone());
+        let path = path.clone();
+        let args = arguments.clone();
         waits.set(true);
         spawn_local(async move {
             let request = CallRequest {

@@ -50,7 +50,8 @@ pub fn view(state: TraceState) -> AnyView {
         })
     });
     Effect::new(move |_| {
-        let (path, has_labs) = (path.get(), has_labs.get());
+        let path = path.get();
+        let has_labs = has_labs.get();
         spawn_local(async move {
             let response = api::fetch(&path).await;
             let journal = if has_labs { journal(state).await } else { Vec::new() };
@@ -90,10 +91,8 @@ async fn journal(state: TraceState) -> Vec<LogLine> {
 /// Builds the diagram. That of a lab shows its protocol: messages with their values, and no calls of `state`.
 fn draw(state: TraceState, response: Rows, journal: &[LogLine]) -> SequenceView {
     let servers: Vec<_> = response.rows.iter().map(|row| row.server).collect();
-    let (total, spans) = (
-        response.total,
-        response.rows.iter().map(|row| row.key.span).collect(),
-    );
+    let total = response.total;
+    let spans = response.rows.iter().map(|row| row.key.span).collect();
     let mut cache = RowCache::default();
     cache.insert(0, response);
     let consumer_node = |span| {

@@ -206,8 +206,11 @@ impl HeatmapView {
             let heatmap = self.traces.heatmap.get()?;
             let cursor = self.cursor.get();
             let is_dragged = self.drag.get_value().is_some();
-            let selection = self.selection.get().filter(|_| !is_dragged);
-            let selection = selection.or_else(|| cursor.map(|cell| Selection::between(cell, cell)))?;
+            let selection = self
+                .selection
+                .get()
+                .filter(|_| !is_dragged)
+                .or_else(|| cursor.map(|cell| Selection::between(cell, cell)))?;
             let narrow = (count_traces(&heatmap, selection).0 > 0).then(|| {
                 view! { <button class="btn tiny" data-action="heat-narrow" on:click=move |_| self.apply()>"Show these"</button> }
             });

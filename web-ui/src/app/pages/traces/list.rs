@@ -67,8 +67,13 @@ pub fn view(traces: TracesState) -> AnyView {
     let seen = Memo::new(move |_| {
         let (first, end) = frame.range.get();
         traces.list.with(|list| {
-            let rows = list.ready().map_or(&[][..], Vec::as_slice);
-            let rows = rows.iter().enumerate().take(end).skip(first);
+            let rows = list
+                .ready()
+                .map_or(&[][..], Vec::as_slice)
+                .iter()
+                .enumerate()
+                .take(end)
+                .skip(first);
             rows.map(|(index, trace)| VisibleRow {
                 index,
                 id: trace.trace_id,
@@ -148,7 +153,8 @@ impl VirtualList {
 
     /// Returns the visible rows, with spacers for the others.
     fn table(self, count: Memo<usize>, seen: Memo<Vec<VisibleRow>>, longest: Memo<u64>) -> AnyView {
-        let (frame, traces) = (self, self.traces);
+        let frame = self;
+        let traces = self.traces;
         let gap = move |rows: usize| format!("{}px", rows as f64 * frame.row_height.get());
         let before = move || gap(seen.with(|seen| seen.first().map_or(0, |row| row.index)));
         let after = move || {
@@ -191,7 +197,8 @@ impl VirtualList {
     }
 
     fn row(self, row: &VisibleRow, seen: Memo<Vec<VisibleRow>>, longest: Memo<u64>) -> AnyView {
-        let (traces, id) = (self.traces, row.id);
+        let traces = self.traces;
+        let id = row.id;
         let found = traces.list.with_untracked(|list| {
             let rows = list.ready()?;
             rows.get(row.index).filter(|trace| trace.trace_id == id).cloned()

@@ -28,7 +28,8 @@ pub fn cells(trace: &TraceSummary, longest: Memo<u64>) -> AnyView {
     };
     let ended = shell::time_of_day((trace.start_unix_ns + trace.duration_ns) / 1_000_000);
     let (ended, fraction) = ended.split_at_checked(8).unwrap_or((&ended, ""));
-    let (ended, fraction) = (ended.to_owned(), fraction.to_owned());
+    let ended = ended.to_owned();
+    let fraction = fraction.to_owned();
     let failed = trace.errors > 0 || trace.error.is_some();
     let is_server_error = trace.http_status.is_some_and(|status| status >= 500);
     let error_note = error_text(trace)

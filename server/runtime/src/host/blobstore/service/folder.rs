@@ -230,8 +230,9 @@ impl Folder {
     fn list(&self, container: &str, after: &str) -> Result<NamePage, Error> {
         let path = self.container_path(container)?;
         let mut listings = self.listings.lock();
-        let kept = listings.iter().position(|(listed, _)| *listed == path);
-        let kept = kept
+        let kept = listings
+            .iter()
+            .position(|(listed, _)| *listed == path)
             .and_then(|at| listings.remove(at))
             .filter(|_| !after.is_empty());
         let is_fresh = kept.is_none();

@@ -150,7 +150,8 @@ mod tests {
     use crate::host::blobstore::service::folder::Folder;
 
     fn object(container: &str, name: &str) -> ObjectId {
-        let (container, name) = (container.to_owned(), name.to_owned());
+        let container = container.to_owned();
+        let name = name.to_owned();
         ObjectId { container, name }
     }
 
@@ -190,8 +191,10 @@ mod tests {
         for (container, name) in [("a", "replaced"), ("a", "replaced"), ("a", "new"), ("c", "new")] {
             write(&folder, &object(container, name), "later");
         }
-        let (from, to) = (object("a", "moved"), object("a", "target"));
-        let (container, names) = ("a".to_owned(), vec!["deleted".to_owned()]);
+        let from = object("a", "moved");
+        let to = object("a", "target");
+        let container = "a".to_owned();
+        let names = vec!["deleted".to_owned()];
         for request in [
             Request::MoveObject { from, to },
             Request::DeleteObjects { container, names },

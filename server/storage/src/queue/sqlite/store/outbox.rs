@@ -88,8 +88,8 @@ pub(crate) async fn outgoing(
 }
 
 fn to_message(row: &SqliteRow, queue: &QueueName, now_ms: i64) -> Result<NewMessage> {
-    let envelope = Envelope::from_json(row.try_get::<&str, _>(1)?.as_bytes());
-    let envelope = envelope.map_err(|error| sqlx::Error::Decode(error.into()))?;
+    let envelope = Envelope::from_json(row.try_get::<&str, _>(1)?.as_bytes())
+        .map_err(|error| sqlx::Error::Decode(error.into()))?;
     let due_ms: i64 = row.try_get(4)?;
     let body = Bytes::from(row.try_get::<Vec<u8>, _>(2)?);
     Ok(NewMessage {

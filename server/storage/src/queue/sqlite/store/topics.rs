@@ -168,7 +168,8 @@ pub(crate) fn delete_publications(
     topic: i64,
     offsets: &RangeInclusive<i64>,
 ) -> Result<()> {
-    let (first, last) = (*offsets.start(), *offsets.end());
+    let first = *offsets.start();
+    let last = *offsets.end();
     let deleted = connection.execute(
         "DELETE FROM publications WHERE id BETWEEN ? AND ?",
         &[

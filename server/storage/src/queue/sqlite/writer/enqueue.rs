@@ -24,11 +24,13 @@ struct Accepted<'m> {
 
 impl Batch<'_> {
     pub(super) async fn enqueue(&mut self, ops: &mut [Op]) -> SqlResult {
-        let messages = ops.iter().filter_map(|op| match op {
-            Op::Enqueue(request) => Some(&*request.input),
-            _ => None,
-        });
-        let messages: Vec<&NewMessage> = messages.collect();
+        let messages: Vec<&NewMessage> = ops
+            .iter()
+            .filter_map(|op| match op {
+                Op::Enqueue(request) => Some(&*request.input),
+                _ => None,
+            })
+            .collect();
         let outcomes = self.add_messages(&messages).await?;
         let requests = ops.iter_mut().filter_map(|op| match op {
             Op::Enqueue(request) => Some(request),

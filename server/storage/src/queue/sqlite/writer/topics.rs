@@ -99,11 +99,13 @@ impl Topics {
 
 impl Batch<'_> {
     pub(super) async fn publish(&mut self, ops: &mut [Op]) -> SqlResult {
-        let messages = ops.iter().filter_map(|op| match op {
-            Op::Publish(request) => Some(&*request.input),
-            _ => None,
-        });
-        let messages: Vec<&NewMessage> = messages.collect();
+        let messages: Vec<&NewMessage> = ops
+            .iter()
+            .filter_map(|op| match op {
+                Op::Publish(request) => Some(&*request.input),
+                _ => None,
+            })
+            .collect();
         let outcomes = self.append_messages(&messages).await?;
         let requests = ops.iter_mut().filter_map(|op| match op {
             Op::Publish(request) => Some(request),

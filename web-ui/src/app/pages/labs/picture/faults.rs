@@ -52,19 +52,21 @@ fn change<'a>(
     targets: impl Iterator<Item = (&'a str, Option<&'a str>)>,
     fault: Option<Fault>,
 ) {
-    let items = targets.filter_map(|(handler, caller)| {
-        Some(HandlerFault {
-            handler: HandlerName::parse(handler).ok()?,
-            caller: caller.map(HandlerName::parse).transpose().ok()?,
-            replica: None,
-            fault: Fault {
-                expires_in_ms: DURATION_MS,
-                ..fault.unwrap_or_default()
-            },
+    let mut items: Vec<_> = targets
+        .filter_map(|(handler, caller)| {
+            Some(HandlerFault {
+                handler: HandlerName::parse(handler).ok()?,
+                caller: caller.map(HandlerName::parse).transpose().ok()?,
+                replica: None,
+                fault: Fault {
+                    expires_in_ms: DURATION_MS,
+                    ..fault.unwrap_or_default()
+                },
+            })
         })
-    });
-    let mut items: Vec<_> = items.collect();
-    let (live, active) = (live(), untrack(active));
+        .collect();
+    let live = live();
+    let active = untrack(active);
     player.mode.set(Mode::Live);
     spawn_local(async move {
         let result = if fault.is_some() {

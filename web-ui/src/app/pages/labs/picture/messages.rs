@@ -36,7 +36,8 @@ pub fn view(player: Player, figures: Arc<[Figure]>) -> AnyView {
     Effect::new(move |_| live.hold_large_snapshots(is_swarm.get()));
     on_cleanup(move || live.hold_large_snapshots(false));
     let links = Memo::new(move |_| {
-        let (is_swarm, is_busy) = (is_swarm.get(), is_busy.get());
+        let is_swarm = is_swarm.get();
+        let is_busy = is_busy.get();
         let is_link = |one: &&Arc<Flight>| !(is_swarm && (is_busy || one.is_routine));
         flights.with(|all| all.iter().filter(is_link).cloned().collect::<Vec<_>>())
     });

@@ -55,7 +55,8 @@ pub fn record(player: Player, participants: RwSignal<Vec<Participant>>) {
                 return;
             }
             if let Ok(page) = page {
-                let (all, faults) = (participants.read_untracked(), faults.read_untracked());
+                let all = participants.read_untracked();
+                let faults = faults.read_untracked();
                 let outages = Outages::new(faults.ready().map_or(&[][..], Vec::as_slice), &all);
                 query.after = REELS.with_borrow_mut(|reels| {
                     let reel = reels.entry(player.lab.id).or_default();
@@ -75,7 +76,8 @@ pub fn record(player: Player, participants: RwSignal<Vec<Participant>>) {
 impl Reel {
     /// Adds a page: the latest lines, or those after the cursor. Returns where to continue, or `None` for the latest.
     fn add(&mut self, page: LogPage, is_latest: bool, outages: Outages) -> Option<u64> {
-        let (now, is_full) = (js_sys::Date::now(), page.items.len() >= LINES_MAX as usize);
+        let now = js_sys::Date::now();
+        let is_full = page.items.len() >= LINES_MAX as usize;
         let has_gap = is_latest && is_full && page.items.iter().all(|line| line.id > self.cursor);
         // The second case is a node that was started again without its lines.
         if has_gap || page.newest < self.cursor {
@@ -108,7 +110,8 @@ impl Reel {
 
 /// Returns the state that a participant has reported when it was asked.
 fn reported(participant: &Participant) -> State {
-    let (word, facts) = (&participant.status.state, participant.status.facts.iter());
+    let word = &participant.status.state;
+    let facts = participant.status.facts.iter();
     State {
         word: if word.is_empty() { "not started".to_owned() } else { word.clone() },
         facts: facts

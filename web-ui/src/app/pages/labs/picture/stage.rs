@@ -26,11 +26,14 @@ pub fn view(player: Player, figures: Arc<[Figure]>, scene: Memo<Scene>) -> AnyVi
         links.extend(peers.map(|other| link(player, one, other, scene)));
     }
     let (lines, switches): (Vec<_>, Vec<_>) = links.into_iter().unzip();
-    let shapes = figures.iter().enumerate().map(|(index, one)| {
-        let look = Memo::new(move |_| looks.with(|looks| looks.get(index).cloned().unwrap_or_default()));
-        figure(player, one, look)
-    });
-    let shapes: Vec<_> = shapes.collect();
+    let shapes: Vec<_> = figures
+        .iter()
+        .enumerate()
+        .map(|(index, one)| {
+            let look = Memo::new(move |_| looks.with(|looks| looks.get(index).cloned().unwrap_or_default()));
+            figure(player, one, look)
+        })
+        .collect();
     view! {
         <div class="stage" class:crowded=is_crowd role="group" aria-label="Participants and links">
             <svg class="stage-lines" aria-hidden="true">{lines}</svg>

@@ -75,9 +75,11 @@ impl EdgeLayer {
             format::plural(count as u64, "edge as a list", "edges as a list")
         };
         let omitted = move || {
-            let (drawn, total) = (self.links.with(Vec::len), self.total.get());
+            let drawn = self.links.with(Vec::len);
+            let total = self.total.get();
             (drawn < total).then(|| {
-                let (drawn, total) = (format::count(drawn as u64), format::count(total as u64));
+                let drawn = format::count(drawn as u64);
+                let total = format::count(total as u64);
                 let text = format!(
                     "Showing {drawn} of {total} edges: where many handlers call each other, only the busiest. "
                 );
@@ -177,7 +179,8 @@ impl EdgeLayer {
     }
 
     fn line(self, key: LinkKey) -> AnyView {
-        let (link, drawn) = (self.link(key.clone()), self.line_layout(key.clone()));
+        let link = self.link(key.clone());
+        let drawn = self.line_layout(key.clone());
         let fault = faults::mark(self.view, Subject::Edge(key.0.clone(), key.1.clone()));
         let hue = self.view.live.hue_class(key.0.clone());
         let name = format!("{}-{}", key.0, key.1);
@@ -217,7 +220,8 @@ impl EdgeLayer {
         let href = side_panel::address(self.view, subject);
         // The colour tells which line a label belongs to where lines cross.
         let hue = self.view.live.hue_class(key.0.clone());
-        let (link, drawn) = (self.link(key.clone()), self.line_layout(key));
+        let link = self.link(key.clone());
+        let drawn = self.line_layout(key);
         let class = move || {
             let states = [
                 ("failing", is_failing(link)),
@@ -227,10 +231,9 @@ impl EdgeLayer {
                     "policy",
                     link.with(|link| link.as_ref().is_some_and(|link| !link.policy_notes.is_empty())),
                 ),
-            ];
-            let states = states
-                .into_iter()
-                .filter_map(|(name, is_set)| is_set.then_some(name));
+            ]
+            .into_iter()
+            .filter_map(|(name, is_set)| is_set.then_some(name));
             format!("map-label {} {}", hue(), states.collect::<Vec<_>>().join(" "))
         };
         let place = Memo::new(move |_| drawn.with(|line| line.as_ref().and_then(|line| line.label)));

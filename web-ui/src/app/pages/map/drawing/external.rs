@@ -24,10 +24,8 @@ fn external_box(view: MapState, name: HandlerName) -> AnyView {
         (_, Some(service)) => ("service", service.to_owned()),
         _ => ("server", name.as_str().trim_start_matches("tcp:").to_owned()),
     };
-    let (title, href) = (
-        name.to_string(),
-        side_panel::address(view, Subject::Handler(name.clone())),
-    );
+    let title = name.to_string();
+    let href = side_panel::address(view, Subject::Handler(name.clone()));
     let name = StoredValue::new(name);
     let is_own = move |other: &HandlerName| name.with_value(|name| name == other);
     let rect = Memo::new(move |_| name.with_value(|name| css_rect(handler_rect(view, name))));

@@ -35,7 +35,8 @@ struct Drawing {
 }
 
 pub fn drawing(state: ForeignState) -> AnyView {
-    let (frame, width) = (NodeRef::<html::Div>::new(), RwSignal::new(WIDTH_DEFAULT));
+    let frame = NodeRef::<html::Div>::new();
+    let width = RwSignal::new(WIDTH_DEFAULT);
     track_width(frame, width);
     // The modules stay while the next ranking is computed.
     let ranking = Memo::new(move |previous: Option<&Option<Prediction>>| {
@@ -44,7 +45,8 @@ pub fn drawing(state: ForeignState) -> AnyView {
             .with(|ranking| ranking.ready().or_else(|| previous?.as_ref()).cloned())
     });
     let diagram = Memo::new(move |_| {
-        let (edges, plan) = (state.edges.get().unwrap_or_default(), state.plan.get());
+        let edges = state.edges.get().unwrap_or_default();
+        let plan = state.plan.get();
         ranking.with(|ranking| Diagram::new(&edges, ranking.as_ref(), &plan))
     });
     let graph = Memo::new(move |_| diagram.with(|diagram| diagram.graph(layout_width(width.get()))));
@@ -80,7 +82,8 @@ pub fn drawing(state: ForeignState) -> AnyView {
 
 /// Returns the newest layout and its graph. The old layout stays visible until the next one arrives.
 fn fetch_layouts(graph: Memo<MapGraph>) -> (RwSignal<FetchState<MapLayout>>, RwSignal<Option<MapGraph>>) {
-    let (layout, drawn) = (RwSignal::new(FetchState::Loading), RwSignal::new(None));
+    let layout = RwSignal::new(FetchState::Loading);
+    let drawn = RwSignal::new(None);
     Effect::new(move |_| {
         let wanted = graph.get();
         spawn_local(async move {
@@ -129,8 +132,10 @@ impl Drawing {
         };
         // The order does not depend on the layout, because an element that is reordered loses the focus.
         let parts = move || {
-            let parts = self.diagram.with(|diagram| diagram.parts.clone()).into_iter();
-            let mut parts: Vec<_> = parts
+            let mut parts: Vec<_> = self
+                .diagram
+                .with(|diagram| diagram.parts.clone())
+                .into_iter()
                 .filter_map(|(id, (part, _))| self.rect(&id).map(|_| (id, part)))
                 .collect();
             parts.sort_by(|(_, a), (_, b)| a.name().cmp(b.name()));
@@ -223,7 +228,8 @@ impl Drawing {
         let at = Memo::new(move |_| self.rect(&own.get_value()).unwrap_or_default());
         let drag = HandlerDrag::new(self.area, id.clone());
         let (rect, is_dragged) = drag.follow(at);
-        let (name, caption) = (part.name().to_owned(), part.caption());
+        let name = part.name().to_owned();
+        let caption = part.caption();
         let class = match &part {
             Part::Module { .. } => "map-handler foreign-module",
             Part::End {

@@ -100,7 +100,8 @@ impl Import {
         let progress = move || self.progress.get().unwrap_or((0.0, 1));
         let position = Memo::new(move |_| {
             let (done, count) = progress();
-            let (file, count) = ((done as usize + 1).min(count) as u64, count as u64);
+            let file = (done as usize + 1).min(count) as u64;
+            let count = count as u64;
             format!(
                 "Importing file {} of {} …",
                 format::count(file),

@@ -83,8 +83,11 @@ fn operations(prediction: &Prediction) -> AnyView {
                 format::plural(omitted, "operation is", "operations are")
             )
         }),
-    ];
-    let notes = notes.into_iter().flatten().collect::<Vec<_>>().join(" ");
+    ]
+    .into_iter()
+    .flatten()
+    .collect::<Vec<_>>()
+    .join(" ");
     let heads = ["p50", "p99"].map(|name| {
         view! { <th class="num wide">{name}" in traces"</th><th class="num">{name}" predicted"</th><th class="num wide">"change"</th> }
     });
@@ -198,8 +201,11 @@ fn rankings(state: ForeignState, ranking: &Prediction) -> AnyView {
             )
         }),
         foreign::call_cost(ranking).filter(|_| !ranking.splits.is_empty()),
-    ];
-    let notes = notes.into_iter().flatten().collect::<Vec<_>>().join(" ");
+    ]
+    .into_iter()
+    .flatten()
+    .collect::<Vec<_>>()
+    .join(" ");
     view! {
         <p class="soft small">{notes}</p>
         {ranking_table(state, ["merge", "mean, at best"], &ranking.merges, merge)}
@@ -216,7 +222,8 @@ fn ranking_table(
     to_plan: fn(Plan, Vec<String>) -> Plan,
 ) -> Option<AnyView> {
     let row = |boundary: &RankedBoundary| {
-        let (names, text) = (boundary.names.clone(), boundary.names.join(" + "));
+        let names = boundary.names.clone();
+        let text = boundary.names.join(" + ");
         let href = move || {
             state
                 .route_of(to_plan(state.plan.with(Plan::without_changes), names.clone()))

@@ -26,7 +26,8 @@ impl Canvas {
     /// Resizes and clears a canvas element.
     pub fn new(canvas: &HtmlCanvasElement, width: f64, height: f64) -> Option<Self> {
         let ratio = leptos::prelude::window().device_pixel_ratio().max(1.0);
-        let (real_width, real_height) = ((width * ratio).round() as u32, (height * ratio).round() as u32);
+        let real_width = (width * ratio).round() as u32;
+        let real_height = (height * ratio).round() as u32;
         // Setting the size clears the canvas and is expensive, so it is set only when it changes.
         if canvas.width() != real_width || canvas.height() != real_height {
             canvas.set_width(real_width);
@@ -97,7 +98,8 @@ impl Canvas {
 
     /// Draws diagonal lines over a bar, so that errors are visible without colour.
     pub fn hatch(&self, x: f64, y: f64, width: f64, height: f64, colour: &str) {
-        let (left, right) = (x.max(0.0), (x + width).min(self.width));
+        let left = x.max(0.0);
+        let right = (x + width).min(self.width);
         self.context.save();
         self.context.begin_path();
         self.context.rect(left, y, (right - left).max(0.0), height);

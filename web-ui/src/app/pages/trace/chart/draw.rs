@@ -43,7 +43,8 @@ pub fn draw_axis(pen: &Canvas, zoom: Zoom, colours: &Colours) {
 
 /// Draws the visible rows.
 pub fn draw_rows(chart: &mut Chart, pen: &Canvas) {
-    let (zoom, offset) = (chart.zoom, chart.offset);
+    let zoom = chart.zoom;
+    let offset = chart.offset;
     pen.fill(&chart.colours.hairline);
     for ns in axis_ticks(zoom, pen.width) {
         let x = (ns - zoom.from) / zoom.span() * pen.width;
@@ -106,7 +107,8 @@ impl RowPainter<'_> {
     }
 
     fn draw(&self, row_ref: RowRef<'_>, colours: &Colours) {
-        let (pen, row) = (self.pen, row_ref.row);
+        let pen = self.pen;
+        let row = row_ref.row;
         let outer = self.bar_extent(row.outer);
         if outer.0 > pen.width + 4.0 || outer.0 + outer.1 < -4.0 {
             self.draw_offscreen_arrow(outer.0 > 0.0, colours);
@@ -183,7 +185,8 @@ impl RowPainter<'_> {
         (outer, inner): ((f64, f64), (f64, f64)),
         (colours, fill, opacity): (&Colours, &str, f64),
     ) {
-        let (pen, y) = (self.pen, self.y + ROW_HEIGHT / 2.0);
+        let pen = self.pen;
+        let y = self.y + ROW_HEIGHT / 2.0;
         let width = text.chars().count() as f64 * CHAR_WIDTH;
         let right = outer.0 + outer.1;
         let x = if right + 8.0 + width < pen.width {
@@ -205,7 +208,8 @@ impl RowPainter<'_> {
 
     /// Draws a label on a background, so that no line crosses it.
     fn draw_boxed_label(&self, text: &str, (x, width): (f64, f64), colours: &Colours) {
-        let (pen, y) = (self.pen, self.y + ROW_HEIGHT / 2.0);
+        let pen = self.pen;
+        let y = self.y + ROW_HEIGHT / 2.0;
         pen.fill(&colours.surface);
         pen.alpha(0.72);
         pen.rect(x - 3.0, y - 8.0, width + 6.0, 16.0);

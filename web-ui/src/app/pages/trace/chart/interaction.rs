@@ -161,7 +161,8 @@ fn end_drag(state: TraceState, drag: StoredValue<Option<Drag>>, event: &PointerE
 }
 
 fn handle_wheel(state: TraceState, event: &WheelEvent) {
-    let (x, y) = (event.delta_x(), event.delta_y());
+    let x = event.delta_x();
+    let y = event.delta_y();
     let handled = state.with_chart(|chart| {
         let at = chart.lane_fraction(f64::from(event.client_x()));
         if event.ctrl_key() || event.meta_key() || event.alt_key() {
@@ -269,7 +270,8 @@ impl Chart {
 
     fn handle_scroll(&mut self) {
         let Some(dom) = &self.dom else { return };
-        let (scroll, top) = (self.scroll(), f64::from(dom.frame.scroll_top()));
+        let scroll = self.scroll();
+        let top = f64::from(dom.frame.scroll_top());
         // The scroll bar is less precise than `offset`. A difference below one pixel was caused by the chart itself.
         if (scroll.top(self.offset) - top).abs() >= 1.0 {
             self.offset = scroll.offset(top);

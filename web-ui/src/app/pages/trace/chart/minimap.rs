@@ -98,10 +98,8 @@ impl Minimap {
 
 /// Dims the time outside of the visible range.
 fn draw_mask(pen: &Canvas, zoom: Zoom, colours: &Colours) {
-    let (left, right) = (
-        zoom.from / zoom.total * pen.width,
-        zoom.to / zoom.total * pen.width,
-    );
+    let left = zoom.from / zoom.total * pen.width;
+    let right = zoom.to / zoom.total * pen.width;
     pen.fill(&colours.surface);
     pen.alpha(0.74);
     pen.rect(0.0, 0.0, left, pen.height);

@@ -80,8 +80,9 @@ impl RowPool {
     fn update_totals(&mut self, total: u64, cursor: u64) {
         let active = cursor
             .checked_sub(self.first)
-            .and_then(|at| usize::try_from(at).ok());
-        let active = active.and_then(|at| self.rows.get(at)).map(|slot| slot.number);
+            .and_then(|at| usize::try_from(at).ok())
+            .and_then(|at| self.rows.get(at))
+            .map(|slot| slot.number);
         if self.announced == (total, active) {
             return;
         }

@@ -124,7 +124,8 @@ fn draw_cells(pen: &Canvas, heatmap: &Heatmap, plot: Plot, colours: &Colours) {
     for cell in &heatmap.cells {
         let [x, y, width, height] = plot.cell(cell.column, cell.row);
         let gap = if width > 5.0 { GAP } else { 0.0 };
-        let (width, height) = ((width - gap).max(1.0), (height - GAP).max(1.0));
+        let width = (width - gap).max(1.0);
+        let height = (height - GAP).max(1.0);
         let failed = width * f64::from(cell.failed) / f64::from(cell.count.max(1));
         // A single error among a thousand traces stays visible.
         let failed = if cell.failed > 0 { failed.max(3.0).min(width) } else { 0.0 };
@@ -170,7 +171,8 @@ fn draw_distribution(pen: &Canvas, heatmap: &Heatmap, plot: Plot, colours: &Colo
 fn draw_selection(pen: &Canvas, plot: Plot, selection: Selection, colours: &Colours) {
     let [left, bottom, width, height] = plot.cell(selection.columns.0, selection.rows.0);
     let [right, top, ..] = plot.cell(selection.columns.1, selection.rows.1);
-    let (right, bottom) = (right + width, bottom + height);
+    let right = right + width;
+    let bottom = bottom + height;
     pen.fill(&colours.surface);
     pen.alpha(0.66);
     pen.rect(plot.left, plot.top, left - plot.left, plot.height);

@@ -172,7 +172,7 @@ impl RowElement {
         self.row.set_class_name(&classes);
         let key = row.key.span.to_string();
         let count = row.repeats.as_ref().map(|repeats| repeats.count);
-        set_or_remove_attribute(&self.row, "data-span", (count.is_none()).then_some(key.as_str()));
+        set_or_remove_attribute(&self.row, "data-span", count.is_none().then_some(key.as_str()));
         set_or_remove_attribute(
             &self.row,
             "data-repeats",
