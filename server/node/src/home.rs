@@ -4,6 +4,7 @@
 //! Startup order: databases, runtime, router, endpoint, listeners, handlers, placement. At the shutdown, requests in
 //! progress finish, consumers stop, children drain, spans are flushed, databases are closed.
 
+mod announcement;
 pub(crate) mod args;
 mod canaries;
 mod context;
@@ -55,7 +56,7 @@ use super::otlp::{OtlpEndpoints, OtlpListeners};
 use super::queued_edges::error_formatter;
 use super::services::{Services, read_settings};
 use super::stores::Stores;
-use super::{browser, code_cleanup, placement_events};
+use super::{code_cleanup, placement_events};
 use crate::cluster::home::ClusterHome;
 use crate::cluster::join::MachineJoins;
 use crate::cluster::machine_placement::MachinePlacement;
@@ -542,44 +543,6 @@ impl Home {
             self.background_tasks.drain(BACKEND_DRAIN_MAX).await,
         );
         self.stores.close().await;
-    }
-
-    /// Opens a page of the UI in a browser, in the background. An empty path is the first page.
-    pub(super) fn open_browser(&self, path: &str) {
-        let page = format!("http://{}{path}", self.addresses.ui);
-        let opened = self
-            .listener_tasks
-            .token()
-            .run_until_cancelled_owned(browser::open(page));
-        self.listener_tasks.spawn("browser", opened);
-    }
-
-    async fn print_addresses(&self) {
-        print_line(&format!("Cleave   http://{}", self.addresses.ui));
-        self.print_access();
-        print_line(&format!("ingress  http://{}", self.addresses.ingress));
-        if let Some(url) = &self.addresses.public_ingress {
-            print_line(&format!("         {url}"));
-        }
-        self.otlp.addresses().iter().for_each(|line| print_line(line));
-        if let Some(joins) = &self.joins {
-            joins
-                .instructions()
-                .await
-                .iter()
-                .for_each(|line| print_line(line));
-        }
-        let count = self.handlers.names().len();
-        let folder = self.data.join("handlers");
-        print_line(&format!("handlers {count} in {}", folder.display()));
-        if count == 0 {
-            args::next_steps(&folder).iter().for_each(|line| print_line(line));
-        }
-        for name in self.handlers.loading() {
-            print_line(&format!(
-                "compiling {name}; `cleave handler ls` shows the progress"
-            ));
-        }
     }
 }
 
