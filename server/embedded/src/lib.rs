@@ -130,8 +130,8 @@ mod tests {
         ] {
             let file = components()
                 .iter()
-                .find(|file| file.path == format!("{name}.wasm"));
-            let file = file.unwrap_or_else(|| panic!("`{name}` is not embedded"));
+                .find(|file| file.path == format!("{name}.wasm"))
+                .unwrap_or_else(|| panic!("`{name}` is not embedded"));
             assert!(file.bytes().starts_with(b"\0asm"), "{name}");
         }
     }
