@@ -7,6 +7,9 @@ use std::collections::BTreeMap;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
+/// Maximum number of fields of a record in a component.
+const FIELDS_MAX: usize = 10_000;
+
 #[derive(Clone, Copy, Deserialize)]
 pub(super) struct Json<'j>(#[serde(borrow)] pub(super) &'j RawValue);
 
@@ -30,8 +33,17 @@ impl<'j> Json<'j> {
         if written.contains('\\') { self.parse() } else { Some(written.into()) }
     }
 
+    /// Returns `None` also for an object with more entries than a record can have.
     pub(super) fn as_object(self) -> Option<Object<'j>> {
-        self.text().starts_with('{').then(|| self.parse())?
+        let mut parts = self.parts('{')?;
+        let mut object = Object::new();
+        for _ in 0..=FIELDS_MAX {
+            let Some(name) = parts.next() else {
+                return Some(object);
+            };
+            object.insert(name.parse()?, parts.next()?);
+        }
+        None
     }
 
     /// Returns the only entry of an object.
@@ -40,10 +52,15 @@ impl<'j> Json<'j> {
     }
 
     pub(super) fn as_array(self) -> Option<impl Iterator<Item = Self> + Clone> {
-        let mut rest = self.text().strip_prefix('[')?;
+        self.parts('[')
+    }
+
+    /// Returns the elements of an array, or the names and values of an object in turns.
+    fn parts(self, bracket: char) -> Option<impl Iterator<Item = Self> + Clone> {
+        let mut rest = self.text().strip_prefix(bracket)?;
         Some(std::iter::from_fn(move || {
             let element = Self::deserialize(&mut serde_json::Deserializer::from_str(rest)).ok()?;
-            // A comma or the closing bracket follows.
+            // A comma, a colon or the closing bracket follows.
             rest = rest
                 .trim_start()
                 .strip_prefix(element.text())?
