@@ -78,9 +78,16 @@ fn shop_spreads_over_two_machines_and_survives_the_loss_of_one() {
     machine.wait(&home, "lost", |machine| {
         is_lost(machine) && machine.nodes.is_empty()
     });
+    // The list of nodes follows that of the machines.
+    wait_for("the nodes of the machine to go", || {
+        let nodes = home.nodes();
+        if nodes.iter().any(|node| runs_there(&node.name)) {
+            Err(format!("{nodes:?}"))
+        } else {
+            Ok(())
+        }
+    });
     home.wait_placed(1);
-    let nodes = home.nodes();
-    assert!(!nodes.iter().any(|node| runs_there(&node.name)), "{nodes:?}");
     home.visitor().buy_something();
 }
 
