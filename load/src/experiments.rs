@@ -1,8 +1,8 @@
 //! What `cleave load` does.
 //!
 //! `run` does one run. `compare` measures several placements, and `scale` several numbers of replicas. `peak` measures
-//! a load peak, `faults` failing handlers, and `verify` compares answers instead of speed. `runs`
-//! stores and repeats them.
+//! a load peak, `faults` failing handlers, and `verify` compares answers instead of speed.
+//! `runs` stores and repeats them.
 
 pub mod compare;
 pub mod faults;

@@ -1,8 +1,7 @@
 //! Measures the speed of a target, and the cost of one placement against another.
 //!
 //! The groups of modules are layers: each imports only those before it, `load-model` and `load-generator`.
-//! The package does not link wasmtime. Arguments
-//! and printing belong to the command line.
+//! The package does not link wasmtime. Arguments and printing belong to the command line.
 
 pub mod node;
 

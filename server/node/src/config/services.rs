@@ -75,11 +75,11 @@ impl Config {
         let mut routes = Vec::new();
         let mut problems = Vec::new();
         for service in &self.services {
-            let roots = service
-                .address
-                .is_tls
-                .then(|| self.read_roots(&mut problems))
-                .unwrap_or_default();
+            let roots = if service.address.is_tls {
+                self.read_roots(&mut problems)
+            } else {
+                Default::default()
+            };
             let settings = Settings {
                 address: service.address.url.clone(),
                 interface: service.interface.clone(),

@@ -66,8 +66,8 @@ pub fn register_math_functions() {
         unsafe { init_auto_extension(connection, error, add_functions) }
     }
     static ONCE: Once = Once::new();
-    // SAFETY: the extension opens and closes no connection, and registers no extension.
     ONCE.call_once(|| {
+        // SAFETY: the extension opens and closes no connection, and registers no extension.
         unsafe { register_auto_extension(extension) }.expect("there is memory for one pointer")
     });
 }

@@ -268,7 +268,6 @@ async fn too_long_names_are_rejected() {
 }
 
 #[tokio::test]
-#[expect(clippy::too_many_lines, reason = "one scenario, read from top to bottom")]
 async fn calls_use_caller_state_and_record_span() {
     let harness = Harness::new().await;
     let (recorder, mut spans) = Recorder::channel(NodeName::home(), Clock::test(0));
