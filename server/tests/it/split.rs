@@ -24,8 +24,21 @@ fn known_delay_is_put_on_the_call_that_a_request_waits_for() {
     assert_eq!(placed["actual"]["groups"], json!([["payment"], ["email"]]));
 
     let load = format!("load --split payment,email --target {target} --no-save");
-    let report = run(&format!("{load} --rate 30 --duration 1s --warmup 300ms --json -")).json();
-    let summary: LoadSummary = serde_json::from_value(report["summary"].clone()).expect("it has a summary");
+    let measure = || {
+        let report = run(&format!("{load} --rate 30 --duration 1s --warmup 300ms --json -")).json();
+        let summary: LoadSummary =
+            serde_json::from_value(report["summary"].clone()).expect("it has a summary");
+        (report, summary)
+    };
+    // Other tests can take the CPU during a run. A wide interval shows that, whatever its middle is.
+    let is_undisturbed = |(_, summary): &(_, LoadSummary)| {
+        let added_ns = summary.answers.first().and_then(|answer| answer.added_ns);
+        added_ns.is_some_and(|(low, high)| high - low < 40_000_000)
+    };
+    let (report, summary) = (0..4)
+        .map(|_| measure())
+        .find(is_undisturbed)
+        .unwrap_or_else(measure);
     let [answer] = summary.answers.as_slice() else {
         panic!("one operation uses payment: {summary:#?}");
     };
