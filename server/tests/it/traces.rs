@@ -249,7 +249,6 @@ fn check_tree_order(detail: &TraceDetail) {
 }
 
 #[test]
-#[expect(clippy::too_many_lines, reason = "one scenario, read from top to bottom")]
 fn traces_are_searchable_and_persistent() {
     let mut home = Home::shop().start();
     let checkout = checkout_trace(&home);
