@@ -24,8 +24,9 @@ fn known_delay_is_put_on_the_call_that_a_request_waits_for() {
     assert_eq!(placed["actual"]["groups"], json!([["payment"], ["email"]]));
 
     let load = format!("load --split payment,email --target {target} --no-save");
+    // New processes open their connections during the warm-up, which takes several round trips.
     let measure = || {
-        let report = run(&format!("{load} --rate 30 --duration 1s --warmup 300ms --json -")).json();
+        let report = run(&format!("{load} --rate 30 --duration 1s --warmup 1s --json -")).json();
         let summary: LoadSummary =
             serde_json::from_value(report["summary"].clone()).expect("it has a summary");
         (report, summary)
@@ -35,7 +36,7 @@ fn known_delay_is_put_on_the_call_that_a_request_waits_for() {
         let added_ns = summary.answers.first().and_then(|answer| answer.added_ns);
         added_ns.is_some_and(|(low, high)| high - low < 40_000_000)
     };
-    let (report, summary) = (0..4)
+    let (report, summary) = (0..2)
         .map(|_| measure())
         .find(is_undisturbed)
         .unwrap_or_else(measure);
