@@ -3,6 +3,7 @@
 //! Not here: clients that choose among the addresses of a host. They open the TCP connection themselves, and give it to
 //! a [`TlsClient`]. TLS between nodes is in `cleave-transport`.
 
+pub mod pem;
 mod tls_client;
 
 use std::fmt::Debug;

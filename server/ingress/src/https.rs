@@ -4,7 +4,6 @@
 
 mod certificate_files;
 mod issued_certificates;
-mod pem;
 #[cfg(test)]
 mod tests;
 

@@ -10,12 +10,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use cleave_core::connector::pem::{self, PemError};
 use parking_lot::Mutex;
 use rustls::sign::CertifiedKey;
 
 use super::Error;
-use super::pem;
-use super::pem::PemError;
 
 /// Minimum time between two checks of the files.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);

@@ -8,10 +8,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cleave_core::clock::Clock;
+use cleave_core::connector::pem;
 use parking_lot::Mutex;
 use rustls::sign::CertifiedKey;
 
-use super::{Error, pem};
+use super::Error;
 
 /// Age at which a certificate is replaced.
 const RENEWAL_AGE: Duration = Duration::from_secs(24 * 60 * 60);

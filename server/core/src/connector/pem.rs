@@ -1,13 +1,14 @@
 //! Reads a certificate and its private key from PEM.
 
-use cleave_core::text::to_utf_8;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
 
+use crate::text::to_utf_8;
+
 /// Reason why a certificate and a key cannot be used.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum PemError {
+pub enum PemError {
     /// The certificates are missing or malformed.
     #[error("{0}")]
     Certificate(String),
@@ -19,8 +20,8 @@ pub(super) enum PemError {
     Mismatch(rustls::Error),
 }
 
-/// Parses the certificate of a server, followed by those of intermediate authorities, and its key.
-pub(super) fn parse(chain: &[u8], key: &[u8]) -> Result<CertifiedKey, PemError> {
+/// Parses a certificate, followed by those of intermediate authorities, and its key.
+pub fn parse(chain: &[u8], key: &[u8]) -> Result<CertifiedKey, PemError> {
     let chain = CertificateDer::pem_slice_iter(&to_utf_8(chain)).collect::<Result<Vec<_>, _>>();
     let chain = chain.map_err(|error| PemError::Certificate(error.to_string()))?;
     if chain.is_empty() {
