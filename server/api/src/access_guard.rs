@@ -23,7 +23,7 @@ use cleave_ingress::forwarded;
 use cleave_ingress::{IpNetwork, any_contains};
 use cleave_placement::cluster::Role;
 use cleave_placement::cluster::access::{Access, Credential, Denied, User};
-use http::header::{ACCEPT, AUTHORIZATION, CONTENT_LENGTH, HOST, RETRY_AFTER, WWW_AUTHENTICATE};
+use http::header::{ACCEPT, AUTHORIZATION, CONTENT_LENGTH, HOST, RETRY_AFTER};
 use http::{HeaderMap, HeaderName, HeaderValue};
 
 use super::login;
@@ -264,10 +264,7 @@ impl Refusal {
                  Bearer TOKEN`",
             ),
         };
-        let mut response = failure.into_response();
-        let scheme = HeaderValue::from_static("Bearer");
-        response.headers_mut().insert(WWW_AUTHENTICATE, scheme);
-        response
+        failure.into_response()
     }
 }
 

@@ -21,14 +21,15 @@ use axum::Router;
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
+use bytes::Bytes;
 use cleave_core::shutdown::Tasks;
 use cleave_ingress::blocking::run_blocking;
 use cleave_ingress::body;
 use cleave_ingress::connections::{self, ClientKind, Protocol};
 use cleave_ingress::error::Failure;
 use cleave_traces::Traces;
-use cleave_traces::otlp::{self, BODY_BYTES_MAX, Encoding, SpanConverter, TracesData};
-use http::header::{CONTENT_ENCODING, CONTENT_TYPE, RETRY_AFTER};
+use cleave_traces::otlp::{self, BODY_BYTES_MAX, Encoding, SpanConverter};
+use http::header::{CONTENT_ENCODING, CONTENT_TYPE};
 use http::{HeaderMap, Method, Request, StatusCode};
 use hyper::body::Incoming;
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceResponse;
@@ -91,10 +92,15 @@ impl OtlpReceiver {
         Ok(permit.expect("the semaphore is never closed"))
     }
 
-    /// Stores the spans of a message. `dropped_values` is the number of values that were removed from it. A large
-    /// message takes tens of milliseconds, so this must not run on a thread that serves calls.
-    fn ingest(&self, data: &TracesData, dropped_values: u64) -> Result<ExportTraceServiceResponse, Failure> {
-        let converted = self.intake.convert(data);
+    /// Stores the spans of a message. A large one takes tens of milliseconds, so this must not run on a thread that
+    /// serves calls.
+    fn ingest(&self, message: Bytes, encoding: Encoding) -> Result<ExportTraceServiceResponse, Failure> {
+        let otlp::Decoded { data, dropped_values } =
+            otlp::decode(message, encoding).map_err(|error| match error {
+                otlp::Error::TooMany => Failure::body_too_large(error),
+                error => Failure::invalid(error),
+            })?;
+        let converted = self.intake.convert(&data);
         let count = converted.spans.len() as u64;
         if !converted.spans.is_empty() && self.traces.try_ingest(converted.spans).is_err() {
             return Err(Failure::trace_store_overloaded());
@@ -165,19 +171,7 @@ impl OtlpReceiver {
         let compressed = body::read(body, BODY_BYTES_MAX, Instant::now() + BODY_TIMEOUT).await?;
         let message = decompress(compressed, parts.headers.get(CONTENT_ENCODING)).await?;
         let receiver = Arc::clone(&self);
-        run_blocking(move || {
-            let decoded = otlp::decode(message, encoding).map_err(|error| decode_failure(&error))?;
-            receiver.ingest(&decoded.data, decoded.dropped_values)
-        })
-        .await?
-    }
-}
-
-/// Converts the error of a body that cannot be decoded.
-fn decode_failure(error: &otlp::Error) -> Failure {
-    match error {
-        otlp::Error::TooMany => Failure::body_too_large(error),
-        error => Failure::invalid(error),
+        run_blocking(move || receiver.ingest(message, encoding)).await?
     }
 }
 
@@ -252,9 +246,7 @@ fn encoded_response(status: StatusCode, body: Vec<u8>, encoding: Encoding) -> Re
 fn error_response(failure: &Failure, encoding: Encoding) -> Response {
     let body = otlp::encode_status(failure.grpc_code(), &failure.problem().detail, encoding);
     let mut response = encoded_response(failure.status(), body, encoding);
-    if let Some(seconds) = failure.retry_after() {
-        response.headers_mut().insert(RETRY_AFTER, seconds);
-    }
+    failure.add_headers(response.headers_mut());
     response
 }
 

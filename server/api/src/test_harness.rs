@@ -476,6 +476,7 @@ impl Harness {
         let websockets = Arc::new(WebsocketService::new(Default::default(), Arc::clone(&recorder)));
         let of_ingress = Arc::new(cleave_ingress::Context {
             shows_stacks: false,
+            websocket_guards: Default::default(),
             router: Arc::clone(&router),
             recorder: Arc::clone(&recorder),
             sampler: Arc::clone(&sampler),

@@ -9,6 +9,7 @@
 mod body_stream;
 mod progress;
 mod server_span;
+mod settings;
 
 use std::future::Future;
 use std::pin::Pin;
@@ -27,6 +28,7 @@ use crate::telemetry::OpenSpan;
 pub use body_stream::{BodyError, BodyStream, BoxedBody};
 pub use progress::{EXCHANGE_MAX, PROGRESS_BYTES, Progress};
 pub use server_span::ServerSpan;
+pub use settings::load_settings;
 
 /// The maximum number of hops in a chain of calls. It ends a cycle before the cycle exhausts the instance pools.
 pub const HOPS_MAX: u8 = 32;

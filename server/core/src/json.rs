@@ -27,7 +27,7 @@ use raw_json::{Json, Object};
 pub enum Style {
     /// For people: several forms are accepted.
     Lenient,
-    /// For programs with a schema: each value has one form. 64-bit integers and `list<u8>` are always strings.
+    /// For programs with a schema, like the JSON of protobuf. 64-bit integers and `list<u8>` are written as strings.
     Strict,
 }
 

@@ -13,6 +13,8 @@ mod shedding;
 #[cfg(test)]
 mod simulation;
 
+use std::time::Duration;
+
 use protocol::{CallError, ErrorCode, HandlerName};
 
 pub use balancer::{Balancer, Choice, Outcome};
@@ -20,6 +22,19 @@ pub use breaker::Admission;
 pub use edge_state::{EdgeState, FailedAttempt, NextStep, Refusal};
 pub use rate_limiter::RateLimiter;
 pub use shedding::{OverloadDetector, Shedding, Ticket, WaitingLine};
+
+/// The detail of a call that a rate limit has refused, before the seconds until another one is let in.
+const RETRY_AFTER: &str = "seconds until the next call: ";
+
+/// Adds the time after which a rate limit lets in another call.
+pub fn with_retry_after(error: CallError, wait: Duration) -> CallError {
+    error.with_detail(format!("{RETRY_AFTER}{}", wait.as_secs_f64().ceil()))
+}
+
+/// Returns the seconds of [`with_retry_after`], if a rate limit has refused the call.
+pub fn retry_after_s(error: &CallError) -> Option<u32> {
+    error.detail.as_ref()?.strip_prefix(RETRY_AFTER)?.parse().ok()
+}
 
 /// Returns true if an error says something about the callee's health. The others are mistakes of the caller. A handler's
 /// own `err` is a reply, and so never gets here.

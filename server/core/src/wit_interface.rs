@@ -7,7 +7,7 @@ use protocol::InterfaceName;
 use crate::wit_type::{FunctionType, WitType};
 
 /// An interface that a component exports.
-#[derive(Debug, PartialEq)]
+#[derive(Debug, Clone, PartialEq)]
 pub struct Interface {
     pub name: InterfaceName,
     pub docs: Option<String>,
@@ -15,7 +15,7 @@ pub struct Interface {
 }
 
 /// A function of an interface.
-#[derive(Debug, PartialEq)]
+#[derive(Debug, Clone, PartialEq)]
 pub struct Function {
     pub name: String,
     pub docs: Option<String>,
@@ -24,7 +24,7 @@ pub struct Function {
 }
 
 /// A parameter, a field, a case or a flag.
-#[derive(Debug, PartialEq)]
+#[derive(Debug, Clone, PartialEq)]
 pub struct Member<T> {
     pub name: String,
     pub docs: Option<String>,
@@ -32,7 +32,7 @@ pub struct Member<T> {
 }
 
 /// A type. Aliases are resolved.
-#[derive(Debug, PartialEq)]
+#[derive(Debug, Clone, PartialEq)]
 pub enum Type {
     /// A type without parts, which includes those that cannot be serialized.
     Simple(WitType),
@@ -44,7 +44,7 @@ pub enum Type {
 }
 
 /// A type that has a name.
-#[derive(Debug, PartialEq)]
+#[derive(Debug, Clone, PartialEq)]
 pub struct Definition {
     pub name: String,
     /// The interface that defines it, with its package: `shop:currency/types@0.1.0`.
@@ -54,7 +54,7 @@ pub struct Definition {
 }
 
 /// The members of a named type.
-#[derive(Debug, PartialEq)]
+#[derive(Debug, Clone, PartialEq)]
 pub enum Kind {
     Record(Vec<Member<Type>>),
     Variant(Vec<Member<Option<Type>>>),

@@ -1,9 +1,12 @@
 //! `Binding`: a WIT function with its gRPC method, and the conversion of their messages in both directions.
 //!
-//! The parameters are the fields of the request, or the only parameter is the whole request. The value is the only
+//! The parameters are the fields of the request, or the only parameter is the whole request. The value is the first
 //! field of the response, or a record that is the whole response. The function's own error is a status, see `errors`.
 
 mod binder;
+mod proto_field;
+
+use std::cell::RefCell;
 
 use cleave_core::wit_type::{FunctionType, WitType};
 use prost::Message as _;
@@ -12,10 +15,12 @@ use prost_reflect::{DescriptorPool, MessageDescriptor, MethodDescriptor, Service
 use protocol::InterfaceName;
 use tonic::Status;
 
+use crate::details::Details;
 use crate::errors::{ErrorCases, HandlerError};
 use crate::rules::{Rules, key};
 use crate::transcode::{Error, Message};
 use binder::{Binder, Flow};
+pub(crate) use binder::{UNRECOGNIZED, without_option};
 
 /// Maximum size of an error in the details of a status. Clients accept 8 KiB of headers.
 const DETAILS_BYTES_MAX: usize = 2_048;
@@ -41,17 +46,8 @@ pub struct Binding {
     errors: ErrorCases,
     /// The message `METHODError` with its type URL, if the file has it. It carries the function's own error.
     details: Option<(String, Message)>,
-}
-
-/// `google.rpc.Status`, the standard form of the details of a status.
-#[derive(prost::Message)]
-struct Details {
-    #[prost(int32, tag = "1")]
-    code: i32,
-    #[prost(string, tag = "2")]
-    message: String,
-    #[prost(message, repeated, tag = "3")]
-    details: Vec<Any>,
+    /// Values that one side has, and that the other does not get.
+    pub notes: Vec<String>,
 }
 
 /// Returns the name of the message for a method's own error, which has the prefix of its request.
@@ -113,8 +109,9 @@ impl Binding {
             Side::Server => (Flow::IncomingRequest, Flow::OutgoingResponse),
             Side::Client => (Flow::OutgoingRequest, Flow::IncomingResponse),
         };
-        let requests = Binder::new(rules, requests);
-        let responses = Binder::new(rules, responses);
+        let notes = RefCell::default();
+        let requests = Binder::new(rules, requests, &notes);
+        let responses = Binder::new(rules, responses, &notes);
         let (ok, err) = ty.outcomes();
         let mut names = [error_message_name(&method), format!("{}Error", method.name())].into_iter();
         let details = names.find_map(|name| {
@@ -126,7 +123,7 @@ impl Binding {
         // Status and text are enough for a client, so details that do not fit are left out.
         let details = details.zip(err).and_then(|(message, err)| {
             let url = format!("{TYPE_URL_PREFIX}{}", message.full_name());
-            Some((url, responses.wrapper(err, &message)?.ok()?))
+            Some((url, responses.exact(|| responses.wrapper(err, &message))?))
         });
         Ok(Self {
             path: format!("/{}/{}", service.full_name(), method.name()),
@@ -135,6 +132,7 @@ impl Binding {
             returns_result: ty.returns_result(),
             errors: ErrorCases::new(ty, rules),
             details,
+            notes: notes.take(),
         })
     }
 
@@ -228,13 +226,13 @@ fn bind_request(
     request: &MessageDescriptor,
 ) -> Result<Message, String> {
     match params {
-        [(name, WitType::Record(fields))] if binder.partner(name, request).is_none() => {
+        [(_, WitType::Record(fields))] if !binder.has_partner(params, request) => {
             binder.record(fields, request)
         }
-        [(_, WitType::Record(fields))] => {
-            let by_parameter = binder.record(params, request);
-            by_parameter.or_else(|reason| binder.record(fields, request).or(Err(reason)))
-        }
+        [(_, WitType::Record(fields))] if binder.has_partner(fields, request) => binder.best(
+            || binder.record(params, request),
+            || binder.record(fields, request),
+        ),
         _ => binder.record(params, request),
     }
 }
@@ -247,26 +245,17 @@ fn bind_response(
     let Some(ty) = value else {
         return binder.record(&[], response);
     };
-    match (ty, binder.wrapper(ty, response)) {
-        (WitType::Record(fields), None) => binder.record(fields, response),
+    let wrapped = || binder.wrapper(ty, response);
+    let WitType::Record(fields) = ty else {
+        return wrapped();
+    };
+    let whole = || binder.record(fields, response);
+    match (response.fields().len(), binder.has_partner(fields, response)) {
+        (1.., false) => wrapped(),
         // The only field of the response is one of the record, or has the same name by chance.
-        (WitType::Record(fields), Some(wrapped))
-            if fields
-                .iter()
-                .any(|(name, _)| binder.partner(name, response).is_some()) =>
-        {
-            let whole = binder.record(fields, response);
-            match wrapped {
-                Ok(wrapped) if fields.len() > 1 => Ok(wrapped),
-                wrapped => whole.or_else(|reason| wrapped.or(Err(reason))),
-            }
-        }
-        (_, Some(wrapped)) => wrapped,
-        (_, None) => Err(format!(
-            "`{}` has {} fields, so the function must return a record with them",
-            response.name(),
-            response.fields().len()
-        )),
+        (1, true) if fields.len() > 1 => binder.best(wrapped, whole),
+        (1, true) => binder.best(whole, wrapped),
+        _ => whole(),
     }
 }
 

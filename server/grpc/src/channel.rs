@@ -21,7 +21,9 @@ use hyper::client::conn::http2::{self, SendRequest};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use parking_lot::Mutex;
 use protocol::frame::BODY_BYTES_MAX;
+use protocol::url;
 use tokio::net::TcpStream;
+use tonic::metadata::MetadataMap;
 use tonic::{Code, Status};
 
 use crate::{frame, timeout};
@@ -32,6 +34,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const SILENCE_MAX: Duration = Duration::from_secs(10);
 /// Maximum number of times that a request is sent. A server that shuts down refuses the first attempt.
 const ATTEMPTS_MAX: usize = 3;
+/// Maximum size of the headers of a response in bytes. The text of a status can be a whole stack trace.
+const HEADERS_BYTES_MAX: u32 = 1 << 20;
 const REMEDY: &str = "check that it runs and serves gRPC, and whether it needs TLS";
 
 type Sender = SendRequest<Full<Bytes>>;
@@ -137,11 +141,6 @@ impl Channel {
         }
     }
 
-    /// Returns the address of the server.
-    pub fn address(&self) -> &Address {
-        &self.address
-    }
-
     /// Calls the method at `path`, which is `/package.Service/Method`. `body` is the result of [`frame::encode`].
     /// Dropping the future cancels the call.
     pub async fn unary(
@@ -220,7 +219,12 @@ impl Channel {
             None => Box::new(stream),
             Some(tls) => tls.connect(stream, &host, &[HTTP_2]).await?,
         };
-        let (sender, connection) = http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await?;
+        let (sender, connection) = http2::Builder::new(TokioExecutor::new())
+            .max_header_list_size(HEADERS_BYTES_MAX)
+            // Late answers to cancelled calls count as errors of the server, which must not end the connection.
+            .max_local_error_reset_streams(None)
+            .handshake(TokioIo::new(stream))
+            .await?;
         // It ends when the channel and its calls have dropped their senders.
         Tasks::new().spawn("grpc-connection", connection);
         *self.sender.lock() = Some(sender.clone());
@@ -239,6 +243,18 @@ fn is_refused(error: &hyper::Error) -> bool {
 
 fn broken(error: &(dyn Error + 'static)) -> Failure {
     let cause = error.source().unwrap_or(error);
+    let reset = cause.downcast_ref::<h2::Error>().filter(|error| error.is_reset());
+    if let Some(reason) = reset.and_then(h2::Error::reason) {
+        // The table "Errors" in gRPC's PROTOCOL-HTTP2.md.
+        let code = match reason {
+            h2::Reason::REFUSED_STREAM => Code::Unavailable,
+            h2::Reason::CANCEL => Code::Cancelled,
+            h2::Reason::ENHANCE_YOUR_CALM => Code::ResourceExhausted,
+            h2::Reason::INADEQUATE_SECURITY => Code::PermissionDenied,
+            _ => Code::Internal,
+        };
+        return Stage::Unanswered.failure(code, format!("the call was reset with {reason:?}"));
+    }
     let message = format!("the connection to the server failed: {cause}; {REMEDY}");
     Stage::Unanswered.failure(Code::Unavailable, message)
 }
@@ -270,21 +286,24 @@ async fn read_response(response: http::Response<Incoming>) -> Result<Response, F
 }
 
 fn take_status(headers: &mut HeaderMap) -> Option<Status> {
-    // tonic panics if the details are not base64.
-    let details = headers.remove("grpc-status-details-bin");
-    let details = details.as_ref().and_then(|details| details.to_str().ok());
-    let details = STANDARD_NO_PAD.decode(details.unwrap_or_default().trim_end_matches('='));
-    let number = headers.get("grpc-status")?;
-    let status = Status::from_header_map(headers)?;
-    let code = status.code();
-    let metadata = status.metadata().clone();
-    let message = match Code::from_bytes(number.as_bytes()) {
-        Code::Unknown if number != "2" => format!("{} (invalid status {number:?})", status.message()),
-        _ => status.message().to_owned(),
-    };
-    let details = details.unwrap_or_default().into();
+    // tonic panics if the details are not base64, and loses the code if the text is cut inside a letter.
+    let mut take = |name| Some(String::from_utf8_lossy(headers.remove(name)?.as_bytes()).into_owned());
+    let number = take("grpc-status")?;
+    let mut message = url::decode_literal(&take("grpc-message").unwrap_or_default());
+    let details = take("grpc-status-details-bin").unwrap_or_default();
+    let details = STANDARD_NO_PAD
+        .decode(details.trim_end_matches('='))
+        .unwrap_or_default();
+    let code = Code::from_bytes(number.as_bytes());
+    if code == Code::Unknown && number != "2" {
+        message += &format!(" (invalid status {number:?})");
+    }
+    let metadata = MetadataMap::from_headers(headers.clone());
     Some(Status::with_details_and_metadata(
-        code, message, details, metadata,
+        code,
+        message,
+        details.into(),
+        metadata,
     ))
 }
 

@@ -15,6 +15,9 @@ use tonic::{Code, Status};
 use crate::rules::Rules;
 use crate::status;
 
+/// What clients get in place of the text of an exception, which can have anything in it.
+pub const HIDDEN_EXCEPTION: &str = "the handler crashed; the trace of this request has the reason";
+
 /// The errors of one function.
 #[derive(Debug)]
 pub struct ErrorCases {
@@ -35,6 +38,8 @@ struct Case {
 #[derive(Debug)]
 pub struct HandlerError<'r> {
     pub code: Code,
+    /// True if the case has the name of its status, or is listed in `errors`.
+    pub is_declared: bool,
     /// The name of the case, if the type has cases.
     pub case: Option<&'r str>,
     /// A short text for people.
@@ -75,12 +80,14 @@ impl ErrorCases {
         Self { ty, cases }
     }
 
-    /// Returns the name and the status of each case.
-    pub fn cases(&self) -> impl Iterator<Item = (&str, Code)> {
-        self.cases.iter().map(|case| (case.name.as_str(), case.code()))
+    /// Returns the name and the status of each case, and if that is declared.
+    pub fn cases(&self) -> impl Iterator<Item = (&str, Code, bool)> {
+        self.cases
+            .iter()
+            .map(|case| (case.name.as_str(), case.code(), case.declared.is_some()))
     }
 
-    /// Describes a result that is an `err`, without the secrets in it.
+    /// Describes a result that is an `err`, without the secrets in it, and without the exception of a callee.
     pub fn describe<'r>(
         &'r self,
         result: &'r [u8],
@@ -91,6 +98,9 @@ impl ErrorCases {
         let original = self.ty.as_ref().map_or(Ok(Value::Null), decode)?;
         let mut json = original.clone();
         redact_json(secrets, &mut json);
+        if json["call-failed"]["code"] == ErrorCode::Trapped as u16 {
+            json["call-failed"]["message"] = HIDDEN_EXCEPTION.into();
+        }
         let index = Reader::new(encoded).discriminant(self.cases.len());
         let case = index.ok().map(|index| &self.cases[index]);
         let message = match case.and_then(|case| Some((&case.name, json.get(&case.name)?))) {
@@ -99,6 +109,7 @@ impl ErrorCases {
         };
         Ok(HandlerError {
             code: case.map_or(Code::FailedPrecondition, Case::code),
+            is_declared: case.is_some_and(|case| case.declared.is_some()),
             case: case.map(|case| case.name.as_str()),
             // As short as the messages of other errors.
             message: CallError::new(ErrorCode::Internal, message).message,

@@ -25,9 +25,9 @@ const HEADER: &str = "// Written by `cleave proto`. Keep this file: it remembers
 /// What happens to a field of the previous file that the WIT has lost, or has with another type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Changes {
-    /// It stays as it was, so the functions that use it may no longer be bound.
+    /// It stays as it was, so a function whose type has changed may no longer be bound.
     Keep,
-    /// The number of a lost field is reserved. A changed type is an error.
+    /// The number of a lost field is reserved. A type that protobuf encodes differently is an error.
     Apply,
 }
 
@@ -151,6 +151,15 @@ pub fn proto(
     proto_file::compile(&file_name(first), &text).map(|_| text)
 }
 
+/// Returns the same text for types that are compatible on the wire.
+fn encoding(ty: &str) -> &str {
+    match ty.trim_start_matches("optional ") {
+        "bool" | "int32" | "uint32" | "int64" | "uint64" => "varint",
+        "string" => "bytes",
+        other => other,
+    }
+}
+
 fn method_line(name: &str, request: &str, response: &str) -> String {
     format!("  rpc {name}({request}) returns ({response});\n")
 }
@@ -175,11 +184,14 @@ impl Declaration {
         for member in &mut self.members {
             if let Some(at) = before.members.iter().position(|old| old.name == member.name) {
                 let old = before.members.remove(at);
-                if old.ty != member.ty {
+                member.number = old.number;
+                if changes == Changes::Apply && encoding(&old.ty) == encoding(&member.ty) {
+                    continue;
+                } else if old.ty != member.ty {
                     let what = format!("{}.{}", self.name, member.name);
                     changed(&what, &format!("`{}`", old.ty), &format!("`{}`", member.ty))?;
                 }
-                (member.number, member.ty) = (old.number, old.ty);
+                member.ty = old.ty;
             } else {
                 last += 1;
                 member.number = last;

@@ -2,17 +2,21 @@
 //!
 //! Invariants:
 //! - A function is bound to a method by names, never by positions. Field numbers come only from descriptors.
-//! - A function is bound only if no value is lost unnoticed. Otherwise the binding fails with the reason.
-//! - Conversion takes time and memory in proportion to the bytes, and its depth does not depend on them.
+//! - A function is bound only if no value is lost unnoticed. Otherwise the binding has a note, or fails with the reason.
+//! - A public function whose guard or filled parameters do not fit answers nobody.
+//! - Conversion takes time and memory in proportion to the bytes, and its depth has a limit.
 //!
 //! Not here: the listener (`cleave-ingress`), and the keys of `cleave.toml` (`cleave-node`).
 
+pub mod access;
 pub mod binding;
 pub mod channel;
 mod compatibility;
+mod details;
 pub mod errors;
 pub mod frame;
 pub mod generate;
+pub mod metadata;
 pub mod proto_file;
 pub mod public;
 pub mod reflection_client;

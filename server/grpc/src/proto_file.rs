@@ -14,14 +14,39 @@ const DEPTH_MAX: usize = 32;
 
 /// Reads a file. Its imports are searched in its folder and in the folders above, so that any of them can be the root.
 pub fn read(path: &Path) -> Result<DescriptorPool, String> {
-    let source = read_text(path)?;
-    let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
-    let name = path.file_name().unwrap_or_default().to_string_lossy();
-    compile_in(
-        &name,
-        &source,
-        path.ancestors().skip(1).map(Path::to_owned).collect(),
-    )
+    Ok(read_all(&[path.to_owned()], &[])?.0)
+}
+
+/// Reads several files, and searches imports in the folders `includes` first. Also returns their names in the pool.
+pub fn read_all(paths: &[PathBuf], includes: &[PathBuf]) -> Result<(DescriptorPool, Vec<String>), String> {
+    if let Some(absent) = includes.iter().find(|folder| !folder.is_dir()) {
+        return Err(format!("`{}` is no folder", absent.display()));
+    }
+    let mut resolver = Resolver {
+        given: Vec::new(),
+        folders: includes.to_vec(),
+    };
+    for path in paths {
+        let source = read_text(path)?;
+        let absolute = std::path::absolute(path).unwrap_or_else(|_| path.clone());
+        resolver
+            .folders
+            .extend(absolute.ancestors().skip(1).map(Path::to_owned));
+        let mut name = absolute
+            .file_name()
+            .unwrap_or_default()
+            .to_string_lossy()
+            .into_owned();
+        if resolver.given.iter().any(|other| other.name == name) {
+            name = format!("{}/{name}", resolver.given.len());
+        }
+        resolver.given.push(Given {
+            name,
+            source,
+            path: path.canonicalize().unwrap_or(absolute),
+        });
+    }
+    resolver.compile()
 }
 
 /// Returns the text of a file.
@@ -41,44 +66,65 @@ pub fn read_text(path: &Path) -> Result<String, String> {
 
 /// Compiles a text that imports at most the standard files of protobuf.
 pub fn compile(name: &str, source: &str) -> Result<DescriptorPool, String> {
-    compile_in(name, source, Vec::new())
-}
-
-fn compile_in(name: &str, source: &str, folders: Vec<PathBuf>) -> Result<DescriptorPool, String> {
-    let mut compiler = Compiler::with_file_resolver(Resolver {
+    let given = vec![Given {
         name: name.to_owned(),
         source: source.to_owned(),
-        folders,
-    });
-    match compiler.include_source_info(true).open_file(name) {
-        Ok(compiler) => Ok(compiler.descriptor_pool()),
-        // Only this format has the file, the line and the column.
-        Err(error) if error.is_file_not_found() => Err(format!(
-            "{error:?}; put it below the folder of `{name}`, or below a folder above that"
-        )),
-        Err(error) if error.file().is_some() => Err(format!("{error:?}")),
-        Err(error) => Err(error.to_string()),
+        path: PathBuf::new(),
+    }];
+    Ok(Resolver {
+        given,
+        folders: Vec::new(),
     }
+    .compile()?
+    .0)
+}
+
+/// A file that the user names.
+struct Given {
+    name: String,
+    source: String,
+    path: PathBuf,
 }
 
 struct Resolver {
-    name: String,
-    source: String,
+    given: Vec<Given>,
     folders: Vec<PathBuf>,
+}
+
+impl Resolver {
+    fn compile(self) -> Result<(DescriptorPool, Vec<String>), String> {
+        let names = Vec::from_iter(self.given.iter().map(|file| file.name.clone()));
+        match Compiler::with_file_resolver(self)
+            .include_source_info(true)
+            .open_files(&names)
+        {
+            Ok(compiler) => Ok((compiler.descriptor_pool(), names)),
+            // Only this format has the file, the line and the column.
+            Err(error) if error.is_file_not_found() => Err(format!(
+                "{error:?}; name the folder below which it is, with -I of `cleave wit` or `include` in cleave.toml"
+            )),
+            Err(error) if error.file().is_some() => Err(format!("{error:?}")),
+            Err(error) => Err(error.to_string()),
+        }
+    }
 }
 
 impl FileResolver for Resolver {
     fn open_file(&self, name: &str) -> Result<File, Error> {
-        let mut paths = self.folders.iter().map(|folder| folder.join(name));
-        if name == self.name {
-            parse(name, &self.source)
+        if let Some(file) = self.given.iter().find(|file| file.name == name) {
+            return parse(name, &file.source);
         } else if let Ok(standard) = GoogleFileResolver::new().open_file(name) {
-            Ok(standard)
-        } else {
-            let path = paths
-                .find(|path| path.exists())
-                .ok_or_else(|| Error::file_not_found(name))?;
-            parse(name, &read_text(&path).map_err(Error::new)?)
+            return Ok(standard);
+        }
+        let path = self
+            .folders
+            .iter()
+            .find_map(|folder| folder.join(name).canonicalize().ok());
+        let path = path.ok_or_else(|| Error::file_not_found(name))?;
+        match self.given.iter().find(|file| file.path == path) {
+            // Its types must not be declared a second time.
+            Some(file) => parse(name, &format!("import public {:?};", file.name)),
+            None => parse(name, &read_text(&path).map_err(Error::new)?),
         }
     }
 }
@@ -89,7 +135,12 @@ fn parse(name: &str, source: &str) -> Result<File, Error> {
             "`{name}` is nested more than {DEPTH_MAX} levels deep"
         )));
     }
-    File::from_source(name, source)
+    File::from_source(name, source).map_err(|error| {
+        let has_edition = source.lines().any(|line| line.replace(' ', "").starts_with("edition="));
+        let reason = "has an edition, and files with editions are not supported; write `syntax = \"proto3\";` in a copy, \
+                      or let Cleave ask the service by reflection";
+        if has_edition { Error::new(format!("`{name}` {reason}")) } else { error }
+    })
 }
 
 /// Returns the greatest depth of braces outside of comments and strings.
@@ -141,6 +192,7 @@ mod tests {
         let error = |source: &str| compile("a.proto", source).unwrap_err();
         assert!(error("syntax = 'proto3';\nmessage A { B b = 1; }").starts_with("a.proto:2:13"));
         assert!(error("syntax = 'proto3';\nimport 'b.proto';").contains("b.proto"));
+        assert!(error("// A\nedition = \"2023\";").contains("editions are not supported"));
         assert!(error(&"message A { // }\n".repeat(100_000)).contains("nested more than 32"));
         compile("a.proto", &"// {\n/* { */".repeat(100)).unwrap();
     }

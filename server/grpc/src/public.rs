@@ -10,6 +10,7 @@ use cleave_core::wit_type::FunctionType;
 use prost_reflect::{DescriptorPool, ServiceDescriptor};
 use protocol::{FunctionPath, HandlerName, InterfaceName, TypeHash};
 
+use crate::access::{Access, Gate, Guard};
 use crate::binding::{Binding, Side, find_service};
 use crate::compatibility::breaking_change;
 use crate::errors::ErrorCases;
@@ -23,7 +24,7 @@ const BREAKS: &str = "this version breaks existing clients";
 pub type GeneratedFiles = BTreeMap<String, String>;
 
 /// An interface that `cleave.toml` lists.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq)]
 pub struct Listed {
     /// The handler that serves it.
     pub handler: HandlerName,
@@ -33,6 +34,9 @@ pub struct Listed {
     /// The configured name of the service.
     pub service: Option<String>,
     pub rules: Rules,
+    pub access: Access,
+    /// The guard of `access`, or the reason why it cannot be called.
+    pub guard: Option<Result<Guard, String>>,
 }
 
 /// All public interfaces.
@@ -43,6 +47,8 @@ pub struct PublicApi {
     pub generated: GeneratedFiles,
     /// The interfaces that `cleave.toml` lists, whether a handler serves them or not.
     pub configured: Vec<InterfaceName>,
+    /// What this snapshot was made of.
+    pub listed: Vec<Listed>,
     by_method: HashMap<String, Arc<PublicFunction>>,
 }
 
@@ -50,6 +56,7 @@ pub struct PublicApi {
 #[derive(Debug)]
 pub struct PublicInterface {
     pub handler: HandlerName,
+    /// The interface as clients see it.
     pub wit: Arc<Interface>,
     /// The functions whose values can leave the process.
     pub functions: Vec<Arc<PublicFunction>>,
@@ -62,8 +69,12 @@ pub struct PublicInterface {
 #[derive(Debug)]
 pub struct PublicFunction {
     pub path: Arc<FunctionPath>,
+    /// The type as clients see it.
     pub ty: FunctionType,
+    /// The hash of the type as the handler has it.
     pub hash: TypeHash,
+    /// What happens before a call, if anything, or the reason why nobody may call.
+    pub gate: Result<Option<Gate>, String>,
     pub errors: ErrorCases,
     /// The method, or the reason why the function has none.
     pub binding: Result<Binding, String>,
@@ -75,6 +86,7 @@ impl PublicApi {
         let mut api = Self {
             generated,
             configured,
+            listed: listed.to_vec(),
             ..Self::default()
         };
         for one in listed {
@@ -125,7 +137,7 @@ impl PublicApi {
             .iter()
             .filter(|other| other.descriptors.is_none())
             .filter(|other| generate::file_name(&other.wit.name) == name)
-            .map(|other| Arc::clone(&other.wit))
+            .map(|other| other.access.client_view(&other.wit))
             .collect();
         let previous = self.generated.get(&name).map(String::as_str);
         let text = generate::proto(&same_file, &self.configured, previous, Changes::Keep)
@@ -195,7 +207,8 @@ impl PublicApi {
 
 impl PublicInterface {
     fn new(listed: &Listed, service: Result<ServiceDescriptor, String>) -> Self {
-        let Listed { wit, rules, .. } = listed;
+        let Listed { rules, access, .. } = listed;
+        let wit = access.client_view(&listed.wit);
         let mut functions = Vec::new();
         let mut notes = Vec::new();
         notes.extend(
@@ -204,10 +217,11 @@ impl PublicInterface {
                 .err()
                 .map(|reason| format!("`{}` has no gRPC service: {reason}", wit.name)),
         );
-        for function in &wit.functions {
+        for (function, own) in wit.functions.iter().zip(&listed.wit.functions) {
             let path = FunctionPath::new(wit.name.clone(), &function.name);
             let ty = function.structure();
-            if let Some(obstacle) = ty.remote_call_obstacle() {
+            let own = own.structure();
+            if let Some(obstacle) = own.remote_call_obstacle() {
                 notes.push(format!(
                     "`{path}` is not public: its type has {obstacle}, which cannot leave the process"
                 ));
@@ -217,9 +231,20 @@ impl PublicInterface {
                 let binding = Binding::new(&service, &function.name, &ty, rules, Side::Server);
                 binding.inspect_err(|reason| notes.push(format!("`{path}` has no gRPC method: {reason}")))
             });
+            let lost = binding.iter().flat_map(|binding| &binding.notes);
+            notes.extend(lost.map(|note| format!("gRPC calls of `{path}` can lose a value: {note}")));
+            let gate = access
+                .check_names(&listed.wit)
+                .and_then(|()| access.gate(&function.name, &own, listed.guard.as_ref()));
+            notes.extend(
+                gate.as_ref()
+                    .err()
+                    .map(|reason| format!("nobody may call `{path}`: {reason}")),
+            );
             functions.push(Arc::new(PublicFunction {
                 path: Arc::new(path),
-                hash: ty.hash(),
+                hash: own.hash(),
+                gate,
                 errors: ErrorCases::new(&ty, rules),
                 ty,
                 binding,
@@ -227,7 +252,7 @@ impl PublicInterface {
         }
         for case in rules.errors.keys() {
             let mut known = functions.iter().flat_map(|function| function.errors.cases());
-            if !known.any(|(known, _)| known == case) {
+            if !known.any(|(known, ..)| known == case) {
                 notes.push(format!(
                     "`errors` of `{}` has `{case}`, which no function returns",
                     wit.name
@@ -236,7 +261,7 @@ impl PublicInterface {
         }
         Self {
             handler: listed.handler.clone(),
-            wit: Arc::clone(wit),
+            wit,
             functions,
             service: service.ok(),
             notes,

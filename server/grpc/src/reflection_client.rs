@@ -18,6 +18,7 @@ use tonic_reflection::pb::v1::{ServerReflectionRequest, ServerReflectionResponse
 
 use crate::channel::{Channel, Failure, Stage};
 use crate::frame;
+use crate::transcode::occurrences;
 
 /// Both versions have the same messages.
 const V1: &str = "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo";
@@ -32,18 +33,19 @@ const DEPTH_MAX: usize = 64;
 /// all that it lists, except gRPC's own.
 pub async fn descriptors(
     channel: &Channel,
+    metadata: &HeaderMap,
     service: Option<&str>,
     deadline: Instant,
 ) -> Result<DescriptorPool, Failure> {
     let mut budget = BUDGET;
     let (mut path, list) = (V1, || MessageRequest::ListServices(String::new()));
-    let mut listed = ask(channel, path, list(), deadline, &mut budget).await;
+    let mut listed = ask(channel, metadata, path, list(), deadline, &mut budget).await;
     if listed
         .as_ref()
         .is_err_and(|failure| failure.status.code() == Code::Unimplemented)
     {
         path = V1_ALPHA;
-        listed = ask(channel, path, list(), deadline, &mut budget).await;
+        listed = ask(channel, metadata, path, list(), deadline, &mut budget).await;
     }
     let Some(MessageResponse::ListServicesResponse(listed)) = listed? else {
         return Err(invalid("the server does not list its services"));
@@ -57,14 +59,14 @@ pub async fn descriptors(
     let mut files = BTreeMap::new();
     let mut requested = HashSet::new();
     while let Some(request) = requests.pop() {
-        let response = ask(channel, path, request, deadline, &mut budget).await?;
+        let response = ask(channel, metadata, path, request, deadline, &mut budget).await?;
         // Servers list services whose files they lack. That matters only to a caller of these.
         let Some(MessageResponse::FileDescriptorResponse(response)) = response else {
             continue;
         };
         let mut imports = Vec::new();
-        for file in response.file_descriptor_proto {
-            let file = FileDescriptorProto::decode(&file[..]).map_err(invalid)?;
+        for encoded in response.file_descriptor_proto {
+            let file = decode_file(&encoded)?;
             imports.extend(file.dependency.clone());
             files.insert(file.name().to_owned(), file);
         }
@@ -72,12 +74,56 @@ pub async fn descriptors(
         imports.retain(|name| !files.contains_key(name) && requested.insert(name.clone()));
         requests.extend(imports.into_iter().map(MessageRequest::FileByFilename));
     }
+    // Servers often lack files that have only options. If one has a type that is needed, the error names that.
+    for name in requested {
+        let empty = FileDescriptorProto {
+            name: Some(name.clone()),
+            ..Default::default()
+        };
+        files.entry(name).or_insert(empty);
+    }
     let file = files.into_values().collect();
     DescriptorPool::from_file_descriptor_set(FileDescriptorSet { file }).map_err(invalid)
 }
 
+/// Decodes a file. One with an edition counts as proto2, which gives the same values unless it delimits messages like groups.
+fn decode_file(encoded: &[u8]) -> Result<FileDescriptorProto, Failure> {
+    let mut file = FileDescriptorProto::decode(encoded).map_err(invalid)?;
+    if matches!(file.syntax(), "" | "proto2" | "proto3") {
+        file.syntax.take_if(|syntax| syntax.is_empty());
+        return Ok(file);
+    }
+    // The numbers lead through descriptor.proto to the feature: of the file, and of the fields of each message.
+    let mut encodings = at_path(encoded, &[8, 50, 5]);
+    let mut messages = at_path(encoded, &[4]);
+    while let Some(message) = messages.pop() {
+        encodings.extend(at_path(message, &[2, 8, 21, 5]));
+        messages.extend(at_path(message, &[3]));
+    }
+    if encodings.contains(&&[2][..]) {
+        let feature = "`message_encoding = DELIMITED` of editions";
+        return Err(invalid(format!(
+            "`{}` has {feature}, which is not supported",
+            file.name()
+        )));
+    }
+    file.syntax = None;
+    Ok(file)
+}
+
+/// Returns the values to which these field numbers lead.
+fn at_path<'b>(message: &'b [u8], path: &[u32]) -> Vec<&'b [u8]> {
+    path.iter().fold(vec![message], |messages, number| {
+        messages
+            .into_iter()
+            .flat_map(|message| occurrences(*number, message).unwrap_or_default())
+            .collect()
+    })
+}
+
 async fn ask(
     channel: &Channel,
+    metadata: &HeaderMap,
     path: &str,
     request: MessageRequest,
     deadline: Instant,
@@ -88,7 +134,7 @@ async fn ask(
         message_request: Some(request),
     };
     let body = frame::encode(|out| request.encode(out)).expect("a vector has room for every message");
-    let message = (channel.unary(path, &HeaderMap::new(), body, deadline).await?).message;
+    let message = (channel.unary(path, metadata, body, deadline).await?).message;
     *budget = budget.saturating_sub(message.len());
     if *budget == 0 || !is_within_limits(&message, 0, budget) {
         return Err(invalid("the descriptors are too large or too deeply nested"));
@@ -102,7 +148,7 @@ fn invalid(reason: impl ToString) -> Failure {
 }
 
 /// Treats every field with a length as a message, up to its first malformed byte. A decoder stops there too.
-fn is_within_limits(mut bytes: &[u8], mut depth: usize, budget: &mut usize) -> bool {
+pub(crate) fn is_within_limits(mut bytes: &[u8], mut depth: usize, budget: &mut usize) -> bool {
     let outer_depth = depth;
     while let Ok((_, wire_type)) = decode_key(&mut bytes) {
         if depth > DEPTH_MAX || *budget < FIELD_BYTES {
@@ -139,6 +185,27 @@ fn is_within_limits(mut bytes: &[u8], mut depth: usize, budget: &mut usize) -> b
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn editions_work_unless_messages_are_delimited() {
+        let file = |options: &[u8]| [b"\x0a\x07a.proto\x62\x08editions\x70\xe8\x07", options].concat();
+        let file_options = |feature| [0x42, 5, 0x92, 3, 2, feature, 2];
+        let implicit_presence = decode_file(&file(&file_options(1 << 3))).unwrap();
+        DescriptorPool::from_file_descriptor_set(FileDescriptorSet {
+            file: vec![implicit_presence],
+        })
+        .unwrap();
+        let nested_field = [0x22, 11, 0x1a, 9, 0x12, 7, 0x42, 5, 0xaa, 1, 2, 5 << 3, 2];
+        for delimited in [&file_options(5 << 3)[..], &nested_field] {
+            assert!(
+                decode_file(&file(delimited))
+                    .unwrap_err()
+                    .status
+                    .message()
+                    .contains("DELIMITED")
+            );
+        }
+    }
 
     #[test]
     fn deep_and_numerous_fields_are_found_before_decoding() {

@@ -3,12 +3,11 @@
 //! Each node has its own, built from a [`ServiceRoute`]. A function is bound to its method by its first call, with the
 //! type that the caller was built against. Deadlines, spans, counters and faults are the job of the router.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use cleave_core::connector::TlsClient;
-use cleave_core::dispatch::{Call, Dispatch, Reply, ReplyFuture};
+use cleave_core::dispatch::{Call, Dispatch, Dispatcher, Reply, ReplyFuture, load_settings};
 use cleave_core::telemetry::fields;
 use cleave_core::wit_type::FunctionType;
 use http::{HeaderMap, HeaderValue};
@@ -16,17 +15,19 @@ use parking_lot::RwLock;
 use prost::Message as _;
 use prost_reflect::prost_types::{FileDescriptorProto, FileDescriptorSet};
 use prost_reflect::{DescriptorPool, ServiceDescriptor};
-use protocol::builtin::settings::RootCertificates;
+use protocol::builtin::settings::{HandlerSettings, RootCertificates};
 use protocol::control::ServiceRoute;
 use protocol::external::RPC_RESPONSE_STATUS_CODE;
 use protocol::span::Value;
 use protocol::{CallError, ErrorCode, FunctionPath, HandlerName, InterfaceName, Span, TypeHash};
 use serde::{Deserialize, Serialize};
-use tonic::Code;
+use tokio::sync::OnceCell;
+use tonic::{Code, Status};
 
 use crate::binding::{Binding, Side, find_service};
 use crate::channel::{Address, Channel, Failure, Stage};
-use crate::{Rules, frame, reflection_client, status};
+use crate::metadata::{self, Parameters};
+use crate::{Rules, details, frame, reflection_client, status};
 
 /// Minimum age of descriptors that are loaded again because a function cannot be bound to them.
 const REFLECTION_AGE_MIN: Duration = Duration::from_secs(5);
@@ -43,6 +44,12 @@ pub struct Settings {
     pub system_roots: bool,
     /// Further authorities, as X.509 certificates in DER.
     pub roots: Vec<Vec<u8>>,
+    /// The names of metadata, by the parameters that have their values.
+    #[serde(default)]
+    pub parameters: BTreeMap<String, String>,
+    /// True if home has metadata or a certificate for the service. Only nodes that call it get them.
+    #[serde(default)]
+    pub has_credentials: bool,
 }
 
 impl Settings {
@@ -76,37 +83,46 @@ pub type FunctionTypes = Arc<dyn Fn(&Call) -> Option<FunctionType> + Send + Sync
 /// The type hash does not cover the names of parameters, so each caller has its own bindings.
 type BindingKey = (HandlerName, Arc<FunctionPath>, Option<TypeHash>);
 
+/// A bound function.
+struct Method {
+    binding: Binding,
+    parameters: Option<Parameters>,
+}
+
 /// A gRPC service, seen from one node.
 pub struct Service {
     route: ServiceRoute,
     settings: Settings,
-    channel: Channel,
+    address: Address,
+    home: Dispatcher,
+    /// The channel, and the metadata of all calls.
+    client: OnceCell<(Channel, HeaderMap)>,
     types: FunctionTypes,
     /// The methods of the service, or the reason why they are not known.
     descriptor: RwLock<Result<ServiceDescriptor, String>>,
     /// The time of the last reflection that the server answered. Locked during one.
     reflected: tokio::sync::Mutex<Option<Instant>>,
-    bindings: RwLock<HashMap<BindingKey, Arc<Binding>>>,
+    bindings: RwLock<HashMap<BindingKey, Arc<Method>>>,
 }
 
 impl Service {
-    /// Creates a service without connecting.
-    pub fn new(route: ServiceRoute, types: FunctionTypes) -> Result<Self, Box<dyn std::error::Error>> {
+    /// Creates a service without connecting. It asks `home` for its credentials.
+    pub fn new(
+        route: ServiceRoute,
+        types: FunctionTypes,
+        home: Dispatcher,
+    ) -> Result<Self, Box<dyn std::error::Error>> {
         let settings: Settings = serde_json::from_str(&route.settings)?;
-        let address: Address = settings.address.parse()?;
-        let roots = RootCertificates {
-            system: settings.system_roots,
-            others: settings.roots.iter().cloned().map(Into::into).collect(),
-        };
-        let tls = address.is_tls.then(|| TlsClient::new(roots));
         let descriptor = match &route.descriptors[..] {
             [] => Err("the server has not yet answered a request for reflection".to_owned()),
             descriptors => settings.find_in(&DescriptorPool::decode(descriptors)?),
         };
         Ok(Self {
             route,
+            address: settings.address.parse()?,
             settings,
-            channel: Channel::new(address, tls),
+            home,
+            client: OnceCell::new(),
             types,
             descriptor: RwLock::new(descriptor),
             reflected: tokio::sync::Mutex::default(),
@@ -124,10 +140,44 @@ impl Service {
         self.descriptor.read().clone().err()
     }
 
-    /// Binds a function to its method. The error says why that is not possible.
-    pub fn bind_function(&self, function: &str, ty: &FunctionType) -> Result<Binding, String> {
+    /// Returns the values that calls of a function lose. The error says why it cannot be called.
+    pub fn check_function(&self, function: &str, ty: &FunctionType) -> Result<Vec<String>, String> {
+        Ok(self.bind_function(function, ty)?.binding.notes)
+    }
+
+    fn bind_function(&self, function: &str, ty: &FunctionType) -> Result<Method, String> {
         let descriptor = self.descriptor.read().clone()?;
-        Binding::new(&descriptor, function, ty, &self.settings.rules, Side::Client)
+        let mut ty = ty.clone();
+        let parameters = Parameters::split(&mut ty, &self.settings.parameters)?;
+        let binding = Binding::new(&descriptor, function, &ty, &self.settings.rules, Side::Client)?;
+        Ok(Method { binding, parameters })
+    }
+
+    async fn client(&self, deadline: Instant) -> Result<&(Channel, HeaderMap), Failure> {
+        let create = async || {
+            let loaded = if self.settings.has_credentials {
+                Box::pin(load_settings(&self.home, &self.route.name, deadline)).await?
+            } else {
+                HandlerSettings::default()
+            };
+            let roots = RootCertificates {
+                system: self.settings.system_roots,
+                others: self.settings.roots.iter().cloned().map(Into::into).collect(),
+            };
+            let (metadata, tls) = metadata::credentials(&loaded.settings, roots)?;
+            Ok((
+                Channel::new(self.address.clone(), self.address.is_tls.then_some(tls)),
+                metadata,
+            ))
+        };
+        self.client.get_or_try_init(create).await.map_err(
+            |error: Box<dyn std::error::Error + Send + Sync>| {
+                Stage::Unsent.failure(
+                    Code::Unavailable,
+                    format!("its credentials cannot be loaded: {error}"),
+                )
+            },
+        )
     }
 
     /// Makes further calls bind their functions again, because a caller may have a new version.
@@ -146,7 +196,8 @@ impl Service {
             return Ok(());
         }
         let service = self.settings.service.as_deref();
-        let loaded = reflection_client::descriptors(&self.channel, service, deadline).await;
+        let (channel, metadata) = self.client(deadline).await?;
+        let loaded = reflection_client::descriptors(channel, metadata, service, deadline).await;
         let mut descriptor = self.descriptor.write();
         let pool = loaded.map_err(|Failure { status, .. }| {
             let reason = match status.code() {
@@ -160,11 +211,11 @@ impl Service {
         Ok(())
     }
 
-    fn known_binding(&self, call: &Call) -> Option<Arc<Binding>> {
+    fn known_binding(&self, call: &Call) -> Option<Arc<Method>> {
         self.bindings.read().get(&binding_key(call)).cloned()
     }
 
-    async fn add_binding(&self, call: &Call) -> Result<Arc<Binding>, CallError> {
+    async fn add_binding(&self, call: &Call) -> Result<Arc<Method>, CallError> {
         let unbound = |reason: String| self.error(call, ErrorCode::NotFound, &reason).unsent();
         let ty = (self.types)(call)
             .ok_or_else(|| unbound("no handler imports the function with this type".to_owned()))?;
@@ -183,28 +234,42 @@ impl Service {
     }
 
     async fn call(&self, call: Call) -> Result<Reply, CallError> {
-        let binding = match self.known_binding(&call) {
-            Some(binding) => binding,
+        let method = match self.known_binding(&call) {
+            Some(method) => method,
             None => Box::pin(self.add_binding(&call)).await?,
         };
-        let body = frame::encode(|out| binding.encode_request(&call.args, out))
-            .map_err(|error| self.error(&call, ErrorCode::Invalid, &error.to_string()))?;
-        let mut headers = HeaderMap::new();
+        let Method { binding, parameters } = &*method;
+        let client = self.client(call.deadline).await;
+        let (channel, metadata) = client.map_err(|failure| self.failed(&call, &failure))?;
+        let mut headers = metadata.clone();
+        let invalid =
+            |error: &dyn std::fmt::Display| self.error(&call, ErrorCode::Invalid, &error.to_string());
+        let args = match parameters {
+            Some(all) => all
+                .extract(&call.args, &mut headers)
+                .map_err(|error| invalid(&error))?
+                .into(),
+            None => call.args.clone(),
+        };
+        let body =
+            frame::encode(|out| binding.encode_request(&args, out)).map_err(|error| invalid(&error))?;
         let parent =
             HeaderValue::try_from(call.trace.to_header()).expect("the header has digits and hyphens");
         headers.insert("traceparent", parent);
-        match self
-            .channel
-            .unary(binding.path(), &headers, body, call.deadline)
-            .await
-        {
+        match channel.unary(binding.path(), &headers, body, call.deadline).await {
             Ok(response) => {
                 let value = binding.decode_response(&response.message).map_err(|error| {
                     self.error(&call, ErrorCode::Internal, &format!("invalid response: {error}"))
                 })?;
                 Ok(Reply::new(value.into()))
             }
-            Err(failure) => {
+            Err(mut failure) => {
+                if let Ok(service) = &*self.descriptor.read() {
+                    let Failure { status, .. } = &failure;
+                    let text = details::full_text(status, service.parent_pool());
+                    failure.status =
+                        Status::with_details(status.code(), text, status.details().to_vec().into());
+                }
                 let answer = Some(&failure.status).filter(|_| failure.stage == Stage::Answered);
                 let value = answer.and_then(|status| binding.decode_error(status));
                 Ok(Reply {
@@ -255,8 +320,8 @@ impl Dispatch for Service {
     }
 
     fn annotate(&self, call: &Call, outcome: &Result<Reply, CallError>, span: &mut Span) {
-        let address = self.channel.address();
-        let binding = self.known_binding(call);
+        let address = &self.address;
+        let method = self.known_binding(call);
         let status = match outcome {
             Ok(reply) => Some(status_name(Code::from_i32(reply.grpc_status.into()))),
             Err(error) => error.detail.clone(),
@@ -265,9 +330,9 @@ impl Dispatch for Service {
             (fields::RPC_SYSTEM_NAME, Some("grpc")),
             (
                 fields::RPC_METHOD,
-                binding
+                method
                     .as_ref()
-                    .and_then(|binding| binding.path().strip_prefix('/')),
+                    .and_then(|method| method.binding.path().strip_prefix('/')),
             ),
             (RPC_RESPONSE_STATUS_CODE, status.as_deref()),
             (fields::SERVER_ADDRESS, Some(address.host.as_str())),

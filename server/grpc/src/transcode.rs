@@ -1,15 +1,19 @@
 //! Converts between a protobuf message and the value encoding by a plan, the [`Message`], without a tree of values.
 //!
 //! `binding` makes plans, `decode` reads protobuf by them, and `encode` writes it. Recursion follows the plan, so foreign
-//! bytes cannot deepen it. Fields that the plan does not have are skipped.
+//! bytes cannot deepen it, except within the limit of `json`. Fields that the plan does not have are skipped.
 
 mod decode;
 mod encode;
+mod json;
 
 use std::fmt;
 
 use protocol::encoding_layout::EncodingLayout;
 use protocol::value::ValueError;
+
+pub(crate) use decode::occurrences;
+pub(crate) use json::Json;
 
 /// The fields of a message, in the order of the value encoding.
 #[derive(Debug)]
@@ -67,8 +71,18 @@ pub(crate) enum Value {
     Char,
     String,
     Bytes,
-    /// The number of each case, if it has one.
-    Enum(Vec<Option<i32>>),
+    /// A message that stays in its encoding, as `list<u8>`.
+    Encoded,
+    /// A message as a `bool`, which is true whatever it contains.
+    Present,
+    /// A message as JSON text.
+    Json(Json),
+    Enum {
+        /// The number of each case, if it has one.
+        numbers: Vec<Option<i32>>,
+        /// The case for all other numbers.
+        other: Option<usize>,
+    },
     /// A message with a `bool` for each flag.
     Flags(Message),
     Message(Message),
@@ -121,8 +135,8 @@ impl Value {
         match self {
             Self::F32 | Self::Integer(_, Encoding::Fixed(Integer { bits: 32, .. })) => FIXED_32,
             Self::F64 | Self::Integer(_, Encoding::Fixed(_)) => FIXED_64,
-            Self::Bool | Self::Integer(..) | Self::Enum(_) => VARINT,
-            Self::Char | Self::String | Self::Bytes | Self::Flags(_) | Self::Message(_) => DELIMITED,
+            Self::Bool | Self::Integer(..) | Self::Enum { .. } => VARINT,
+            _ => DELIMITED,
         }
     }
 }

@@ -1,15 +1,18 @@
 //! Writes the WIT for gRPC services: one interface for each, and one with the types that they share.
 //!
-//! Every function binds to its method without renames. A method that WIT cannot express is left out, with the reason.
+//! Every function binds to its method without renames. WIT has no recursion and no empty records, so such
+//! messages are JSON text, bytes or a `bool`. A streaming method, or a field that WIT cannot express, is left out.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
 use cleave_core::text::escape;
 use heck::ToKebabCase as _;
-use prost_reflect::{DescriptorPool, FieldDescriptor, FileDescriptor, Kind};
+use prost_reflect::{DescriptorPool, FieldDescriptor, FileDescriptor, Kind, OneofDescriptor};
 use prost_reflect::{EnumDescriptor, MessageDescriptor, MethodDescriptor, ServiceDescriptor};
 
+use crate::binding::UNRECOGNIZED;
 use crate::rules::key;
+use crate::transcode::Json;
 
 /// Maximum nesting of messages. Each can take three of the 32 levels that a type may have in Cleave.
 const DEPTH_MAX: usize = 10;
@@ -29,14 +32,41 @@ macro_rules! place {
     };
 }
 
-/// Returns the package for all services among the descriptors, and a note for each method that is left out.
-pub fn generate(descriptors: &DescriptorPool) -> Result<(String, Vec<String>), String> {
-    let first = descriptors.services().next().ok_or("it has no service")?;
-    let package = first.package_name();
+/// What the WIT is written for.
+#[derive(Debug, Default)]
+pub struct Options<'o> {
+    /// The names of the files whose services count. If they have none, those of their imports do.
+    pub files: &'o [String],
+    /// The name of the package. The default follows from that of the first service.
+    pub package: Option<&'o str>,
+    /// Parameters that every function gets, for metadata.
+    pub parameters: &'o [String],
+}
+
+/// Returns the package for the services, and a note for each method and field that is left out.
+pub fn generate(
+    descriptors: &DescriptorPool,
+    options: &Options<'_>,
+) -> Result<(String, Vec<String>), String> {
+    let files = options
+        .files
+        .iter()
+        .filter_map(|name| descriptors.get_file_by_name(name));
+    let mut services: Vec<_> = files.flat_map(|file| Vec::from_iter(file.services())).collect();
+    if services.is_empty() {
+        services.extend(descriptors.services());
+    }
+    let package = services.first().ok_or("there is no service")?.package_name();
     let (namespace, package) = package.split_once('.').unwrap_or((package, ""));
     let namespace = identifier(namespace).unwrap_or_else(|_| "proto".to_owned());
     let package = identifier(package).unwrap_or_else(|_| "services".to_owned());
-    let mut writer = Writer::default();
+    let package = options
+        .package
+        .map_or_else(|| format!("{namespace}:{package}"), str::to_owned);
+    let mut writer = Writer {
+        parameters: options.parameters.to_vec(),
+        ..Writer::default()
+    };
     for file in descriptors.file_descriptor_protos() {
         for place in file.source_code_info.iter().flat_map(|info| &info.location) {
             let text = [place.leading_comments(), place.trailing_comments()].concat();
@@ -46,15 +76,15 @@ pub fn generate(descriptors: &DescriptorPool) -> Result<(String, Vec<String>), S
     }
     // Types and functions share the names of an interface.
     writer.taken.extend(["error", "callerror"].map(String::from));
-    for service in descriptors.services() {
+    for service in &services {
         writer
             .taken
             .extend(service.methods().map(|method| key(method.name())));
     }
     let mut interfaces = HashSet::from(["types".to_owned()]);
-    let mut text = format!("package {namespace}:{package};\n");
-    for service in descriptors.services() {
-        text += &writer.interface(&service, &free_name(service.name(), &mut interfaces)?);
+    let mut text = format!("package {package};\n");
+    for service in &services {
+        text += &writer.interface(service, &free_name(service.name(), &mut interfaces)?);
     }
     let types = [include_str!("wit/errors.wit"), &writer.definitions].concat();
     text += &format!("\n/// Messages and errors of the services.\ninterface types {{\n{types}}}\n");
@@ -66,15 +96,25 @@ struct Writer {
     /// Comments by file and path.
     comments: HashMap<(String, Vec<i32>), String>,
     definitions: String,
-    /// The names of the defined types, by their full names in protobuf.
-    defined: HashMap<String, String>,
+    /// The defined types, by their full names in protobuf.
+    defined: HashMap<String, Defined>,
     /// The keys of the names of types and functions.
     taken: HashSet<String>,
     /// The types that the current interface takes from `types`.
     used: BTreeSet<String>,
     /// The messages whose fields are being written.
     open: Vec<MessageDescriptor>,
+    /// The greatest nesting of messages that the current definition has reached.
+    deepest: usize,
+    parameters: Vec<String>,
     left_out: Vec<String>,
+}
+
+#[derive(Clone)]
+struct Defined {
+    name: String,
+    /// The number of nested messages in the type.
+    depth: usize,
 }
 
 impl Writer {
@@ -83,7 +123,6 @@ impl Writer {
         let mut functions = String::new();
         let mut keys = HashSet::new();
         for method in service.methods() {
-            self.open.clear();
             let function = check_unique(method.name(), &mut keys).and_then(|()| self.function(&method));
             functions += &function.unwrap_or_else(|reason| {
                 let note = format!("`{}` is left out: {reason}", method.full_name());
@@ -101,7 +140,13 @@ impl Writer {
         if method.is_client_streaming() || method.is_server_streaming() {
             return Err("it streams, but only unary methods are supported".to_owned());
         }
-        let params = self.fields(&method.input())?;
+        let mut params = String::new();
+        let mut keys = HashSet::new();
+        for name in &self.parameters {
+            check_unique(name, &mut keys)?;
+            params += &format!("        {}: option<string>,\n", identifier(name)?);
+        }
+        params += &self.fields(&method.input(), keys);
         let params = if params.is_empty() { params } else { format!("\n{params}    ") };
         let value = self.payload(Kind::Message(method.output()))?;
         let value = value.as_deref().unwrap_or("_");
@@ -109,51 +154,64 @@ impl Writer {
         Ok(format!("\n{}", self.line(&place!(method), 4, &ty)?))
     }
 
-    fn fields(&mut self, message: &MessageDescriptor) -> Result<String, String> {
-        let name = message.full_name();
-        if self.open.contains(message) {
-            return Err(format!("`{name}` contains itself, which WIT cannot express"));
-        } else if self.open.len() == DEPTH_MAX {
-            return Err(format!("`{name}` is nested in {DEPTH_MAX} other messages"));
-        }
+    /// Returns the lines of the fields. `keys` has the names that are taken.
+    fn fields(&mut self, message: &MessageDescriptor, mut keys: HashSet<String>) -> String {
         self.open.push(message.clone());
+        self.deepest = self.deepest.max(self.open.len());
         let mut lines = String::new();
-        let mut keys = HashSet::new();
         for field in message.fields() {
-            check_unique(field.name(), &mut keys)?;
-            if field.is_group() || field.field_descriptor_proto().default_value.is_some() {
-                return Err(format!("`{}` is a group or has a default", field.full_name()));
-            }
-            match field.containing_oneof().filter(|oneof| oneof.fields().len() > 1) {
-                None => {
-                    let ty = self.field_type(&field)?;
-                    lines += &self.line(&place!(field), 8, &format!(": {ty},"))?;
-                }
+            let line = match field.containing_oneof().filter(|oneof| oneof.fields().len() > 1) {
+                None => check_unique(field.name(), &mut keys).and_then(|()| self.field(&field)),
                 Some(oneof) if oneof.fields().next().as_ref() == Some(&field) => {
-                    check_unique(oneof.name(), &mut keys)?;
-                    let cases = |writer: &mut Self| oneof.fields().map(|field| writer.case(&field)).collect();
-                    let ty = self.define("variant", oneof.full_name(), &place!(oneof), cases)?;
-                    lines += &self.line(&place!(oneof), 8, &format!(": option<{ty}>,"))?;
+                    check_unique(oneof.name(), &mut keys).and_then(|()| self.oneof(&oneof))
                 }
-                Some(_) => {}
+                Some(_) => continue,
+            };
+            match line {
+                Ok(line) => lines += &line,
+                Err(reason) => self
+                    .left_out
+                    .push(format!("the field `{}` is left out: {reason}", field.full_name())),
             }
         }
         self.open.pop();
-        Ok(lines)
+        lines
     }
 
-    fn field_type(&mut self, field: &FieldDescriptor) -> Result<String, String> {
-        let empty = || format!("the message in `{}` has no fields", field.full_name());
-        let mut value = |field: &FieldDescriptor| self.payload(field.kind())?.ok_or_else(empty);
-        Ok(match field.kind() {
+    fn field(&mut self, field: &FieldDescriptor) -> Result<String, String> {
+        let mut value = |field: &FieldDescriptor| {
+            Ok::<_, String>(self.payload(field.kind())?.unwrap_or_else(|| "bool".into()))
+        };
+        let ty = match field.kind() {
+            _ if field.is_group() => return Err("it is a group".to_owned()),
             Kind::Message(entry) if field.is_map() => {
                 let key = value(&entry.map_entry_key_field())?;
                 format!("list<tuple<{key}, {}>>", value(&entry.map_entry_value_field())?)
             }
             _ if field.is_list() => format!("list<{}>", value(field)?),
+            Kind::Message(marker) if marker.fields().len() == 0 => value(field)?,
             _ if field.supports_presence() && !field.is_required() => format!("option<{}>", value(field)?),
             _ => value(field)?,
-        })
+        };
+        self.line(&place!(field), 8, &format!(": {ty},"))
+    }
+
+    fn oneof(&mut self, oneof: &OneofDescriptor) -> Result<String, String> {
+        let mut keys = HashSet::new();
+        oneof
+            .fields()
+            .try_for_each(|field| check_unique(field.name(), &mut keys))?;
+        let cases = |own: &mut Self| {
+            braced(
+                &oneof
+                    .fields()
+                    .map(|field| own.case(&field))
+                    .collect::<Result<String, _>>()?,
+            )
+        };
+        let ty = self.define("variant", oneof.full_name(), &place!(oneof), cases)?;
+        let ty = self.refer_to(ty);
+        self.line(&place!(oneof), 8, &format!(": option<{ty}>,"))
     }
 
     fn case(&mut self, field: &FieldDescriptor) -> Result<String, String> {
@@ -174,9 +232,36 @@ impl Writer {
             Kind::String => "string".into(),
             Kind::Bytes => "list<u8>".into(),
             Kind::Message(ty) if ty.fields().len() == 0 => return Ok(None),
-            Kind::Message(ty) => self.define("record", ty.full_name(), &place!(ty), |own| own.fields(&ty))?,
-            Kind::Enum(ty) => self.define("enum", ty.full_name(), &place!(ty), |own| own.values(&ty))?,
+            Kind::Message(ty) => {
+                let ty = self.message(&ty)?;
+                self.refer_to(ty)
+            }
+            Kind::Enum(ty) => {
+                let ty = self.define("enum", ty.full_name(), &place!(ty), |own| {
+                    braced(&own.values(&ty)?)
+                })?;
+                self.refer_to(ty)
+            }
         }))
+    }
+
+    /// Defines the record of a message. A field has an alias instead if that would contain itself or be too deep.
+    fn message(&mut self, ty: &MessageDescriptor) -> Result<Defined, String> {
+        let name = ty.full_name();
+        let is_json = Json::of(name).is_some();
+        let depth = self.open.len();
+        if depth == 0 || !is_json && depth < DEPTH_MAX && !self.open.contains(ty) {
+            let record = self.define("record", name, &place!(ty), |own| {
+                braced(&own.fields(ty, HashSet::new()))
+            })?;
+            if depth == 0 || depth + record.depth <= DEPTH_MAX {
+                return Ok(record);
+            }
+        }
+        let (suffix, alias) = if is_json { ("Json", "= string;") } else { ("Bytes", "= list<u8>;") };
+        self.define("type", &format!("{name} {suffix}"), &place!(ty), |_| {
+            Ok(alias.to_owned())
+        })
     }
 
     /// Returns the values of an enum without their aliases, and without the enum's name before them.
@@ -192,27 +277,39 @@ impl Writer {
             check_unique(name, &mut keys)?;
             lines += &self.line(&Place(name, value.parent_file(), value.path()), 8, ",")?;
         }
+        if keys.insert(key(UNRECOGNIZED)) {
+            lines += &format!(
+                "        /// A value that was added later. It cannot be sent.\n        {UNRECOGNIZED},\n"
+            );
+        }
         Ok(lines)
     }
 
-    /// Adds the definition of a type, unless it exists. Returns its name.
+    /// Adds the definition of a type, unless it exists.
     fn define(
         &mut self,
         keyword: &str,
         full_name: &str,
         place: &Place<'_>,
         body: impl FnOnce(&mut Self) -> Result<String, String>,
-    ) -> Result<String, String> {
+    ) -> Result<Defined, String> {
         if !self.defined.contains_key(full_name) {
-            let body = body(self)?;
+            let outer = std::mem::replace(&mut self.deepest, self.open.len());
+            let body = body(self);
+            let depth = std::mem::replace(&mut self.deepest, outer) - self.open.len();
             let comment = self.comment(place, 4);
             let name = free_name(&full_name[place.1.package_name().len()..], &mut self.taken)?;
-            self.definitions += &format!("\n{comment}    {keyword} {name} {{\n{body}    }}\n");
-            self.defined.insert(full_name.to_owned(), name);
+            self.definitions += &format!("\n{comment}    {keyword} {name} {}\n", body?);
+            self.defined.insert(full_name.to_owned(), Defined { name, depth });
         }
-        let name = &self.defined[full_name];
+        Ok(self.defined[full_name].clone())
+    }
+
+    /// Returns the name of a type for the place that is being written.
+    fn refer_to(&mut self, Defined { name, depth }: Defined) -> String {
+        self.deepest = self.deepest.max(self.open.len() + depth);
         self.used.extend((self.open.len() <= 1).then(|| name.clone()));
-        Ok(name.clone())
+        name
     }
 
     /// Returns a name with its comment before it, and `rest` after it.
@@ -231,6 +328,13 @@ impl Writer {
         let line = |line: &str| format!("{:indent$}///{}\n", "", escape(line.trim_end()));
         comment.lines().map(line).collect()
     }
+}
+
+fn braced(lines: &str) -> Result<String, String> {
+    if lines.is_empty() {
+        return Err("WIT can express no field of its message".to_owned());
+    }
+    Ok(format!("{{\n{lines}    }}"))
 }
 
 /// Returns a name in the style of WIT. Older tools refuse words that begin with a digit, so these join the one before.

@@ -49,6 +49,8 @@ const HEADERS_BYTES_MAX: usize = 64 << 10;
 const READ_BYTES_MAX: usize = 256 << 10;
 /// Maximum number of concurrent requests on an HTTP/2 connection.
 const STREAMS_MAX: u32 = 64;
+/// Maximum number of requests that a client cancels before they are read. More are an attack, and end the connection.
+const CANCELLED_STREAMS_MAX: usize = 1_024;
 /// Maximum size of the unread part of a request's body over HTTP/2. The connection has room for that of all its requests,
 /// so that one whose handler does not read yet never blocks the others.
 const STREAM_WINDOW_BYTES: u32 = 256 << 10;
@@ -293,6 +295,7 @@ pub(super) async fn serve_requests<S, B>(
         let connection = http2::Builder::new(TokioSpawner(tasks.clone()))
             .timer(TokioTimer::new())
             .max_concurrent_streams(STREAMS_MAX)
+            .max_pending_accept_reset_streams(CANCELLED_STREAMS_MAX)
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(STREAMS_MAX * STREAM_WINDOW_BYTES)
             .max_header_list_size(HEADERS_BYTES_MAX as u32)

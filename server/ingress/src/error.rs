@@ -4,16 +4,16 @@
 mod conversions;
 
 use std::fmt::Display;
-use std::time::Duration;
 
 use axum::response::{IntoResponse, Response};
 use cleave_core::dispatch::BodyError;
 use cleave_core::json::JsonError;
+use cleave_core::policy::retry_after_s;
 use cleave_core::telemetry::new_span_id;
 use cleave_grpc::Code;
-use cleave_grpc::errors::HandlerError;
-use http::header::{CACHE_CONTROL, CONTENT_TYPE, RETRY_AFTER};
-use http::{HeaderValue, StatusCode};
+use cleave_grpc::errors::{HIDDEN_EXCEPTION, HandlerError};
+use http::header::{CACHE_CONTROL, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
+use http::{HeaderMap, HeaderValue, StatusCode};
 use protocol::api::problem::Problem;
 use protocol::{CallError, ErrorCode, TraceId};
 
@@ -28,9 +28,11 @@ pub const UPGRADE_REQUIRED: StatusCode = StatusCode::UPGRADE_REQUIRED;
 /// Status whose response must list the allowed methods.
 pub const WRONG_METHOD: StatusCode = StatusCode::METHOD_NOT_ALLOWED;
 
-/// Returns the status of a public function's own error. Most are 409, so that 400 always means that nothing ran.
-pub fn handler_error_status(code: Code) -> StatusCode {
+/// Returns the status of a public function's own error. Most are 409. Only a declared status is 400, which
+/// otherwise means that nothing ran.
+pub fn handler_error_status(code: Code, is_declared: bool) -> StatusCode {
     match code {
+        Code::InvalidArgument | Code::OutOfRange if is_declared => StatusCode::BAD_REQUEST,
         Code::NotFound => StatusCode::NOT_FOUND,
         Code::Unauthenticated => StatusCode::UNAUTHORIZED,
         Code::PermissionDenied => StatusCode::FORBIDDEN,
@@ -49,7 +51,7 @@ pub struct Failure {
     status: StatusCode,
     problem: Problem,
     /// Seconds after which a retry can succeed, for the statuses that have `Retry-After`.
-    retry_after_s: u16,
+    retry_after_s: u32,
 }
 
 /// Defines a constructor for each row. Its argument is the detail: the object, the reason and the remedy.
@@ -70,6 +72,8 @@ failures! {
     /// The request has no valid token or session.
     login_required: UNAUTHORIZED, "login-required", "Login required";
     role_required: FORBIDDEN, "role-required", "Not permitted";
+    guard_refused: UNAUTHORIZED, "unauthenticated", "Login required";
+    guard_forbade: FORBIDDEN, "permission-denied", "Not permitted";
     /// The request is from a page of another origin.
     origin_not_allowed: FORBIDDEN, "origin-not-allowed", "Origin not allowed";
     /// The request is from another machine, and has no TLS.
@@ -107,6 +111,7 @@ failures! {
     not_implemented: NOT_IMPLEMENTED, "invalid", "Not implemented";
     bad_gateway: BAD_GATEWAY, "bad-answer", "Invalid response from the handler";
     unavailable: SERVICE_UNAVAILABLE, "not-ready", "Not ready";
+    guard_unavailable: SERVICE_UNAVAILABLE, "guard-unavailable", "The request cannot be checked";
     store_unavailable: SERVICE_UNAVAILABLE, "store-unavailable", "Database not writable";
     cluster_unavailable: SERVICE_UNAVAILABLE, "cluster-unavailable", "The cluster was not changed";
     engine_unavailable: SERVICE_UNAVAILABLE, "engine-unavailable", "Queue engine unavailable";
@@ -150,7 +155,7 @@ impl Failure {
 
     /// Converts a public function's own error.
     pub fn from_handler_error(error: &HandlerError<'_>) -> Self {
-        let status = handler_error_status(error.code);
+        let status = handler_error_status(error.code, error.is_declared);
         let code = error.case.unwrap_or("err");
         Self::new(
             status,
@@ -191,11 +196,14 @@ impl Failure {
         Self::too_slow("the body did not arrive in time; send it faster, or raise `timeout` in [ingress]")
     }
 
-    /// Returns 429 for a request above the rate limit of its route. Another one is let in after `wait`.
-    pub fn rate_limited(error: &CallError, wait: Duration) -> Self {
-        Self {
-            retry_after_s: wait.as_secs_f64().ceil() as u16,
-            ..Self::rate_limit_reached(&error.message)
+    /// Converts the error of a request's own call. Above a rate limit, that is 429 with the time to wait.
+    pub fn from_request_error(error: &CallError) -> Self {
+        match retry_after_s(error) {
+            Some(retry_after_s) => Self {
+                retry_after_s,
+                ..Self::rate_limit_reached(&error.message)
+            },
+            None => Self::from_call_error(error),
         }
     }
 
@@ -238,6 +246,15 @@ impl Failure {
         self
     }
 
+    /// Removes the text of a handler's exception, which only its developers may see.
+    #[must_use]
+    pub fn without_exception(mut self) -> Self {
+        if self.problem.code == ErrorCode::Trapped.as_str() {
+            HIDDEN_EXCEPTION.clone_into(&mut self.problem.detail);
+        }
+        self
+    }
+
     /// Adds the trace id of the request.
     #[must_use]
     pub fn with_trace_id(mut self, trace_id: TraceId) -> Self {
@@ -259,6 +276,7 @@ impl Failure {
     pub fn grpc_code(&self) -> i32 {
         match self.status {
             StatusCode::BAD_REQUEST => 3,
+            StatusCode::UNAUTHORIZED => 16,
             StatusCode::REQUEST_TIMEOUT => 4,
             StatusCode::NOT_FOUND | StatusCode::UNSUPPORTED_MEDIA_TYPE => 12,
             StatusCode::FORBIDDEN | StatusCode::MISDIRECTED_REQUEST => 7,
@@ -279,24 +297,24 @@ impl Failure {
         self
     }
 
-    /// Returns the `Retry-After` value in seconds if a retry can succeed.
-    pub fn retry_after(&self) -> Option<HeaderValue> {
-        let statuses = [StatusCode::SERVICE_UNAVAILABLE, StatusCode::TOO_MANY_REQUESTS];
-        statuses.contains(&self.status).then(|| self.retry_after_s.into())
+    /// Adds the headers that every response with this status has.
+    pub fn add_headers(&self, headers: &mut HeaderMap) {
+        headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+        headers.extend(match self.status {
+            StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_MANY_REQUESTS => {
+                Some((RETRY_AFTER, self.retry_after_s.into()))
+            }
+            StatusCode::UNAUTHORIZED => Some((WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"))),
+            _ => None,
+        });
     }
 }
 
 impl IntoResponse for Failure {
     fn into_response(self) -> Response {
-        let retry_after = self.retry_after();
         let body = serde_json::to_vec(&self.problem).expect("a problem is text and numbers");
-        let mut response = (self.status, body).into_response();
-        let headers = response.headers_mut();
-        headers.insert(CONTENT_TYPE, HeaderValue::from_static(PROBLEM_JSON));
-        headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
-        if let Some(seconds) = retry_after {
-            headers.insert(RETRY_AFTER, seconds);
-        }
+        let mut response = (self.status, [(CONTENT_TYPE, PROBLEM_JSON)], body).into_response();
+        self.add_headers(response.headers_mut());
         response
     }
 }
@@ -312,7 +330,7 @@ mod tests {
             (
                 failure.problem.code.clone(),
                 failure.status.as_u16(),
-                failure.retry_after().is_some(),
+                failure.into_response().headers().contains_key(RETRY_AFTER),
             )
         });
         let expected = [

@@ -1,7 +1,8 @@
 //! Ingress: turns each HTTP request into a call of `cleave:http/exchange` and the reply into the response.
 //!
 //! `routes` selects the handler, or a folder for `static_files`. `/~ingress/traces/ID` leads to the trace in the web UI,
-//! so that pages of handlers can link to their trace. `functions` answers the requests to public functions.
+//! so that pages of handlers can link to their trace. `functions` answers the requests to public functions, after
+//! their `guard`.
 //!
 //! Invariants: every response has its trace id in `x-trace-id`, and every handler gets it in `traceparent`. One
 //! deadline covers the time from the first byte to the response; it moves while a streamed body makes progress. An
@@ -11,6 +12,7 @@
 mod admission;
 mod error_page;
 mod functions;
+mod guard;
 mod origins;
 mod request;
 mod response;
@@ -27,7 +29,7 @@ use cleave_core::dispatch::{Call, Dispatch, Reply, boxed_in_place};
 use cleave_core::shutdown::Tasks;
 use cleave_core::telemetry::{OpenSpan, fields, propagation, redact_error, status_from_http};
 use functions::{Exchange, Protocol};
-use http::header::{LOCATION, RETRY_AFTER};
+use http::header::LOCATION;
 use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode};
 use hyper::body::Incoming;
 use protocol::api::START_ID_HEADER;
@@ -95,18 +97,18 @@ pub(super) async fn respond(
     let (parts, body) = request.into_parts();
     let request = Request::from_parts(parts, ());
     let is_head = *request.method() == Method::HEAD;
+    let exchange = Exchange {
+        context,
+        tasks,
+        request: &request,
+        trace,
+        began,
+    };
     // The first two are boxed, so that they do not enlarge the future of every request.
     let outcome = if let Some(protocol) = Protocol::of(context, &request) {
-        let exchange = Exchange {
-            context,
-            tasks,
-            request: &request,
-            trace,
-            began,
-        };
         RequestOutcome::Function(boxed_in_place(|| exchange.respond(protocol, body)).await)
     } else if let Some(upgrade) = Upgrade::find(context, &request) {
-        Box::pin(upgrade.respond(context, tasks, &request, trace)).await
+        Box::pin(upgrade.respond(exchange)).await
     } else {
         forward_to_handler(context, tasks, (&request, body), trace, began).await
     };
@@ -341,16 +343,14 @@ fn error_response(
     trace: TraceContext,
 ) -> Response<ResponseBody> {
     let failure = failure.clone().with_trace_id(trace.trace_id);
-    let mut response = if error_page::prefers_json(request.headers()) {
+    let is_local = is_local(request);
+    let failure = if is_local { failure } else { failure.without_exception() };
+    let response = if error_page::prefers_json(request.headers()) {
         error_page::problem_response(&failure)
     } else {
-        let is_local = is_local(request);
         let stack = stack.filter(|_| context.shows_stacks && is_local);
         error_page::html_response(&failure, stack, &trace_url(context, is_local, trace.trace_id))
     };
-    if let Some(seconds) = failure.retry_after() {
-        response.headers_mut().insert(RETRY_AFTER, seconds);
-    }
     response.map(ResponseBody::from)
 }
 

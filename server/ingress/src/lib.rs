@@ -20,6 +20,7 @@ mod listener;
 pub mod session_cookie;
 mod websocket;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -32,6 +33,7 @@ use cleave_core::dispatch::boxed_in_place;
 use cleave_core::shutdown::Tasks;
 use cleave_core::telemetry::{Recorder, Sampler};
 use cleave_core::wit_type::FunctionType;
+use cleave_grpc::errors::HIDDEN_EXCEPTION;
 use cleave_grpc::public::PublicApi;
 use cleave_router::Router;
 use cleave_storage::queue::Queues;
@@ -39,7 +41,7 @@ use futures_util::future::join_all;
 use hyper::body::Incoming;
 use protocol::api::Status;
 use protocol::api::handlers::Handler;
-use protocol::{FunctionPath, HandlerName, InterfaceName};
+use protocol::{CallError, ErrorCode, FunctionPath, HandlerName, InterfaceName};
 use tokio::sync::watch;
 
 use connections::{ClientKind, Peer};
@@ -67,10 +69,24 @@ pub struct Context {
     pub origins: Origins,
     /// True if `cleave.toml` lists any interface as public.
     pub has_public_interfaces: bool,
-    /// True if error pages for this machine have the stack of a crashed handler.
+    /// True if all clients get the exception of a crashed handler, and error pages for this machine its stack.
     pub shows_stacks: bool,
     /// The WebSocket connections of the ingress.
     pub websockets: Arc<WebsocketService>,
+    /// The guards that decide before a handler is asked to accept a WebSocket.
+    pub websocket_guards: BTreeMap<HandlerName, FunctionPath>,
+}
+
+impl Context {
+    /// Returns what a client of a public function or a WebSocket may know about an error.
+    fn client_error(&self, error: &CallError) -> CallError {
+        match error.code {
+            ErrorCode::Trapped if !self.shows_stacks => CallError::new(error.code, HIDDEN_EXCEPTION),
+            // The function exists, but its handler does not run at the moment.
+            ErrorCode::NotFound => CallError::new(ErrorCode::Unreachable, &error.message),
+            _ => error.clone(),
+        }
+    }
 }
 
 /// A function that a request can call.

@@ -16,7 +16,7 @@ use cleave_transport::{PeerTransport, Permissions};
 use parking_lot::Mutex;
 use protocol::control::{NodeRoute, Routes};
 use protocol::policy::Fallback;
-use protocol::{HandlerName, InterfaceName, NodeName, builtin, http_call};
+use protocol::{FunctionPath, HandlerName, InterfaceName, NodeName, builtin, http_call};
 
 /// Time for which replaced routes still grant access. It is the maximum duration of a call by those routes.
 pub(super) const ACCESS_GRACE: Duration = Duration::from_secs(60);
@@ -96,8 +96,9 @@ impl AccessState {
             .map(AsRef::as_ref)
     }
 
-    /// Returns the handlers that each node may act for: those that it serves. Includes nodes that may act for none any
-    /// more. Of replaced routes, only processes that still run count.
+    /// Returns the handlers that each node may act for: those that it serves, and the gRPC services that these
+    /// import, whose credentials it needs. Includes nodes that may act for none any more.
+    /// Of replaced routes, only processes that still run count.
     fn next_callers(
         &mut self,
         has_ended: impl Fn(&NodeRoute) -> bool,
@@ -116,10 +117,13 @@ impl AccessState {
             .into_iter()
             .chain(&self.prepared)
             .flat_map(|routes| &routes.handlers);
+        let services: HashSet<_> = self.all_routes().flat_map(services_by_importer).collect();
         let mut callers: HashMap<NodeName, HashSet<HandlerName>> = HashMap::new();
         for handler in older.chain(present) {
             let names = callers.entry(handler.node.clone()).or_default();
             names.insert(handler.name.clone());
+            let own = services.iter().filter(|(importer, _)| **importer == handler.name);
+            names.extend(own.map(|(_, service)| (*service).clone()));
         }
         let nodes = callers.keys().cloned().collect();
         for node in std::mem::replace(&mut self.callers, nodes) {
@@ -127,6 +131,21 @@ impl AccessState {
         }
         callers
     }
+}
+
+/// Returns each handler with each gRPC service that provides one of its imports.
+fn services_by_importer(routes: &Routes) -> impl Iterator<Item = (&HandlerName, &HandlerName)> {
+    routes.interfaces.iter().flat_map(move |route| {
+        let is_imported = |function: &FunctionPath| function.interface.is_compatible_with(&route.interface);
+        let services = route.providers.iter().filter(|name| name.is_external());
+        services.flat_map(move |service| {
+            let importers = routes
+                .permissions
+                .iter()
+                .filter(move |one| one.functions.iter().any(is_imported));
+            importers.map(move |importer| (&importer.caller, service))
+        })
+    })
 }
 
 fn grants_equal(one: &Routes, other: &Routes) -> bool {
@@ -198,6 +217,13 @@ fn add_permissions(routes: &Routes, permissions: &mut Permissions) {
     let fallbacks: HashMap<(&HandlerName, String), &HandlerName> = fallbacks(routes)
         .map(|(caller, interface, handler)| ((caller, interface.semver_range()), handler))
         .collect();
+    for service in &routes.services {
+        permissions.allow(
+            &service.name,
+            &HandlerName::state(),
+            &builtin::settings::load_function(),
+        );
+    }
     for permission in &routes.permissions {
         let caller = &permission.caller;
         let selects_callees = selects_callees(&permission.functions);

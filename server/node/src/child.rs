@@ -99,7 +99,7 @@ async fn run(bootstrap: NodeBootstrap) -> anyhow::Result<()> {
     let quic = PeerTransport::bind(config, Arc::clone(&local), control, tasks.child())?;
     let local_node = Arc::new(LocalNode {
         node: bootstrap.node,
-        grpc_services: GrpcServices::new(&runtime),
+        grpc_services: GrpcServices::new(&runtime, Arc::clone(&router) as _),
         runtime,
         router,
         quic,

@@ -193,7 +193,7 @@ impl ClusterConfig<'_> {
         };
         let local_node = Arc::new(LocalNode {
             node: NodeName::home(),
-            grpc_services: GrpcServices::new(&runtime),
+            grpc_services: GrpcServices::new(&runtime, Arc::clone(&self.router) as _),
             runtime,
             router: Arc::clone(&self.router),
             quic,

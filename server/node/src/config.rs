@@ -73,7 +73,7 @@ pub struct Config {
     /// `interfaces`, `queues`, `topics` and `hosts` in `[handler.NAME]`. Use [`Config::grants`], which adds the
     /// defaults.
     pub grants: BTreeMap<HandlerName, Grants>,
-    /// `settings` and `secrets` in `[handler.NAME]`, without the values of secrets.
+    /// `settings` and `secrets` in `[handler.NAME]` and the credentials in `[service.NAME]`, without the values of secrets.
     pub settings: BTreeMap<HandlerName, Vec<SettingSource>>,
     /// `files` in `[handler.NAME]`. Use [`Config::folder_sources`], which resolves the paths.
     files: BTreeMap<HandlerName, FolderSources>,
@@ -92,6 +92,8 @@ pub struct Config {
     public: Vec<grpc::PublicSection>,
     pub ingress: Ingress,
     pub websocket: cleave_ingress::WebsocketLimits,
+    /// `guards` in `[websocket]`.
+    pub websocket_guards: BTreeMap<HandlerName, protocol::FunctionPath>,
     pub ui: Ui,
     pub otlp: Otlp,
     pub traces: Traces,

@@ -1,6 +1,6 @@
 //! `GrpcServices`: the gRPC services that one node calls, kept with their connections while the routes change.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -19,17 +19,22 @@ const REFLECTION_TIMEOUT: Duration = Duration::from_secs(5);
 /// The gRPC services of one node.
 pub struct GrpcServices {
     types: FunctionTypes,
+    home: Dispatcher,
     services: Mutex<BTreeMap<HandlerName, Arc<Service>>>,
 }
 
 impl GrpcServices {
-    /// Creates an empty set for the handlers of a runtime.
-    pub fn new(runtime: &Arc<Runtime>) -> Arc<Self> {
+    /// Creates an empty set for the handlers of a runtime. The services ask `home` for their credentials.
+    pub fn new(runtime: &Arc<Runtime>, home: Dispatcher) -> Arc<Self> {
         let runtime = Arc::clone(runtime);
         let types = move |call: &Call| runtime.function_type(&call.caller, &call.function, call.type_hash);
         let types = Arc::new(types);
         let services = Mutex::default();
-        Arc::new(Self { types, services })
+        Arc::new(Self {
+            types,
+            home,
+            services,
+        })
     }
 
     /// Creates the services that are new or have changed. Returns the dispatchers of all routes.
@@ -38,7 +43,7 @@ impl GrpcServices {
         let dispatchers = routes.iter().filter_map(|route| {
             let name = route.name.clone();
             if services.get(&name).is_none_or(|known| known.route() != route) {
-                let created = Service::new(route.clone(), Arc::clone(&self.types))
+                let created = Service::new(route.clone(), Arc::clone(&self.types), Arc::clone(&self.home))
                     .inspect_err(|error| tracing::error!("cannot use `{name}`: {error}"));
                 services.insert(name.clone(), Arc::new(created.ok()?));
             }
@@ -64,7 +69,8 @@ impl GrpcServices {
         services.iter().all(|service| service.problem().is_none())
     }
 
-    /// Returns a warning for each function that a handler imports from a service and cannot call.
+    /// Returns a warning for each function that a handler imports from a service and cannot call, and for each value
+    /// that its calls lose.
     pub fn warnings(
         &self,
         importer: &HandlerName,
@@ -82,12 +88,21 @@ impl GrpcServices {
                 warnings.push(format!("the methods of `{name}` are not known: {problem}"));
                 continue;
             }
-            warnings.extend(import.functions.iter().filter_map(|function| {
-                let reason = service
-                    .bind_function(&function.path.function, &function.ty)
-                    .err()?;
-                Some(format!("calls of `{}` to `{name}` fail: {reason}", function.path))
-            }));
+            // Many functions can have the same message.
+            let mut notes = BTreeSet::new();
+            for function in &import.functions {
+                match service.check_function(&function.path.function, &function.ty) {
+                    Ok(own) => notes.extend(own),
+                    Err(reason) => {
+                        warnings.push(format!("calls of `{}` to `{name}` fail: {reason}", function.path))
+                    }
+                }
+            }
+            warnings.extend(
+                notes
+                    .iter()
+                    .map(|note| format!("calls to `{name}` go on, but {note}")),
+            );
         }
         warnings
     }

@@ -66,6 +66,13 @@ impl EncodingLayout {
             },
         }
     }
+
+    /// Reads one value, and returns its bytes.
+    pub fn take<'a>(&self, reader: &mut Reader<'a>) -> Result<&'a [u8], ValueError> {
+        let mut end = Reader::new(reader.rest());
+        self.skip(&mut end)?;
+        reader.take(reader.rest().len() - end.rest().len())
+    }
 }
 
 /// Returns the bytes of the parameter with encoding `layout` behind parameters with the encodings `preceding`. Returns
@@ -80,9 +87,7 @@ pub fn find_parameter<'a>(
         .iter()
         .try_for_each(|layout| layout.skip(&mut reader))
         .ok()?;
-    let start = reader.rest();
-    layout.skip(&mut reader).ok()?;
-    start.get(..start.len() - reader.rest().len())
+    layout.take(&mut reader).ok()
 }
 
 #[cfg(test)]

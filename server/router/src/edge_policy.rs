@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use cleave_core::dispatch::{Call, Reply, ReplyFuture, boxed_in_place};
-use cleave_core::policy::{Admission, EdgeState, FailedAttempt, NextStep, Refusal};
+use cleave_core::policy::{Admission, EdgeState, FailedAttempt, NextStep, Refusal, with_retry_after};
 use cleave_core::telemetry::OpenSpan;
 use protocol::policy::{ConstantResult, EdgePolicyRoute};
 use protocol::value::Reader;
@@ -191,7 +191,7 @@ impl Router {
         let callee = &route.callee;
         let edge = route.edge(&call.caller, &call.function.interface);
         let (code, decision, reason) = match refusal {
-            Refusal::RateLimit => (
+            Refusal::RateLimit(_) => (
                 ErrorCode::Overloaded,
                 "rate limit",
                 format!("`{edge}` has reached its rate limit; send less, or raise its `rate_limit`"),
@@ -206,7 +206,10 @@ impl Router {
         };
         let error = CallError::new(code, format!("`{}` was not sent: {reason}", call.function)).unsent();
         self.record_refusal(call, route, &error, decision);
-        error
+        match refusal {
+            Refusal::RateLimit(wait) => with_retry_after(error, wait),
+            Refusal::OpenBreaker => error,
+        }
     }
 
     fn record_refusal(&self, call: &Call, route: &Route, error: &CallError, decision: &str) {

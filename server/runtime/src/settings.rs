@@ -7,23 +7,19 @@
 use std::borrow::Cow;
 use std::fmt;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use bytes::Bytes;
 use cleave_core::connector::TlsClient;
-use cleave_core::dispatch::{Call, Dispatcher};
-use cleave_core::telemetry::{Secrets, unsampled_context};
+use cleave_core::dispatch::{Dispatcher, load_settings};
+use cleave_core::telemetry::Secrets;
 use cleave_sql::Pools;
-use protocol::builtin::settings::{HandlerSettings, INTERFACE, LOAD};
-use protocol::{CallError, ErrorCode, FunctionPath, Grants, HandlerName, InterfaceName};
+use protocol::builtin::settings::HandlerSettings;
+use protocol::{CallError, ErrorCode, Grants, HandlerName};
 use tokio::sync::OnceCell;
-use tokio::time::{sleep, timeout_at};
+use tokio::time::timeout_at;
 
 use super::host::ConnectionPool;
 use super::host::sql::GrantedDatabase;
-
-/// Pause before home is asked again. It can be unreachable while a node joins.
-const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
 /// The settings and secrets of one handler.
 #[derive(Default)]
@@ -152,42 +148,19 @@ impl SettingsSource {
     }
 
     async fn ask_home(&self, deadline: Instant) -> Result<Arc<Settings>, CallError> {
-        let interface = InterfaceName::parse(INTERFACE).expect("the constant is an interface name");
-        let function = Arc::new(FunctionPath::new(interface, LOAD));
-        loop {
-            let call = Call {
-                caller: self.handler.clone(),
-                handler: None,
-                function: Arc::clone(&function),
-                type_hash: None,
-                args: Bytes::new(),
-                deadline,
-                // Never sampled, because the reply has secrets.
-                trace: unsampled_context(),
-                hop: 0,
-                lift_ns: 0,
-                body: None,
-            };
-            match self.router.dispatch(call).await {
-                Ok(reply) => {
-                    let loaded = HandlerSettings::decode(&reply.value)
-                        .map_err(|error| self.load_error(ErrorCode::Internal, &error.to_string()))?;
-                    let databases = loaded.databases.iter();
-                    let mut settings = Settings {
-                        databases: databases
-                            .filter_map(|database| GrantedDatabase::new(&self.pools, database))
-                            .collect(),
-                        ..Settings::from(loaded)
-                    };
-                    if !self.all_secrets.is_empty() {
-                        settings.secrets = self.all_secrets.clone();
-                    }
-                    return Ok(Arc::new(settings));
-                }
-                Err(error) if error.is_retryable() => sleep(RETRY_PAUSE).await,
-                Err(error) => return Err(self.load_error(error.code, &error.message)),
-            }
+        let loaded = load_settings(&self.router, &self.handler, deadline).await;
+        let loaded = loaded.map_err(|error| self.load_error(error.code, &error.message))?;
+        let databases = loaded.databases.iter();
+        let mut settings = Settings {
+            databases: databases
+                .filter_map(|database| GrantedDatabase::new(&self.pools, database))
+                .collect(),
+            ..Settings::from(loaded)
+        };
+        if !self.all_secrets.is_empty() {
+            settings.secrets = self.all_secrets.clone();
         }
+        Ok(Arc::new(settings))
     }
 
     fn load_error(&self, code: ErrorCode, reason: &str) -> CallError {
@@ -199,11 +172,12 @@ impl SettingsSource {
 #[cfg(test)]
 mod tests {
     use std::sync::atomic::{AtomicU32, Ordering};
+    use std::time::Duration;
 
     use protocol::builtin::settings::Setting;
 
     use super::*;
-    use cleave_core::dispatch::{Dispatch, Reply, ReplyFuture};
+    use cleave_core::dispatch::{Call, Dispatch, Reply, ReplyFuture};
 
     /// Home, which can be reached from the second attempt on.
     #[derive(Default)]

@@ -23,6 +23,7 @@ use cleave_node::config::Config;
 use cleave_node::grpc_services::GrpcServices;
 use cleave_node::policies::resolve_policies;
 use cleave_runtime::catalog::{self, Artifacts};
+use cleave_runtime::host::settings::service::SettingsDispatch;
 use cleave_runtime::load_component::{ComponentFile, LoadedComponent};
 use cleave_runtime::{HandlerPolicy, Runtime, folder};
 use protocol::{CallError, ErrorCode, HandlerName, NodeName, http_call};
@@ -108,7 +109,9 @@ pub(super) async fn run(args: &CheckArgs) -> Result<(), Error> {
         .collect();
     let mut resolution = catalog::resolve(&known, &config.interfaces);
     let routes = config.service_routes();
-    let services = GrpcServices::new(&runtime);
+    // Without the secrets, only the reflection of a service that needs them fails.
+    let settings = SettingsDispatch::new(config.read_settings().unwrap_or_default());
+    let services = GrpcServices::new(&runtime, Arc::new(settings));
     services.apply(&routes.map_err(Error::failed)?);
     services.reflect().await;
     for (name, artifact) in &known {

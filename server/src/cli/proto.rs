@@ -26,7 +26,7 @@ use super::output::{eprint_line, print, print_json};
 Without FILE, it fetches the files by which a running node serves its public interfaces.
 
 With FILE, it creates or updates one file for each WIT package: fields keep their numbers, those of removed fields are
-reserved, and a changed type is refused. If cleave.toml lists public interfaces, only these are written. Set `proto` in
+reserved, and an incompatible type is refused. If cleave.toml lists public interfaces, only these are written. Set `proto` in
 their sections, so that the node uses the file.
 
 EXAMPLES:
@@ -160,7 +160,7 @@ fn interfaces_by_file(
                 .iter()
                 .any(|other| other.name.is_compatible_with(&interface.name))
             {
-                interfaces.push(interface);
+                interfaces.push(config.client_view(interface));
             }
         }
     }

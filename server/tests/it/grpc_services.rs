@@ -1,5 +1,7 @@
 //! gRPC services as the providers of interfaces: their calls, errors, spans, edges and faults.
 
+mod credentials;
+
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -7,6 +9,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use cleave_core::shutdown::Tasks;
 use cleave_grpc::prost_reflect::prost::Message as _;
@@ -24,6 +28,8 @@ use protocol::{Span, TraceContext, Transport};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::net::TcpSocket;
+use tokio_rustls::TlsAcceptor;
+use tokio_util::either::Either;
 
 use crate::support::{Home, Req, Response, cleave, component, wait_for};
 
@@ -56,6 +62,7 @@ struct Server {
     connections: Tasks,
     seen: Arc<Seen>,
     folder: TempDir,
+    tls: Option<TlsAcceptor>,
 }
 
 impl Server {
@@ -68,6 +75,7 @@ impl Server {
             socket: Some(socket),
             connections: Tasks::new(),
             seen: Arc::default(),
+            tls: None,
             folder: tempfile::tempdir().expect("a temporary folder"),
         };
         std::fs::write(server.proto(), PROTO).expect("the folder is writable");
@@ -96,8 +104,16 @@ impl Server {
         let listener = socket.listen(128).expect("the socket is bound");
         let pool = proto_file::compile("bank.proto", PROTO).expect("the file is valid");
         let (seen, tasks) = (Arc::clone(&self.seen), self.connections.clone());
+        let tls = self.tls.clone();
         self.connections.spawn("accept", async move {
             while let Ok((stream, _)) = listener.accept().await {
+                let stream = match &tls {
+                    None => Either::Left(stream),
+                    Some(tls) => match tls.accept(stream).await {
+                        Ok(stream) => Either::Right(stream),
+                        Err(_) => continue,
+                    },
+                };
                 seen.connections.fetch_add(1, Ordering::Relaxed);
                 let (seen, pool, closing) = (
                     Arc::clone(&seen),
@@ -130,7 +146,7 @@ async fn answer(
     pool: DescriptorPool,
     seen: Arc<Seen>,
     close: Arc<tokio::sync::Notify>,
-) -> Result<http::Response<impl http_body_util::BodyExt<Data = Bytes, Error = Infallible> + Send>, Infallible>
+) -> Result<http::Response<impl http_body_util::BodyExt<Data = Bytes, Error = Infallible> + Send>, h2::Error>
 {
     let (head, body) = request.into_parts();
     let mut methods = pool
@@ -158,6 +174,9 @@ async fn answer(
         "truncated" => body.truncate(7),
         "large" => body = vec![0; 17 << 20].into(),
         "close" => close.notify_one(),
+        "reset" => return Err(h2::Reason::INTERNAL_ERROR.into()),
+        "calm" => return Err(h2::Reason::ENHANCE_YOUR_CALM.into()),
+        "cancel" => return Err(h2::Reason::CANCEL.into()),
         _ => {}
     }
     if matches!(to, "close" | "silent") {
@@ -168,10 +187,28 @@ async fn answer(
     trailers.insert("grpc-status", status.parse().expect("digits"));
     trailers.insert("grpc-message", HeaderValue::from_static("no %E2%82%AC"));
     trailers.insert("grpc-status-details-bin", HeaderValue::from_static("not base64!"));
+    match to {
+        "cut" => trailers.extend(not_found("no %E2%82")),
+        "long" => trailers.extend(not_found(&"x".repeat(100_000))),
+        "details" => {
+            let info = b"\x0a\x28type.googleapis.com/google.rpc.ErrorInfo\x12\x06\x0a\x04GONE";
+            let details = STANDARD.encode([&[0x1a, info.len() as u8], &info[..]].concat());
+            trailers.extend(not_found("no"));
+            trailers.insert("grpc-status-details-bin", details.parse().expect("base64"));
+        }
+        _ => {}
+    }
     let trailers = (to != "no status").then_some(Ok(trailers));
     Ok(http::Response::new(
         Full::new(body).with_trailers(std::future::ready(trailers)),
     ))
+}
+
+fn not_found(text: &str) -> HeaderMap {
+    let values = [("grpc-status", "5"), ("grpc-message", text)];
+    HeaderMap::from_iter(
+        values.map(|(name, value)| (name.parse().expect("a name"), value.parse().expect("ASCII"))),
+    )
 }
 
 fn convert(home: &Home, to: &str) -> Response {
@@ -359,7 +396,15 @@ fn statuses_and_broken_answers_become_errors() {
     assert_eq!(reply["result"], json!({ "err": { "unknown-currency": "no €" } }));
     let spans = service_spans(&home, reply["trace_id"].as_str().unwrap(), 1);
     assert_eq!(rpc_attributes(&spans[0])[2], "NOT_FOUND");
+    let text = |to| convert(&home, to).expect::<Value>()["result"]["err"]["unknown-currency"].clone();
+    assert_eq!(text("cut"), "no \u{fffd}");
+    assert_eq!(text("long"), "x".repeat(100_000));
+    let details = json!([{ "reason": "GONE", "@type": "type.googleapis.com/google.rpc.ErrorInfo" }]);
+    assert_eq!(text("details"), format!("no\n{details}"));
     for (to, code, reason) in [
+        ("reset", "internal", "reset with INTERNAL_ERROR"),
+        ("calm", "overloaded", "reset with ENHANCE_YOUR_CALM"),
+        ("cancel", "cancelled", "reset with CANCEL"),
         ("8", "overloaded", "RESOURCE_EXHAUSTED: no €"),
         ("400", "trapped", "UNKNOWN: no € (invalid status \"400\")"),
         ("no status", "trapped", "no gRPC status"),

@@ -1,6 +1,7 @@
 //! Public functions at the ingress, as JSON and as gRPC. `cargo xtask interop` uses them with clients of others.
 
 mod grpc;
+mod guards;
 mod versions;
 
 use http::Method;
@@ -91,7 +92,7 @@ fn json_calls_pass_the_router_together_and_apart() {
 }
 
 #[test]
-fn json_has_one_form_for_each_value_and_names_what_is_wrong() {
+fn json_is_strict_and_names_what_is_wrong() {
     let home = start("");
     let echo = |name: &str, value: &Value| {
         post(
@@ -101,18 +102,24 @@ fn json_has_one_form_for_each_value_and_names_what_is_wrong() {
         )
     };
     for (name, valid, invalid) in [
-        ("u64", json!("18446744073709551615"), json!(5)),
+        ("u64", json!("18446744073709551615"), json!(0.5)),
         ("s64", json!("-5"), json!("+5")),
         ("u8", json!(255), json!("255")),
         ("bytes", json!("AAEC"), json!([0, 1, 2])),
         ("variant", json!("nothing"), json!({"nothing": null})),
         ("option", json!({"some": null}), json!({"some": 1, "more": 2})),
         ("f32", json!("NaN"), json!("1.5")),
+        ("f32", json!(0.5), json!(1e39)),
     ] {
         assert_eq!(echo(name, &valid).expect::<Value>(), valid);
         let pointer = echo(name, &invalid).problem(400).pointer;
         assert_eq!(pointer.as_deref(), Some("/value"), "{name}");
     }
+    assert_eq!(
+        echo("u64", &json!(u64::MAX)).expect::<Value>(),
+        u64::MAX.to_string()
+    );
+    assert_eq!(echo("bytes", &json!("-_8")).expect::<Value>(), "+/8=");
     let send =
         |content_type: &str, body: String| home.ingress.send(request(GET_PRODUCT).body(content_type, body));
     send("application/json", "{".to_owned()).problem(400);

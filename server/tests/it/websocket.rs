@@ -22,7 +22,7 @@ pub(crate) struct Client(WebSocket<TcpStream>);
 
 impl Client {
     /// Returns the connection with its subprotocol, or the status and the body of the refusal.
-    fn try_open(
+    pub(crate) fn try_open(
         home: &Home,
         path: &str,
         headers: &[(&'static str, &str)],
@@ -173,6 +173,32 @@ fn handler_decides_about_requests_of_allowed_origins() {
 }
 
 #[test]
+fn pages_that_only_the_wildcard_allows_connect_without_cookies() {
+    let home = start("[ingress]\norigins = ['*', 'tauri://localhost']\n");
+    for (origin, seen) in [("tauri://localhost", " a=b"), ("https://other.example", " -")] {
+        let headers = [("origin", origin), ("cookie", "a=b")];
+        assert!(
+            Client::try_open(&home, "/~one/", &headers)
+                .unwrap()
+                .0
+                .text()
+                .ends_with(seen)
+        );
+    }
+}
+
+#[test]
+fn reply_arrives_although_the_client_closes_at_once() {
+    let home = start("");
+    for _ in 0..10 {
+        let (mut client, _) = Client::greeted(&home, "/~one/");
+        let frames = [&[0x81, 0x82, 0, 0, 0, 0][..], b"hi", &[0x88, 0x80, 0, 0, 0, 0]].concat();
+        client.0.get_mut().write_all(&frames).unwrap();
+        assert_eq!(client.text(), "hi");
+    }
+}
+
+#[test]
 fn handler_without_the_export_gets_an_ordinary_request() {
     let home = Home::with(&["guests/http-echo"]).start();
     let request = Req::get("/~http-echo/").header("connection", "upgrade");
@@ -258,6 +284,7 @@ fn each_end_has_its_code_for_client_and_handler() {
         client.0.get_mut().write_all(&bytes).unwrap();
         let (actual, reason) = client.end();
         assert_eq!(actual, code, "{reason}");
+        assert!(!reason.contains("unreachable"), "{reason}");
         assert_eq!(watcher.text(), format!("bad {code} {reason}"));
     }
     drop(Client::greeted(&home, "/~one/?lost"));

@@ -163,7 +163,9 @@ impl Reader {
 /// Parses a response, and removes the random id of a note.
 fn without_id(json: &str) -> Option<serde_json::Value> {
     let mut value: serde_json::Value = serde_json::from_str(json).ok()?;
-    value.as_object_mut()?.remove("id");
+    if let Some(object) = value.as_object_mut() {
+        object.remove("id");
+    }
     Some(value)
 }
 

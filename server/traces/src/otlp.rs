@@ -79,7 +79,7 @@ pub struct Decoded {
 pub fn decode(body: Bytes, encoding: Encoding) -> Result<Decoded, Error> {
     let data = match encoding {
         Encoding::Protobuf => {
-            let (body, _) = enforce_limits(body)?;
+            let body = limits::enforce_limits(body)?;
             TracesData::decode(body).map_err(|error| Error::Protobuf(error.to_string()))?
         }
         Encoding::Json => {
@@ -91,12 +91,6 @@ pub fn decode(body: Bytes, encoding: Encoding) -> Result<Decoded, Error> {
         data,
         dropped_values: budget::dropped(),
     })
-}
-
-/// Trims a protobuf body to the limits. Returns it with the number of values that were left out.
-pub fn enforce_limits(body: Bytes) -> Result<(Bytes, u64), Error> {
-    let body = limits::enforce_limits(body)?;
-    Ok((body, budget::dropped()))
 }
 
 /// Encodes spans as the body of a request or as a file.

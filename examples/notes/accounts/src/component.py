@@ -36,6 +36,11 @@ class Users(exports.Users):
         return total.value if isinstance(total, Value_Integer) else 0
 
 
+class Guard(exports.Guard):
+    def check(self, headers: list[tuple[str, str]]) -> str:
+        return Users().identify(dict(headers).get("authorization", "").removeprefix("Bearer "))
+
+
 class Usage(exports.Usage):
     def add_words(self, user: str, note: str, words: int) -> None:
         # A queue can deliver a call twice.

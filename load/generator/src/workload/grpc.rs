@@ -29,7 +29,7 @@ impl Workload {
             let channel = &connection.get_or_insert(GrpcConnection::new(target)?).0;
             let service = call.name.0.split('/').next();
             let deadline = Instant::now() + REFLECTION_TIMEOUT;
-            let pool = reflection_client::descriptors(channel, service, deadline).await;
+            let pool = reflection_client::descriptors(channel, &Default::default(), service, deadline).await;
             problems.extend(call.bind(&pool.map_err(|failure| match failure.stage {
                 Stage::Answered => anyhow!(
                     "the reflection of `{url}` answers `{}`; name its .proto file with the key `proto`",

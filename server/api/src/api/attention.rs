@@ -121,6 +121,13 @@ fn about_public(api: &PublicApi) -> Vec<Concern> {
     let is_served = |name: &&InterfaceName| api.interfaces.iter().any(|one| name.covers(&one.wit.name));
     let missing = api.configured.iter().filter(|name| !is_served(name));
     let mut all = Vec::from_iter(missing.map(|name| Concern::new("public", name, "no handler provides it")));
+    for interface in &api.interfaces {
+        let closed = interface
+            .functions
+            .iter()
+            .find_map(|function| function.gate.as_ref().err());
+        all.extend(closed.map(|reason| Concern::new("public", &interface.wit.name, reason)));
+    }
     for (interface, service) in api.services() {
         if api.generated.contains_key(service.parent_file().name()) {
             let unbound = interface

@@ -86,6 +86,11 @@ fn encode(
             "`{name}` is not public; add the line `[public.\"{name}\"]` to cleave.toml, and start Cleave again"
         )));
     };
+    if !matches!(function.gate, Ok(None)) {
+        return Err(Failure::invalid(format!(
+            "`{path}` needs headers; measure it with a scenario of `cleave load`"
+        )));
+    }
     if protocol == CallProtocol::Json {
         let path = format!("/~ingress/{name}/{}", path.function);
         return Ok((path, named.to_string().into()));

@@ -20,7 +20,7 @@ pub(super) async fn decompress(compressed: Bytes, encoding: Option<&HeaderValue>
     }
 }
 
-pub(super) async fn gunzip(compressed: Bytes) -> Result<Bytes, Failure> {
+async fn gunzip(compressed: Bytes) -> Result<Bytes, Failure> {
     let decompressed = run_blocking(move || {
         let mut body = Vec::new();
         let mut reader = MultiGzDecoder::new(compressed.as_ref()).take(BODY_BYTES_MAX as u64 + 1);

@@ -10,6 +10,7 @@ use cleave_traces::otlp::export::{ExportStats, Exporter, parse_endpoint};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use http::HeaderValue;
+use http::header::RETRY_AFTER;
 use http_body_util::{BodyExt, Full};
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;

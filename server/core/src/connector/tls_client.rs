@@ -1,14 +1,15 @@
 //! `TlsClient`: opens TLS sessions on TCP connections.
 //!
 //! With the authorities of `[tls]` in `cleave.toml`, the configuration is created for the first session, because reading
-//! the certificates of the operating system takes milliseconds. A client with other rules, such as its own verifier or
-//! a certificate, finishes [`config_builder`] and converts the result.
+//! the certificates of the operating system takes milliseconds. A client with other rules, such as its own verifier,
+//! finishes [`config_builder`] and converts the result.
 
 use std::io;
 use std::sync::{Arc, LazyLock};
 
 use protocol::builtin::settings::RootCertificates;
 use rustls::pki_types::{CertificateDer, InvalidDnsNameError, ServerName};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{CertificateError, ClientConfig, ConfigBuilder, RootCertStore, WantsVerifier};
 use tokio::net::TcpStream;
 use tokio::sync::OnceCell;
@@ -61,14 +62,26 @@ impl TlsError {
 #[derive(Debug, Clone, Default)]
 pub struct TlsClient {
     roots: RootCertificates,
+    certificate: Option<Arc<CertifiedKey>>,
     config: Arc<OnceCell<Arc<ClientConfig>>>,
 }
 
 impl TlsClient {
     /// Creates a client that trusts these authorities.
     pub fn new(roots: RootCertificates) -> Self {
-        let config = Arc::default();
-        Self { roots, config }
+        Self {
+            roots,
+            ..Self::default()
+        }
+    }
+
+    /// Creates a client that also shows a certificate to servers that ask for one.
+    pub fn with_certificate(roots: RootCertificates, certificate: Option<Arc<CertifiedKey>>) -> Self {
+        Self {
+            roots,
+            certificate,
+            ..Self::default()
+        }
     }
 
     /// Opens a session with `host`, which must have a valid certificate. `protocols` are offered, the preferred first.
@@ -93,8 +106,8 @@ impl TlsClient {
     }
 
     async fn load_config(&self) -> Result<Arc<ClientConfig>, TlsError> {
-        let roots = self.roots.clone();
-        match tokio::task::spawn_blocking(move || config_with(&roots)).await {
+        let client = self.clone();
+        match tokio::task::spawn_blocking(move || config_with(client)).await {
             Ok(config) => config.map_err(|error| TlsError::Config(error.to_string())),
             Err(error) => Err(TlsError::Config(error.to_string())),
         }
@@ -147,7 +160,11 @@ static SYSTEM_ROOTS: LazyLock<Arc<RootCertStore>> = LazyLock::new(|| {
     Arc::new(roots)
 });
 
-fn config_with(roots: &RootCertificates) -> Result<Arc<ClientConfig>, rustls::Error> {
+fn config_with(
+    TlsClient {
+        roots, certificate, ..
+    }: TlsClient,
+) -> Result<Arc<ClientConfig>, rustls::Error> {
     let mut trusted = if roots.system {
         Arc::clone(&SYSTEM_ROOTS)
     } else {
@@ -157,5 +174,8 @@ fn config_with(roots: &RootCertificates) -> Result<Arc<ClientConfig>, rustls::Er
         Arc::make_mut(&mut trusted).add(CertificateDer::from(&certificate[..]))?;
     }
     let config = config_builder().with_root_certificates(trusted);
-    Ok(Arc::new(config.with_no_client_auth()))
+    Ok(Arc::new(match certificate {
+        Some(own) => config.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(own))),
+        None => config.with_no_client_auth(),
+    }))
 }

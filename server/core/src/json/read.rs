@@ -1,7 +1,7 @@
 //! JSON → the value encoding.
 
 use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
+use base64::engine::general_purpose::STANDARD_NO_PAD;
 use protocol::suggest;
 use protocol::value::{put_bytes, put_char, put_leb, put_sleb};
 
@@ -76,7 +76,12 @@ pub(super) fn value(
         WitType::S16 => put_sleb(out, integer::<i16>(ty, json, path)?.into()),
         WitType::S32 => put_sleb(out, integer::<i32>(ty, json, path)?.into()),
         WitType::S64 => put_sleb(out, integer(ty, json, path)?),
-        WitType::F32 => out.extend_from_slice(&(float(ty, json, path)? as f32).to_le_bytes()),
+        WitType::F32 => match float(ty, json, path)? {
+            wide if wide.is_finite() && (wide as f32).is_infinite() => {
+                return Err(path.type_mismatch(ty, json));
+            }
+            wide => out.extend_from_slice(&(wide as f32).to_le_bytes()),
+        },
         WitType::F64 => out.extend_from_slice(&float(ty, json, path)?.to_le_bytes()),
         WitType::Char => {
             let text = json.as_str().unwrap_or_default();
@@ -153,10 +158,9 @@ fn integer<T: TryFrom<i128>>(ty: &WitType, json: Json<'_>, path: &JsonPath) -> R
             .parse()
             .ok()
             .filter(|number: &i128| number.to_string() == *text),
-        _ if is_text => return Err(path.type_mismatch(&format!("{ty} as a string, such as \"12\""), json)),
         Some(text) => text.parse().ok().filter(|_| !path.is_strict),
         // In JSON Schema, `1.0` is an integer.
-        None if path.is_strict => {
+        None if path.is_strict && !is_text => {
             let whole = json
                 .text()
                 .parse()
@@ -190,8 +194,9 @@ fn list(element: &WitType, json: Json<'_>, path: &mut JsonPath, out: &mut Vec<u8
         let text = text
             .as_str()
             .ok_or_else(|| path.type_mismatch(&"a string in base64", json))?;
-        let bytes = STANDARD
-            .decode(&*text)
+        // As in the JSON of protobuf, the alphabet for URLs is allowed, and padding is optional.
+        let bytes = STANDARD_NO_PAD
+            .decode(text.trim_end_matches('=').replace('-', "+").replace('_', "/"))
             .map_err(|error| path.error(format!("not base64: {error}")))?;
         put_bytes(out, &bytes);
         return Ok(());

@@ -27,7 +27,7 @@ pub struct EdgeState {
 /// The reason why a call is not sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Refusal {
-    RateLimit,
+    RateLimit(Duration),
     OpenBreaker,
 }
 
@@ -68,10 +68,10 @@ impl EdgeState {
     pub fn admit(&mut self, policy: &EdgePolicy, now: impl Fn() -> Instant) -> Result<Admission, Refusal> {
         // The limit comes first, because a probe that it refused would be lost.
         if let Some(limit) = policy.rate_limit
-            && self.limiter.try_take(limit, now()).is_err()
+            && let Err(wait) = self.limiter.try_take(limit, now())
         {
             self.decisions.rate_limited += 1;
-            return Err(Refusal::RateLimit);
+            return Err(Refusal::RateLimit(wait));
         }
         let Some(breaker) = policy.breaker else {
             return Ok(Admission::Normal);

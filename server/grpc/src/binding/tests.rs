@@ -95,15 +95,15 @@ fn own_file_binds_by_name_in_any_order_and_encoding() {
 }
 
 #[test]
-fn fields_without_partner_are_refused_unless_nothing_is_lost() {
+fn fields_without_partner_have_a_note_unless_nothing_is_lost() {
     let (text, optional) = (WitType::String, WitType::Option(WitType::String.into()));
-    let is_bound = |request: &str, params: &[(&str, WitType)], side| {
+    let is_exact = |request: &str, params: &[(&str, WitType)], side| {
         bind(
             &format!("message In {{ {request} }} message Out {{}}"),
             &function(params, None),
             side,
         )
-        .is_ok()
+        .is_ok_and(|binding| binding.notes.is_empty())
     };
     for (request, params, as_server, as_client) in [
         ("string a = 1;", &[][..], false, false),
@@ -114,28 +114,82 @@ fn fields_without_partner_are_refused_unless_nothing_is_lost() {
         ("In a = 1;", &[("a", text.clone())], false, false),
     ] {
         assert_eq!(
-            is_bound(request, params, Side::Server),
+            is_exact(request, params, Side::Server),
             as_server,
             "{request} {params:?}"
         );
         assert_eq!(
-            is_bound(request, params, Side::Client),
+            is_exact(request, params, Side::Client),
             as_client,
             "{request} {params:?}"
         );
     }
     let returned = WitType::Record(record(&[("a", text.clone()), ("b", text)]));
-    let is_bound = |response: &str, side| {
+    let is_exact = |response: &str, side| {
         bind(
             &format!("message In {{}} message Out {{ {response} }}"),
             &function(&[], Some(returned.clone())),
             side,
         )
-        .is_ok()
+        .is_ok_and(|binding| binding.notes.is_empty())
     };
     let (fewer, more) = ("string a = 1;", "string a = 1; string b = 2; string c = 3;");
-    assert!(is_bound(fewer, Side::Server) && !is_bound(fewer, Side::Client));
-    assert!(!is_bound(more, Side::Server) && is_bound(more, Side::Client));
+    assert!(is_exact(fewer, Side::Server) && !is_exact(fewer, Side::Client));
+    assert!(!is_exact(more, Side::Server) && is_exact(more, Side::Client));
+}
+
+#[test]
+fn names_that_differ_are_refused_unless_a_field_was_removed() {
+    let ty = function(&[("amount", WitType::U32)], None);
+    let notes = |request: &str| {
+        bind(
+            &format!("message In {{ {request} }} message Out {{}}"),
+            &ty,
+            Side::Client,
+        )
+        .map(|binding| binding.notes.len())
+    };
+    assert!(
+        notes("uint32 sum = 1;")
+            .unwrap_err()
+            .contains("`amount` has no partner in `In`")
+    );
+    assert!(notes("reserved 1; uint32 sum = 2;").unwrap() > 1);
+    assert_eq!(notes("uint32 amount = 1; uint32 sum = 2;"), Ok(1));
+}
+
+#[test]
+fn value_stays_the_first_field_of_a_response_that_grows() {
+    let point = WitType::Record(record(&[("x", WitType::Option(WitType::U32.into()))]));
+    for (ty, first, message, result) in [
+        (WitType::U32, "uint32", &[8, 5, 16, 9][..], &[5][..]),
+        (point, "Point", &[10, 2, 8, 5, 16, 9], &[1, 5]),
+    ] {
+        let messages = format!(
+            "message In {{}} message Point {{ optional uint32 x = 1; }} message Out {{ uint32 later = 2; {first} value = 1; }}"
+        );
+        let binding = bind(&messages, &function(&[], Some(ty)), Side::Client).unwrap();
+        assert_eq!(binding.decode_response(message).unwrap(), result);
+        assert!(binding.notes[0].contains("`Out.later` has no partner"));
+    }
+}
+
+#[test]
+fn exception_of_a_callee_is_not_described() {
+    let failure = record(&[
+        ("code", WitType::U16),
+        ("message", WitType::String),
+        ("retryable", WitType::Bool),
+    ]);
+    let cases = vec![("call-failed".to_owned(), Some(WitType::Record(failure)))];
+    let ty = function(
+        &[],
+        Some(WitType::Result(None, Some(WitType::Variant(cases).into()))),
+    );
+    let errors = ErrorCases::new(&ty, &Rules::default());
+    let described = |result| format!("{:?}", errors.describe(result, &Secrets::default()).unwrap());
+    assert!(!described(b"\x01\x00\x04\x04oops\x00").contains("oops"));
+    assert!(described(b"\x01\x00\x07\x04busy\x00").contains("busy"));
 }
 
 #[test]

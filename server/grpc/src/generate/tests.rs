@@ -64,6 +64,8 @@ fn node_leaves_out_a_function_that_would_break_its_clients() {
                 ignore: ignored.iter().map(|name| (*name).to_owned()).collect(),
                 ..Rules::default()
             },
+            access: Default::default(),
+            guard: None,
         };
         PublicApi::new(&[listed], Vec::new(), generated.clone())
     };
@@ -77,12 +79,14 @@ fn node_leaves_out_a_function_that_would_break_its_clients() {
         outcome(&[("label", String), ("size", U64), ("id", String)], &[]),
         Ok(())
     );
-    assert!(
-        outcome(&[("id", String)], &[])
-            .unwrap_err()
-            .contains("`Part.size` has no partner")
-    );
-    assert_eq!(outcome(&[("id", String)], &["Part.size"]), Ok(()));
+    assert_eq!(outcome(&[("id", String)], &[]), Ok(()));
+    let notes = |ignored| {
+        deploy(&first, &[("id", String)], ignored).interfaces[0]
+            .notes
+            .concat()
+    };
+    assert!(notes(&[]).contains("`Part.size` has no partner"));
+    assert_eq!(notes(&["Part.size"]), "");
     assert!(
         outcome(&[("id", U32), ("size", U32)], &[])
             .unwrap_err()
@@ -127,6 +131,8 @@ fn serve(interfaces: &[&Arc<Interface>], configured: &[&str], before: &PublicApi
         descriptors: None,
         service: None,
         rules: Rules::default(),
+        access: Default::default(),
+        guard: None,
     });
     let configured = configured
         .iter()

@@ -16,11 +16,11 @@ use super::{
 
 /// One occurrence of a field.
 #[derive(Clone, Copy)]
-struct Record<'b> {
-    number: u32,
+pub(super) struct Record<'b> {
+    pub(super) number: u32,
     wire_type: u8,
     /// The value, without the length of a delimited one.
-    bytes: &'b [u8],
+    pub(super) bytes: &'b [u8],
 }
 
 /// The part of a message that has all occurrences of a field. Of a `oneof`, only the last case counts.
@@ -121,7 +121,10 @@ impl Decoder<'_> {
     }
 
     fn single(&mut self, slot: &Slot, bytes: &[u8]) -> Result<(), Error> {
-        let is_merged = matches!(slot.value, Value::Message(_) | Value::Flags(_));
+        let is_merged = matches!(
+            slot.value,
+            Value::Message(_) | Value::Flags(_) | Value::Encoded | Value::Json(_)
+        );
         let mut value = Cow::Borrowed(match slot.value.wire_type() {
             DELIMITED => &[][..],
             _ => &[0; 8],
@@ -155,11 +158,17 @@ impl Decoder<'_> {
             Value::Char if text()?.chars().take(2).count() == 1 => self.out.extend(bytes),
             Value::Char => return Err(Error::new("the text must have exactly one character")),
             Value::String => put_bytes(self.out, text()?.as_bytes()),
-            Value::Bytes => put_bytes(self.out, bytes),
-            Value::Enum(numbers) => {
+            Value::Bytes | Value::Encoded => put_bytes(self.out, bytes),
+            Value::Present => self.out.push(1),
+            Value::Json(kind) => put_bytes(self.out, kind.decode(bytes)?.as_bytes()),
+            Value::Enum { numbers, other } => {
                 let number = reader.leb()? as i32;
-                let case = numbers.iter().position(|known| *known == Some(number));
-                let unknown = || Error::new(format!("the enum is not set to a known value, but to {number}"));
+                let case = numbers.iter().position(|known| *known == Some(number)).or(*other);
+                let unknown = || {
+                    Error::new(format!(
+                        "the enum is not set to a known value, but to {number}; a case `unrecognized` in the WIT would take it"
+                    ))
+                };
                 put_leb(self.out, case.ok_or_else(unknown)? as u64);
             }
             Value::Flags(message) => {
@@ -215,6 +224,16 @@ fn for_each_element<'b>(
     })
 }
 
+/// Returns the bytes of each occurrence of a field.
+pub(crate) fn occurrences(number: u32, message: &[u8]) -> Result<Vec<&[u8]>, Error> {
+    let mut all = Vec::new();
+    for_each_record(number, message, |record| {
+        all.push(record.bytes);
+        Ok(())
+    })?;
+    Ok(all)
+}
+
 fn for_each_record<'b>(
     number: u32,
     bytes: &'b [u8],
@@ -240,7 +259,7 @@ fn check_wire_type(record: Record<'_>, value: &Value) -> Result<(), Error> {
 }
 
 /// Reads a field. A group, which no plan has, is skipped as a whole.
-fn read_record<'b>(reader: &mut Reader<'b>) -> Result<Record<'b>, Error> {
+pub(super) fn read_record<'b>(reader: &mut Reader<'b>) -> Result<Record<'b>, Error> {
     let (number, wire_type) = read_tag(reader)?;
     let mut groups = usize::from(wire_type == GROUP_START);
     let bytes = if groups == 0 { read_value(wire_type, reader)? } else { &[] };

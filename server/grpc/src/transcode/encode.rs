@@ -74,8 +74,10 @@ fn write_value(value: &Value, reader: &mut Reader<'_>, out: &mut Vec<u8>) -> Res
         Value::F64 => out.extend(reader.array::<8>()?),
         Value::Char => put_bytes(out, reader.char()?.encode_utf8(&mut [0; 4]).as_bytes()),
         // The runtime has checked that strings are UTF-8.
-        Value::String | Value::Bytes => put_bytes(out, reader.bytes()?),
-        Value::Enum(numbers) => {
+        Value::String | Value::Bytes | Value::Encoded => put_bytes(out, reader.bytes()?),
+        Value::Present => reader.bool().map(|_| out.push(0))?,
+        Value::Json(kind) => delimited(out, |out| kind.encode(reader.bytes()?, out))?,
+        Value::Enum { numbers, .. } => {
             let number = numbers[reader.discriminant(numbers.len())?].ok_or_else(ignored_case)?;
             put_leb(out, i64::from(number) as u64);
         }

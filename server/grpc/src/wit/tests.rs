@@ -1,5 +1,7 @@
 //! Tests that the written WIT parses, and that its functions bind to their methods.
 
+mod updates;
+
 use cleave_core::wit_type::{FunctionType, WitType};
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
 use rand::{Rng as _, SeedableRng as _};
@@ -57,11 +59,22 @@ fn convert(resolve: &Resolve, ty: wit_parser::Type) -> WitType {
     }
 }
 
+fn function_type(resolve: &Resolve, function: &wit_parser::Function) -> FunctionType {
+    let params = function.params.iter();
+    FunctionType {
+        params: params
+            .map(|param| (param.name.clone(), convert(resolve, param.ty)))
+            .collect(),
+        result: function.result.map(|ty| convert(resolve, ty)),
+        is_async: false,
+    }
+}
+
 /// Returns the WIT of a file, its notes and the number of its functions, which all bind.
 fn check(source: &str) -> (String, Vec<String>, usize) {
     let descriptors =
         proto_file::compile("test.proto", source).unwrap_or_else(|error| panic!("{error}\n{source}"));
-    let (wit, left_out) = generate(&descriptors).expect("there is a service");
+    let (wit, left_out) = generate(&descriptors, &Options::default()).expect("there is a service");
     let mut resolve = Resolve::default();
     if let Err(error) = resolve.push_str("test.wit", &wit) {
         panic!("{error:?}\n{}", wit);
@@ -74,17 +87,15 @@ fn check(source: &str) -> (String, Vec<String>, usize) {
                 .and_then(|name| name.parse().ok())
                 .expect("an interface name");
             let service = find_service(&descriptors, None, &name).expect("the names match");
-            let params = function.params.iter();
-            let ty = FunctionType {
-                params: params
-                    .map(|param| (param.name.clone(), convert(&resolve, param.ty)))
-                    .collect(),
-                result: function.result.map(|ty| convert(&resolve, ty)),
-                is_async: false,
-            };
+            let ty = function_type(&resolve, function);
             assert!(ty.call_failed().is_some());
             let binding = Binding::new(&service, &function.name, &ty, &Rules::default(), Side::Client);
             let binding = binding.unwrap_or_else(|reason| panic!("{reason}\n{source}\n{}", wit));
+            assert!(
+                binding.notes.is_empty() || !left_out.is_empty(),
+                "{:?}\n{wit}",
+                binding.notes
+            );
             assert!(binding.decode_error(&tonic::Status::not_found("")).is_some());
             bound += 1;
         }
@@ -93,7 +104,8 @@ fn check(source: &str) -> (String, Vec<String>, usize) {
         .services()
         .map(|service| service.methods().len())
         .sum();
-    assert_eq!(bound + left_out.len(), methods, "{}", wit);
+    let lost = left_out.iter().filter(|note| !note.starts_with("the field"));
+    assert_eq!(bound + lost.count(), methods, "{}", wit);
     (wit, left_out, bound)
 }
 
@@ -117,40 +129,37 @@ fn keeps_comments_and_says_what_is_left_out() {
         message Find { oneof place { bytes shelf = 1; google.protobuf.Empty lost = 2; } }
         message Tree { repeated Tree children = 1; }",
     );
-    assert_eq!(bound, 2);
+    assert_eq!(bound, 3);
     let text = wit.split_whitespace().collect::<Vec<_>>().join(" ");
     for part in [
         "package acme:stock-v1; /// Counts things.",
         "/// Finds one. find: func( /// The warehouse. %from: string, line2: list<tuple<string, size>>, ) -> result<find2, error>;",
         "reset: func() -> result<_, error>;",
-        "enum size { unspecified, large, size3, }",
+        "enum size { unspecified, large, size3, /// A value that was added later. It cannot be sent. unrecognized, }",
+        "type tree-bytes = list<u8>; record tree { children: list<tree-bytes>, }",
         "variant find-place { shelf(list<u8>), lost, } record find2 { place: option<find-place>, }",
     ] {
         assert!(text.contains(part), "{part}\n{}", wit);
     }
     assert_eq!(
         left_out,
-        [
-            "`acme.stock.v1.Stock.Watch` is left out: it streams, but only unary methods are supported",
-            "`acme.stock.v1.Stock.Walk` is left out: `acme.stock.v1.Tree` contains itself, which WIT cannot express",
-        ]
+        ["`acme.stock.v1.Stock.Watch` is left out: it streams, but only unary methods are supported",]
     );
 }
 
 #[test]
-fn long_chain_of_messages_is_left_out() {
+fn long_chain_of_messages_ends_in_bytes() {
     let messages: String = (0..2_000)
         .map(|at| format!("message M{at} {{ M{} next = 1; }}\n", at + 1))
         .collect();
-    let service = "service S { rpc Deep(M0) returns (M2000); rpc Flat(M1991) returns (M1991); }";
-    let (_, left_out, bound) = check(&format!(
+    let service = "service S { rpc Flat(M1991) returns (M1991); rpc Deep(M0) returns (M1985); }";
+    let (wit, left_out, bound) = check(&format!(
         "syntax = 'proto3'; {messages} message M2000 {{ bool end = 1; }} {service}"
     ));
-    assert!(
-        bound == 1 && left_out[0].contains("in 10 other"),
-        "{:?}",
-        left_out
-    );
+    assert_eq!((bound, left_out.len()), (2, 0));
+    for alias in ["type m10-bytes =", "type m1991-bytes ="] {
+        assert!(wit.contains(alias), "{wit}");
+    }
 }
 
 /// Returns a file whose names are keywords, have digits, or collide.
@@ -218,5 +227,59 @@ fn random_file(random: &mut ChaCha8Rng) -> String {
 fn generated_files_parse_and_bind_without_renames() {
     let mut random = ChaCha8Rng::seed_from_u64(1);
     let bound: usize = (0..60).map(|_| check(&random_file(&mut random)).2).sum();
-    assert!(bound > 180, "only {bound} of 360 methods have a function");
+    assert_eq!(bound, 360);
+}
+
+#[test]
+fn fields_that_wit_cannot_express_cost_no_method() {
+    let (wit, left_out, bound) = check(
+        "syntax = 'proto2'; service S { rpc Run(M) returns (M); }
+        message M { optional int32 size = 1 [default = 7]; optional group Old = 2 { optional int32 a = 3; } }",
+    );
+    assert!(bound == 1 && wit.contains("size: option<s32>,"), "{wit}");
+    assert_eq!(left_out[0], "the field `M.old` is left out: it is a group");
+}
+
+#[test]
+fn several_files_share_their_imports_and_name_the_package() {
+    let root = tempfile::tempdir().unwrap();
+    let write = |name: &str, text: &str| {
+        let path = root.path().join(name);
+        std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+        std::fs::write(&path, format!("syntax = 'proto3'; {text}")).unwrap();
+        path
+    };
+    write(
+        "vendor/jobs.proto",
+        "package jobs; service Jobs { rpc Get(Job) returns (Job); } message Job {}",
+    );
+    let paths = [
+        write(
+            "acme/cart/api.proto",
+            "package acme.cart; import 'acme/stock/api.proto'; service Cart { rpc Add(stock.Item) returns (stock.Item); }",
+        ),
+        write(
+            "acme/stock/api.proto",
+            "package acme.stock; import 'jobs.proto'; message Item { string id = 1; } service Stock { rpc Count(Item) returns (jobs.Job); }",
+        ),
+    ];
+    assert!(proto_file::read_all(&paths, &[]).unwrap_err().contains("-I"));
+    let (descriptors, files) = proto_file::read_all(&paths, &[root.path().join("vendor")]).unwrap();
+    let parameters = ["token".to_owned()];
+    for (package, first) in [
+        (None, "package acme:cart;"),
+        (Some("a:b@1.0.0"), "package a:b@1.0.0;"),
+    ] {
+        let (wit, _) = generate(
+            &descriptors,
+            &Options {
+                files: &files,
+                package,
+                parameters: &parameters,
+            },
+        )
+        .unwrap();
+        assert!(wit.starts_with(first) && !wit.contains("interface jobs"), "{wit}");
+        assert_eq!(wit.matches("token: option<string>,").count(), 2);
+    }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use cleave_core::dispatch::Call;
-use cleave_core::policy::OverloadDetector;
+use cleave_core::policy::{OverloadDetector, with_retry_after};
 use cleave_router::Router;
 use http::Request;
 use parking_lot::Mutex;
@@ -56,7 +56,7 @@ impl Admission {
         };
         router.record_refused_request(&call, &error);
         Some(RequestOutcome::Failed(
-            Failure::rate_limited(&error, wait),
+            Failure::from_request_error(&with_retry_after(error.clone(), wait)),
             Some(error),
         ))
     }

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use html_escape::encode_quoted_attribute as escape;
-use http::header::{ACCEPT, CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE};
+use http::header::{ACCEPT, CONTENT_SECURITY_POLICY, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue, Response};
 use http_body_util::Full;
 
@@ -59,9 +59,7 @@ fn response(failure: &Failure, content_type: &'static str, body: Vec<u8>) -> Res
     response
         .headers_mut()
         .insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
-    response
-        .headers_mut()
-        .insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    failure.add_headers(response.headers_mut());
     response
 }
 

@@ -15,13 +15,16 @@ use bytes::Bytes;
 use cleave_core::dispatch::{Call, Dispatch, Reply};
 use cleave_core::shutdown::Tasks;
 use cleave_core::telemetry::redact_error;
+use cleave_grpc::access::Gate;
 use cleave_grpc::public::{PublicApi, PublicFunction};
 use http::{Request, Response};
 use hyper::body::Incoming;
-use protocol::{CallError, HandlerName, SpanStatus, TraceContext};
+use protocol::http_call::Headers;
+use protocol::{CallError, ErrorCode, FunctionPath, HandlerName, SpanStatus, TraceContext, TypeHash};
 use tokio::sync::Semaphore;
 
-use super::request::ClientBody;
+use super::guard::{self, Refused};
+use super::request::{ClientBody, forwarded_headers};
 use super::response::ResponseBody;
 use crate::Context;
 use crate::blocking::run_blocking;
@@ -44,11 +47,18 @@ pub(super) enum Protocol {
 
 /// A request that is being answered.
 pub(super) struct Exchange<'c> {
-    pub(super) context: &'c Context,
+    pub(super) context: &'c Arc<Context>,
     pub(super) tasks: &'c Tasks,
     pub(super) request: &'c Request<()>,
     pub(super) trace: TraceContext,
     pub(super) began: Instant,
+}
+
+/// A request that may call its function, with the values of the parameters that are filled.
+struct Admitted<'f> {
+    gate: &'f Gate,
+    identity: Bytes,
+    headers: Headers,
 }
 
 /// A response, and the status of the request's span.
@@ -83,18 +93,42 @@ impl Exchange<'_> {
         (self.context.home.public_api(), is_complete)
     }
 
-    async fn call(
+    /// Asks the guard of a function, if it has one. That comes before the body, so strangers cause no conversion.
+    async fn admit<'f>(
         &self,
-        function: &PublicFunction,
+        function: &'f PublicFunction,
+        deadline: Instant,
+    ) -> Result<Option<Admitted<'f>>, Refused> {
+        let closed = |reason| guard::unavailable(CallError::new(ErrorCode::Rejected, reason));
+        let Some(gate) = function.gate.as_ref().map_err(closed)? else {
+            return Ok(None);
+        };
+        let headers = forwarded_headers(self.request.headers());
+        let target = (":function", function.path.to_string());
+        let identity = match &gate.guard {
+            Some(guard) => Box::pin(guard::identify(self, guard, target, &headers, deadline)).await?,
+            None => Bytes::new(),
+        };
+        Ok(Some(Admitted {
+            gate,
+            identity,
+            headers,
+        }))
+    }
+
+    pub(super) async fn call(
+        &self,
+        function: &Arc<FunctionPath>,
+        hash: TypeHash,
         args: Bytes,
         deadline: Instant,
     ) -> Result<Reply, CallError> {
         let call = Call {
             caller: HandlerName::ingress(),
             handler: None,
-            function: Arc::clone(&function.path),
+            function: Arc::clone(function),
             // A new version can be deployed while the request is converted.
-            type_hash: Some(function.hash),
+            type_hash: Some(hash),
             args,
             deadline,
             trace: self.trace,
@@ -104,7 +138,7 @@ impl Exchange<'_> {
         };
         let Context {
             admission, router, ..
-        } = self.context;
+        } = &**self.context;
         admission.check(router, self.request, &call, self.began)?;
         let reply = router.dispatch(call).await;
         let mut reply = reply.map_err(|error| redact_error(self.context.recorder.secrets(), error))?;
@@ -112,6 +146,21 @@ impl Exchange<'_> {
         drop(reply.span.take());
         Ok(reply)
     }
+}
+
+/// Returns all arguments of a call, from those that the client has sent.
+fn fill(admitted: Option<Admitted<'_>>, sent: Bytes) -> Result<Bytes, Failure> {
+    let Some(Admitted {
+        gate,
+        identity,
+        headers,
+    }) = admitted
+    else {
+        return Ok(sent);
+    };
+    gate.fill(&sent, &identity, &headers)
+        .map(Bytes::from)
+        .map_err(Failure::invalid)
 }
 
 /// Runs the conversion of so many bytes: at once if they are few, otherwise on another thread.

@@ -1,7 +1,7 @@
 //! `Origins`: the sites whose pages may call public functions and open WebSockets, besides the ingress's own.
 
 use http::header::ORIGIN;
-use http::uri::Authority;
+use http::uri::{Authority, Scheme};
 use http::{HeaderValue, Request};
 
 use super::request::request_authority;
@@ -21,6 +21,10 @@ impl Origins {
         match origin.split_once("://") {
             Some(("http", host)) if is_host(host) => Ok(origin.trim_end_matches(":80").to_owned()),
             Some(("https", host)) if is_host(host) => Ok(origin.trim_end_matches(":443").to_owned()),
+            // Apps have their own schemes, such as `tauri`.
+            Some((scheme, host)) if is_host(host) && scheme.parse::<Scheme>().is_ok() => {
+                Ok(origin.to_owned())
+            }
             None if origin == "*" => Ok(origin.to_owned()),
             _ => Err(
                 "not an origin; write it as `https://app.example`, without a path, or `*` for all".to_owned(),
@@ -31,6 +35,12 @@ impl Origins {
     /// Returns true if an origin is listed.
     pub(crate) fn allows(&self, origin: &HeaderValue) -> bool {
         self.0.iter().any(|allowed| allowed == "*" || allowed == origin)
+    }
+
+    /// Returns true for a request of a page that only `*` lets in. Any site could have made a visitor's browser send it.
+    pub(crate) fn is_from_any_site<B>(&self, request: &Request<B>) -> bool {
+        let origin = request.headers().get(ORIGIN);
+        origin.is_some_and(|origin| !is_own(origin, request) && self.0.iter().all(|listed| listed != origin))
     }
 
     /// Refuses a request from a page of another origin that is not listed. Programs send no origin.
@@ -75,12 +85,13 @@ mod tests {
             Origins::parse("http://localhost:8080").unwrap(),
             "http://localhost:8080"
         );
+        assert_eq!(Origins::parse("tauri://localhost").unwrap(), "tauri://localhost");
         for invalid in [
             "app.example",
             "https://app.example/a",
             "https://*.example",
             "null",
-            "ftp://a",
+            "a b://a",
             "http://",
         ] {
             assert!(Origins::parse(invalid).is_err(), "{invalid}");

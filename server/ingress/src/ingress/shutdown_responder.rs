@@ -7,7 +7,7 @@ use bytes::Bytes;
 use cleave_core::shutdown::Tasks;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use http::header::{CONNECTION, HeaderValue, RETRY_AFTER};
+use http::header::{CONNECTION, HeaderValue};
 use http::{Request, Response};
 use http_body_util::Full;
 use hyper::body::Incoming;
@@ -70,10 +70,8 @@ fn unavailable_response(request: &Request<Incoming>) -> Response<Full<Bytes>> {
         let text = HeaderValue::from_static("text/plain; charset=utf-8");
         response.headers_mut().insert(http::header::CONTENT_TYPE, text);
     }
-    let headers = response.headers_mut();
-    headers.insert(CONNECTION, HeaderValue::from_static("close"));
-    if let Some(seconds) = failure.retry_after() {
-        headers.insert(RETRY_AFTER, seconds);
-    }
+    response
+        .headers_mut()
+        .insert(CONNECTION, HeaderValue::from_static("close"));
     response
 }

@@ -2,16 +2,18 @@
 //!
 //! A handler that does not export `cleave:websocket/events` gets such a request as an ordinary one.
 
-use std::sync::Arc;
-
-use cleave_core::shutdown::Tasks;
+use bytes::Bytes;
+use cleave_core::json::{self, Style};
+use cleave_grpc::access::Guard;
 use http::header::{SEC_WEBSOCKET_PROTOCOL, SEC_WEBSOCKET_VERSION, UPGRADE};
 use http::{HeaderMap, HeaderValue, Request, Response};
 use hyper::upgrade::OnUpgrade;
-use protocol::{HandlerName, TraceContext};
+use protocol::{CallError, ErrorCode, FunctionPath, HandlerName};
 use tokio_tungstenite::tungstenite::handshake::server::create_response;
 
 use super::RequestOutcome;
+use super::functions::Exchange;
+use super::guard::{self, Refused};
 use super::request::{TRACEPARENT, forwarded_headers, request_authority};
 use super::response::ResponseBody;
 use super::routes::{Target, X_FORWARDED_PREFIX, outer_prefix};
@@ -22,6 +24,9 @@ use crate::websocket::session;
 
 /// The only version of the protocol.
 const VERSION: HeaderValue = HeaderValue::from_static("13");
+
+/// The header in which `on-open` gets what the guard has returned. No client can send it.
+const IDENTITY: &str = "cleave-identity";
 
 /// A request for a connection to a handler that accepts some.
 pub(super) struct Upgrade {
@@ -57,13 +62,14 @@ impl Upgrade {
         }
     }
 
-    pub(super) async fn respond(
-        self,
-        context: &Arc<Context>,
-        tasks: &Tasks,
-        request: &Request<()>,
-        trace: TraceContext,
-    ) -> RequestOutcome {
+    pub(super) async fn respond(self, exchange: Exchange<'_>) -> RequestOutcome {
+        let Exchange {
+            context,
+            tasks,
+            request,
+            trace,
+            ..
+        } = exchange;
         if request.headers().get(SEC_WEBSOCKET_VERSION) != Some(&VERSION) {
             let mut response = Response::new(ResponseBody::default());
             *response.status_mut() = UPGRADE_REQUIRED;
@@ -89,6 +95,9 @@ impl Upgrade {
             return refusal;
         }
         let mut headers = forwarded_headers(request.headers());
+        let is_from_any_site = context.origins.is_from_any_site(request);
+        let is_ambient = |name: &str| name == "cookie" || name == "authorization";
+        headers.retain(|(name, _)| name != IDENTITY && !(is_from_any_site && is_ambient(name)));
         let own = [
             (TRACEPARENT, trace.to_header()),
             (X_FORWARDED_PREFIX, self.prefix),
@@ -96,11 +105,17 @@ impl Upgrade {
         .into_iter()
         .filter(|(_, value)| !value.is_empty());
         headers.extend(own.map(|(name, value)| (name.to_owned(), value.into())));
-        let open = OpenRequest {
+        let mut open = OpenRequest {
             path: self.path,
             headers,
             protocols: offered_protocols(request.headers()),
         };
+        if let Some(name) = context.websocket_guards.get(&self.handler) {
+            match identify(&exchange, name, &open).await {
+                Ok(identity) => open.headers.push((IDENTITY.to_owned(), identity)),
+                Err(Refused(failure, error)) => return RequestOutcome::Failed(failure, error),
+            }
+        }
         match session::open(context, tasks, self.handler, open, self.connection, trace).await {
             Ok(protocol) => {
                 if let Some(Ok(protocol)) = protocol.map(HeaderValue::try_from) {
@@ -111,6 +126,46 @@ impl Upgrade {
             Err((failure, error)) => RequestOutcome::Failed(failure, error),
         }
     }
+}
+
+/// Asks a guard. Returns an identity that is a string as it is, and others as JSON.
+async fn identify(
+    exchange: &Exchange<'_>,
+    name: &FunctionPath,
+    open: &OpenRequest,
+) -> Result<Bytes, Refused> {
+    let Context {
+        home,
+        ingress_timeout,
+        ..
+    } = &**exchange.context;
+    let found = home
+        .function(None, &name.interface, &name.function)
+        .map(|found| (found.path, found.ty));
+    let guard = Guard::new(name, found);
+    let guard = guard.map_err(|reason| guard::unavailable(CallError::new(ErrorCode::Rejected, reason)))?;
+    let deadline = exchange.began + *ingress_timeout;
+    let identity = guard::identify(
+        exchange,
+        &guard,
+        (":path", open.path.clone()),
+        &open.headers,
+        deadline,
+    )
+    .await?;
+    let identity = guard
+        .ty
+        .outcomes()
+        .0
+        .map(|ty| json::decode(ty, &identity, Style::Strict))
+        .transpose();
+    let identity = identity
+        .map_err(|error| Failure::internal(&error))?
+        .unwrap_or_default();
+    Ok(identity
+        .as_str()
+        .map_or_else(|| identity.to_string(), str::to_owned)
+        .into())
 }
 
 fn offered_protocols(headers: &HeaderMap) -> Vec<String> {

@@ -70,11 +70,7 @@ impl Events {
     ) -> Result<Decision, CallError> {
         let (path, query) = request.path.split_once('?').unwrap_or((&request.path, ""));
         let mut args = encode_texts(&[&self.id, path, query]);
-        put_leb(&mut args, request.headers.len() as u64);
-        for (name, value) in &request.headers {
-            put_str(&mut args, name);
-            put_str(&mut args, &String::from_utf8_lossy(value));
-        }
+        put_headers(&mut args, &request.headers);
         put_leb(&mut args, request.protocols.len() as u64);
         for name in &request.protocols {
             put_str(&mut args, name);
@@ -189,6 +185,15 @@ impl Drop for Events {
     /// Removes a connection that the handler has not accepted.
     fn drop(&mut self) {
         self.context.websockets.lock(&self.handler).remove(&self.id);
+    }
+}
+
+/// Appends a `list<tuple<string, string>>`.
+pub(crate) fn put_headers(args: &mut Vec<u8>, headers: &Headers) {
+    put_leb(args, headers.len() as u64);
+    for (name, value) in headers {
+        put_str(args, name);
+        put_str(args, &String::from_utf8_lossy(value));
     }
 }
 

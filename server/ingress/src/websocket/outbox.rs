@@ -45,6 +45,8 @@ struct State {
     messages: VecDeque<(Data, Bytes)>,
     unsent_bytes: usize,
     needs_ping: bool,
+    /// False until the connection is upgraded. The client cannot read before.
+    is_open: bool,
     /// The first reason to close the connection.
     end: Option<CloseFrame>,
     is_end_sent: bool,
@@ -64,7 +66,14 @@ impl Outbox {
         if state.end.is_some() {
             return false;
         }
-        if state.unsent_bytes > self.unsent_bytes_max {
+        if state.unsent_bytes > self.unsent_bytes_max && !state.is_open {
+            self.end(
+                &mut state,
+                CloseCode::Policy,
+                "`on-open` has sent more than `max_unsent` in [websocket]",
+            );
+            return false;
+        } else if state.unsent_bytes > self.unsent_bytes_max {
             (state.messages, state.unsent_bytes) = (VecDeque::new(), 0);
             self.end(&mut state, CloseCode::Policy, "the client reads too slowly");
             return false;
@@ -113,6 +122,7 @@ impl Outbox {
         loop {
             {
                 let mut state = self.state.lock();
+                state.is_open = true;
                 if state.is_end_sent {
                     return None;
                 }

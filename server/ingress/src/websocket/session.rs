@@ -95,7 +95,14 @@ impl Session {
     ) -> bool {
         let decision = self.events.open(&request, trace).await;
         let is_accepted = matches!(decision, Ok(Ok(_)));
-        let opened = decision.map_err(failed).and_then(|decision| match decision {
+        let context = &self.events.context;
+        let decision = decision.map_err(|error| {
+            (
+                Failure::from_request_error(&context.client_error(&error)),
+                Some(error),
+            )
+        });
+        let opened = decision.and_then(|decision| match decision {
             Ok((Some(protocol), _)) if !request.protocols.contains(&protocol) => {
                 let detail = "the handler chose a subprotocol that the client does not offer";
                 Err((Failure::bad_gateway(detail), None))
@@ -131,8 +138,9 @@ impl Session {
             std::future::pending().await
         };
         tokio::select! {
-            () = self.read(&mut stream) => {}
+            biased;
             () = writing => {}
+            () = self.read(&mut stream) => {}
         }
         let end = outbox.closed().await;
         let closing = async {
@@ -178,8 +186,13 @@ impl Session {
                 Ok(Some(Ok(Message::Ping(_) | Message::Pong(_)))) => {}
                 Ok(Some(Ok(message))) => {
                     if let Err(error) = self.events.message(message).await {
-                        self.outbox.close(CloseCode::Error, &error.message);
+                        self.outbox.close(
+                            CloseCode::Error,
+                            &self.events.context.client_error(&error).message,
+                        );
                     }
+                    // Replies leave first, because nothing can be sent once the client's close is read.
+                    tokio::task::yield_now().await;
                 }
             }
         }

@@ -5,13 +5,14 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use cleave_core::wit_interface::Interface;
+use cleave_grpc::access::{Access, Guard, Source};
 use cleave_grpc::binding::find_service;
 use cleave_grpc::prost_reflect::DescriptorPool;
 use cleave_grpc::public::Listed;
 use cleave_grpc::{Code, Rules, proto_file, status};
 use common::toml_document::values::{Reader, path, string, text};
 use common::toml_document::{Located, Section};
-use protocol::{HandlerName, InterfaceName, suggest};
+use protocol::{FunctionPath, HandlerName, InterfaceName, suggest};
 
 use super::{Config, Error, Problem};
 
@@ -19,6 +20,7 @@ use super::{Config, Error, Problem};
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct GrpcKeys {
     proto: Option<Located<PathBuf>>,
+    include: Vec<PathBuf>,
     pub(super) service: Option<String>,
     pub(super) rules: Rules,
 }
@@ -28,6 +30,7 @@ pub(super) struct GrpcKeys {
 pub(super) struct PublicSection {
     interface: InterfaceName,
     keys: GrpcKeys,
+    access: Access,
     origin: Located<()>,
 }
 
@@ -37,10 +40,14 @@ pub struct PublicSections(Vec<(PublicSection, Option<DescriptorPool>)>);
 
 pub(super) fn read(section: &mut Section<'_, '_>) -> GrpcKeys {
     let proto = section.find("proto", path);
+    if !section.has("proto") && section.has("include") {
+        section.report("`include` has the folders with the imports of a file; set `proto`");
+    }
     let rename = mapping(section, "rename", string);
     let errors = mapping(section, "errors", text(status_name));
     GrpcKeys {
         proto,
+        include: section.names("include", path),
         service: section.get("service", string),
         rules: Rules {
             rename,
@@ -50,11 +57,7 @@ pub(super) fn read(section: &mut Section<'_, '_>) -> GrpcKeys {
     }
 }
 
-fn mapping(
-    section: &mut Section<'_, '_>,
-    key: &'static str,
-    read: impl Reader<String>,
-) -> BTreeMap<String, String> {
+fn mapping<T>(section: &mut Section<'_, '_>, key: &'static str, read: impl Reader<T>) -> BTreeMap<String, T> {
     let entries = section.entries(key, read);
     entries
         .into_iter()
@@ -72,9 +75,41 @@ fn status_name(name: &str) -> Result<String, String> {
     }
 }
 
+/// Parses the name of a guard: `INTERFACE.FUNCTION`.
+pub(super) fn guard_name(text: &str) -> Result<FunctionPath, &'static str> {
+    let parts = text
+        .rsplit_once('.')
+        .filter(|(_, function)| function.starts_with(char::is_alphabetic));
+    let path = parts
+        .and_then(|(interface, name)| Some(FunctionPath::new(InterfaceName::parse(interface).ok()?, name)));
+    path.ok_or("write the interface and the function, such as `acme:accounts/guard.check`")
+}
+
+fn source(text: &str) -> Result<Source, &'static str> {
+    match text.strip_prefix("header:").map(str::parse::<http::HeaderName>) {
+        Some(Ok(name)) => Ok(Source::Header(name.to_string())),
+        _ if text == "identity" => Ok(Source::Identity),
+        _ => Err("write `identity`, or `header:` and the name of a header"),
+    }
+}
+
+fn read_access(section: &mut Section<'_, '_>) -> Access {
+    let access = Access {
+        guard: section.get("guard", text(guard_name)),
+        unguarded: section.names("unguarded", string).into_iter().collect(),
+        fill: mapping(section, "fill", text(source)),
+    };
+    let has_identity = access.fill.values().any(|source| *source == Source::Identity);
+    if !section.has("guard") && (has_identity || section.has("unguarded")) {
+        section.report("`identity` and `unguarded` need a guard; set `guard`");
+    }
+    access
+}
+
 pub(super) fn read_public(root: &mut Section<'_, '_>, config: &mut Config) {
     for (name, mut section) in root.sections("public") {
         let keys = read(&mut section);
+        let access = read_access(&mut section);
         section.report_unknown_keys();
         if !section.has("proto") && (section.has("service") || section.has("rename")) {
             section.report("`service` and `rename` refer to names in a file; set `proto`");
@@ -88,6 +123,7 @@ pub(super) fn read_public(root: &mut Section<'_, '_>, config: &mut Config) {
             config.public.push(PublicSection {
                 interface,
                 keys,
+                access,
                 origin: section.locate(()),
             });
         }
@@ -102,8 +138,9 @@ impl Config {
         problems: &mut Vec<Problem>,
     ) -> Option<DescriptorPool> {
         let file = keys.proto.as_ref()?;
-        proto_file::read(&self.resolve_path(&file.value))
-            .and_then(|descriptors| keys.rules.check(&descriptors).map(|()| descriptors))
+        let include = Vec::from_iter(keys.include.iter().map(|folder| self.resolve_path(folder)));
+        proto_file::read_all(&[self.resolve_path(&file.value)], &include)
+            .and_then(|(descriptors, _)| keys.rules.check(&descriptors).map(|()| descriptors))
             .map_err(|reason| problems.push(file.problem(reason)))
             .ok()
     }
@@ -155,6 +192,17 @@ impl Config {
         )
     }
 
+    /// Returns an interface as clients see it.
+    pub fn client_view(&self, interface: Arc<Interface>) -> Arc<Interface> {
+        let section = self
+            .public
+            .iter()
+            .find(|section| section.interface.covers(&interface.name));
+        section
+            .map(|section| section.access.client_view(&interface))
+            .unwrap_or(interface)
+    }
+
     /// Returns a problem for each public interface that is not among the `exported` ones.
     pub fn unknown_public_interfaces(&self, exported: &[&InterfaceName]) -> Vec<Problem> {
         let sections = self.public.iter();
@@ -191,12 +239,35 @@ impl PublicSections {
                         descriptors: descriptors.clone(),
                         service: section.keys.service.clone(),
                         rules: section.keys.rules.clone(),
+                        access: section.access.clone(),
+                        guard: section
+                            .access
+                            .guard
+                            .as_ref()
+                            .map(|name| find_guard(name, exported)),
                     });
                 }
             }
         }
         listed
     }
+}
+
+fn find_guard(name: &FunctionPath, exported: &[(&HandlerName, &Arc<Interface>)]) -> Result<Guard, String> {
+    let mut interfaces = exported
+        .iter()
+        .filter(|(_, wit)| name.interface.covers(&wit.name));
+    let found = interfaces.find_map(|(_, wit)| {
+        let function = wit
+            .functions
+            .iter()
+            .find(|function| *function.name == *name.function)?;
+        Some((
+            Arc::new(FunctionPath::new(wit.name.clone(), &function.name)),
+            function.structure(),
+        ))
+    });
+    Guard::new(name, found)
 }
 
 /// Returns the numbers of an interface's semver range.

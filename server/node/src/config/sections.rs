@@ -49,9 +49,7 @@ pub(super) fn read(file: &str) -> Result<Config, Vec<Problem>> {
         services::read(root, &mut config);
         grpc::read_public(root, &mut config);
         ingress_and_ui(root, &mut config);
-        root.read_table("websocket", |section| {
-            websocket::read(section, &mut config.websocket)
-        });
+        root.read_table("websocket", |section| websocket::read(section, &mut config));
         root.read_table("otlp", |section| otlp(section, &mut config));
         root.read_table("traces", |section| traces(section, &mut config.traces));
         root.read_table("logs", |section| {

@@ -1,5 +1,7 @@
 //! The sections `[service.NAME]`: gRPC services that provide interfaces.
 
+use std::collections::BTreeMap;
+
 use cleave_grpc::channel::Address;
 use cleave_grpc::service::Settings;
 use cleave_runtime::catalog::Resolution;
@@ -9,7 +11,7 @@ use protocol::control::ServiceRoute;
 use protocol::{HandlerName, InterfaceName};
 
 use super::grpc::{self, GrpcKeys};
-use super::{Config, Error, Problem};
+use super::{Config, Error, Problem, settings};
 
 /// A gRPC service outside of Cleave.
 #[derive(Debug, Clone, PartialEq)]
@@ -18,6 +20,7 @@ pub(super) struct Service {
     address: Address,
     interface: InterfaceName,
     keys: GrpcKeys,
+    parameters: BTreeMap<String, String>,
 }
 
 /// Reads the sections, after those of `[interface]`. Each service becomes the configured provider of its interface.
@@ -27,6 +30,13 @@ pub(super) fn read(root: &mut Section<'_, '_>, config: &mut Config) {
         let address = section.get("address", secret(text(str::parse::<Address>)));
         let interface = section.get("interface", text(|name| free_interface(name, config)));
         let keys = grpc::read(&mut section);
+        let (credentials, parameters) = settings::read_service(&mut section);
+        if address.as_ref().is_some_and(|address| !address.is_tls) {
+            section.refuse(
+                "certificate",
+                "a certificate needs TLS; begin `address` with `https://`",
+            );
+        }
         section.report_unknown_keys();
         for key in ["address", "interface"] {
             section.required(key);
@@ -38,11 +48,15 @@ pub(super) fn read(root: &mut Section<'_, '_>, config: &mut Config) {
         };
         if let Some((address, interface)) = address.zip(interface) {
             config.interfaces.insert(interface.clone(), callee.clone());
+            if !credentials.is_empty() {
+                config.settings.insert(callee.clone(), credentials);
+            }
             config.services.push(Service {
                 name: section.locate(callee),
                 address,
                 interface,
                 keys,
+                parameters,
             });
         }
     }
@@ -85,6 +99,8 @@ impl Config {
                 rules: service.keys.rules.clone(),
                 system_roots: roots.system,
                 roots: roots.others.into_iter().map(Vec::from).collect(),
+                parameters: service.parameters.clone(),
+                has_credentials: self.settings.contains_key(&service.name.value),
             };
             let descriptors = self.proto_descriptors(&service.keys, &mut problems);
             if let Some(Err(reason)) = descriptors.as_ref().map(|pool| settings.find_in(pool)) {

@@ -1,4 +1,4 @@
-//! The keys `settings` and `secrets` in `[handler.NAME]`, and the section `[tls]`.
+//! The keys `settings` and `secrets` in `[handler.NAME]`, the credentials of gRPC services, and the section `[tls]`.
 //!
 //! A configuration has only the sources of secrets and certificates. [`Config::read_settings`] reads them when a node
 //! starts, so commands like `cleave check` need none of them.
@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use cleave_core::text::{Error as TextError, read as read_text, to_utf_8};
+use cleave_grpc::metadata;
 use cleave_storage::queue::EngineAddress;
 use common::toml_document::values::{path, secret, text};
 use common::toml_document::{Located, Section};
@@ -20,7 +21,7 @@ use rustls::RootCertStore;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 
-use super::{Config, Error, Problem};
+use super::{CertificatePaths, Config, Error, Problem, listeners};
 
 /// Maximum length of a name.
 const NAME_BYTES_MAX: usize = 128;
@@ -32,6 +33,11 @@ const SECRET_BYTES_MIN: usize = 4;
 const CERTIFICATES_BYTES_MAX: u64 = 4 << 20;
 /// Entry of `roots` for the authorities of the operating system.
 const SYSTEM: &str = "system";
+
+/// The start of metadata whose value is that of a parameter.
+const PARAMETER: &str = "parameter:";
+const SECRET_IN_FILE: &str =
+    "a secret does not belong in this file; write `env:NAME` or `file:PATH` for the place that has it";
 
 /// A setting or a secret, with the place of its value.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -94,6 +100,43 @@ pub(super) fn read_handler(section: &mut Section<'_, '_>) -> Vec<SettingSource> 
     sources
 }
 
+/// Reads `metadata`, `certificate` and `key` of a service. Also returns the names of the metadata that parameters have.
+pub(super) fn read_service(section: &mut Section<'_, '_>) -> (Vec<SettingSource>, BTreeMap<String, String>) {
+    let mut sources = Vec::new();
+    let mut parameters = BTreeMap::new();
+    for (name, source) in section.entries("metadata", secret(text(source))) {
+        // Not at the entry, whose line would be shown with its value.
+        let refuse = |reason| section.report(format!("`{}` in `metadata`: {reason}", name.value));
+        match (metadata::name(&name.value), source) {
+            (Err(reason), _) => refuse(reason),
+            (_, Source::Text(text)) if text.starts_with(PARAMETER) => {
+                parameters.insert(text[PARAMETER.len()..].to_owned(), name.value);
+            }
+            (Ok(header), Source::Text(_)) if header == "authorization" => refuse(SECRET_IN_FILE),
+            (_, source) => {
+                let is_secret = !matches!(source, Source::Text(_));
+                sources.push(SettingSource {
+                    name,
+                    source,
+                    is_secret,
+                });
+            }
+        }
+    }
+    if let Some(CertificatePaths { certificate, key }) = listeners::certificate(section) {
+        let files = [
+            (metadata::CERTIFICATE, certificate, false),
+            (metadata::KEY, key, true),
+        ];
+        sources.extend(files.map(|(name, path, is_secret)| SettingSource {
+            name: section.locate(name.to_owned()),
+            source: Source::File(path),
+            is_secret,
+        }));
+    }
+    (sources, parameters)
+}
+
 /// Reads the section `[tls]`.
 pub(super) fn read_tls(section: &mut Section<'_, '_>, tls: &mut Tls) {
     if section.has("roots") {
@@ -130,21 +173,26 @@ fn source(value: &str) -> Result<Source, &'static str> {
 /// Refuses secrets in the configuration file, which is often shared. The error does not contain the value.
 fn secret_source(value: &str) -> Result<Source, &'static str> {
     match source(value)? {
-        Source::Text(_) => Err(
-            "a secret does not belong in this file; write `env:NAME` or `file:PATH` for the place that has it",
-        ),
+        Source::Text(_) => Err(SECRET_IN_FILE),
         source => Ok(source),
     }
 }
 
 impl Config {
     /// Reads the values of all settings and secrets, and the certificates of `[tls]`. The error lists all that are
-    /// missing. The result has the handlers whose [`Grants::settings`](protocol::Grants::settings) is true.
+    /// missing. The result has the handlers whose [`Grants::settings`](protocol::Grants::settings) is true, and
+    /// the services with credentials.
     pub fn read_settings(&self) -> Result<BTreeMap<HandlerName, HandlerSettings>, Error> {
         let mut problems = Vec::new();
         let roots = self.read_roots(&mut problems);
         let mut all = BTreeMap::new();
-        for handler in self.handlers.keys().filter(|name| self.grants(name).settings) {
+        let services = self.settings.keys().filter(|name| name.is_external());
+        for handler in self
+            .handlers
+            .keys()
+            .filter(|name| self.grants(name).settings)
+            .chain(services)
+        {
             let mut settings = Vec::new();
             for source in self.settings.get(handler).into_iter().flatten() {
                 match self.read_value(source) {
@@ -157,6 +205,15 @@ impl Config {
                 }
             }
             settings.sort_by(|a, b| a.name.cmp(&b.name));
+            if handler.is_external()
+                && let Err(error) = metadata::credentials(&settings, roots.clone())
+            {
+                problems.extend(
+                    self.settings[handler]
+                        .last()
+                        .map(|last| last.name.problem(error.to_string())),
+                );
+            }
             let roots = roots.clone();
             all.insert(
                 handler.clone(),

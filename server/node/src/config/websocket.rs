@@ -1,15 +1,24 @@
-//! The section `[websocket]`: the limits of the WebSocket connections of the ingress.
+//! The section `[websocket]`: the limits and guards of the WebSocket connections of the ingress.
 
 use std::time::Duration;
 
-use cleave_ingress::WebsocketLimits;
 use common::toml_document::Section;
-use common::toml_document::values::integer;
+use common::toml_document::values::{integer, text};
+use protocol::HandlerName;
 
+use super::Config;
+use super::grpc::guard_name;
 use super::quantity::{bytes, duration};
 use super::sections::HOUR;
 
-pub(super) fn read(section: &mut Section<'_, '_>, limits: &mut WebsocketLimits) {
+pub(super) fn read(section: &mut Section<'_, '_>, config: &mut Config) {
+    for (name, guard) in section.entries("guards", text(guard_name)) {
+        if let Some(handler) = section.check(HandlerName::parse(&name.value)) {
+            config.handler_refs.push(name.with(handler.clone()));
+            config.websocket_guards.insert(handler, guard);
+        }
+    }
+    let limits = &mut config.websocket;
     section.set(
         "max_connections",
         &mut limits.connections_max,

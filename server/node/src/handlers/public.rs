@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use anyhow::Context as _;
 use cleave_core::atomic_file;
-use cleave_grpc::public::{Listed, PublicApi};
+use cleave_grpc::public::PublicApi;
 use parking_lot::RwLock;
 
 use super::HandlerTable;
@@ -71,11 +71,7 @@ impl PublicInterfaces {
         let exported: Vec<_> = exported.into_iter().map(|(_, export)| export).collect();
         let listed = self.sections.select(&exported);
         let before = self.api();
-        let served = before
-            .interfaces
-            .iter()
-            .map(|interface| (&interface.handler, &interface.wit));
-        if served.eq(listed.iter().map(|Listed { handler, wit, .. }| (handler, wit))) {
+        if before.listed == listed {
             return;
         }
         let mut api = PublicApi::new(&listed, before.configured.clone(), before.generated.clone());

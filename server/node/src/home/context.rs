@@ -18,6 +18,7 @@ impl Home {
             queues: api.queues.clone(),
             home: Arc::clone(&api.home) as _,
             websockets: Arc::clone(&api.websockets),
+            websocket_guards: self.config.websocket_guards.clone(),
             ingress_routes: self.config.ingress_routes(),
             admission: cleave_ingress::Admission::new(Arc::clone(&self.policies.route_limits)),
             ingress_timeout: self.config.ingress.timeout,

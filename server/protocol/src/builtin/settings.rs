@@ -5,15 +5,23 @@
 
 use bytes::Bytes;
 
-use crate::impl_value;
 use crate::value::{Reader, Value, ValueError};
+use crate::{FunctionPath, InterfaceName, impl_value};
 
 /// Name of the interface.
 pub const INTERFACE: &str = "cleave:state/settings@0.1.0";
 /// Name of its only function.
 pub const LOAD: &str = "load";
 
-/// What `cleave.toml` sets for one handler.
+/// Returns the path of [`LOAD`].
+pub fn load_function() -> FunctionPath {
+    FunctionPath::new(
+        InterfaceName::parse(INTERFACE).expect("the constant is an interface name"),
+        LOAD,
+    )
+}
+
+/// What `cleave.toml` sets for one handler or gRPC service.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct HandlerSettings {
     /// Settings and secrets, sorted by name.

@@ -33,11 +33,22 @@ impl Client {
     }
 
     pub(super) fn reflect(&self, service: &str) -> DescriptorPool {
-        let asked = reflection_client::descriptors(&self.channel, Some(service), Instant::now() + WATCHDOG);
+        let metadata = HeaderMap::new();
+        let asked = reflection_client::descriptors(
+            &self.channel,
+            &metadata,
+            Some(service),
+            Instant::now() + WATCHDOG,
+        );
         self.runtime.block_on(asked).expect("the ingress has reflection")
     }
 
-    fn send(&self, path: &str, headers: &[(&'static str, &str)], body: Bytes) -> Result<Bytes, Status> {
+    pub(super) fn send(
+        &self,
+        path: &str,
+        headers: &[(&'static str, &str)],
+        body: Bytes,
+    ) -> Result<Bytes, Status> {
         let header = |(name, value): &(&'static str, &str)| {
             (
                 HeaderName::from_static(name),
@@ -75,7 +86,7 @@ impl Client {
     }
 }
 
-fn body(message: &[u8]) -> Bytes {
+pub(super) fn body(message: &[u8]) -> Bytes {
     [&[0][..], &(message.len() as u32).to_be_bytes(), message]
         .concat()
         .into()
@@ -335,4 +346,37 @@ fn impatient_client_does_not_use_up_the_probe_of_a_breaker() {
     });
     let response = super::post(&home, "test:graph/work/run", &json!({"plan": ""}));
     assert!(response.status.is_success(), "{}", response.text());
+}
+
+#[test]
+fn cancelled_calls_leave_the_connection_open() {
+    let home = start("");
+    Runtime::new().unwrap().block_on(async {
+        let stream = tokio::net::TcpStream::connect(home.ingress.address())
+            .await
+            .unwrap();
+        let (mut sender, connection) = h2::client::handshake(stream).await.unwrap();
+        let mut connection = std::pin::pin!(connection);
+        let mut start = || {
+            let request = http::Request::post(format!("http://a/{CATALOG}/ListProducts"));
+            let request = request
+                .header("content-type", "application/grpc")
+                .body(())
+                .unwrap();
+            sender.send_request(request, false).unwrap()
+        };
+        for _ in 0..5 {
+            let calls: Vec<_> = (0..60).map(|_| start()).collect();
+            // Sends the calls, so that their cancellations follow at once.
+            assert!(futures_util::FutureExt::now_or_never(&mut connection).is_none());
+            drop(calls);
+            assert!(futures_util::FutureExt::now_or_never(&mut connection).is_none());
+        }
+        let (response, mut request) = start();
+        request.send_data(body(&[]), true).unwrap();
+        tokio::select! {
+            response = response => assert!(!response.unwrap().headers().contains_key("grpc-status")),
+            ended = connection => panic!("{ended:?}"),
+        }
+    });
 }

@@ -1,6 +1,6 @@
 //! A client with the `.proto` file of an earlier version, while the record of its function changes.
 
-use cleave_grpc::{Code, proto_file};
+use cleave_grpc::proto_file;
 use serde_json::json;
 
 use super::grpc::Client;
@@ -33,7 +33,7 @@ fn deploy(home: &Home, fields: &str) {
 }
 
 #[test]
-fn old_client_gets_its_fields_or_an_error() {
+fn old_client_gets_the_fields_that_still_exist() {
     let mut home = Home::with(&[]).more_rules("[public.\"test:kit/ruler\"]").start();
     deploy(&home, "width: u32, height: u32");
     let folder = tempfile::tempdir().unwrap();
@@ -55,12 +55,9 @@ fn old_client_gets_its_fields_or_an_error() {
     );
 
     deploy(&home, "depth: u32, height: u32");
-    let refused = measure(&home).unwrap_err();
-    assert_eq!(refused.code(), Code::Unimplemented);
-    assert!(
-        refused.message().contains("`Size.width` has no partner"),
-        "{refused}"
-    );
+    assert_eq!(measure(&home).unwrap(), json!({"value": {"height": 20}}));
+    let warnings = home.wait_serving("ruler").warnings.concat();
+    assert!(warnings.contains("`Size.width` has no partner"), "{warnings}");
 }
 
 #[test]
@@ -93,6 +90,12 @@ fn command_updates_the_file_from_components() {
             .contains("`Size.depth` was `uint32` and is now `float`")
     );
     assert_eq!(std::fs::read_to_string(&file).unwrap(), text);
+    run("depth: s32, height: u32").ok();
+    assert!(
+        std::fs::read_to_string(&file)
+            .unwrap()
+            .contains("  int32 depth = 3;")
+    );
     std::fs::write(&file, "syntax = 'proto3';").unwrap();
     assert!(
         run("depth: u32, height: u32")

@@ -9,10 +9,12 @@ use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Response, Version};
 use protocol::{CallError, SpanStatus};
 
-use super::{Answer, BLOCKING_BYTES_MIN, Exchange, REQUEST_BYTES_MAX, convert, standard_services};
+use super::{Answer, BLOCKING_BYTES_MIN, Exchange, REQUEST_BYTES_MAX, convert, fill, standard_services};
 use crate::body;
 use crate::error::Failure;
 use crate::headers::has_media_type;
+use crate::ingress::failed_status;
+use crate::ingress::guard::Refused;
 use crate::ingress::request::ClientBody;
 use crate::ingress::response::ResponseBody;
 
@@ -39,8 +41,18 @@ impl From<Status> for Failed {
 
 impl From<Failure> for Failed {
     fn from(failure: Failure) -> Self {
-        Status::new(Code::from_i32(failure.grpc_code()), &failure.problem().detail).into()
+        status_of(&failure).into()
     }
+}
+
+impl From<Refused> for Failed {
+    fn from(Refused(failure, error): Refused) -> Self {
+        Self(status_of(&failure), failed_status(&failure, error))
+    }
+}
+
+fn status_of(failure: &Failure) -> Status {
+    Status::new(Code::from_i32(failure.grpc_code()), &failure.problem().detail)
 }
 
 pub(super) fn is_grpc(headers: &HeaderMap) -> bool {
@@ -86,6 +98,7 @@ async fn answer(exchange: &Exchange<'_>, body: ClientBody) -> Result<Response<Re
         asked.min(context.ingress_timeout)
     });
     let deadline = exchange.began + timeout;
+    let admitted = exchange.admit(function, deadline).await?;
     let bytes_max = context.ingress_body_bytes_max.min(REQUEST_BYTES_MAX as u64) as usize;
     let body = body::read(body, frame::HEADER_BYTES + bytes_max, deadline.into()).await?;
     let encoding = request.headers().get(frame::ENCODING).cloned();
@@ -98,8 +111,10 @@ async fn answer(exchange: &Exchange<'_>, body: ClientBody) -> Result<Response<Re
         let args = binding(&own).decode_request(&message);
         args.map_err(|error| Status::invalid_argument(format!("the request is invalid: {error}")))
     });
-    let reply = exchange.call(function, args.await??.into(), deadline).await;
-    let reply = reply.map_err(|error| Failed::new(status::from_call_error(&error), error))?;
+    let args = fill(admitted, args.await??.into())?;
+    let reply = exchange.call(&function.path, function.hash, args, deadline).await;
+    let reply =
+        reply.map_err(|error| Failed::new(status::from_call_error(&context.client_error(&error)), error))?;
     if reply.is_err {
         let error = function
             .errors

@@ -11,16 +11,17 @@ use cleave_grpc::public::{PublicApi, PublicFunction};
 use http::header::{
     ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_ALLOW_ORIGIN,
     ACCESS_CONTROL_EXPOSE_HEADERS, ACCESS_CONTROL_MAX_AGE, ACCESS_CONTROL_REQUEST_HEADERS, ALLOW,
-    CONTENT_TYPE, ORIGIN, RETRY_AFTER, VARY,
+    CONTENT_TYPE, ORIGIN, VARY,
 };
 use http::{HeaderMap, HeaderValue, Method, Response, StatusCode};
 use http_body_util::Full;
 use percent_encoding::percent_decode_str;
-use protocol::{CallError, ErrorCode, SpanStatus, suggest};
+use protocol::{SpanStatus, suggest};
 use serde_json::value::RawValue;
 
-use super::{Answer, Exchange, REQUEST_BYTES_MAX, convert, openapi};
+use super::{Answer, Exchange, REQUEST_BYTES_MAX, convert, fill, openapi};
 use crate::error::{Failure, PROBLEM_JSON, WRONG_METHOD};
+use crate::ingress::guard::Refused;
 use crate::ingress::request::ClientBody;
 use crate::ingress::response::ResponseBody;
 use crate::ingress::routes::outer_prefix;
@@ -30,15 +31,6 @@ use crate::{body, headers};
 pub(super) const PREFIX: &str = "/~ingress/";
 const DOCUMENT: &str = "openapi.json";
 const JSON: &str = "application/json";
-
-/// A request without an answer of the function, with the error of its call if there was one.
-struct Failed(Failure, Option<CallError>);
-
-impl From<Failure> for Failed {
-    fn from(failure: Failure) -> Self {
-        Self(failure, None)
-    }
-}
 
 /// Returns true for a path below [`PREFIX`] that is not that of a trace.
 pub(super) fn is_own_path(path: &str) -> bool {
@@ -58,12 +50,9 @@ pub(super) fn path_of(api: &PublicApi, function: &PublicFunction) -> String {
 pub(super) async fn respond(exchange: &Exchange<'_>, body: ClientBody) -> Answer {
     let (mut response, status) = answer(exchange, body)
         .await
-        .unwrap_or_else(|Failed(failure, error)| {
+        .unwrap_or_else(|Refused(failure, error)| {
             let failure = failure.with_trace_id(exchange.trace.trace_id);
-            let mut response = error_page::problem_response(&failure).map(ResponseBody::from);
-            response
-                .headers_mut()
-                .extend(failure.retry_after().map(|seconds| (RETRY_AFTER, seconds)));
+            let response = error_page::problem_response(&failure).map(ResponseBody::from);
             (response, failed_status(&failure, error))
         });
     if *exchange.request.method() == Method::OPTIONS || response.status() == WRONG_METHOD {
@@ -77,7 +66,7 @@ pub(super) async fn respond(exchange: &Exchange<'_>, body: ClientBody) -> Answer
     (response, status)
 }
 
-async fn answer(exchange: &Exchange<'_>, body: ClientBody) -> Result<Answer, Failed> {
+async fn answer(exchange: &Exchange<'_>, body: ClientBody) -> Result<Answer, Refused> {
     let Exchange { context, request, .. } = exchange;
     context.origins.check(request)?;
     let path = percent_decode_str(&request.uri().path()[PREFIX.len()..]).decode_utf8_lossy();
@@ -130,9 +119,10 @@ async fn call(
     exchange: &Exchange<'_>,
     function: &Arc<PublicFunction>,
     body: ClientBody,
-) -> Result<Answer, Failed> {
+) -> Result<Answer, Refused> {
     let Exchange { context, request, .. } = exchange;
     let deadline = exchange.began + context.ingress_timeout;
+    let admitted = exchange.admit(function, deadline).await?;
     let bytes_max = context.ingress_body_bytes_max.min(REQUEST_BYTES_MAX as u64);
     let body = body::read(body, bytes_max as usize, deadline.into()).await?;
     if !body.is_empty() && !headers::has_media_type(request.headers(), JSON) {
@@ -140,15 +130,12 @@ async fn call(
     }
     let own = Arc::clone(function);
     let args = convert(body.len(), move || arguments(&own, &body)).await??;
-    let reply = exchange.call(function, args, deadline).await.map_err(|error| {
-        // The function exists, but its handler does not run at the moment.
-        let code = if error.code == ErrorCode::NotFound {
-            ErrorCode::Unreachable
-        } else {
-            error.code
-        };
-        Failed(
-            Failure::from_call_error(&CallError::new(code, &error.message)),
+    let reply = exchange
+        .call(&function.path, function.hash, fill(admitted, args)?, deadline)
+        .await;
+    let reply = reply.map_err(|error| {
+        Refused(
+            Failure::from_request_error(&context.client_error(&error)),
             Some(error),
         )
     })?;
@@ -162,10 +149,9 @@ async fn call(
         let failure = Failure::from_handler_error(&error).with_trace_id(exchange.trace.trace_id);
         let mut problem = serde_json::to_value(failure.problem()).expect("a problem is text and numbers");
         problem["error"] = error.json;
-        return Ok((
-            response(failure.status(), PROBLEM_JSON, problem.to_string()),
-            SpanStatus::Err,
-        ));
+        let mut response = response(failure.status(), PROBLEM_JSON, problem.to_string());
+        failure.add_headers(response.headers_mut());
+        return Ok((response, SpanStatus::Err));
     }
     let own = Arc::clone(function);
     let value = reply.value;

@@ -14,8 +14,8 @@ use serde_json::{Map, Value, json};
 use super::json::{PREFIX, path_of};
 use crate::error::{PROBLEM_JSON, handler_error_status};
 
-/// Base64 with padding, and without stray bits in its last character.
-const BASE64: &str = "^([A-Za-z0-9+/]{4})*([A-Za-z0-9+/][AQgw]==|[A-Za-z0-9+/]{2}[AEIMQUYcgkosw048]=)?$";
+/// Base64 in both alphabets, without stray bits in its last character.
+const BASE64: &str = "^([A-Za-z0-9+/_-]{4})*([A-Za-z0-9+/_-][AQgw]|[A-Za-z0-9+/_-]{2}[AEIMQUYcgkosw048])?=*$";
 
 /// Returns the document. `outer_prefix` is that of a proxy in front of Cleave.
 pub(super) fn document(api: &PublicApi, outer_prefix: &str) -> Value {
@@ -61,13 +61,19 @@ pub(super) fn document(api: &PublicApi, outer_prefix: &str) -> Value {
         .iter()
         .filter_map(|interface| interface.wit.name.version());
     let versions = Vec::from_iter(versions.collect::<BTreeSet<_>>()).join(", ");
+    let mut components = json!({ "schemas": schemas.named });
+    if api.listed.iter().any(|one| one.guard.is_some()) {
+        let description = "What the guard expects in the headers, usually a bearer token.";
+        components["securitySchemes"] =
+            json!({ "guard": { "type": "http", "scheme": "bearer", "description": description } });
+    }
     json!({
         "openapi": "3.1.0",
         "info": { "title": "Public functions", "version": if versions.is_empty() { "none" } else { &versions } },
         "servers": [{ "url": if outer_prefix.is_empty() { "/" } else { outer_prefix } }],
         "tags": tags,
         "paths": paths,
-        "components": { "schemas": schemas.named },
+        "components": components,
     })
 }
 
@@ -95,20 +101,39 @@ impl Schemas {
         responses["default"] = content(PROBLEM_JSON, failed, reference("Problem"));
         if function.ty.returns_result() {
             let schema = self.error_problem(err);
-            let mut codes: Vec<Code> = function.errors.cases().map(|(_, code)| code).collect();
-            codes.extend(codes.is_empty().then_some(Code::FailedPrecondition));
-            for code in codes {
+            let mut statuses = Vec::from_iter(
+                function
+                    .errors
+                    .cases()
+                    .map(|(_, code, is_declared)| handler_error_status(code, is_declared)),
+            );
+            statuses.extend(
+                statuses
+                    .is_empty()
+                    .then(|| handler_error_status(Code::FailedPrecondition, false)),
+            );
+            for status in statuses {
                 let returned = content(
                     PROBLEM_JSON,
                     "The function has returned an error.",
                     schema.clone(),
                 );
-                responses[handler_error_status(code).as_str()] = returned;
+                responses[status.as_str()] = returned;
             }
         }
         let mut operation = described(json!({ "responses": responses }), declared.docs.as_deref());
         let summary = declared.docs.as_deref().and_then(|docs| docs.lines().next());
         operation["summary"] = summary.unwrap_or(&declared.name).into();
+        operation["security"] = json!([]);
+        if let Ok(Some(gate)) = &function.gate {
+            let header = |(name, is_required)| json!({ "name": name, "in": "header", "required": is_required, "schema": { "type": "string" } });
+            operation["parameters"] = gate.headers().map(header).collect();
+            if gate.guard.is_some() {
+                operation["security"] = json!([{ "guard": [] }]);
+                operation["responses"]["401"] =
+                    content(PROBLEM_JSON, "The guard has refused.", reference("Problem"));
+            }
+        }
         if !declared.params.is_empty() {
             operation["requestBody"] = content(
                 "application/json",
@@ -253,9 +278,10 @@ impl Schemas {
             let format = if max > i32::MAX.into() { "int64" } else { "int32" };
             json!({ "type": "integer", "format": format, "minimum": min, "maximum": max })
         };
-        let mut wide = |name: &str, pattern: String| {
-            let description = "A 64-bit integer. It is a string, because many parsers would round a number.";
-            let schema = json!({ "type": "string", "pattern": pattern, "description": description, "examples": ["12"] });
+        let mut wide = |name: &str, pattern: String, min: i64, max: u64| {
+            let description =
+                "A 64-bit integer. Responses have a string, because many parsers would round a number.";
+            let schema = json!({ "type": ["string", "integer"], "pattern": pattern, "minimum": min, "maximum": max, "description": description, "examples": ["12"] });
             self.named.insert(name.to_owned(), schema);
             reference(name)
         };
@@ -267,13 +293,16 @@ impl Schemas {
             WitType::S8 => integer(i8::MIN.into(), i8::MAX.into()),
             WitType::S16 => integer(i16::MIN.into(), i16::MAX.into()),
             WitType::S32 => integer(i32::MIN.into(), i32::MAX.into()),
-            WitType::U64 => wide("U64", format!("^(0|{})$", positive_up_to(u64::MAX))),
+            WitType::U64 => wide("U64", format!("^(0|{})$", positive_up_to(u64::MAX)), 0, u64::MAX),
             WitType::S64 => wide(
                 "S64",
                 format!("^(0|-?({})|{})$", positive_up_to(i64::MAX as u64), i64::MIN),
+                i64::MIN,
+                i64::MAX as u64,
             ),
             WitType::F32 | WitType::F64 => {
-                json!({ "anyOf": [{ "type": "number" }, { "type": "string", "enum": ["NaN", "Infinity", "-Infinity"] }] })
+                let max = if *ty == WitType::F32 { f32::MAX.into() } else { f64::MAX };
+                json!({ "anyOf": [{ "type": "number", "minimum": -max, "maximum": max }, { "type": "string", "enum": ["NaN", "Infinity", "-Infinity"] }] })
             }
             WitType::Char => json!({ "type": "string", "minLength": 1, "maxLength": 1 }),
             _ => json!({ "type": "string" }),

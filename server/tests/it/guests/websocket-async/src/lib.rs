@@ -12,7 +12,7 @@ mod component {
 
     use cleave::websocket::connections::{Message, broadcast, close, join, leave, send};
     use exports::cleave::websocket::events::{self, Acceptance, Refusal, Request};
-    use exports::test::websocket_async::notifier;
+    use exports::test::websocket_async::{account, guard, notifier};
 
     struct Puppet;
 
@@ -27,7 +27,10 @@ mod component {
                 Some(("protocol", name)) => protocol = Some(name.to_owned()),
                 _ => {}
             }
-            let token = request.headers.iter().find(|(name, _)| name == "x-token");
+            let token = request
+                .headers
+                .iter()
+                .find(|(name, _)| name == "x-token" || name == "cookie" || name == "cleave-identity");
             let token = token.map_or("-", |(_, value)| value);
             let greeting = format!("{id} {} {} {token}", request.path, request.query);
             let _ = send(&id, &Message::Text(greeting));
@@ -68,6 +71,36 @@ mod component {
     impl notifier::Guest for Puppet {
         async fn notify(connection: String, text: String) -> bool {
             send(&connection, &Message::Text(text)).unwrap_or(false)
+        }
+    }
+
+    impl guard::Guest for Puppet {
+        fn check(headers: Vec<(String, String)>) -> Result<String, guard::Refusal> {
+            let user = headers.iter().find_map(|(name, value)| match name.as_str() {
+                "authorization" => value.strip_prefix("Bearer "),
+                ":path" => Some(value.split_once("?user=")?.1),
+                _ => None,
+            });
+            match user.ok_or(guard::Refusal::Denied)? {
+                "banned" => Err(guard::Refusal::PermissionDenied),
+                "trap" => std::arch::wasm32::unreachable(),
+                "function" => Ok(headers[0].1.clone()),
+                user => Ok(user.to_owned()),
+            }
+        }
+    }
+
+    impl account::Guest for Puppet {
+        fn describe(before: u32, user: String, tenant: Option<String>, after: Vec<String>) -> String {
+            format!(
+                "{before} {user} {} {}",
+                tenant.unwrap_or_default(),
+                after.concat()
+            )
+        }
+
+        fn log_in(user: String) -> String {
+            user
         }
     }
 

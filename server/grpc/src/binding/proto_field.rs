@@ -1,0 +1,60 @@
+//! `ProtoField`: a field of a message or one of its extensions, which are the same on the wire.
+
+use prost_reflect::prost_types::FieldDescriptorProto;
+use prost_reflect::prost_types::field_descriptor_proto::Label;
+use prost_reflect::{Kind, MessageDescriptor};
+
+#[derive(Clone)]
+pub(super) struct ProtoField {
+    pub(super) parent: MessageDescriptor,
+    pub(super) declared: FieldDescriptorProto,
+    pub(super) kind: Kind,
+    pub(super) is_packed: bool,
+    pub(super) has_presence: bool,
+}
+
+impl ProtoField {
+    /// Returns the fields of a message in the order of their numbers, and then its extensions.
+    pub(super) fn all(message: &MessageDescriptor) -> Vec<Self> {
+        // The descriptors have these methods, but no common trait.
+        macro_rules! convert {
+            () => {
+                |field| Self {
+                    parent: message.clone(),
+                    declared: field.field_descriptor_proto().clone(),
+                    kind: field.kind(),
+                    is_packed: field.is_packed(),
+                    has_presence: field.supports_presence(),
+                }
+            };
+        }
+        message
+            .fields()
+            .map(convert!())
+            .chain(message.extensions().map(convert!()))
+            .collect()
+    }
+
+    pub(super) fn name(&self) -> &str {
+        self.declared.name()
+    }
+
+    pub(super) fn is_repeated(&self) -> bool {
+        self.declared.label() == Label::Repeated
+    }
+
+    pub(super) fn is_required(&self) -> bool {
+        self.declared.label() == Label::Required
+    }
+
+    /// Returns true if one value and a list of values have the same encoding.
+    pub(super) fn is_delimited(&self) -> bool {
+        matches!(self.kind, Kind::String | Kind::Bytes | Kind::Message(_))
+    }
+}
+
+impl std::fmt::Display for ProtoField {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(out, "`{}.{}`", self.parent.name(), self.name())
+    }
+}

@@ -1,0 +1,54 @@
+//! `Details`: what a status says besides its code and its text.
+
+use std::sync::LazyLock;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use prost::Message as _;
+use prost_reflect::prost_types::Any;
+use prost_reflect::{DescriptorPool, DynamicMessage};
+use serde_json::{Value, json};
+use tonic::Status;
+
+use crate::proto_file;
+use crate::reflection_client::is_within_limits;
+
+/// Servers send these details without importing their file.
+static STANDARD_DETAILS: LazyLock<DescriptorPool> = LazyLock::new(|| {
+    proto_file::compile("details.proto", include_str!("details.proto")).expect("the file is valid")
+});
+
+/// `google.rpc.Status`, the standard form of the details of a status.
+#[derive(prost::Message)]
+pub(crate) struct Details {
+    #[prost(int32, tag = "1")]
+    pub(crate) code: i32,
+    #[prost(string, tag = "2")]
+    pub(crate) message: String,
+    #[prost(message, repeated, tag = "3")]
+    pub(crate) details: Vec<Any>,
+}
+
+/// Returns the text of a status. Its details follow on a line of their own, as a JSON array.
+pub(crate) fn full_text(status: &Status, descriptors: &DescriptorPool) -> String {
+    let details = Details::decode(status.details()).unwrap_or_default().details;
+    if details.is_empty() {
+        return status.message().to_owned();
+    }
+    let described = details.iter().map(|any| {
+        let known = to_json(any, descriptors).filter(Value::is_object);
+        let mut json = known.unwrap_or_else(|| json!({ "value": STANDARD.encode(&any.value) }));
+        json["@type"] = any.type_url.clone().into();
+        json
+    });
+    format!("{}\n{}", status.message(), Value::from_iter(described))
+}
+
+fn to_json(Any { type_url, value }: &Any, descriptors: &DescriptorPool) -> Option<Value> {
+    let name = type_url.rsplit('/').next()?;
+    let ty = descriptors
+        .get_message_by_name(name)
+        .or_else(|| STANDARD_DETAILS.get_message_by_name(name));
+    let ty = ty.filter(|_| is_within_limits(value, 0, &mut { usize::MAX }))?;
+    serde_json::to_value(DynamicMessage::decode(ty, &value[..]).ok()?).ok()
+}
