@@ -2,6 +2,9 @@
 //!
 //! A keep-alive wakes both nodes twice, so it costs more CPU time than a call. Under light load, keep-alives on every
 //! connection would be much of the measured cost of a split. A call that is answered quickly causes no ping.
+//!
+//! So the first calls to a frozen peer count as sent, and no other replica gets them. If the packet that closes the
+//! connection is lost too, the peer learns of that only with its next packet. A call that it makes before then can fail.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -2,7 +2,7 @@
 //!
 //! SQLite writes each page as a frame, with one system call for its header and one for the page. Readers and recovery
 //! ignore all frames that no commit frame follows. So frames can wait in memory for the commit frame, but not longer: after
-//! it, SQLite shows the transaction to readers.
+//! it, SQLite shows the transaction to readers. `tests/wal.rs` checks that SQLite still writes in this order.
 
 /// Size of the header of a frame. The header of the log and all pages are larger.
 const FRAME_HEADER_BYTES: usize = 24;

@@ -3,7 +3,7 @@
 //!
 //! Promises: a body within the limits is not copied. Too many spans and too deeply nested values are errors. Excess
 //! values are removed from the body, and the rest is decoded as if they had never been there. Other errors are found
-//! when the body is decoded.
+//! when the body is decoded. Each new repeated field of the schema must be added to the count.
 
 use bytes::Bytes;
 use prost::{decode_length_delimiter, encode_length_delimiter};

@@ -2,6 +2,9 @@
 //!
 //! A version has fixed grants and trusted authorities, so each connection has passed the checks that a new one would.
 //! A connection carries one request at a time, also with HTTP/2. So closing it ends only that request.
+//!
+//! The client of hyper-util does not fit: it has no limit over all hosts and no connect timeout for each request, and its
+//! timer also runs without idle connections.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
