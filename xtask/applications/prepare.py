@@ -65,7 +65,7 @@ def insert_after(path: str, mark: str, text: str) -> None:
 def check_commands() -> None:
     """The first commands of a page must be those of the project's README, which are run."""
     readme = (PROJECT / "README.md").read_text()
-    lines = [line.partition("#")[0].strip() for line in blocks(PAGES[LANGUAGE], "sh")[0].splitlines()]
+    lines = [line.strip() for line in blocks(PAGES[LANGUAGE], "console")[0].splitlines()]
     for line in lines[lines.index("cd greeter") + 1 :]:
         if line not in readme:
             sys.exit(f"the manual has the command `{line}`, but the README of the project has not")
