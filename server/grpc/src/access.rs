@@ -3,23 +3,31 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use cleave_core::wit_interface::Interface;
+use cleave_core::wit_interface::{Function, Interface};
 use cleave_core::wit_type::{FunctionType, WitType};
 use protocol::encoding_layout::EncodingLayout;
 use protocol::http_call::Headers;
 use protocol::value::{Reader, put_str};
-use protocol::{FunctionPath, TypeHash};
+use protocol::{FunctionPath, HandlerName, TypeHash};
 
 use crate::binding::without_option;
 
 /// The keys `guard`, `unguarded` and `fill` of a public interface.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Access {
-    pub guard: Option<FunctionPath>,
+    pub guard: Option<GuardName>,
     /// Functions that everyone may call.
     pub unguarded: BTreeSet<String>,
     /// The sources of values, by parameter.
     pub fill: BTreeMap<String, Source>,
+}
+
+/// A guard as `cleave.toml` names it.
+#[derive(Debug, Clone, PartialEq)]
+pub struct GuardName {
+    pub function: FunctionPath,
+    /// The handler in `[interface]`. Unlike for other calls, no other one takes its place.
+    pub handler: Option<HandlerName>,
 }
 
 /// Where the value of a parameter comes from.
@@ -34,6 +42,7 @@ pub enum Source {
 /// A function that gets the headers of a request, and returns an identity or refuses.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Guard {
+    pub handler: HandlerName,
     pub path: Arc<FunctionPath>,
     pub ty: FunctionType,
     pub hash: TypeHash,
@@ -42,16 +51,24 @@ pub struct Guard {
 impl Guard {
     /// Checks the function that `name` stands for, which is `None` if no handler exports it.
     pub fn new(
-        name: &FunctionPath,
-        found: Option<(Arc<FunctionPath>, FunctionType)>,
+        name: &GuardName,
+        found: Option<(HandlerName, Arc<FunctionPath>, FunctionType)>,
     ) -> Result<Self, String> {
-        let (path, ty) = found.ok_or_else(|| format!("no handler exports the guard `{name}`"))?;
+        let name = &name.function;
+        let (handler, path, ty) = found.ok_or_else(|| format!("no handler exports the guard `{name}`"))?;
+        // Its `ok(false)` would let a request in.
+        if ty.outcomes().0 == Some(&WitType::Bool) {
+            return Err(format!(
+                "the guard `{name}` returns a `bool`; refuse requests with an error"
+            ));
+        }
         let headers = WitType::List(WitType::Tuple(vec![WitType::String; 2]).into());
         if matches!(&ty.params[..], [(_, only)] if *only == headers)
             && ty.returns_result()
             && ty.is_serializable()
         {
             return Ok(Self {
+                handler,
                 path,
                 hash: ty.hash(),
                 ty,
@@ -101,14 +118,17 @@ impl Access {
 
     /// Fails if a name is not in the interface. After a typing error, clients could send the parameter themselves.
     pub(crate) fn check_names(&self, interface: &Interface) -> Result<(), String> {
-        let params = || interface.functions.iter().flat_map(|function| &function.params);
+        let is_filled = |name: &String, function: &Function| {
+            function.params.iter().any(|param| param.name == *name)
+                && self.source(&function.name, name).is_some()
+        };
         if let Some(name) = self
             .fill
             .keys()
-            .find(|name| params().all(|param| param.name != **name))
+            .find(|name| !interface.functions.iter().any(|one| is_filled(name, one)))
         {
             return Err(format!(
-                "`fill` has `{name}`, which is no parameter of a function"
+                "`fill` has `{name}`, which is no parameter of a function that gets it"
             ));
         }
         let is_unknown = |name: &&String| interface.functions.iter().all(|function| function.name != **name);

@@ -15,7 +15,7 @@ use prost_reflect::{DescriptorPool, MessageDescriptor, MethodDescriptor, Service
 use protocol::InterfaceName;
 use tonic::Status;
 
-use crate::details::Details;
+use crate::details::{self, Details};
 use crate::errors::{ErrorCases, HandlerError};
 use crate::rules::{Rules, key};
 use crate::transcode::{Error, Message};
@@ -189,7 +189,7 @@ impl Binding {
     /// Returns the function's result for a status, if its error can express the status.
     pub fn decode_error(&self, status: &Status) -> Option<Vec<u8>> {
         let typed = self.details.as_ref().and_then(|(url, message)| {
-            let details = Details::decode(status.details()).ok()?.details;
+            let details = details::read(status);
             let value = details
                 .into_iter()
                 .find(|details| details.type_url == *url)?
@@ -250,12 +250,12 @@ fn bind_response(
         return wrapped();
     };
     let whole = || binder.record(fields, response);
-    match (response.fields().len(), binder.has_partner(fields, response)) {
-        (1.., false) => wrapped(),
-        // The only field of the response is one of the record, or has the same name by chance.
-        (1, true) if fields.len() > 1 => binder.best(wrapped, whole),
-        (1, true) => binder.best(whole, wrapped),
-        _ => whole(),
+    // The only field of the response is one of the record, or has the same name by chance.
+    let is_wrapped = response.fields().len() == 1 && fields.len() > 1;
+    match binder.has_partner(fields, response) {
+        false if response.fields().len() > 0 && response.reserved_ranges().len() == 0 => wrapped(),
+        true if !is_wrapped => binder.best(whole, wrapped),
+        _ => binder.best(wrapped, whole),
     }
 }
 

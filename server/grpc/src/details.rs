@@ -29,9 +29,17 @@ pub(crate) struct Details {
     pub(crate) details: Vec<Any>,
 }
 
+/// Returns the details of a status, or none if they are malformed or nested too deeply for prost.
+pub(crate) fn read(status: &Status) -> Vec<Any> {
+    let bytes = Some(status.details()).filter(|bytes| is_within_limits(bytes, 0, &mut { usize::MAX }));
+    Details::decode(bytes.unwrap_or_default())
+        .unwrap_or_default()
+        .details
+}
+
 /// Returns the text of a status. Its details follow on a line of their own, as a JSON array.
 pub(crate) fn full_text(status: &Status, descriptors: &DescriptorPool) -> String {
-    let details = Details::decode(status.details()).unwrap_or_default().details;
+    let details = read(status);
     if details.is_empty() {
         return status.message().to_owned();
     }
@@ -49,6 +57,17 @@ fn to_json(Any { type_url, value }: &Any, descriptors: &DescriptorPool) -> Optio
     let ty = descriptors
         .get_message_by_name(name)
         .or_else(|| STANDARD_DETAILS.get_message_by_name(name));
-    let ty = ty.filter(|_| is_within_limits(value, 0, &mut { usize::MAX }))?;
-    serde_json::to_value(DynamicMessage::decode(ty, &value[..]).ok()?).ok()
+
+    serde_json::to_value(DynamicMessage::decode(ty?, &value[..]).ok()?).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn deeply_nested_details_are_left_out() {
+        let status = Status::with_details(tonic::Code::NotFound, "no", vec![0x23; 700_000].into());
+        assert_eq!(full_text(&status, &DescriptorPool::new()), "no");
+    }
 }

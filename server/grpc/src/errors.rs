@@ -98,8 +98,15 @@ impl ErrorCases {
         let original = self.ty.as_ref().map_or(Ok(Value::Null), decode)?;
         let mut json = original.clone();
         redact_json(secrets, &mut json);
-        if json["call-failed"]["code"] == ErrorCode::Trapped as u16 {
-            json["call-failed"]["message"] = HIDDEN_EXCEPTION.into();
+        let has_trapped = json["call-failed"]["code"] == ErrorCode::Trapped as u16;
+        if let Some(Value::String(text)) = json.pointer_mut("/call-failed/message") {
+            // Further lines are the details of a service's status, which can have a stack.
+            *text = if has_trapped {
+                HIDDEN_EXCEPTION
+            } else {
+                text.lines().next().unwrap_or_default()
+            }
+            .to_owned();
         }
         let index = Reader::new(encoded).discriminant(self.cases.len());
         let case = index.ok().map(|index| &self.cases[index]);

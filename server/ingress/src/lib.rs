@@ -33,6 +33,7 @@ use cleave_core::dispatch::boxed_in_place;
 use cleave_core::shutdown::Tasks;
 use cleave_core::telemetry::{Recorder, Sampler};
 use cleave_core::wit_type::FunctionType;
+use cleave_grpc::access::GuardName;
 use cleave_grpc::errors::HIDDEN_EXCEPTION;
 use cleave_grpc::public::PublicApi;
 use cleave_router::Router;
@@ -74,7 +75,7 @@ pub struct Context {
     /// The WebSocket connections of the ingress.
     pub websockets: Arc<WebsocketService>,
     /// The guards that decide before a handler is asked to accept a WebSocket.
-    pub websocket_guards: BTreeMap<HandlerName, FunctionPath>,
+    pub websocket_guards: BTreeMap<HandlerName, GuardName>,
 }
 
 impl Context {

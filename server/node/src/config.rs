@@ -93,7 +93,7 @@ pub struct Config {
     pub ingress: Ingress,
     pub websocket: cleave_ingress::WebsocketLimits,
     /// `guards` in `[websocket]`.
-    pub websocket_guards: BTreeMap<HandlerName, protocol::FunctionPath>,
+    pub websocket_guards: BTreeMap<HandlerName, cleave_grpc::access::GuardName>,
     pub ui: Ui,
     pub otlp: Otlp,
     pub traces: Traces,
@@ -261,6 +261,17 @@ pub struct EdgeRule {
     pub timeout: Option<Duration>,
     /// Breaker, rate limit, retries and fallback. Only direct calls have them.
     pub policy: EdgePolicy,
+}
+
+impl EdgeRule {
+    /// Returns the policy as users see it. The timeout of a queued edge is no part of it.
+    pub(crate) fn policy_with_timeout(&self) -> EdgePolicy {
+        let timeout = self.timeout.filter(|_| self.via == Via::Call);
+        EdgePolicy {
+            timeout_ms: timeout.map(|timeout| timeout.as_millis() as u64),
+            ..self.policy.clone()
+        }
+    }
 }
 
 impl Default for EdgeRule {

@@ -136,6 +136,7 @@ pub(super) fn fields(
     if let Some(name) = object.keys().find(|key| !known().any(|name| name == *key)) {
         let hint = match suggest(name, known().filter(|name| !object.contains_key(*name))) {
             Some(near) => format!("did you mean `{near}`?"),
+            None if parts.is_empty() => "send no names".to_owned(),
             None => format!("valid names are {}", known().collect::<Vec<_>>().join(", ")),
         };
         let message = format!("`{name}` is not known here; {hint}");

@@ -128,12 +128,13 @@ impl<'r> Binder<'r> {
             fields.push(field);
             unbound.retain(|field| partners.iter().all(|partner| partner.name() != field.name()));
         }
-        if !parts.is_empty() && !all.is_empty() && unbound.len() == all.len() {
-            self.note(format!("no field of `{parent}` has a partner in the WIT"));
-        }
-        unbound.retain(|field| !self.rules.ignores(parent, field.name()));
-        // A removed field leaves a reserved number or name. Without one, the unbound field may be its partner.
+        // A removed field leaves a reserved number or name. Without one, an unbound field may be its partner.
         let has_removed = message.reserved_ranges().len() + message.reserved_names().len() > 0;
+        let is_unrelated = !parts.is_empty() && unbound.len() == all.len();
+        unbound.retain(|field| !self.rules.ignores(parent, field.name()));
+        if is_unrelated && !unbound.is_empty() && !has_removed && self.depth > 0 {
+            return Err(no_partner(&format!("`{}`", parts[0].0), &format!("`{parent}`")));
+        }
         for name in lost {
             let note = no_partner(&format!("`{name}`"), &format!("`{parent}`"));
             if !unbound.is_empty() && !has_removed {
@@ -179,17 +180,24 @@ impl<'r> Binder<'r> {
 
     /// Binds types to the first fields of a message.
     fn tuple(self, types: &[WitType], message: &MessageDescriptor) -> Bound<Message> {
-        let all = ProtoField::all(message);
+        let mut all = ProtoField::all(message);
+        all.retain(|field| !self.rules.ignores(message.name(), field.name()));
+        if message
+            .reserved_ranges()
+            .any(|range| range.start as usize <= types.len())
+        {
+            self.note(format!(
+                "`{}` has lost one of its first fields, so the next one takes its place",
+                message.name()
+            ));
+        }
         let Some((first, further)) = all.split_at_checked(types.len()) else {
             return Err(format!(
                 "`{}` has fewer fields than its partner in the WIT",
                 message.name()
             ));
         };
-        for field in further
-            .iter()
-            .filter(|field| !self.rules.ignores(message.name(), field.name()))
-        {
+        for field in further {
             self.note(no_partner(&field.to_string(), "the WIT"));
         }
         let fields = types.iter().zip(first).map(|(ty, field)| self.field(ty, field));
@@ -264,9 +272,10 @@ impl<'r> Binder<'r> {
                     .filter_map(|values| self.exact(|| self.enumeration(cases, &values))),
             ),
             (WitType::Record(fields), Kind::Bytes) => {
-                let similar = pool
-                    .all_messages()
-                    .filter(|message| message.fields().len() == fields.len());
+                let similar = pool.all_messages().filter(|message| {
+                    message.fields().len() == fields.len()
+                        && fields.chunks(1).all(|one| self.has_partner(one, message))
+                });
                 only(similar.filter_map(|message| self.exact(|| self.record(fields, &message))))
                     .map(Value::Message)
             }
@@ -307,23 +316,29 @@ impl<'r> Binder<'r> {
                     .map(Value::Json)
                     .map_or_else(wrapper, Ok);
             }
-            (WitType::Bool, _) => return Ok(self.scalar_wrapper(ty, message).unwrap_or(Value::Present)),
-            _ if is_bytes(ty) => return Ok(self.scalar_wrapper(ty, message).unwrap_or(Value::Encoded)),
+            (WitType::Bool, _) => match message.fields().next().filter(|first| first.kind() == Kind::Bool) {
+                None => return Ok(Value::Present),
+                // A message without fields may have got one.
+                Some(first) if first.name() != "value" => {
+                    self.note(format!(
+                        "a `bool` is the value of `{}`, and not the presence of its message",
+                        first.full_name()
+                    ));
+                    return wrapper();
+                }
+                Some(_) => return wrapper(),
+            },
+            _ if is_bytes(ty) => {
+                let is_wrapper =
+                    only(message.fields()).is_some_and(|only| only.kind() == Kind::Bytes || only.is_list());
+                return Ok(is_wrapper
+                    .then(|| self.exact(wrapper))
+                    .flatten()
+                    .unwrap_or(Value::Encoded));
+            }
             _ => return wrapper(),
         };
         bound.map(Value::Message)
-    }
-
-    /// Binds a type to a message like `BoolValue`, which has nothing but such a value.
-    fn scalar_wrapper(self, ty: &WitType, message: &MessageDescriptor) -> Option<Value> {
-        let kind = only(message.fields())?.kind();
-        let is_same = matches!(
-            (ty, kind),
-            (WitType::Bool, Kind::Bool) | (WitType::List(_), Kind::Bytes)
-        );
-        self.exact(|| self.wrapper(ty, message))
-            .filter(|_| is_same)
-            .map(Value::Message)
     }
 
     fn oneof(self, ty: &WitType, name: &str, fields: &[ProtoField], parent: &str) -> Bound<Field> {
@@ -360,18 +375,21 @@ impl<'r> Binder<'r> {
         if numbers.iter().all(Option::is_none) {
             return Err(no_partner(&format!("`{}`", values.name()), "the WIT"));
         }
-        let find = |name| cases.iter().position(|case| case.ends_with(name));
+
         // The server has done its work, so a response must not fail if the WIT has a case that claims nothing.
-        let unspecified = find("unspecified").filter(|_| self.flow == Flow::IncomingResponse);
+        let unspecified = cases
+            .iter()
+            .position(|case| case.ends_with("unspecified"))
+            .filter(|_| self.flow == Flow::IncomingResponse);
         Ok(Value::Enum {
             numbers,
-            other: find(UNRECOGNIZED).or(unspecified),
+            other: cases.iter().position(|case| case == UNRECOGNIZED).or(unspecified),
         })
     }
 
     /// Accepts a case that only the WIT has. Sending it fails.
     fn missing_case<T>(self, case: &str, parent: &str) -> Option<T> {
-        if case != UNRECOGNIZED && !self.rules.ignores(parent, case) {
+        if self.flow != Flow::IncomingRequest && case != UNRECOGNIZED && !self.rules.ignores(parent, case) {
             self.note(no_partner(&format!("the case `{case}`"), &format!("`{parent}`")));
         }
         None

@@ -175,6 +175,14 @@ fn value_stays_the_first_field_of_a_response_that_grows() {
 }
 
 #[test]
+fn bool_stays_the_value_of_a_wrapper_that_grows() {
+    let messages =
+        "message In { Flag on = 1; } message Out {} message Flag { bool value = 1; string why = 2; }";
+    let binding = bind(messages, &function(&[("on", WitType::Bool)], None), Side::Server).unwrap();
+    assert_eq!(binding.decode_request(&[10, 0]), Ok(vec![0]));
+}
+
+#[test]
 fn exception_of_a_callee_is_not_described() {
     let failure = record(&[
         ("code", WitType::U16),

@@ -118,6 +118,7 @@ impl Exchange<'_> {
 
     pub(super) async fn call(
         &self,
+        handler: Option<HandlerName>,
         function: &Arc<FunctionPath>,
         hash: TypeHash,
         args: Bytes,
@@ -125,7 +126,7 @@ impl Exchange<'_> {
     ) -> Result<Reply, CallError> {
         let call = Call {
             caller: HandlerName::ingress(),
-            handler: None,
+            handler,
             function: Arc::clone(function),
             // A new version can be deployed while the request is converted.
             type_hash: Some(hash),

@@ -43,7 +43,13 @@ pub(super) async fn identify(
         &[&[(name.to_owned(), target.into())], &headers[..]].concat(),
     );
     let reply = exchange
-        .call(&guard.path, guard.hash, args.into(), deadline)
+        .call(
+            Some(guard.handler.clone()),
+            &guard.path,
+            guard.hash,
+            args.into(),
+            deadline,
+        )
         .await
         .map_err(unavailable)?;
     if let [0, ..] = reply.value[..] {

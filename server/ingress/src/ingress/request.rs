@@ -34,6 +34,8 @@ const DISCARD_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Request header with the trace context (W3C Trace Context).
 pub(super) const TRACEPARENT: &str = "traceparent";
+/// The header in which `on-open` gets what a guard has returned. No client can send it.
+pub(super) const IDENTITY: &str = "cleave-identity";
 
 /// Headers that apply to one connection and are not forwarded (RFC 9110, section 7.6.1). `trailer` is, because trailers
 /// are.
@@ -261,7 +263,9 @@ pub(super) fn check_transfer_coding(headers: &HeaderMap) -> Result<(), Failure> 
 /// the session of a user of the UI.
 pub(super) fn forwarded_headers(headers: &HeaderMap) -> Headers {
     let named = connection_header_names(headers.get_all(CONNECTION).iter().map(HeaderValue::as_bytes));
-    let is_own = |name: &HeaderName| *name == TRACEPARENT || *name == X_FORWARDED_PREFIX || *name == EXPECT;
+    let is_own = |name: &HeaderName| {
+        [TRACEPARENT, X_FORWARDED_PREFIX, IDENTITY, EXPECT.as_str()].contains(&name.as_str())
+    };
     let forwarded = headers
         .iter()
         .filter(|(name, _)| is_end_to_end(name.as_str(), &named) && !is_own(name));

@@ -4,17 +4,17 @@
 
 use bytes::Bytes;
 use cleave_core::json::{self, Style};
-use cleave_grpc::access::Guard;
+use cleave_grpc::access::{Guard, GuardName};
 use http::header::{SEC_WEBSOCKET_PROTOCOL, SEC_WEBSOCKET_VERSION, UPGRADE};
 use http::{HeaderMap, HeaderValue, Request, Response};
 use hyper::upgrade::OnUpgrade;
-use protocol::{CallError, ErrorCode, FunctionPath, HandlerName};
+use protocol::{CallError, ErrorCode, HandlerName};
 use tokio_tungstenite::tungstenite::handshake::server::create_response;
 
 use super::RequestOutcome;
 use super::functions::Exchange;
 use super::guard::{self, Refused};
-use super::request::{TRACEPARENT, forwarded_headers, request_authority};
+use super::request::{IDENTITY, TRACEPARENT, forwarded_headers, request_authority};
 use super::response::ResponseBody;
 use super::routes::{Target, X_FORWARDED_PREFIX, outer_prefix};
 use crate::Context;
@@ -24,9 +24,6 @@ use crate::websocket::session;
 
 /// The only version of the protocol.
 const VERSION: HeaderValue = HeaderValue::from_static("13");
-
-/// The header in which `on-open` gets what the guard has returned. No client can send it.
-const IDENTITY: &str = "cleave-identity";
 
 /// A request for a connection to a handler that accepts some.
 pub(super) struct Upgrade {
@@ -95,9 +92,9 @@ impl Upgrade {
             return refusal;
         }
         let mut headers = forwarded_headers(request.headers());
-        let is_from_any_site = context.origins.is_from_any_site(request);
-        let is_ambient = |name: &str| name == "cookie" || name == "authorization";
-        headers.retain(|(name, _)| name != IDENTITY && !(is_from_any_site && is_ambient(name)));
+        if context.origins.is_from_any_site(request) {
+            headers.retain(|(name, _)| name != "cookie" && name != "authorization");
+        }
         let own = [
             (TRACEPARENT, trace.to_header()),
             (X_FORWARDED_PREFIX, self.prefix),
@@ -129,19 +126,19 @@ impl Upgrade {
 }
 
 /// Asks a guard. Returns an identity that is a string as it is, and others as JSON.
-async fn identify(
-    exchange: &Exchange<'_>,
-    name: &FunctionPath,
-    open: &OpenRequest,
-) -> Result<Bytes, Refused> {
+async fn identify(exchange: &Exchange<'_>, name: &GuardName, open: &OpenRequest) -> Result<Bytes, Refused> {
     let Context {
         home,
         ingress_timeout,
         ..
     } = &**exchange.context;
     let found = home
-        .function(None, &name.interface, &name.function)
-        .map(|found| (found.path, found.ty));
+        .function(
+            name.handler.as_ref(),
+            &name.function.interface,
+            &name.function.function,
+        )
+        .map(|found| (found.handler, found.path, found.ty));
     let guard = Guard::new(name, found);
     let guard = guard.map_err(|reason| guard::unavailable(CallError::new(ErrorCode::Rejected, reason)))?;
     let deadline = exchange.began + *ingress_timeout;

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use cleave_core::wit_interface::Interface;
-use cleave_grpc::access::{Access, Guard, Source};
+use cleave_grpc::access::{Access, Guard, GuardName, Source};
 use cleave_grpc::binding::find_service;
 use cleave_grpc::prost_reflect::DescriptorPool;
 use cleave_grpc::public::Listed;
@@ -75,14 +75,23 @@ fn status_name(name: &str) -> Result<String, String> {
     }
 }
 
-/// Parses the name of a guard: `INTERFACE.FUNCTION`.
-pub(super) fn guard_name(text: &str) -> Result<FunctionPath, &'static str> {
+/// Parses the name of a guard, `INTERFACE.FUNCTION`, after the sections `[interface]` are read.
+pub(super) fn guard_name(text: &str, config: &Config) -> Result<GuardName, &'static str> {
     let parts = text
         .rsplit_once('.')
         .filter(|(_, function)| function.starts_with(char::is_alphabetic));
     let path = parts
         .and_then(|(interface, name)| Some(FunctionPath::new(InterfaceName::parse(interface).ok()?, name)));
-    path.ok_or("write the interface and the function, such as `acme:accounts/guard.check`")
+    let function = path.ok_or("write the interface and the function, such as `acme:accounts/guard.check`")?;
+    let own = &function.interface;
+    let configured = config
+        .interfaces
+        .iter()
+        .find(|(name, _)| name.covers(own) || own.covers(name));
+    Ok(GuardName {
+        handler: configured.map(|(_, handler)| handler.clone()),
+        function,
+    })
 }
 
 fn source(text: &str) -> Result<Source, &'static str> {
@@ -93,9 +102,9 @@ fn source(text: &str) -> Result<Source, &'static str> {
     }
 }
 
-fn read_access(section: &mut Section<'_, '_>) -> Access {
+fn read_access(section: &mut Section<'_, '_>, config: &Config) -> Access {
     let access = Access {
-        guard: section.get("guard", text(guard_name)),
+        guard: section.get("guard", text(|name| guard_name(name, config))),
         unguarded: section.names("unguarded", string).into_iter().collect(),
         fill: mapping(section, "fill", text(source)),
     };
@@ -109,7 +118,7 @@ fn read_access(section: &mut Section<'_, '_>) -> Access {
 pub(super) fn read_public(root: &mut Section<'_, '_>, config: &mut Config) {
     for (name, mut section) in root.sections("public") {
         let keys = read(&mut section);
-        let access = read_access(&mut section);
+        let access = read_access(&mut section, config);
         section.report_unknown_keys();
         if !section.has("proto") && (section.has("service") || section.has("rename")) {
             section.report("`service` and `rename` refer to names in a file; set `proto`");
@@ -253,19 +262,16 @@ impl PublicSections {
     }
 }
 
-fn find_guard(name: &FunctionPath, exported: &[(&HandlerName, &Arc<Interface>)]) -> Result<Guard, String> {
-    let mut interfaces = exported
-        .iter()
-        .filter(|(_, wit)| name.interface.covers(&wit.name));
-    let found = interfaces.find_map(|(_, wit)| {
+fn find_guard(name: &GuardName, exported: &[(&HandlerName, &Arc<Interface>)]) -> Result<Guard, String> {
+    let found = exported.iter().find_map(|(handler, wit)| {
+        let is_named =
+            name.function.interface.covers(&wit.name) && name.handler.iter().all(|only| only == *handler);
         let function = wit
             .functions
             .iter()
-            .find(|function| *function.name == *name.function)?;
-        Some((
-            Arc::new(FunctionPath::new(wit.name.clone(), &function.name)),
-            function.structure(),
-        ))
+            .find(|function| is_named && *function.name == *name.function.function)?;
+        let path = FunctionPath::new(wit.name.clone(), &function.name);
+        Some(((*handler).clone(), Arc::new(path), function.structure()))
     });
     Guard::new(name, found)
 }

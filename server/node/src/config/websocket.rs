@@ -12,7 +12,7 @@ use super::quantity::{bytes, duration};
 use super::sections::HOUR;
 
 pub(super) fn read(section: &mut Section<'_, '_>, config: &mut Config) {
-    for (name, guard) in section.entries("guards", text(guard_name)) {
+    for (name, guard) in section.entries("guards", text(|name| guard_name(name, config))) {
         if let Some(handler) = section.check(HandlerName::parse(&name.value)) {
             config.handler_refs.push(name.with(handler.clone()));
             config.websocket_guards.insert(handler, guard);

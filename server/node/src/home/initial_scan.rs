@@ -29,8 +29,11 @@ impl Home {
         for problem in self.check_config()? {
             tracing::warn!("{problem}");
         }
-        for problem in self.config.unused_services(&self.handlers.resolution()) {
-            tracing::warn!("{problem}");
+        // A large component that is still loading may import a service.
+        if self.handlers.loading().is_empty() {
+            for problem in self.config.unused_services(&self.handlers.resolution()) {
+                tracing::warn!("{problem}");
+            }
         }
         self.publish_loaded();
         Ok(())

@@ -134,6 +134,12 @@ fn wrong_configuration_lets_nobody_in() {
             503,
             "must be `func(headers:",
         ),
+        (
+            GUARD,
+            "unguarded = ['describe']\nfill = { tenant = 'identity' }",
+            101,
+            "`fill` has `tenant`",
+        ),
         (GUARD, "fill = { usr = 'identity' }", 101, "`fill` has `usr`"),
         (
             GUARD,
@@ -150,6 +156,21 @@ fn wrong_configuration_lets_nobody_in() {
         let warnings = home.wait_serving("one").warnings.concat();
         assert!(warnings.contains(reason), "{warnings}");
     }
+}
+
+#[test]
+fn no_other_handler_takes_the_place_of_a_configured_guard() {
+    let rules = "[interface.'test:websocket-async/guard']\nhandler = 'two'";
+    let home = builder(GUARD, rules)
+        .copies("guests/websocket-async", &["two"])
+        .start();
+    let ada = [("authorization", "Bearer ada")];
+    assert_eq!(statuses(&home, &ada).2, 101);
+    cleave(&["handler", "stop", "two", "--server", &home.url()]).ok();
+    crate::support::wait_for("the guard to be unavailable", || match statuses(&home, &ada) {
+        (503, Code::Unavailable, 503) => Ok(()),
+        other => Err(format!("{other:?}")),
+    });
 }
 
 #[test]

@@ -112,7 +112,9 @@ async fn answer(exchange: &Exchange<'_>, body: ClientBody) -> Result<Response<Re
         args.map_err(|error| Status::invalid_argument(format!("the request is invalid: {error}")))
     });
     let args = fill(admitted, args.await??.into())?;
-    let reply = exchange.call(&function.path, function.hash, args, deadline).await;
+    let reply = exchange
+        .call(None, &function.path, function.hash, args, deadline)
+        .await;
     let reply =
         reply.map_err(|error| Failed::new(status::from_call_error(&context.client_error(&error)), error))?;
     if reply.is_err {

@@ -131,7 +131,13 @@ async fn call(
     let own = Arc::clone(function);
     let args = convert(body.len(), move || arguments(&own, &body)).await??;
     let reply = exchange
-        .call(&function.path, function.hash, fill(admitted, args)?, deadline)
+        .call(
+            None,
+            &function.path,
+            function.hash,
+            fill(admitted, args)?,
+            deadline,
+        )
         .await;
     let reply = reply.map_err(|error| {
         Refused(

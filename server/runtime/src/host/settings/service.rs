@@ -26,7 +26,8 @@ impl SettingsDispatch {
     pub fn secrets(&self) -> Secrets {
         let settings = self.handlers.values().flat_map(|handler| &handler.settings);
         let secrets = settings.filter(|setting| setting.is_secret);
-        Secrets::new(secrets.map(|setting| setting.value.as_str()))
+        // A server that refuses a token may repeat it without its scheme.
+        Secrets::new(secrets.map(|setting| setting.value.trim_start_matches("Bearer ")))
     }
 
     fn serve(&self, call: &Call) -> Result<Reply, CallError> {
