@@ -23,6 +23,7 @@ mod error;
 mod fault;
 mod handler;
 mod help;
+mod input;
 mod load;
 mod logs;
 mod ls;
@@ -46,6 +47,7 @@ mod schedule;
 mod show;
 mod split;
 mod status;
+mod table;
 mod token;
 mod topic;
 mod trace;
@@ -55,7 +57,9 @@ mod work;
 
 use std::future::Future;
 use std::process::ExitCode;
+use std::time::Duration;
 
+use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, FromArgMatches as _, Parser, Subcommand};
 use protocol::api::Page;
 use protocol::api::endpoint::Endpoint;
@@ -64,6 +68,7 @@ use serde::de::DeserializeOwned;
 
 use client::Client;
 use error::{Error, failed};
+use output::Table;
 
 #[derive(Debug, Parser)]
 #[command(
@@ -84,12 +89,19 @@ EXAMPLES:
 Commands use the node at the address in CLEAVE_SERVER, or else at http://127.0.0.1:7070; --server overrides both. A
 node on another machine needs `https` and an access token in CLEAVE_TOKEN. Durations have a unit: 500ms, 10s, 5m, 2h.
 
+An edge is written 'CALLER -> CALLEE' or 'CALLER -> INTERFACE'. A list leaves out columns to fit a terminal; pipes and
+--wide get all.
+
 EXIT CODES: 0 ok · 1 failed · 2 usage · 3 a threshold was missed · 4 the load generator was the bottleneck ·
 5 worse than the baseline · 6 placements behave differently"
 )]
 struct Cli {
     #[command(subcommand)]
     command: Command,
+
+    /// Show all columns of lists. The help names it at each `ls`.
+    #[arg(long, global = true, hide = true)]
+    wide: bool,
 }
 
 /// The commands, in the order of [`help::GROUPS`]. Each description fits into one line there.
@@ -208,22 +220,36 @@ impl Remote {
         self.print(&serde_json::json!({}), text)
     }
 
-    /// Prints a list of the API, as JSON or as the text that `table` returns.
+    /// Prints a list of the API, as JSON or as a table.
     async fn print_list<Q, T: Serialize + DeserializeOwned>(
         &self,
         list: &Endpoint<Q, (), Page<T>>,
-        table: impl FnOnce(&[T]) -> String,
+        table: impl FnOnce(&[T]) -> Table<'_, T>,
     ) -> Result<(), Error> {
         let items = self.client().fetch(list).await?.items;
-        self.print(&items, &table(&items))
+        self.print(&items, &table(&items).render_list())
     }
+}
+
+/// Converts a duration for the API.
+fn to_ms(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// Returns the parser of an argument that has one of these values.
+fn one_of<T: Copy + Send + Sync + 'static, const N: usize>(
+    values: [T; N],
+    name_of: fn(T) -> &'static str,
+) -> impl TypedValueParser<Value = T> {
+    let parse = move |name: String| values.into_iter().find(|value| name_of(*value) == name);
+    PossibleValuesParser::new(values.map(name_of)).try_map(move |name| parse(name).ok_or("unknown value"))
 }
 
 /// Runs the command that the arguments name.
 pub fn run() -> ExitCode {
-    let matches = help::command().try_get_matches();
-    let cli = match matches.and_then(|matches| Cli::from_arg_matches(&matches)) {
-        Ok(cli) => cli,
+    let matches = help::command().try_get_matches().map_err(help::with_suggestion);
+    let (cli, matches) = match matches.and_then(|matches| Ok((Cli::from_arg_matches(&matches)?, matches))) {
+        Ok(parsed) => parsed,
         // The error repeats arguments as they are, with their passwords and control characters.
         Err(error) if error.use_stderr() && output::to_safe(&error.to_string()) != error.to_string() => {
             output::eprint_line(error.to_string().trim_end());
@@ -231,54 +257,63 @@ pub fn run() -> ExitCode {
         }
         Err(error) => error.exit(),
     };
-    dispatch(cli.command)
+    if !cli.wide {
+        table::fit_to_terminal();
+    }
+    dispatch(matches.subcommand_name().unwrap_or_default(), cli.command)
 }
 
-fn dispatch(command: Command) -> ExitCode {
-    match command {
-        Command::Node(args) => node::run(args),
-        Command::Demo(args) => demo::run(&args),
-        Command::Up(args) => run_multi_threaded(cleave_node::up(args)),
-        Command::Join(args) => run_multi_threaded(cleave_node::join(args)),
-        Command::Load(args) => run_multi_threaded(load::run(*args)),
-        Command::Predict(args) => run_multi_threaded(predict::run(*args)),
-        Command::Record(args) => record::run(&args),
-        Command::Dev(args) => dev::run(args),
-        Command::New(args) => run_single_threaded("new", new::run(&args)),
-        Command::Proto(args) => run_single_threaded("proto", proto::run(&args)),
-        Command::Check(args) => run_single_threaded("check", check::run(&args)),
-        Command::Wit(args) => run_single_threaded("wit", async move { wit::run(&args) }),
-        Command::Ls(args) => run_single_threaded("ls", ls::run(&args)),
-        Command::Call(args) => run_single_threaded("call", call::run(&args)),
-        Command::Run(args) => run_single_threaded("run", run::run(&args)),
-        Command::Place(args) => run_single_threaded("place", place::run(&args)),
-        Command::Scale(args) => run_single_threaded("scale", scale::run(&args)),
-        Command::Drain(args) => run_single_threaded("drain", node::restart(&args)),
-        Command::Status(args) => run_single_threaded("status", status::run(&args)),
-        Command::Deploy(args) => run_single_threaded("deploy", deploy::run(&args)),
-        Command::Edge(args) => run_single_threaded("edge", edge::run(&args)),
-        Command::Machine(args) => run_single_threaded("machine", machine::run(&args)),
-        Command::Doctor(args) => run_single_threaded("doctor", doctor::run(&args)),
-        Command::Backup(args) => run_single_threaded("backup", backup::backup(&args)),
-        Command::Restore(args) => run_single_threaded("restore", backup::restore(&args)),
-        Command::Fault(args) => run_single_threaded("fault", fault::run(&args)),
-        Command::Policy(args) => run_single_threaded("policy", policy::run(&args)),
-        Command::Handler(args) => run_single_threaded("handler", handler::run(&args)),
-        Command::Canary(args) => run_single_threaded("canary", canary::run(&args)),
-        Command::Trace(args) => run_single_threaded("trace", trace::run(&args)),
-        Command::Logs(args) => run_single_threaded("logs", logs::run(&args)),
-        Command::Queue(args) => run_single_threaded("queue", queue::run(&args)),
-        Command::Topic(args) => run_single_threaded("topic", topic::run(&args)),
-        Command::Schedule(args) => run_single_threaded("schedule", schedule::run(&args)),
-        Command::Work(args) => run_single_threaded("work", work::run(&args)),
-        Command::Token(args) => run_single_threaded("token", token::run(&args)),
-        Command::Audit(args) => run_single_threaded("audit", audit::run(&args)),
-        Command::Mcp(args) => run_single_threaded("mcp", mcp::run(&args)),
-        Command::Completions(args) => {
-            run_single_threaded("completions", async move { completions::run(&args) })
+fn dispatch(name: &str, command: Command) -> ExitCode {
+    let outcome = match command {
+        // A child builds its own runtime, with as few threads as it needs.
+        Command::Node(args) if args.is_child() => return cleave_node::child(),
+        Command::Demo(args) => return demo::run(&args),
+        Command::Record(args) => return record::run(&args),
+        Command::Up(args) => return run_multi_threaded(cleave_node::up(args)),
+        Command::Join(args) => return run_multi_threaded(cleave_node::join(args)),
+        Command::Load(args) => return run_multi_threaded(load::run(*args)),
+        // These are boxed, because they contain the futures of a whole run.
+        Command::Predict(args) => {
+            return run_multi_threaded(async { finish(name, Box::pin(predict::run(&args)).await) });
         }
-        Command::Man(args) => run_single_threaded("man", async move { man::run(&args) }),
-    }
+        Command::Dev(args) => {
+            return run_multi_threaded(async { finish(name, Box::pin(dev::run(args)).await) });
+        }
+        Command::Node(args) => run_single_threaded(node::run(&args)),
+        Command::New(args) => run_single_threaded(new::run(&args)),
+        Command::Proto(args) => run_single_threaded(proto::run(&args)),
+        Command::Check(args) => run_single_threaded(check::run(&args)),
+        Command::Wit(args) => wit::run(&args),
+        Command::Ls(args) => run_single_threaded(ls::run(&args)),
+        Command::Call(args) => run_single_threaded(call::run(&args)),
+        Command::Run(args) => run_single_threaded(run::run(&args)),
+        Command::Place(args) => run_single_threaded(place::run(&args)),
+        Command::Scale(args) => run_single_threaded(scale::run(&args)),
+        Command::Drain(args) => run_single_threaded(node::restart(&args)),
+        Command::Status(args) => run_single_threaded(status::run(&args)),
+        Command::Deploy(args) => run_single_threaded(deploy::run(&args)),
+        Command::Edge(args) => run_single_threaded(edge::run(&args)),
+        Command::Machine(args) => run_single_threaded(machine::run(&args)),
+        Command::Doctor(args) => run_single_threaded(doctor::run(&args)),
+        Command::Backup(args) => run_single_threaded(backup::backup(&args)),
+        Command::Restore(args) => run_single_threaded(backup::restore(&args)),
+        Command::Fault(args) => run_single_threaded(fault::run(&args)),
+        Command::Policy(args) => run_single_threaded(policy::run(&args)),
+        Command::Handler(args) => run_single_threaded(handler::run(&args)),
+        Command::Canary(args) => run_single_threaded(canary::run(&args)),
+        Command::Trace(args) => run_single_threaded(trace::run(&args)),
+        Command::Logs(args) => run_single_threaded(logs::run(&args)),
+        Command::Queue(args) => run_single_threaded(queue::run(&args)),
+        Command::Topic(args) => run_single_threaded(topic::run(&args)),
+        Command::Schedule(args) => run_single_threaded(schedule::run(&args)),
+        Command::Work(args) => run_single_threaded(work::run(&args)),
+        Command::Token(args) => run_single_threaded(token::run(&args)),
+        Command::Audit(args) => run_single_threaded(audit::run(&args)),
+        Command::Mcp(args) => run_single_threaded(mcp::run(&args)),
+        Command::Completions(args) => completions::run(&args),
+        Command::Man(args) => man::run(&args),
+    };
+    finish(name, outcome)
 }
 
 /// Minimum number of worker threads: one for guests that run for long, one for everything else.
@@ -300,12 +335,14 @@ fn run_multi_threaded(command: impl Future<Output = ExitCode>) -> ExitCode {
 }
 
 /// Runs a command that only sends requests and prints the responses. One thread is enough for it.
-fn run_single_threaded(name: &str, command: impl Future<Output = Result<(), Error>>) -> ExitCode {
+fn run_single_threaded<T>(command: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let outcome = match runtime {
-        Ok(runtime) => runtime.block_on(command),
-        Err(error) => Err(failed!("cannot start the async runtime: {error}")),
-    };
+    let runtime = runtime.map_err(|error| failed!("cannot start the async runtime: {error}"))?;
+    runtime.block_on(command)
+}
+
+/// Prints the error of a command, and returns its exit code.
+fn finish(name: &str, outcome: Result<(), Error>) -> ExitCode {
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {

@@ -13,6 +13,7 @@ mod text;
 
 pub use bars::{Bar, BarGroup, BarPart};
 pub use chart::{Axis, Chart, Series, Style};
+pub use text::wrap;
 
 /// A report.
 #[derive(Debug, Clone, Default, PartialEq)]

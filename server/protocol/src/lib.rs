@@ -26,6 +26,7 @@ pub mod name;
 pub mod policy;
 pub mod readable;
 pub mod span;
+pub mod steps;
 pub mod suggest;
 pub mod trace;
 pub mod transport;
@@ -40,6 +41,6 @@ pub use name::{
     edge_name,
 };
 pub use span::{CalleeStages, CallerStages, Span, SpanKind, SpanStatus};
-pub use suggest::suggest;
+pub use suggest::{did_you_mean, suggest};
 pub use trace::{SpanId, TraceContext, TraceId};
 pub use transport::{NetworkEmulation, Transport, TransportChoice, TransportOptions, TransportSetting};

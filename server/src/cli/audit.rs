@@ -31,7 +31,7 @@ pub(super) async fn run(args: &AuditArgs) -> Result<(), Error> {
     args.remote.print_list(&entries, table).await
 }
 
-fn table(entries: &[AuditEntry]) -> String {
+fn table(entries: &[AuditEntry]) -> Table<'_, AuditEntry> {
     Table::new(entries)
         .left("TIME", |entry| time(entry.unix_ms.cast_signed()))
         .left("USER", |entry| or_dash(entry.user.as_ref()))
@@ -41,5 +41,5 @@ fn table(entries: &[AuditEntry]) -> String {
             Some(reason) => format!("{}: {reason}", entry.action),
             None => entry.action.clone(),
         })
-        .render()
+        .optional(&["FROM"])
 }

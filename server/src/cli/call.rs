@@ -1,6 +1,5 @@
 //! `cleave call`: calls one function.
 
-use std::fs::File;
 use std::time::Duration;
 
 use clap::Args;
@@ -10,9 +9,9 @@ use protocol::api::endpoints;
 use protocol::{HandlerName, InterfaceName};
 use serde_json::Value;
 
-use super::Remote;
 use super::error::{Error, usage};
 use super::output::{duration, eprint_line, print_json};
+use super::{Remote, input, to_ms};
 
 /// Maximum length of the arguments in bytes. It is the API's limit.
 const JSON_BYTES_MAX: u64 = 32 << 20;
@@ -55,7 +54,7 @@ pub(super) struct CallArgs {
 pub(super) async fn run(args: &CallArgs) -> Result<(), Error> {
     let request = CallRequest {
         args: arguments(args.arguments.as_deref())?,
-        timeout_ms: Some(u64::try_from(args.timeout.as_millis()).unwrap_or(u64::MAX)),
+        timeout_ms: Some(to_ms(args.timeout)),
         sampled: None,
         trace_id: None,
     };
@@ -83,8 +82,7 @@ fn arguments(argument: Option<&str>) -> Result<Value, Error> {
     let (text, remedy) = match argument.strip_prefix('@') {
         // Valid JSON never starts with `@`.
         Some(path) => {
-            let file = File::open(path).map_err(text::Error::Read);
-            let text = file.and_then(|file| text::read(file, JSON_BYTES_MAX));
+            let text = input::read_text(path, JSON_BYTES_MAX);
             (text.map_err(|error| unreadable(&format!("`{path}`"), error))?, "")
         }
         None if argument == "-" => {

@@ -4,12 +4,12 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use protocol::HandlerName;
 use protocol::api::canaries::{Canary, CanarySettings, CanaryShare, CanaryState, VersionStats, percent};
 use protocol::api::endpoints;
 use protocol::format::count;
 
 use super::error::{Error, usage};
+use super::handler::Selection;
 use super::output::{Table, duration, or_dash};
 use super::{Remote, deploy};
 
@@ -55,16 +55,6 @@ enum Action {
     /// End the canary, so that the stable version gets all calls
     #[command(visible_alias = "rm")]
     Rollback(Selection),
-}
-
-#[derive(Debug, Args)]
-struct Selection {
-    /// Name of the handler
-    #[arg(value_name = "HANDLER")]
-    name: HandlerName,
-
-    #[command(flatten)]
-    remote: Remote,
 }
 
 #[derive(Debug, Args)]
@@ -177,11 +167,12 @@ fn comparison(canary: &Canary) -> String {
         .right("ERRORS", |(.., stats)| errors(stats))
         .right("P50", |(.., stats)| latency(stats.p50_ns))
         .right("P99", |(.., stats)| latency(stats.p99_ns))
+        .optional(&["RETURNED ERRORS", "FAILED"])
         .footer(canary.notes.iter().map(|note| format!("note: {note}")))
         .render_section()
 }
 
-fn list(canaries: &[Canary]) -> String {
+fn list(canaries: &[Canary]) -> Table<'_, Canary> {
     Table::new(canaries)
         .if_empty("no canaries; start one with `cleave canary start HANDLER FILE`\n")
         .left("HANDLER", |listed| &listed.handler)
@@ -193,7 +184,7 @@ fn list(canaries: &[Canary]) -> String {
         .right("STABLE ERRORS", |listed| errors(&listed.stable))
         .right("P99", |listed| latency(listed.canary.p99_ns))
         .right("STABLE P99", |listed| latency(listed.stable.p99_ns))
-        .render()
+        .optional(&["VERSION", "STABLE P99", "P99"])
 }
 
 fn errors(stats: &VersionStats) -> String {

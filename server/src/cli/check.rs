@@ -7,7 +7,6 @@ mod against;
 mod report;
 
 use std::collections::BTreeMap;
-use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -20,6 +19,7 @@ use cleave_core::rejection::Rejection;
 use cleave_core::telemetry::{Recorder, unsampled_context};
 use cleave_grpc::public::PublicApi;
 use cleave_node::config::Config;
+use cleave_node::demo::DataDirectory;
 use cleave_node::grpc_services::GrpcServices;
 use cleave_node::policies::resolve_policies;
 use cleave_runtime::catalog::{self, Artifacts};
@@ -89,9 +89,9 @@ pub(super) async fn run(args: &CheckArgs) -> Result<(), Error> {
     let config = Arc::new(config);
     let files = args.files.clone();
     let rules = Arc::clone(&config);
-    let scratch = TempDir::new()?;
+    let scratch = DataDirectory::open(None)?;
     let (recorder, _spans) = Recorder::channel(NodeName::home(), Clock::system());
-    let runtime = cleave_wasi::runtime(&scratch.0, Arc::new(RejectAll), recorder);
+    let runtime = cleave_wasi::runtime(scratch.path(), Arc::new(RejectAll), recorder);
     let runtime = Arc::new(runtime.map_err(Error::failed)?);
     if let Some(old) = &args.against {
         return against::run(args, old, &runtime, &config).await;
@@ -102,9 +102,7 @@ pub(super) async fn run(args: &CheckArgs) -> Result<(), Error> {
     let mut checked = checked.map_err(|error| failed!("the check failed: {error}"))?;
     start_once(&runtime, &mut checked).await;
     detect_single_use(&runtime, &mut checked).await;
-    let known: Artifacts = checked
-        .iter()
-        .filter_map(|checked| checked.outcome.as_ref().ok())
+    let known: Artifacts = valid(&checked)
         .map(|good| (good.name.clone(), Arc::clone(&good.accepted.artifact)))
         .collect();
     let mut resolution = catalog::resolve(&known, &config.interfaces);
@@ -120,8 +118,7 @@ pub(super) async fn run(args: &CheckArgs) -> Result<(), Error> {
     }
     let problems = resolve_policies(&config, &config.edges, &known).problems;
     let sections = config.public_sections().map_err(Error::failed)?;
-    let good = checked.iter().filter_map(|checked| checked.outcome.as_ref().ok());
-    let exported = good.flat_map(|good| good.accepted.exports.iter().map(|wit| (&good.name, wit)));
+    let exported = valid(&checked).flat_map(|good| good.accepted.exports.iter().map(|wit| (&good.name, wit)));
     let report = Report {
         public: &PublicApi::new(
             &sections.select(&exported.collect::<Vec<_>>()),
@@ -143,6 +140,10 @@ pub(super) async fn run(args: &CheckArgs) -> Result<(), Error> {
         .map(|(edge, reason)| config.edge_problem(&edge, reason));
     (config.check_problems(problems.collect())).map_err(Error::failed)?;
     if is_good { Ok(()) } else { Err(Error::AlreadyReported) }
+}
+
+fn valid(checked: &[Checked]) -> impl Iterator<Item = &ValidComponent> {
+    checked.iter().filter_map(|checked| checked.outcome.as_ref().ok())
 }
 
 pub(super) fn configuration(path: Option<&Path>) -> Result<Config, Error> {
@@ -254,31 +255,6 @@ fn request(handler: &HandlerName) -> Call {
         hop: 0,
         lift_ns: 0,
         body: None,
-    }
-}
-
-/// Temporary directory for compiled code. It is deleted on drop.
-struct TempDir(PathBuf);
-
-impl TempDir {
-    fn new() -> Result<Self, Error> {
-        let path = std::env::temp_dir().join(format!(
-            "cleave-check-{}-{:08x}",
-            std::process::id(),
-            rand::random::<u32>()
-        ));
-        // Compiled code is trusted when it is loaded, so no other user may write here.
-        std::fs::DirBuilder::new()
-            .mode(0o700)
-            .create(&path)
-            .map_err(|error| failed!("cannot create the directory `{}`: {error}", path.display()))?;
-        Ok(Self(path))
-    }
-}
-
-impl Drop for TempDir {
-    fn drop(&mut self) {
-        let _ = std::fs::remove_dir_all(&self.0);
     }
 }
 

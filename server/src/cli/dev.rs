@@ -15,7 +15,6 @@ mod watcher;
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::ExitCode;
 
 use clap::Args;
 use cleave_node::NodeArgs;
@@ -27,7 +26,6 @@ use super::client;
 use super::error::Error;
 use super::output::{eprint_line, list, print};
 use super::project::{CONFIG, Project, wit_deps};
-use super::run_multi_threaded;
 use session::{Session, Target};
 
 /// Arguments of `cleave dev`.
@@ -82,19 +80,7 @@ pub(super) struct DevArgs {
     open: bool,
 }
 
-pub(super) fn run(args: DevArgs) -> ExitCode {
-    run_multi_threaded(async move {
-        match Box::pin(develop(args)).await {
-            Ok(()) => ExitCode::SUCCESS,
-            Err(error) => {
-                eprint_line(&format!("cleave dev: {error}"));
-                ExitCode::from(error.exit_code())
-            }
-        }
-    })
-}
-
-async fn develop(mut args: DevArgs) -> Result<(), Error> {
+pub(super) async fn run(mut args: DevArgs) -> Result<(), Error> {
     let mut project = load(&args).await?;
     if args.once {
         return build_once(&project, args.output.as_deref()).await;

@@ -143,7 +143,7 @@ fn table(connections: &[TestedConnection]) -> String {
             Some(us) => duration(us * 1_000),
             None => "failed".to_owned(),
         })
-        .render()
+        .render_list()
 }
 
 #[cfg(test)]

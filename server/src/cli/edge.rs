@@ -1,9 +1,15 @@
-//! `cleave edge`: lists the edges between handlers, or shows those between two of them.
+//! `cleave edge`: lists the edges between handlers, or shows those between two of them. Also the spellings of an edge,
+//! which all commands share.
+
+use std::collections::BTreeSet;
 
 use clap::{Args, Subcommand};
 use protocol::api::endpoints;
+use protocol::{EdgeName, HandlerName, InterfaceName, http_call};
 
-use super::error::Error;
+use super::client::Client;
+use super::error::{Error, failed, usage};
+use super::output::{eprint_line, list, or_dash, size};
 use super::{Remote, ls, show};
 
 /// Arguments of `cleave edge`.
@@ -26,35 +32,102 @@ enum EdgeCommand {
     /// Show all metrics of the calls from one handler to another
     Show {
         /// 'CALLER -> CALLEE' or 'CALLER -> INTERFACE'
-        #[arg(value_parser = ends)]
-        edge: (String, String),
+        #[arg(value_parser = parse)]
+        edge: String,
 
         #[command(flatten)]
         remote: Remote,
     },
 }
 
+/// What an edge has after its arrow.
+#[derive(Clone, Copy)]
+pub(super) enum Spelling {
+    Callee,
+    Interface,
+}
+
 pub(super) async fn run(args: &EdgeArgs) -> Result<(), Error> {
-    let ((from, to), remote) = match &args.command {
+    let (text, remote) = match &args.command {
         EdgeCommand::Ls(args) => return ls::list_edges(args).await,
         EdgeCommand::Show { edge, remote } => (edge, remote),
     };
     let mut edges = remote.client().fetch(&endpoints::EDGES).await?.items;
-    edges.retain(|edge| {
-        let interface = edge.interface.as_str();
-        let unversioned = interface.split('@').next().unwrap_or_default();
-        edge.caller.as_str() == from && [edge.callee.as_str(), interface, unversioned].contains(&to.as_str())
-    });
+    edges.retain(|edge| spellings(&edge.caller, &edge.callee, &edge.interface).contains(text));
     if edges.is_empty() {
-        return Err(show::not_found("edge", &format!("{from} -> {to}")));
+        respell(&remote.client(), text, Spelling::Callee).await?;
+        return Err(failed!("`{text}` has had no calls yet"));
     }
-    let text = edges.iter().map(show::fields).collect::<Vec<_>>().join("\n");
-    remote.print(&edges, &text)
+    let fields = edges.chunks(1).map(|edge| {
+        ls::edges(edge)
+            .left("ARGUMENTS", |edge| size(edge.bytes_in))
+            .left("RESULTS", |edge| size(edge.bytes_out))
+            .left("POLICY", |edge| or_dash(edge.policy.as_ref()))
+            .render_fields()
+    });
+    remote.print(
+        &edges,
+        &(Vec::from_iter(fields).join("\n") + &ls::policy_decisions(&edges)),
+    )
 }
 
-fn ends(text: &str) -> Result<(String, String), &'static str> {
-    let (from, to) = text
-        .split_once("->")
-        .ok_or("write 'CALLER -> CALLEE', with the quotes")?;
-    Ok((from.trim().to_owned(), to.trim().to_owned()))
+/// Parses an edge in any spelling, and returns it with the usual arrow.
+pub(super) fn parse(text: &str) -> Result<String, &'static str> {
+    let ends = text.split_once("->").or_else(|| text.split_once('→'));
+    let (from, to) = ends.ok_or("write 'CALLER -> CALLEE' or 'CALLER -> INTERFACE', with the quotes")?;
+    Ok(format!("{} -> {}", from.trim(), to.trim()))
+}
+
+/// Returns all ways to write an edge, first those of [`Spelling`].
+fn spellings(caller: &HandlerName, callee: &HandlerName, interface: &InterfaceName) -> [String; 3] {
+    [callee.as_str(), interface.unversioned(), interface.as_str()].map(|end| format!("{caller} -> {end}"))
+}
+
+/// Returns a parsed edge in one spelling. Fails unless it has had calls or a handler declares it.
+pub(super) async fn respell(client: &Client, text: &str, wanted: Spelling) -> Result<String, Error> {
+    let mut known = Vec::new();
+    for edge in client.fetch(&endpoints::EDGES).await?.items {
+        known.push(spellings(&edge.caller, &edge.callee, &edge.interface));
+    }
+    for callee in client.fetch(&endpoints::HANDLERS).await?.items {
+        for caller in &callee.callers {
+            known.push(spellings(&caller.handler, &callee.name, &caller.interface));
+        }
+        if callee.http {
+            known.push(spellings(
+                &HandlerName::ingress(),
+                &callee.name,
+                http_call::interface(),
+            ));
+        }
+    }
+    let meant = known.iter().filter(|names| names.iter().any(|name| name == text));
+    let mut found = BTreeSet::from_iter(meant.map(|names| names[wanted as usize].clone()));
+    if found.len() > 1 {
+        return Err(usage!(
+            "`{text}` stands for several edges; write one of {}",
+            list(found)
+        ));
+    }
+    let all = known.iter().flatten().map(String::as_str);
+    found
+        .pop_first()
+        .ok_or_else(|| show::not_found("edge", text, all))
+}
+
+/// Returns the name of a parsed edge in policies and traces. One with an interface need not exist.
+pub(super) async fn name(client: &Client, text: &str) -> Result<EdgeName, Error> {
+    if let Ok(name) = text.parse() {
+        return Ok(name);
+    }
+    let name: EdgeName = respell(client, text, Spelling::Interface)
+        .await?
+        .parse()
+        .map_err(Error::Usage)?;
+    if name.is_http() {
+        eprint_line(&format!(
+            "using `{name}`, which has the caller's HTTP requests to all handlers"
+        ));
+    }
+    Ok(name)
 }

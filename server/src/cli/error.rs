@@ -46,6 +46,11 @@ impl Error {
         Self::Failed(reason.to_string())
     }
 
+    /// Returns the error about an argument for a reason that needs no further words.
+    pub(super) fn usage(reason: impl Display) -> Self {
+        Self::Usage(reason.to_string())
+    }
+
     /// Returns the function for `map_err` after a write to a file.
     pub(super) fn writing(file: &Path) -> impl Fn(std::io::Error) -> Self + Copy {
         move |error| failed!("cannot write `{}`: {error}", file.display())

@@ -10,6 +10,7 @@ use protocol::api::endpoints;
 use protocol::api::faults::{Fault, FaultQuery, FaultSelection, HandlerFault};
 
 use super::Remote;
+use super::edge::{self, Spelling};
 use super::error::Error;
 use super::output::Table;
 
@@ -67,8 +68,8 @@ enum FaultCommand {
     "delay", "cpu", "errors", "freeze", "cut", "drop", "drop_replies", "duplicate", "reorder",
 ])]
 struct SetArgs {
-    /// Name of the handler
-    handler: HandlerName,
+    /// Name of the handler, or an edge: 'CALLER -> CALLEE'
+    handler: String,
 
     /// Affect only the calls from this handler; `ingress`, `cli` and `queue` are callers too
     #[arg(long = "from", value_name = "CALLER", conflicts_with_all = ["cpu", "freeze"])]
@@ -145,8 +146,8 @@ struct KillArgs {
 
 #[derive(Debug, Args)]
 struct ClearArgs {
-    /// Handler whose faults end; without it, all faults end
-    handler: Option<HandlerName>,
+    /// Handler or edge whose faults end; without it, all faults end
+    handler: Option<String>,
 
     /// End only the fault of the calls from this handler
     #[arg(long = "from", value_name = "CALLER", requires = "handler")]
@@ -176,7 +177,7 @@ async fn show(handler: &HandlerName, remote: &Remote) -> Result<(), Error> {
     remote.client().fetch(&endpoints::HANDLER.at(handler)).await?;
     let mut faults = remote.client().fetch(&endpoints::FAULTS).await?.items;
     faults.retain(|fault| fault.handler == *handler);
-    remote.print(&faults, &table(&faults))
+    remote.print(&faults, &table(&faults).render_list())
 }
 
 async fn set(args: &SetArgs) -> Result<(), Error> {
@@ -194,11 +195,29 @@ async fn set(args: &SetArgs) -> Result<(), Error> {
         seed: args.seed,
         expires_in_ms: args.expires_in,
     };
+    let (from, handler) = ends(&args.remote, args.caller.clone(), &args.handler).await?;
     let query = FaultQuery {
-        from: args.caller.clone(),
+        from,
         replica: args.replica.clone(),
     };
-    inject(&args.remote, &args.handler, &query, &fault).await
+    inject(&args.remote, &handler, &query, &fault).await
+}
+
+/// Returns the caller and the handler of an argument that is a handler, or an edge instead of `--from`.
+async fn ends(
+    remote: &Remote,
+    from: Option<HandlerName>,
+    text: &str,
+) -> Result<(Option<HandlerName>, HandlerName), Error> {
+    let name = |text: &str| HandlerName::parse(text).map_err(Error::usage);
+    match edge::parse(text) {
+        Ok(text) if from.is_none() => {
+            let edge = edge::respell(&remote.client(), &text, Spelling::Callee).await?;
+            let (caller, callee) = edge.split_once(" -> ").unwrap_or_default();
+            Ok((Some(name(caller)?), name(callee)?))
+        }
+        _ => Ok((from, name(text)?)),
+    }
 }
 
 async fn kill(args: &KillArgs) -> Result<(), Error> {
@@ -234,37 +253,33 @@ async fn inject(
 
 async fn clear(args: &ClearArgs) -> Result<(), Error> {
     let client = args.remote.client().waiting(APPLY_TIMEOUT);
+    let Some(text) = &args.handler else {
+        client.fetch(&endpoints::CLEAR_FAULTS).await?;
+        return args.remote.print_done("no faults\n");
+    };
+    let (from, handler) = ends(&args.remote, args.caller.clone(), text).await?;
+    let text = match (&from, &args.replica) {
+        (Some(caller), _) => format!("{caller} -> {handler}: no fault\n"),
+        (None, Some(replica)) => format!("{handler}, replica {replica}: no fault of its own\n"),
+        (None, None) => format!("{handler}: no fault\n"),
+    };
     let selection = FaultSelection {
-        from: args.caller.clone(),
+        from,
         replica: args.replica.clone(),
         own: false,
     };
-    match &args.handler {
-        Some(handler) => {
-            client
-                .fetch(&endpoints::CLEAR_FAULT.at(handler).query(&selection))
-                .await?
-        }
-        None => client.fetch(&endpoints::CLEAR_FAULTS).await?,
-    }
-    let text = match (&args.handler, &args.caller, &args.replica) {
-        (Some(handler), Some(caller), _) => format!("{caller} -> {handler}: no fault\n"),
-        (Some(handler), None, Some(replica)) => {
-            format!("{handler}, replica {replica}: no fault of its own\n")
-        }
-        (Some(handler), None, None) => format!("{handler}: no fault\n"),
-        (None, ..) => "no faults\n".to_owned(),
-    };
+    client
+        .fetch(&endpoints::CLEAR_FAULT.at(handler).query(&selection))
+        .await?;
     args.remote.print_done(&text)
 }
 
-fn table(faults: &[HandlerFault]) -> String {
+fn table(faults: &[HandlerFault]) -> Table<'_, HandlerFault> {
     Table::new(faults)
         .if_empty("no faults\n")
         .left("HANDLER", HandlerFault::target)
         .left("FAULT", |fault| &fault.fault)
         .right("ENDS IN", lifetime)
-        .render()
 }
 
 /// Formats the remaining time of a fault in whole seconds, if it is longer than one.

@@ -7,6 +7,7 @@ use protocol::HandlerName;
 use protocol::api::endpoints;
 use protocol::api::handlers::{Handler, HandlerAction};
 
+use super::client::Client;
 use super::error::{Error, failed};
 use super::output::{list, print, print_json};
 use super::{Remote, ls};
@@ -50,13 +51,13 @@ enum Action {
 }
 
 #[derive(Debug, Args)]
-struct Selection {
+pub(super) struct Selection {
     /// Name of the handler
     #[arg(value_name = "HANDLER")]
-    name: HandlerName,
+    pub(super) name: HandlerName,
 
     #[command(flatten)]
-    remote: Remote,
+    pub(super) remote: Remote,
 }
 
 pub(super) async fn run(args: &HandlerArgs) -> Result<(), Error> {
@@ -80,17 +81,13 @@ pub(super) async fn run(args: &HandlerArgs) -> Result<(), Error> {
 
 async fn show(Selection { name, remote }: &Selection) -> Result<(), Error> {
     let detail = remote.client().fetch(&endpoints::HANDLER.at(name)).await?;
-    if remote.json {
-        return print_json(&detail);
-    }
-    let handler = &detail.handler;
-    print(&format!(
-        "{}\ncalled by  {}\ncalls      {}\n\n{}",
-        ls::handlers(std::slice::from_ref(handler)),
-        list(callers(handler)),
-        list(handler.declared_callees().collect::<BTreeSet<_>>()),
-        detail.wit
-    ))
+    let fields = ls::handlers(std::slice::from_ref(&detail.handler))
+        .left("CALLED BY", |handler| list(callers(handler)))
+        .left("CALLEES", |handler| {
+            list(BTreeSet::from_iter(handler.declared_callees()))
+        });
+    let text = format!("{}\n{}", fields.render_fields(), detail.wit);
+    remote.print(&detail, &text)
 }
 
 async fn remove(Selection { name, remote }: &Selection, force: bool) -> Result<(), Error> {
@@ -104,6 +101,14 @@ async fn remove(Selection { name, remote }: &Selection, force: bool) -> Result<(
     }
     client.fetch(&endpoints::DELETE_HANDLER.at(name)).await?;
     remote.print_done(&format!("{name} removed\n"))
+}
+
+/// Fails for a name in a filter that is neither a handler nor a name of the platform.
+pub(super) async fn check_name(client: &Client, name: Option<&HandlerName>) -> Result<(), Error> {
+    if let Some(name) = name.filter(|name| !name.is_reserved()) {
+        client.fetch(&endpoints::HANDLER.at(name)).await?;
+    }
+    Ok(())
 }
 
 fn callers(handler: &Handler) -> BTreeSet<&HandlerName> {

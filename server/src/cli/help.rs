@@ -1,14 +1,21 @@
-//! The layout of `--help`: commands in groups, and notes and examples within 80 columns.
+//! The layout of the help: commands in groups, and notes and examples within 80 columns.
+//!
+//! `-h` fits one screen: it has no notes, and of a command with many options only the usual ones. `--help` has all.
 //!
 //! A command writes its `after_help` without regard to width: paragraphs, and indented examples with an explanation
 //! behind two or more blanks. Help, manual pages and the reference all start from [`command`].
 
-use clap::{Command, CommandFactory};
+use clap::error::{ContextKind, ContextValue};
+use clap::{Arg, Command, CommandFactory, arg};
+use load::reports::document::wrap;
+use protocol::suggest;
 
 use super::Cli;
 
 /// Width of all help.
 pub(super) const COLUMNS: usize = 80;
+/// Most arguments and lines of examples together with which `-h` still shows the examples.
+const SHORT_LINES_MAX: usize = 10;
 /// Indentation of lines that continue or explain an example.
 const INDENT: &str = "      ";
 
@@ -37,6 +44,15 @@ pub(super) const GROUPS: [(&str, &[&str]); 6] = [
 /// Commands that only repeat others. The help names them last; completions and the manual leave them out.
 const ALIASES: [&str; 3] = ["ls", "drain", "work"];
 
+/// Words that users try instead of a command, and what they mean.
+const OTHER_WORDS: [(&str, &str); 5] = [
+    ("split", "place --split"),
+    ("merge", "place together"),
+    ("upload", "deploy"),
+    ("list", "ls"),
+    ("remove", "rm"),
+];
+
 /// A name in a list of commands, with its description.
 type Entry = (String, String);
 
@@ -50,8 +66,39 @@ pub(super) fn command() -> Command {
             let commands = names.iter().filter_map(|name| program.find_subcommand(name));
             (Some(heading), commands.map(entry).collect())
         });
-    let template = template(&program, &groups.collect::<Vec<_>>());
-    program.help_template(template)
+    let long = section(&program, &Vec::from_iter(groups));
+    let names = GROUPS.map(|(heading, names)| {
+        let heading = heading.split(" (").next().unwrap_or_default();
+        (heading.to_owned(), names.join(", "))
+    });
+    with_section(program, &[(None, names.into())]).before_long_help(long)
+}
+
+/// Returns the function for `mut_args` that leaves out all options but these from `-h`.
+pub(super) fn short_help_has(options: &'static str) -> impl Fn(Arg) -> Arg {
+    move |arg| {
+        let is_other = |long| options.split(' ').all(|option| option != long);
+        let is_hidden = arg.get_long().is_some_and(is_other);
+        arg.hide_short_help(is_hidden)
+    }
+}
+
+/// Gives the error about an unknown command one suggestion. Clap also names commands that only share some letters.
+pub(super) fn with_suggestion(mut error: clap::Error) -> clap::Error {
+    let [given, similar] = [ContextKind::InvalidSubcommand, ContextKind::SuggestedSubcommand]
+        .map(|kind| error.get(kind).map(ToString::to_string).unwrap_or_default());
+    let known = OTHER_WORDS.into_iter().find(|(word, _)| *word == given);
+    match known
+        .map(|(_, command)| command)
+        .or(suggest(&given, similar.split(", ")))
+    {
+        Some(meant) => error.insert(
+            ContextKind::SuggestedSubcommand,
+            ContextValue::String(meant.to_owned()),
+        ),
+        None => error.remove(ContextKind::SuggestedSubcommand),
+    };
+    error
 }
 
 fn entry(command: &Command) -> Entry {
@@ -59,26 +106,33 @@ fn entry(command: &Command) -> Entry {
     (command.get_name().to_owned(), about.unwrap_or_default())
 }
 
-/// Returns a template of the help with these groups of commands. Clap has neither headings nor lines for aliases there.
+/// Returns the list of these groups of commands. Clap has neither headings nor lines for aliases there.
 /// All are in one section `Commands:` without empty lines, because programs read it to find the commands.
-fn template(command: &Command, groups: &[(Option<&str>, Vec<Entry>)]) -> String {
+fn section(command: &Command, groups: &[(Option<&str>, Vec<Entry>)]) -> String {
     let styles = command.get_styles();
     let header = styles.get_header();
     let literal = styles.get_literal();
     let entries = groups.iter().flat_map(|(_, entries)| entries);
     let width = entries.map(|(name, _)| name.len()).max().unwrap_or_default();
-    let mut list = String::new();
+    let mut list = format!("{header}Commands:{header:#}");
     for (heading, entries) in groups {
-        list.extend(heading.map(|heading| format!(" {header}{heading}{header:#}\n")));
+        list.extend(heading.map(|heading| format!("\n {header}{heading}{header:#}")));
         for (name, about) in entries {
             let about = wrap(about, COLUMNS - width - 4).join(&format!("\n    {:width$}", ""));
-            list.push_str(&format!("  {literal}{name:width$}{literal:#}  {about}\n"));
+            list.push_str(&format!("\n  {literal}{name:width$}{literal:#}  {about}"));
         }
     }
-    format!(
-        "{{about-with-newline}}\n{{usage-heading}} {{usage}}\n\n{header}Commands:{header:#}\n{list}\n\
-         {header}Options:{header:#}\n{{options}}{{after-help}}"
-    )
+    list
+}
+
+/// Replaces clap's list of commands.
+fn with_section(command: Command, groups: &[(Option<&str>, Vec<Entry>)]) -> Command {
+    let header = *command.get_styles().get_header();
+    let section = section(&command, groups);
+    command.before_help(section).help_template(format!(
+        "{{about-with-newline}}\n{{usage-heading}} {{usage}}\n\n{{before-help}}{header}Options:{header:#}\n\
+         {{options}}{{after-help}}"
+    ))
 }
 
 /// Lists the aliases of subcommands after them, if there are any.
@@ -94,17 +148,24 @@ fn with_aliases(command: Command) -> Command {
         return command;
     }
     let verbs = command.get_subcommands().map(entry).collect();
-    let template = template(&command, &[(None, verbs), (Some("Aliases"), aliases)]);
-    command.help_template(template)
+    with_section(command, &[(None, verbs), (Some("Aliases"), aliases)])
 }
 
 fn with_layout(command: Command) -> Command {
-    let command = with_aliases(command.mut_subcommands(with_layout));
+    let mut command = with_aliases(command.mut_subcommands(with_layout));
+    if command.get_name() == "ls" {
+        command = command.arg(arg!(--wide "Show all columns, even if the terminal is too narrow"));
+    }
     let Some(notes) = command.get_after_help().map(ToString::to_string) else {
         return command;
     };
     let paragraphs: Vec<String> = notes.split("\n\n").map(paragraph).collect();
-    command.after_help(paragraphs.join("\n\n"))
+    let room = SHORT_LINES_MAX.saturating_sub(command.get_arguments().count());
+    let examples =
+        (paragraphs.iter()).find(|text| text.starts_with("EXAMPLES") && text.lines().count() <= room);
+    command
+        .after_help(examples.cloned().unwrap_or_default())
+        .after_long_help(paragraphs.join("\n\n"))
 }
 
 /// Lays out a text with the examples that follow it. Explanations become comments, so a shell accepts every line.
@@ -123,7 +184,7 @@ fn paragraph(text: &str) -> String {
     let beside = |example: &str, explanation: &str| format!("  {example:width$}  # {explanation}");
     let has_room =
         explained().all(|(example, explanation)| beside(example, explanation).chars().count() <= COLUMNS);
-    let mut lines = wrap(prose, COLUMNS);
+    let mut lines = wrap(&prose.replace('\n', " "), COLUMNS);
     for (example, explanation) in &examples {
         if has_room && !explanation.is_empty() {
             lines.push(beside(example, explanation));
@@ -131,22 +192,12 @@ fn paragraph(text: &str) -> String {
         }
         let is_continued = lines.last().is_some_and(|line| line.ends_with('\\'));
         lines.push(format!("{}{example}", if is_continued { INDENT } else { "  " }));
-        let below = wrap(explanation, COLUMNS - INDENT.len() - 2);
-        lines.extend(below.iter().map(|part| format!("{INDENT}# {part}")));
-    }
-    lines.join("\n")
-}
-
-/// Breaks a text between words into lines of at most `width` characters.
-fn wrap(text: &str, width: usize) -> Vec<String> {
-    let mut lines: Vec<String> = Vec::new();
-    for word in text.split_whitespace() {
-        match lines.last_mut() {
-            Some(line) if line.chars().count() + word.chars().count() < width => line.extend([" ", word]),
-            _ => lines.push(word.to_owned()),
+        if !explanation.is_empty() {
+            let below = wrap(explanation, COLUMNS - INDENT.len() - 2);
+            lines.extend(below.iter().map(|part| format!("{INDENT}# {part}")));
         }
     }
-    lines
+    lines.join("\n")
 }
 
 #[cfg(test)]

@@ -62,6 +62,7 @@ pub(super) use self::target::default_target;
 use self::write_document::write_document;
 use super::client;
 use super::error::{Error, failed};
+use super::help::short_help_has;
 use super::output::{self, eprint_line};
 
 /// Default requests per second.
@@ -74,6 +75,9 @@ const RATES_MAX: usize = 8;
 #[command(
     args_conflicts_with_subcommands = true,
     mut_args(with_heading),
+    mut_args(short_help_has(
+        "target scenario rate duration split compare scale verify faults peak threshold details html"
+    )),
     mut_args(apart_from_once),
     after_help = "\
 EXAMPLES:
@@ -100,7 +104,9 @@ pub struct LoadArgs {
     #[command(subcommand)]
     command: Option<LoadCommand>,
 
-    /// URL that receives the requests [default: the ingress of the node]
+    /// URL that receives the requests.
+    ///
+    /// [default: the ingress of the node]
     #[arg(long, value_name = "URL", value_parser = url)]
     target: Option<String>,
 
@@ -111,7 +117,9 @@ pub struct LoadArgs {
     #[arg(long, value_name = "URL", default_value = client::default_server(), hide_default_value = true, value_parser = client::server)]
     server: String,
 
-    /// File with the requests to send; `cleave load scenario` creates one [default: the demo shop's mix]
+    /// File with the requests to send.
+    ///
+    /// `cleave load scenario` creates one [default: the demo shop's mix]
     #[arg(long, value_name = "FILE")]
     scenario: Option<PathBuf>,
 
@@ -124,13 +132,17 @@ pub struct LoadArgs {
     #[arg(long, hide = true, conflicts_with = "scenario")]
     untrusted_scenario: bool,
 
-    /// Requests per second; several only in a comparison [default: 100; with --split, up to 50; with --compare, 25, 50
-    /// and 75 % of the smallest capacity]
+    /// Requests per second.
+    ///
+    /// Several only in a comparison [default: 100; with --split, up to 50; with --compare, 25, 50 and 75 % of the
+    /// smallest capacity]
     #[arg(long, value_name = "R,…", value_delimiter = ',', value_parser = rate)]
     rate: Vec<f64>,
 
-    /// Time to measure [default: 30s]; with --peak, length of the peak [default: 30s]; in a comparison, time limit of
-    /// the whole run, unless six rounds need longer [default: 112s; with --split, 45s; with --find-knee, 300s]
+    /// Time to measure.
+    ///
+    /// With --peak, length of the peak; in a comparison, time limit of the whole run, unless six rounds need longer
+    /// [default: 30s; with --compare, 112s; with --split, 45s; with --find-knee, 300s]
     #[arg(long, value_name = "D", value_parser = measured_time)]
     duration: Option<Duration>,
 
@@ -154,7 +166,9 @@ pub struct LoadArgs {
     #[command(flatten)]
     split: SplitArgs,
 
-    /// Placements to compare with the first: `together`, `apart`, or files with a [placement] section. Transport
+    /// Compare placements, such as `together,apart`.
+    ///
+    /// Each is compared with the first. It is `together`, `apart`, or a file with a [placement] section. Transport
     /// options can follow: a transport (`+codec`, `+uds`, `+tcp`, `+quic`, `+fastest`), delay (`+2ms`), jitter
     /// (`+~500us`), packet loss (`+1%`) and bandwidth (`+100Mbit/s`)
     #[arg(long, value_name = "A,B,…", value_delimiter = ',', num_args = 1.., value_parser = side)]
@@ -196,8 +210,9 @@ pub struct LoadArgs {
 /// What happens with the results of a run, also of a repeated one.
 #[derive(Debug, Args)]
 struct ResultArgs {
-    /// Exit with an error unless this holds, e.g. `p95<50ms`, or `NAME.errors<1%` for a placement or an operation; can be
-    /// repeated
+    /// Fail unless this holds, such as `p95<50ms`.
+    ///
+    /// `NAME.errors<1%` is about one placement or operation; can be repeated
     #[arg(long, value_name = "EXPR")]
     threshold: Vec<Threshold>,
 
@@ -227,7 +242,7 @@ struct ResultArgs {
 enum LoadCommand {
     /// Send the identical requests of an earlier run again
     Repeat(Box<RepeatArgs>),
-    /// Write a scenario from a HAR file of a browser, or from `curl` commands
+    /// Write a scenario from a HAR file, or from `curl` commands
     Scenario(scenario::ScenarioArgs),
     #[command(flatten)]
     Runs(RunsCommand),
@@ -262,7 +277,7 @@ fn apart_from_once(arg: Arg) -> Arg {
 
 /// Runs the command, with a demo shop of its own if requested.
 pub async fn run(args: LoadArgs) -> ExitCode {
-    execute(args).await.unwrap_or_else(|error| fail(&error))
+    execute(args).await.unwrap_or_else(fail)
 }
 
 async fn execute(mut args: LoadArgs) -> Result<ExitCode, Error> {
@@ -282,9 +297,7 @@ async fn execute(mut args: LoadArgs) -> Result<ExitCode, Error> {
         args.server.clone_from(&shop.api);
     }
     // The error is printed first, because the shop may take long to stop.
-    let code = send(&mut args, scenario, baseline)
-        .await
-        .unwrap_or_else(|error| fail(&error));
+    let code = send(&mut args, scenario, baseline).await.unwrap_or_else(fail);
     if let Some(shop) = shop {
         shop.stop().await;
     }
@@ -363,6 +376,10 @@ fn describe_saving(args: &LoadArgs, report: &Report, saved: Result<Option<u32>, 
 impl LoadArgs {
     fn is_json_shown(&self) -> bool {
         self.results.json.as_deref() == Some(Path::new("-"))
+    }
+
+    fn sink(&self) -> Sink {
+        self.results.progress.sink(self.is_json_shown())
     }
 
     fn is_comparison(&self) -> bool {
@@ -444,9 +461,8 @@ pub(super) fn progress_sink(is_quiet: bool) -> Sink {
     ProgressArgs::default().sink(is_quiet)
 }
 
-fn fail(error: &Error) -> ExitCode {
-    eprint_line(&format!("cleave load: {error}"));
-    error.exit_code().into()
+fn fail(error: Error) -> ExitCode {
+    super::finish("load", Err(error))
 }
 
 impl From<anyhow::Error> for Error {

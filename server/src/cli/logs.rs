@@ -3,18 +3,17 @@
 use std::time::Duration;
 
 use clap::Args;
-use clap::builder::{PossibleValuesParser, TypedValueParser};
 use cleave_core::text::escape;
 use protocol::api::endpoint::Endpoint;
 use protocol::api::endpoints;
 use protocol::api::logs::{LINES_MAX, LogLine, LogPage, LogQuery, Severity};
 use protocol::{HandlerName, NodeName, TraceId};
 
-use super::Remote;
 use super::client::Client;
 use super::error::Error;
 use super::output::{eprint_line, print, print_json_line, stdout_closed, time};
 use super::trace::parse_time;
+use super::{Remote, handler, one_of, show};
 
 /// Time between two requests for new lines.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -40,7 +39,7 @@ pub(super) struct LogsArgs {
     follow: bool,
 
     /// Minimum severity
-    #[arg(long, value_parser = level_parser())]
+    #[arg(long, value_parser = one_of(Severity::ALL, Severity::as_str))]
     level: Option<Severity>,
 
     /// Only lines that contain this text; ASCII letters match in both cases
@@ -71,15 +70,13 @@ pub(super) struct LogsArgs {
     remote: Remote,
 }
 
-fn level_parser() -> impl TypedValueParser<Value = Severity> {
-    let names = PossibleValuesParser::new(Severity::ALL.map(Severity::as_str));
-    names.try_map(|name| Severity::parse(&name).ok_or("unknown level"))
-}
-
 pub(super) async fn run(args: &LogsArgs) -> Result<(), Error> {
     let client = args.remote.client();
     let (lines, last) = newest(&client, args).await?;
     let has_lines = !lines.is_empty();
+    if !has_lines {
+        args.check_names(&client).await?;
+    }
     args.print_sorted(lines)?;
     if args.follow {
         let logs = args.endpoint();
@@ -136,6 +133,34 @@ pub(super) async fn follow(
 }
 
 impl LogsArgs {
+    /// Fails for an unknown handler or node. One that was removed is known as long as it has lines.
+    async fn check_names(&self, client: &Client) -> Result<(), Error> {
+        let query = LogQuery {
+            handler: self.handler.clone(),
+            node: self.node.clone(),
+            ..LogQuery::default()
+        };
+        if client
+            .fetch(&endpoints::LOGS.query(&query))
+            .await?
+            .items
+            .is_empty()
+        {
+            handler::check_name(client, self.handler.as_ref()).await?;
+            if let Some(name) = &self.node {
+                show::find(
+                    client,
+                    "node",
+                    &endpoints::NODES,
+                    |node| node.name.as_str(),
+                    name.as_str(),
+                )
+                .await?;
+            }
+        }
+        Ok(())
+    }
+
     /// Returns the list with its filters, but without a limit.
     fn endpoint(&self) -> Endpoint<LogQuery, (), LogPage> {
         endpoints::LOGS.query(&LogQuery {

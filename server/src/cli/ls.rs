@@ -90,15 +90,16 @@ pub(super) async fn list_edges(args: &EdgesArgs) -> Result<(), Error> {
     if remote.json && foreign.is_some() {
         eprint_line("there are also foreign services; add --foreign to get their edges");
     }
-    let both = |own: &[Edge]| match &foreign {
-        None => edges(own),
-        Some(foreign) if own.is_empty() => foreign_edges::render(foreign),
-        Some(foreign) => format!("{}\n{}", edges(own), foreign_edges::render(foreign)),
-    };
-    remote.print_list(&endpoints::EDGES, both).await
+    let own = remote.client().fetch(&endpoints::EDGES).await?.items;
+    let mut parts = Vec::new();
+    if foreign.is_none() || !own.is_empty() {
+        parts.push(edges(&own).render_list() + &policy_decisions(&own));
+    }
+    parts.extend(foreign.as_ref().map(foreign_edges::render));
+    remote.print(&own, &parts.join("\n"))
 }
 
-pub(super) fn handlers(handlers: &[Handler]) -> String {
+pub(super) fn handlers(handlers: &[Handler]) -> Table<'_, Handler> {
     Table::new(handlers)
         .if_empty("no handlers yet; add one with `cleave deploy FILE`\n")
         .left("HANDLER", Handler::display_name)
@@ -122,7 +123,7 @@ pub(super) fn handlers(handlers: &[Handler]) -> String {
             list(handler.http.then_some("HTTP").into_iter().chain(exports))
         })
         .notes(handler_notes)
-        .render()
+        .optional(&["START", "COLD", "SIZE", "POLICY", "EXPORTS", "VERSION", "CALLS/S"])
 }
 
 fn handler_notes(handler: &Handler) -> Vec<String> {
@@ -152,7 +153,7 @@ fn non_default_policy(handler: &Handler) -> Option<String> {
     (!set.is_empty()).then(|| set.join(", "))
 }
 
-pub(super) fn nodes(nodes: &[Node]) -> String {
+pub(super) fn nodes(nodes: &[Node]) -> Table<'_, Node> {
     Table::new(nodes)
         .left("NODE", |node| &node.name)
         .left("STATE", |node| enum_name(&node.state))
@@ -164,21 +165,19 @@ pub(super) fn nodes(nodes: &[Node]) -> String {
         .right("RECEIVED", |node| size(node.network_bytes_received))
         .left("ADDRESS", |node| or_dash(node.address.as_ref()))
         .left("HANDLERS", |node| list(&node.handlers))
-        .render()
+        .optional(&["RECEIVED", "SENT", "ADDRESS", "STARTS"])
 }
 
-fn edges(edges: &[Edge]) -> String {
-    if edges.is_empty() {
-        return "no calls yet; send a request to the ingress, or call a function with `cleave call`\n"
-            .to_owned();
-    }
-    let table = Table::new(edges)
+pub(super) fn edges(edges: &[Edge]) -> Table<'_, Edge> {
+    Table::new(edges)
+        .if_empty("no calls yet; send a request to the ingress, or call a function with `cleave call`\n")
         .left("EDGE", edge_name)
+        .left("INTERFACE", |edge| &edge.interface)
         .left("VIA", |edge| via(edge.transport, edge.configured_transport))
         .right("CALLS/S", |edge| format!("{:.1}", edge.rate_per_s))
         .right("CALLS", |edge| edge.calls)
         .right("FAILED", |edge| edge.errors)
-        .right("ERR", |edge| edge.returned_errors)
+        .right("RETURNED ERR", |edge| edge.returned_errors)
         .right("P50", |edge| duration(edge.latency_ns.p50))
         .right("P90", |edge| duration(edge.latency_ns.p90))
         .right("P99", |edge| duration(edge.latency_ns.p99))
@@ -188,18 +187,28 @@ fn edges(edges: &[Edge]) -> String {
             Some(queue) => queue.depth.to_string(),
             None if edge.transport == Transport::Queue => "?".to_owned(),
             None => "-".to_owned(),
-        });
-    table.render()
-        + "VIA is that of the active placement. Counts and times cover all placements since the start.\n"
-        + &policy_decisions(edges)
+        })
+        .optional(&[
+            "P99.9",
+            "P90",
+            "MAX",
+            "RETURNED ERR",
+            "INTERFACE",
+            "WAITING",
+            "CALLS/S",
+        ])
+        .footer([
+            "VIA is that of the active placement. Counts and times cover all placements since the start."
+                .to_owned(),
+        ])
 }
 
 fn edge_name(edge: &Edge) -> String {
-    format!("{} -> {} ({})", edge.caller, edge.callee, edge.interface)
+    format!("{} -> {}", edge.caller, edge.callee)
 }
 
 /// Renders the edges on which policies apply or have decided something.
-fn policy_decisions(edges: &[Edge]) -> String {
+pub(super) fn policy_decisions(edges: &[Edge]) -> String {
     let concerned = edges
         .iter()
         .filter(|edge| edge.policy.is_some() || edge.policy_status.is_some());
@@ -255,8 +264,8 @@ fn via(transport: Transport, configured: Option<TransportOptions>) -> String {
     format!("{name} ({unused} has no effect here)")
 }
 
-/// Renders the table of queues, also for `cleave queue ls`. It fits into 80 columns, so obstacles are listed below it.
-pub(super) fn queues(queues: &[Queue]) -> String {
+/// Returns the table of queues, with their obstacles below it.
+pub(super) fn queues(queues: &[Queue]) -> Table<'_, Queue> {
     let table = Table::new(queues)
         .if_empty("no queues yet; a queue is created with its first message\n")
         .left("QUEUE", |queue| &queue.name)
@@ -271,13 +280,14 @@ pub(super) fn queues(queues: &[Queue]) -> String {
         })
         .right("IN/S", |queue| format!("{:.1}", queue.enqueue_rate_per_s))
         .right("OUT/S", |queue| format!("{:.1}", queue.done_rate_per_s))
+        .optional(&["IN/S", "OUT/S", "DONE", "ENGINE"])
         .notes(Queue::obstacles);
     // Usually, all queues have the same engine. Then one line names it.
     let mut engines: Vec<String> = queues.iter().map(engine).collect();
     engines.dedup();
     match engines.as_slice() {
-        [same] => table.footer([format!("engine: {}", escape(same))]).render(),
-        _ => table.left("ENGINE", engine).render(),
+        [same] => table.footer([format!("engine: {}", escape(same))]),
+        _ => table.left("ENGINE", engine),
     }
 }
 
@@ -330,7 +340,7 @@ mod tests {
             "engine": {"name": "Redis 7.2.4", "address": "localhost", "durability": "disk", "settings": []},
         }))
         .unwrap();
-        let same = queues(std::slice::from_ref(&queue));
+        let same = queues(std::slice::from_ref(&queue)).render();
         assert!(same.lines().all(|line| line.len() <= 80), "{same}");
         let notes = "news: no consumer: set `handler`\n\
                      news: full: new messages are refused; delete some, or raise `max_messages`\n";
@@ -340,7 +350,7 @@ mod tests {
         );
         let mut other = queue.clone();
         other.engine.as_mut().unwrap().name = "SQLite 3.51.3".to_owned();
-        let different = queues(&[queue, other]);
+        let different = queues(&[queue, other]).render();
         assert!(different.contains("  SQLite 3.51.3, disk\n"), "{different}");
     }
 }

@@ -13,7 +13,7 @@ use super::Remote;
 use super::client::Client;
 use super::error::{Error, failed};
 use super::output::{Table, duration, enum_name, eprint_line, list, or_dash, print, print_json, size};
-use super::show::{ShowArgs, not_found};
+use super::show::{self, ShowArgs};
 
 /// Output for a node without machines.
 pub(super) const NO_CLUSTER: &str = "this node has no cluster; start it with `cleave up --listen IP:7443`\n";
@@ -97,8 +97,13 @@ pub(super) async fn run(args: &MachineArgs) -> Result<(), Error> {
         MachineCommand::Ls(remote) => remote.print_list(&endpoints::MACHINES, table).await,
         MachineCommand::Drain(args) => drain(args).await,
         MachineCommand::Show(args) => {
-            args.run("machine", &endpoints::MACHINES, |machine| machine.name.as_str())
-                .await
+            args.run(
+                "machine",
+                &endpoints::MACHINES,
+                |machine| machine.name.as_str(),
+                table,
+            )
+            .await
         }
         MachineCommand::Rm(args) => remove(args).await,
         MachineCommand::Token(args) => token::run(args).await,
@@ -179,9 +184,14 @@ async fn obstacle(client: &Client, name: &MachineName) -> Result<Option<String>,
 }
 
 async fn find(client: &Client, name: &MachineName) -> Result<Machine, Error> {
-    let page = client.fetch(&endpoints::MACHINES).await?;
-    let found = page.items.into_iter().find(|machine| machine.name == *name);
-    found.ok_or_else(|| not_found("machine", name.as_str()))
+    show::find(
+        client,
+        "machine",
+        &endpoints::MACHINES,
+        |machine| machine.name.as_str(),
+        name.as_str(),
+    )
+    .await
 }
 
 /// Returns the nodes that serve calls on a machine, and those whose processes are still ending.
@@ -197,7 +207,7 @@ fn running_nodes(machine: &Machine) -> Vec<NodeName> {
     nodes
 }
 
-fn table(machines: &[Machine]) -> String {
+fn table(machines: &[Machine]) -> Table<'_, Machine> {
     let release = home_release(machines);
     Table::new(machines)
         .if_empty(NO_CLUSTER)
@@ -218,7 +228,7 @@ fn table(machines: &[Machine]) -> String {
             let status = machine.status.as_ref();
             let problem = status.and_then(|status| status.problem.clone());
             let version = status
-                .filter(|status| Some(status.release.as_str()) != release)
+                .filter(|status| release.is_some_and(|release| release != status.release))
                 .map(|status| format!("runs Cleave {}, another version than home", status.release));
             let error = machine
                 .last_error
@@ -226,7 +236,7 @@ fn table(machines: &[Machine]) -> String {
                 .filter(|_| machine.state != MachineState::Ready);
             [problem, version, error].into_iter().flatten()
         })
-        .render()
+        .optional(&["CLOCK"])
 }
 
 /// Returns the version of Cleave on home, if it is known.
@@ -265,7 +275,7 @@ mod tests {
             {"name": "c", "is_home": false, "state": "joining"},
         ]))
         .unwrap();
-        let text = table(&machines);
+        let text = table(&machines).render();
         let lines: Vec<&str> = text.lines().collect();
         assert!(
             lines[1].starts_with("home     ready         2  0.4/2  "),

@@ -56,11 +56,11 @@ fn add(command: &Command, pages: &mut Vec<(String, Vec<u8>)>) -> std::io::Result
     if !subcommands.is_empty() {
         man.render_subcommands_section(&mut page)?;
     }
-    let after = command.get_after_long_help().or_else(|| command.get_after_help());
+    let after = command.get_after_long_help();
     page.extend(
         after
-            .map_or_else(String::new, |text| sections(&text.to_string()))
-            .bytes(),
+            .iter()
+            .flat_map(|text| sections(&text.to_string()).into_bytes()),
     );
     pages.push((man.get_filename(), page));
     subcommands
@@ -68,47 +68,23 @@ fn add(command: &Command, pages: &mut Vec<(String, Vec<u8>)>) -> std::io::Result
         .try_for_each(|command| add(command, pages))
 }
 
-/// Converts the text below the options to roff. `EXAMPLES:` starts a section, indented lines are literal, others are
-/// paragraphs.
+/// Converts the text below the options to roff. It keeps its lines, and a heading such as `EXAMPLES:` starts a section.
 fn sections(text: &str) -> String {
-    let mut page = String::from(".SH NOTES\n");
-    let mut is_literal = false;
-    let mut is_after_gap = false;
+    let mut page = String::from(".SH NOTES\n.nf\n");
     for line in text.lines() {
-        let literal = line.starts_with(' ');
-        if literal != is_literal {
-            page.push_str(if literal { ".nf\n" } else { ".fi\n" });
-            is_literal = literal;
-        }
-        let heading = line
-            .split_once(':')
-            .filter(|(words, _)| !literal && is_heading(words));
-        let rest = match heading {
-            Some((words, rest)) => {
-                page.push_str(&format!(".SH {words}\n"));
-                rest.trim_start()
-            }
-            None if is_after_gap && !line.is_empty() => {
-                page.push_str(".PP\n");
-                line
-            }
-            None => line.strip_prefix("  ").unwrap_or(line),
+        page += &match line.split_once(':').filter(|(words, _)| is_heading(words)) {
+            Some((words, "")) => format!(".SH {words}\n.nf\n"),
+            Some((words, rest)) => format!(".SH {words}\n.nf\n{}\n", escaped(rest.trim_start())),
+            None => escaped(line.strip_prefix("  ").unwrap_or(line)) + "\n",
         };
-        is_after_gap = line.is_empty();
-        if !rest.is_empty() {
-            page.push_str(&format!("{}\n", escaped(rest)));
-        }
-    }
-    if is_literal {
-        page.push_str(".fi\n");
     }
     // A text that starts with a heading has no notes.
-    page.replace(".SH NOTES\n.SH ", ".SH ")
+    page.replace(".SH NOTES\n.nf\n.SH ", ".SH ")
 }
 
 /// Returns true for section headings such as `EXAMPLES` or `EXIT CODES`.
 fn is_heading(words: &str) -> bool {
-    words.len() > 1 && words.chars().all(|c| c.is_ascii_uppercase() || c == ' ')
+    words.len() > 1 && !words.starts_with(' ') && words.chars().all(|c| c.is_ascii_uppercase() || c == ' ')
 }
 
 /// Escapes characters that are special in roff: backslashes, hyphens, quotes, and a dot at the start of a line.
@@ -145,12 +121,9 @@ mod tests {
     #[test]
     fn examples_keep_their_lines() {
         let text = "Ends with Ctrl-C.\n\nEXAMPLES:\n  cleave up\n  .hidden \\ 'x'\n\nEXIT CODES: 0 ok";
-        let expected = ".SH NOTES\nEnds with Ctrl\\-C.\n.SH EXAMPLES\n.nf\ncleave up\n\\&.hidden \\e \\(aqx\\(aq\n\
-                        .fi\n.SH EXIT CODES\n0 ok\n";
+        let expected = ".SH NOTES\n.nf\nEnds with Ctrl\\-C.\n\n.SH EXAMPLES\n.nf\ncleave up\n\\&.hidden \\e \\(aqx\\(aq\n\n\
+                        .SH EXIT CODES\n.nf\n0 ok\n";
         assert_eq!(sections(text), expected);
-        assert_eq!(
-            sections("EXAMPLES:\n  a\n    b"),
-            ".SH EXAMPLES\n.nf\na\n  b\n.fi\n"
-        );
+        assert_eq!(sections("EXAMPLES:\n  a\n    b"), ".SH EXAMPLES\n.nf\na\n  b\n");
     }
 }

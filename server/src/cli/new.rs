@@ -14,7 +14,7 @@ use std::path::Path;
 
 use clap::Args;
 use protocol::api::endpoints;
-use protocol::{HandlerName, InterfaceName, suggest};
+use protocol::{HandlerName, InterfaceName, did_you_mean};
 use serde_json::json;
 
 use super::Remote;
@@ -169,7 +169,7 @@ async fn find_on_node(remote: &Remote, interface: &InterfaceName, known: &[Strin
             return Err(failed!(
                 "`{interface}` is no interface of the project, of Cleave or of the demo shop, and no node is running at \
                  {server} that could have it{}",
-                did_you_mean(interface, known.iter().map(String::as_str))
+                did_you_mean(interface.as_str(), known.iter().map(String::as_str))
             ));
         }
         Err(error) => return Err(error.into()),
@@ -187,16 +187,13 @@ async fn find_on_node(remote: &Remote, interface: &InterfaceName, known: &[Strin
         let exported = exports.iter().map(|(_, export)| export.as_str());
         return Err(failed!(
             "no handler exports `{interface}`{}; `cleave handler ls` lists all exports",
-            did_you_mean(interface, exported.chain(known.iter().map(String::as_str)))
+            did_you_mean(
+                interface.as_str(),
+                exported.chain(known.iter().map(String::as_str))
+            )
         ));
     };
     Ok(client.fetch(&endpoints::HANDLER.at(handler)).await?.wit)
-}
-
-/// Returns the end of an error message: the most similar name, if there is one.
-fn did_you_mean<'a>(interface: &InterfaceName, known: impl IntoIterator<Item = &'a str>) -> String {
-    let nearest = suggest(interface.as_str(), known);
-    nearest.map_or_else(String::new, |name| format!("; did you mean `{name}`?"))
 }
 
 /// Writes the files into a directory that must be new or empty.

@@ -3,17 +3,18 @@
 //! Without a verb, it is the process of a child node, to which home writes its settings on standard input.
 
 use std::io::IsTerminal as _;
-use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use protocol::NodeName;
 use protocol::api::endpoints;
+use protocol::api::nodes::Node;
 
 use super::error::{Error, usage};
+use super::output::{Table, or_dash, time};
 use super::show::ShowArgs;
 use super::wait_for_placement::apply_and_wait;
-use super::{Remote, ls, run_single_threaded};
+use super::{Remote, ls};
 use crate::cli::placement_summary::summary;
 
 /// Arguments of `cleave node`.
@@ -61,22 +62,36 @@ pub(super) struct RestartArgs {
     remote: Remote,
 }
 
-pub(super) fn run(args: NodeArgs) -> ExitCode {
-    if args.command.is_none() && !std::io::stdin().is_terminal() {
-        // A child builds its own runtime, with as few threads as it needs.
-        return cleave_node::child();
+impl NodeArgs {
+    /// Returns true if this process is a child node.
+    pub(super) fn is_child(&self) -> bool {
+        self.command.is_none() && !std::io::stdin().is_terminal()
     }
-    run_single_threaded("node", async move {
-        match &args.command {
-            Some(NodeCommand::Ls(remote)) => remote.print_list(&endpoints::NODES, ls::nodes).await,
-            Some(NodeCommand::Show(args)) => {
-                args.run("node", &endpoints::NODES, |node| node.name.as_str())
-                    .await
-            }
-            Some(NodeCommand::Restart(args)) => restart(args).await,
-            None => Err(usage!("add `ls`, `show` or `restart`; see `cleave node --help`")),
+}
+
+pub(super) async fn run(args: &NodeArgs) -> Result<(), Error> {
+    match &args.command {
+        Some(NodeCommand::Ls(remote)) => remote.print_list(&endpoints::NODES, ls::nodes).await,
+        Some(NodeCommand::Show(args)) => {
+            args.run("node", &endpoints::NODES, |node| node.name.as_str(), details)
+                .await
         }
-    })
+        Some(NodeCommand::Restart(args)) => restart(args).await,
+        None => Err(usage!("add `ls`, `show` or `restart`; see `cleave node --help`")),
+    }
+}
+
+fn details(nodes: &[Node]) -> Table<'_, Node> {
+    ls::nodes(nodes)
+        .left("STARTED", |node| time(node.started_unix_ms.cast_signed()))
+        .left("CERTIFICATE ENDS", |node| {
+            or_dash(
+                node.certificate
+                    .as_ref()
+                    .map(|valid| time(valid.end_unix_ms.cast_signed())),
+            )
+        })
+        .left("LAST ERROR", |node| or_dash(node.last_error.as_ref()))
 }
 
 pub(super) async fn restart(args: &RestartArgs) -> Result<(), Error> {

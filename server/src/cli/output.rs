@@ -1,10 +1,11 @@
-//! Output of the commands: aligned tables, durations and sizes for people, JSON for scripts.
+//! Output of the commands: times, durations and sizes for people, JSON for scripts.
 //!
 //! Invariants: no control character of a name or message reaches the terminal, and escaping does not change JSON
 //! values.
 
 use std::fmt::Display;
 use std::io::Write;
+use std::path::Path;
 
 use cleave_core::text::{escape, escape_json, escape_lines};
 use common::address::Address;
@@ -14,15 +15,14 @@ use protocol::readable::readable;
 use serde::Serialize;
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
-use unicode_width::{UnicodeWidthChar as _, UnicodeWidthStr as _};
 
+pub(super) use load::format::truncated;
 pub(super) use protocol::format::{duration, size};
+
+pub(super) use super::table::Table;
 
 use super::client::SERVER_VARIABLE;
 use super::error::{Error, failed};
-
-/// Maximum cell width in columns that affects the column width. Longer cells overflow their column.
-const CELL_CHARS_MAX: usize = 100;
 
 /// Writes text to standard output.
 pub(super) fn print(text: &str) -> Result<(), Error> {
@@ -54,6 +54,11 @@ fn write(text: &str) -> Result<(), Error> {
         Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => Ok(()),
         written => written.map_err(|error| failed!("cannot write to standard output: {error}")),
     }
+}
+
+/// Writes a file that the user asked for.
+pub(super) fn write_file(path: &Path, text: &str) -> Result<(), Error> {
+    std::fs::write(path, text).map_err(Error::writing(path))
 }
 
 /// Completes when the reader of standard output is gone. Never completes if that is impossible, as with a file.
@@ -94,127 +99,6 @@ pub(super) fn to_safe(text: &str) -> String {
     escape_lines(&hidden).to_string()
 }
 
-/// Table with one row for each item, declared column by column. Each column is as wide as its widest cell.
-pub(super) struct Table<'a, T> {
-    rows: Vec<(&'a T, Vec<String>)>,
-    headings: Vec<String>,
-    alignments: Vec<Alignment>,
-    /// Lines below the table.
-    footer: String,
-    /// Text that replaces a table without rows.
-    if_empty: Option<&'static str>,
-}
-
-#[derive(Clone, Copy)]
-enum Alignment {
-    Left,
-    Right,
-}
-
-impl<'a, T> Table<'a, T> {
-    pub(super) fn new(items: impl IntoIterator<Item = &'a T>) -> Self {
-        Self {
-            rows: items.into_iter().map(|item| (item, Vec::new())).collect(),
-            headings: Vec::new(),
-            alignments: Vec::new(),
-            footer: String::new(),
-            if_empty: None,
-        }
-    }
-
-    /// Sets the text that replaces the table and its footer if there are no rows.
-    pub(super) fn if_empty(mut self, text: &'static str) -> Self {
-        self.if_empty = Some(text);
-        self
-    }
-
-    /// Adds a left-aligned column.
-    pub(super) fn left<C: Display>(self, heading: &str, cell: impl Fn(&'a T) -> C) -> Self {
-        self.column(heading, Alignment::Left, &|item| cell(item).to_string())
-    }
-
-    /// Adds a right-aligned column.
-    pub(super) fn right<C: Display>(self, heading: &str, cell: impl Fn(&'a T) -> C) -> Self {
-        self.column(heading, Alignment::Right, &|item| cell(item).to_string())
-    }
-
-    fn column(mut self, heading: &str, alignment: Alignment, cell: &dyn Fn(&'a T) -> String) -> Self {
-        self.headings.push(heading.to_owned());
-        self.alignments.push(alignment);
-        for (item, cells) in &mut self.rows {
-            cells.push(escape(&cell(*item)).into_owned());
-        }
-        self
-    }
-
-    /// Replaces all cells but the first by one text, in the rows that have such a text. Call it after the columns.
-    pub(super) fn cut_short(mut self, text: impl Fn(&'a T) -> Option<String>) -> Self {
-        for (item, cells) in &mut self.rows {
-            if let Some(text) = text(*item) {
-                cells.truncate(1);
-                cells.push(escape(&text).into_owned());
-            }
-        }
-        self
-    }
-
-    /// Adds notes about rows to the footer. Each begins with the first cell of its row, so call it after the columns.
-    pub(super) fn notes<N: IntoIterator<Item: AsRef<str>>>(mut self, notes: impl Fn(&'a T) -> N) -> Self {
-        for (item, cells) in &self.rows {
-            for note in notes(*item) {
-                self.footer += &format!("{}: {}\n", cells[0], escape(note.as_ref()));
-            }
-        }
-        self
-    }
-
-    /// Adds lines to the footer, as they are.
-    pub(super) fn footer(mut self, lines: impl IntoIterator<Item = String>) -> Self {
-        self.footer.extend(lines.into_iter().map(|line| line + "\n"));
-        self
-    }
-
-    pub(super) fn render(self) -> String {
-        if let Some(text) = self.if_empty.filter(|_| self.rows.is_empty()) {
-            return text.to_owned();
-        }
-        let mut lines = vec![self.headings];
-        lines.extend(self.rows.into_iter().map(|(_, cells)| cells));
-        let gap = if self.footer.is_empty() { "" } else { "\n" };
-        align(&lines, &self.alignments) + gap + &self.footer
-    }
-
-    /// Renders the table after an empty line, as a part of a longer text. Returns nothing if there are no rows.
-    pub(super) fn render_section(self) -> String {
-        if self.rows.is_empty() {
-            String::new()
-        } else {
-            format!("\n{}", self.render())
-        }
-    }
-}
-
-/// Pads the cells of each line to the width of their columns.
-fn align(lines: &[Vec<String>], alignments: &[Alignment]) -> String {
-    let mut padded = vec![String::new(); lines.len()];
-    for (column, alignment) in alignments.iter().enumerate() {
-        let widths = lines.iter().filter_map(|cells| Some(cells.get(column)?.width()));
-        let width = widths.filter(|width| *width <= CELL_CHARS_MAX).max().unwrap_or(0);
-        for (line, cells) in padded.iter_mut().zip(lines) {
-            let Some(cell) = cells.get(column) else { continue };
-            let pad = " ".repeat(width.saturating_sub(cell.width()));
-            line.push_str(&match alignment {
-                Alignment::Left => format!("{cell}{pad}  "),
-                Alignment::Right => format!("{pad}{cell}  "),
-            });
-        }
-    }
-    padded
-        .iter()
-        .map(|line| format!("{}\n", line.trim_end()))
-        .collect()
-}
-
 /// Formats a value that can be missing.
 pub(super) fn or_dash(value: Option<impl Display>) -> String {
     value.map_or_else(|| "-".to_owned(), |value| value.to_string())
@@ -246,16 +130,6 @@ pub(super) fn log_text(text: &str) -> String {
     escape(&readable(text)).into_owned()
 }
 
-/// Shortens a text to a number of terminal columns, and marks the cut with `…`.
-pub(super) fn shortened(text: &str, columns_max: usize) -> String {
-    let mut columns = 0;
-    let cut = text.char_indices().find(|(_, character)| {
-        columns += character.width().unwrap_or(1);
-        columns > columns_max
-    });
-    cut.map_or_else(|| text.to_owned(), |(at, _)| format!("{}…", &text[..at]))
-}
-
 /// Joins names with commas. Returns `-` if there are none.
 pub(super) fn list(names: impl IntoIterator<Item = impl AsRef<str>>) -> String {
     let names: Vec<String> = names.into_iter().map(|name| name.as_ref().to_owned()).collect();
@@ -275,51 +149,6 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tables_are_aligned_by_characters() {
-        let rows = [
-            ["catalog", "12.3 µs", "x"],
-            ["ad", "5 ns", ""],
-            ["库存", "hidden", "hidden"],
-        ];
-        let table = Table::new(&rows)
-            .left("NAME", |row| row[0])
-            .right("TIME", |row| row[1])
-            .left("NOTE", |row| row[2])
-            .cut_short(|row| (row[0] == "库存").then(|| "6 ns".to_owned()));
-        assert_eq!(
-            table.render(),
-            "NAME        TIME  NOTE\ncatalog  12.3 µs  x\nad          5 ns\n库存        6 ns\n"
-        );
-    }
-
-    #[test]
-    fn cells_are_single_line_with_bounded_width() {
-        let wide = "x".repeat(CELL_CHARS_MAX + 1);
-        let rows = [["a\n\x1b[2Jb", "1 ns"], [wide.as_str(), "2 ns"]];
-        let table = Table::new(&rows)
-            .left("NAME", |row| row[0])
-            .left("TIME", |row| row[1]);
-        assert_eq!(
-            table.render(),
-            format!("NAME           TIME\na\\n\\u{{1b}}[2Jb  1 ns\n{wide}  2 ns\n")
-        );
-    }
-
-    #[test]
-    fn table_has_a_footer_or_the_text_for_no_rows() {
-        let render = |names: &[&str]| {
-            Table::new(names)
-                .if_empty("none\n")
-                .left("NAME", |name| *name)
-                .notes(|_| ["is\nlate"])
-                .footer(["end".to_owned()])
-                .render()
-        };
-        assert_eq!(render(&["a"]), "NAME\na\n\na: is\\nlate\nend\n");
-        assert_eq!(render(&[]), "none\n");
-    }
-
-    #[test]
     fn times_name_their_offset() {
         let zone = TimeZone::get("Asia/Shanghai").unwrap();
         assert_eq!(time_in(&zone, 1_795_339_800_000), "2026-11-22T17:30:00.000+08:00");
@@ -327,8 +156,8 @@ mod tests {
 
     #[test]
     fn wide_characters_count_twice_when_text_is_shortened() {
-        assert_eq!(shortened("a茶壶", 5), "a茶壶");
-        assert_eq!(shortened("a茶壶", 4), "a茶…");
+        assert_eq!(truncated("a茶壶", 5), "a茶壶");
+        assert_eq!(truncated("a茶壶", 4), "a茶…");
     }
 
     #[test]

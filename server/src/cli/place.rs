@@ -3,19 +3,17 @@
 use std::time::Duration;
 
 use clap::Args;
-use clap::builder::{PossibleValuesParser, TypedValueParser};
 use cleave_node::config;
 use protocol::api::endpoints;
 use protocol::api::placement::{Placement, PlacementStatus};
 use protocol::transport::{Bandwidth, Delay, Loss};
 use protocol::{HandlerName, TransportOptions, TransportSetting};
 
-use super::Remote;
 use super::error::Error;
-use super::output::{eprint_line, print, print_json};
+use super::output::eprint_line;
 use super::split::Deployment;
-use super::wait_for_placement::{apply_and_wait, warn_config_differs};
-use crate::cli::placement_summary::summary;
+use super::wait_for_placement::{apply_and_wait, print_status};
+use super::{Remote, one_of};
 
 /// Arguments of `cleave place`.
 #[derive(Debug, Args)]
@@ -50,7 +48,7 @@ pub(super) struct PlaceArgs {
     split: Vec<HandlerName>,
 
     /// Transport of calls
-    #[arg(long, value_name = "TRANSPORT", value_parser = transport_parser())]
+    #[arg(long, value_name = "TRANSPORT", value_parser = one_of(TransportSetting::ALL, TransportSetting::as_str))]
     transport: Option<TransportSetting>,
 
     /// Extra delay of every packet between nodes, e.g. 2ms
@@ -75,11 +73,6 @@ pub(super) struct PlaceArgs {
 
     #[command(flatten)]
     remote: Remote,
-}
-
-fn transport_parser() -> impl TypedValueParser<Value = TransportSetting> {
-    let names = PossibleValuesParser::new(TransportSetting::ALL.map(TransportSetting::as_str));
-    names.try_map(|name| TransportSetting::parse(&name))
 }
 
 impl PlaceArgs {
@@ -120,7 +113,7 @@ pub(super) async fn run(args: &PlaceArgs) -> Result<(), Error> {
         .as_deref()
         .map(config::placement_argument)
         .transpose()
-        .map_err(|error| Error::Usage(error.to_string()))?;
+        .map_err(Error::usage)?;
     let mut status = args.remote.client().fetch(&endpoints::PLACEMENT).await?;
     if let Some(placement) = args.requested_placement(named, &status).await? {
         // Without the field, the node would keep the settings of edges.
@@ -135,9 +128,5 @@ pub(super) async fn run(args: &PlaceArgs) -> Result<(), Error> {
             eprint_line(&format!("edge {edge}: {options} no longer applies"));
         }
     }
-    if args.remote.json {
-        return print_json(&status);
-    }
-    warn_config_differs(&status);
-    print(&summary(&status))
+    print_status(&args.remote, &status)
 }

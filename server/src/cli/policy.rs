@@ -5,11 +5,12 @@ use std::time::Duration;
 use clap::{Args, Subcommand, ValueEnum};
 use protocol::api::endpoints;
 use protocol::api::policies::{EdgePolicyChange, PolicyChange, PolicySettings, RouteLimit};
+use protocol::format;
 use protocol::policy::{ALL_FUNCTIONS, Fallback, RateLimit};
-use protocol::{EdgeName, format};
 
 use super::Remote;
 use super::client::Client;
+use super::edge::{self, Spelling};
 use super::error::{Error, usage};
 use super::fault::milliseconds;
 use super::output::Table;
@@ -24,13 +25,13 @@ A change applies to all nodes and lasts until the home node restarts; cleave.tom
 shows what the policies do, and traces have it as `cleave.policy`.
 
 EXAMPLES:
-  cleave policy set 'frontend -> shop:ad/ad' --breaker                   stop calling after 5 failures in a row
-  cleave policy set 'frontend -> shop:ad/ad' --idempotent get-ads        try a failed call twice more
-  cleave policy set 'frontend -> shop:ad/ad' \\
+  cleave policy set 'frontend -> ad' --breaker                   stop calling after 5 failures in a row
+  cleave policy set 'frontend -> ad' --idempotent get-ads        try a failed call twice more
+  cleave policy set 'frontend -> ad' \\
   --fallback '{\"get-ads\": {\"ok\": []}}'
   cleave policy set / --rate-limit 100/s                                 limit the root route of the ingress
-  cleave policy show 'frontend -> shop:ad/ad'
-  cleave policy rm 'frontend -> shop:ad/ad' breaker                      keep the rest of its policy
+  cleave policy show 'frontend -> ad'
+  cleave policy rm 'frontend -> ad' breaker                      keep the rest of its policy
   cleave policy off                                                      see how the system behaves without any")]
 pub(super) struct PolicyArgs {
     #[command(subcommand)]
@@ -43,7 +44,7 @@ enum PolicyCommand {
     Ls(Remote),
     /// Show the policies that apply to an edge or a route
     Show {
-        /// An edge, as 'CALLER -> INTERFACE', or a route of the ingress, as /api; / is its root
+        /// 'CALLER -> CALLEE', 'CALLER -> INTERFACE', or a route of the ingress: /api
         #[arg(value_parser = target)]
         target: Target,
 
@@ -70,19 +71,23 @@ enum PolicyCommand {
 /// What a policy belongs to.
 #[derive(Debug, Clone)]
 enum Target {
-    Edge(EdgeName),
+    Edge(String),
     Route(String),
 }
 
 #[derive(Debug, Args)]
 #[command(override_usage = "cleave policy set [OPTIONS] <TARGET> <--breaker|--retries <N>|...>")]
 #[group(id = "policy", required = true, multiple = true, args = [
-    "breaker", "failures", "pause", "rate_limit", "idempotent", "retries", "fallback",
+    "timeout", "breaker", "failures", "pause", "rate_limit", "idempotent", "retries", "fallback",
 ])]
 struct SetArgs {
-    /// An edge, as 'CALLER -> INTERFACE', or a route of the ingress, as /api; / is its root
+    /// 'CALLER -> CALLEE', 'CALLER -> INTERFACE', or a route of the ingress: /api
     #[arg(value_parser = target)]
     target: Target,
+
+    /// Maximum time of one attempt, 1ms to 1h; breakers and fallbacks need it against a callee that hangs
+    #[arg(long, value_name = "D", value_parser = milliseconds)]
+    timeout: Option<u64>,
 
     /// Add a circuit breaker
     #[arg(long)]
@@ -122,7 +127,7 @@ struct SetArgs {
 
 #[derive(Debug, Args)]
 struct RmArgs {
-    /// An edge, as 'CALLER -> INTERFACE', or a route of the ingress, as /api; / is its root
+    /// 'CALLER -> CALLEE', 'CALLER -> INTERFACE', or a route of the ingress: /api
     #[arg(value_parser = target)]
     target: Target,
 
@@ -135,6 +140,7 @@ struct RmArgs {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Part {
+    Timeout,
     Breaker,
     RateLimit,
     Retries,
@@ -191,11 +197,19 @@ impl SwitchArgs {
 async fn applying(client: &Client, target: &Target) -> Result<PolicySettings, Error> {
     let mut settings = client.fetch(&endpoints::POLICIES).await?;
     settings.edges = match target {
-        Target::Edge(edge) => Vec::from_iter(settings.of_edge(&edge.caller, &edge.interface).cloned()),
+        Target::Edge(text) => {
+            let edge = edge::name(client, text).await?;
+            let own = settings.of_edge(&edge.caller, &edge.interface);
+            // Otherwise a misspelled edge would seem to have no policy. Those of the platform are known after a call.
+            if own.is_none() && !edge.caller.is_reserved() && !edge.is_http() {
+                edge::respell(client, text, Spelling::Interface).await?;
+            }
+            Vec::from_iter(own.cloned())
+        }
         Target::Route(route) if route.starts_with('/') => Vec::new(),
         Target::Route(text) => {
             return Err(usage!(
-                "`{text}` is neither an edge, as 'CALLER -> INTERFACE', nor a route, as /api"
+                "`{text}` is neither an edge, as 'CALLER -> CALLEE', nor a route, as /api"
             ));
         }
     };
@@ -214,7 +228,9 @@ async fn set(client: &Client, args: &SetArgs) -> Result<PolicySettings, Error> {
     let has_retries = args.idempotent.is_some() || args.retries.is_some();
     let edge = match &args.target {
         Target::Edge(edge) => edge,
-        Target::Route(route) if has_breaker || has_retries || args.fallback.is_some() => {
+        Target::Route(route)
+            if has_breaker || has_retries || args.fallback.is_some() || args.timeout.is_some() =>
+        {
             return Err(only_rate_limit(route));
         }
         Target::Route(route) => return set_route(client, route, rate_limit).await,
@@ -225,6 +241,7 @@ async fn set(client: &Client, args: &SetArgs) -> Result<PolicySettings, Error> {
         breaker.failures = args.failures.unwrap_or(breaker.failures);
         breaker.pause_ms = args.pause.unwrap_or(breaker.pause_ms);
     }
+    change.timeout_ms = args.timeout;
     change.rate_limit = rate_limit.or(change.rate_limit);
     change.idempotent = args.idempotent.clone().unwrap_or(change.idempotent);
     change.retries = args.retries.or(change.retries);
@@ -243,6 +260,7 @@ async fn remove(client: &Client, args: &RmArgs) -> Result<PolicySettings, Error>
     let mut change = current(client, edge).await?;
     for part in if args.parts.is_empty() { Part::value_variants() } else { &args.parts } {
         match part {
+            Part::Timeout => change.timeout_ms = Some(0),
             Part::Breaker => change.breaker = None,
             Part::RateLimit => change.rate_limit = None,
             Part::Retries => (change.idempotent, change.retries) = (Vec::new(), None),
@@ -253,11 +271,12 @@ async fn remove(client: &Client, args: &RmArgs) -> Result<PolicySettings, Error>
 }
 
 /// Returns the change that keeps the policy of an edge as it is.
-async fn current(client: &Client, edge: &EdgeName) -> Result<EdgePolicyChange, Error> {
+async fn current(client: &Client, text: &str) -> Result<EdgePolicyChange, Error> {
+    let edge = edge::name(client, text).await?;
     let settings = client.fetch(&endpoints::POLICIES).await?;
     let setting = settings.of_edge(&edge.caller, &edge.interface);
     let policy = setting.map(|setting| setting.policy.clone());
-    Ok(EdgePolicyChange::new(edge.clone(), policy.unwrap_or_default()))
+    Ok(EdgePolicyChange::new(edge, policy.unwrap_or_default()))
 }
 
 async fn set_route(
@@ -270,9 +289,7 @@ async fn set_route(
 }
 
 fn only_rate_limit(route: &str) -> Error {
-    usage!(
-        "`{route}` names a route, which can have only a rate limit; write an edge as 'CALLER -> INTERFACE'"
-    )
+    usage!("`{route}` names a route, which can have only a rate limit; write an edge as 'CALLER -> CALLEE'")
 }
 
 fn table(settings: &PolicySettings) -> String {
@@ -313,18 +330,14 @@ fn table(settings: &PolicySettings) -> String {
         }
     }
     if !settings.enabled {
-        notes.push_str("All policies are off, so none of these applies. `cleave policy on` turns them on.\n");
+        notes.push_str("All policies are off, so only timeouts apply. `cleave policy on` turns them on.\n");
     }
     let table = Table::new(&rows)
         .left("FOR", |(target, _)| target)
         .left("POLICY", |(_, policy)| policy);
-    table.render() + &notes
+    table.render_list() + &notes
 }
 
 fn target(text: &str) -> Result<Target, String> {
-    if text.contains("->") {
-        text.parse().map(Target::Edge)
-    } else {
-        Ok(Target::Route(text.to_owned()))
-    }
+    Ok(edge::parse(text).map_or_else(|_| Target::Route(text.to_owned()), Target::Edge))
 }

@@ -6,7 +6,6 @@
 mod boundaries;
 
 use std::path::{Path, PathBuf};
-use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,11 +24,12 @@ use protocol::api::placement::Placement;
 pub(super) use self::boundaries::from_files;
 use super::Remote;
 use super::client;
-use super::error::Error;
+use super::error::{Error, failed, usage};
+use super::help::short_help_has;
 use super::load::{
     default_target, interruptible, measured_time, progress_sink, rate, read_scenario, time, url,
 };
-use super::output::{eprint_line, print, print_json_text};
+use super::output::{print, print_json_text, write_file};
 use super::split::{Deployment, is_alone};
 use super::trace::parse_time;
 
@@ -49,7 +49,9 @@ const FOR_HANDLERS: [&str; 8] = [
 
 /// Arguments of `cleave predict`.
 #[derive(Debug, Default, Args)]
-#[command(after_help = "\
+#[command(
+    mut_args(short_help_has("split merge traces placement processes details html run json")),
+    after_help = "\
 The prediction replays traced requests with other costs for the calls that would change. Without --split, --merge and
 --placement, it ranks the boundaries. Without --run, nothing is changed and nothing is sent.
 
@@ -73,7 +75,8 @@ EXAMPLES:
   cleave predict --traces http://localhost:16686   from Jaeger or Tempo
   cleave predict --traces traces/ --filter 'operation=GET /cart*'
 
-EXIT CODES: 0 ok, also if the traces allow no number · 1 failed · 2 usage")]
+EXIT CODES: 0 ok, also if the traces allow no number · 1 failed · 2 usage"
+)]
 pub struct PredictArgs {
     /// Handlers or modules that get a process of their own
     #[arg(long, value_name = "NAME,…", value_delimiter = ',')]
@@ -87,7 +90,9 @@ pub struct PredictArgs {
     #[arg(long, value_name = "EDGE", conflicts_with_all = FOR_HANDLERS)]
     batch: Vec<String>,
 
-    /// Trace files and folders of any system (OTLP, Jaeger or Zipkin as JSON, also with gzip), or the URL of Jaeger or Tempo; CLEAVE_TRACES_TOKEN has its token
+    /// Trace files and folders of any system, or the URL of Jaeger or Tempo.
+    ///
+    /// Files have OTLP, Jaeger or Zipkin as JSON, also with gzip. CLEAVE_TRACES_TOKEN has the token of the URL
     #[arg(long, value_name = "PATH|URL", num_args = 1.., conflicts_with_all = FOR_HANDLERS, conflicts_with = "stored")]
     traces: Vec<PathBuf>,
 
@@ -191,21 +196,7 @@ impl PredictArgs {
 }
 
 /// Runs the command.
-pub async fn run(args: PredictArgs) -> ExitCode {
-    // Boxed, because it contains the futures of a whole run.
-    match Box::pin(predict(&args)).await {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            let text = error.to_string();
-            if !text.is_empty() {
-                eprint_line(&format!("cleave predict: {text}"));
-            }
-            ExitCode::from(error.exit_code())
-        }
-    }
-}
-
-async fn predict(args: &PredictArgs) -> Result<(), Error> {
+pub(super) async fn run(args: &PredictArgs) -> Result<(), Error> {
     boundaries::check(args)?;
     if !args.traces.is_empty() {
         return boundaries::report(args, &from_files(args).await?);
@@ -218,8 +209,8 @@ async fn predict(args: &PredictArgs) -> Result<(), Error> {
     }
     let is_ranking = args.split.is_empty() && args.merge.is_empty() && args.placement.is_none();
     if is_ranking && args.run {
-        return Err(Error::Usage(
-            "`--run` needs a change: add `--split`, `--merge` or `--placement`".to_owned(),
+        return Err(usage!(
+            "`--run` needs a change: add `--split`, `--merge` or `--placement`"
         ));
     }
     let deployment = Deployment::read(&args.remote.client()).await?;
@@ -244,9 +235,7 @@ async fn predict(args: &PredictArgs) -> Result<(), Error> {
     // The handlers do not answer the question, so it may be about another system.
     match boundaries::from_stored(args).await {
         Ok(prediction) => boundaries::report(args, &prediction),
-        Err(Error::Usage(other)) => Err(Error::Usage(format!(
-            "{other}\n  and among the handlers: {error}"
-        ))),
+        Err(Error::Usage(other)) => Err(usage!("{other}\n  and among the handlers: {error}")),
         Err(_) => Err(error),
     }
 }
@@ -256,8 +245,7 @@ async fn predict_placement(args: &PredictArgs, mut predict: Predict) -> Result<(
         predict.options.target = default_target(&args.remote.server).await?;
     }
     let sink = progress_sink(args.remote.json);
-    let report = interruptible(async |stop| load_predict::run(&predict, stop, &sink).await).await;
-    let report = report.map_err(|error| Error::Failed(format!("{error:#}")))?;
+    let report = interruptible(async |stop| load_predict::run(&predict, stop, &sink).await).await?;
     show(args, &report.to_document(), || print_json_text(&report.to_json()))
 }
 
@@ -283,11 +271,6 @@ fn age(text: &str) -> Result<Duration, String> {
     humantime::parse_duration(text).or_else(|_| parse_time(text).map(age))
 }
 
-fn write_file(path: &Path, text: &str) -> Result<(), Error> {
-    std::fs::write(path, text)
-        .map_err(|error| Error::Failed(format!("cannot write `{}`: {error}", path.display())))
-}
-
 /// Predicts the latency of another placement from the requests that a node stored in the time `since`. Changes and
 /// sends nothing. Returns the report as JSON.
 pub(super) async fn predict_stored(
@@ -306,8 +289,7 @@ pub(super) async fn predict_stored(
     let predict = other_placement(&args, &Deployment::read(&args.remote.client()).await?)?;
     let (_handle, stop) = stop::channel();
     let sink: Sink = Arc::new(|_| {});
-    let report = Box::pin(load_predict::run(&predict, &stop, &sink)).await;
-    let report = report.map_err(|error| Error::Failed(format!("{error:#}")))?;
+    let report = Box::pin(load_predict::run(&predict, &stop, &sink)).await?;
     Ok(report.to_json())
 }
 
@@ -315,9 +297,7 @@ pub(super) async fn predict_stored(
 fn other_placement(args: &PredictArgs, deployment: &Deployment) -> Result<Predict, Error> {
     let predict = prediction(args, deployment)?;
     if predict.current == predict.target {
-        return Err(Error::Usage(
-            "this is the current placement; name another one".to_owned(),
-        ));
+        return Err(usage!("this is the current placement; name another one"));
     }
     Ok(predict)
 }
@@ -354,16 +334,15 @@ fn prediction(args: &PredictArgs, deployment: &Deployment) -> Result<Predict, Er
 /// Returns the current and the predicted placement, with the node of each handler.
 fn places(args: &PredictArgs, deployment: &Deployment) -> Result<(Places, Places), Error> {
     if !deployment.is_settled {
-        return Err(Error::Failed(
-            "a change of the placement is in progress; wait for it with `cleave place`".to_owned(),
+        return Err(failed!(
+            "a change of the placement is in progress; wait for it with `cleave place`"
         ));
     }
     let current = deployment.placement.clone();
     let mut requested = match &args.placement {
         None => current.clone(),
         Some(text) => {
-            let requested =
-                config::placement_argument(text).map_err(|error| Error::Usage(error.to_string()))?;
+            let requested = config::placement_argument(text).map_err(Error::usage)?;
             with_current_settings(requested, &current)
         }
     };
@@ -390,7 +369,7 @@ fn places(args: &PredictArgs, deployment: &Deployment) -> Result<(Places, Places
 
 fn handler_names<'n>(names: impl Iterator<Item = &'n str>) -> Result<Vec<HandlerName>, Error> {
     names
-        .map(|name| HandlerName::parse(name).map_err(|error| Error::Usage(error.to_string())))
+        .map(|name| HandlerName::parse(name).map_err(Error::usage))
         .collect()
 }
 

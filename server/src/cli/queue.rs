@@ -6,10 +6,10 @@ mod publish;
 mod selection;
 mod show;
 
-use clap::{Args, Subcommand, ValueEnum};
+use clap::{Args, Subcommand};
 use protocol::QueueName;
 use protocol::api::endpoints;
-use protocol::api::queues::{MessageState, Paused, ReplayRequest};
+use protocol::api::queues::{Paused, ReplayRequest};
 use protocol::format::plural;
 
 use super::Remote;
@@ -106,26 +106,6 @@ struct ReplayArgs {
 
     #[command(flatten)]
     remote: Remote,
-}
-
-/// State of a message.
-#[derive(Debug, Clone, Copy, ValueEnum)]
-enum State {
-    Ready,
-    Leased,
-    Done,
-    Dead,
-}
-
-impl From<State> for MessageState {
-    fn from(state: State) -> Self {
-        match state {
-            State::Ready => Self::Ready,
-            State::Leased => Self::Leased,
-            State::Done => Self::Done,
-            State::Dead => Self::Dead,
-        }
-    }
 }
 
 pub(super) async fn run(args: &QueueArgs) -> Result<(), Error> {

@@ -121,7 +121,7 @@ fn add_command(command: &mut Command, page: &mut String) {
     if !arguments.is_empty() {
         write!(page, "\n| argument | meaning |\n|---|---|\n{arguments}").unwrap();
     }
-    if let Some(notes) = command.get_after_long_help().or_else(|| command.get_after_help()) {
+    if let Some(notes) = command.get_after_long_help() {
         write!(page, "\n```text\n{notes}\n```\n").unwrap();
     }
     for subcommand in command

@@ -3,7 +3,6 @@
 //! The exit code is that of the program. Its output is stored as log lines, so it is also available later.
 
 use std::future::Future;
-use std::io::Read;
 use std::path::PathBuf;
 use std::pin::pin;
 use std::time::Duration;
@@ -19,10 +18,10 @@ use protocol::api::endpoints;
 use protocol::api::logs::{LINES_MAX, LogLine, LogPage, LogQuery};
 use serde_json::json;
 
-use super::Remote;
 use super::client::Client;
-use super::error::{ApiError, Error, usage};
+use super::error::{ApiError, Error};
 use super::output::{eprint_line, print, print_json};
+use super::{Remote, input, to_ms};
 
 /// Time between two requests for new lines.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -64,10 +63,17 @@ pub(super) struct RunArgs {
 pub(super) async fn run(args: &RunArgs) -> Result<(), Error> {
     let client = args.remote.client();
     let trace_id = new_trace_id();
-    let stdin = STANDARD.encode(args.read_stdin()?);
+    let stdin = match &args.stdin {
+        Some(file) => STANDARD.encode(input::read(
+            file,
+            STDIN_BYTES_MAX,
+            "a program's input; let it load that from a service",
+        )?),
+        None => String::new(),
+    };
     let request = CallRequest {
         args: json!({"arguments": args.arguments, "stdin": {"base64": stdin}}),
-        timeout_ms: Some(u64::try_from(args.timeout.as_millis()).unwrap_or(u64::MAX)),
+        timeout_ms: Some(to_ms(args.timeout)),
         sampled: None,
         trace_id: Some(trace_id),
     };
@@ -99,33 +105,6 @@ pub(super) async fn run(args: &RunArgs) -> Result<(), Error> {
         0 => Ok(()),
         _ => Err(Error::Exited(code)),
     }
-}
-
-impl RunArgs {
-    fn read_stdin(&self) -> Result<Vec<u8>, Error> {
-        let Some(path) = &self.stdin else {
-            return Ok(Vec::new());
-        };
-        let mut bytes = Vec::new();
-        let read = match path.to_str() {
-            Some("-") => read_limited(std::io::stdin().lock(), &mut bytes),
-            _ => std::fs::File::open(path).and_then(|file| read_limited(file, &mut bytes)),
-        };
-        read.map_err(|error| usage!("cannot read `{}`: {error}", path.display()))?;
-        if bytes.len() > STDIN_BYTES_MAX {
-            return Err(usage!(
-                "`{}` is larger than {} MiB; let the program load it from a service",
-                path.display(),
-                STDIN_BYTES_MAX >> 20
-            ));
-        }
-        Ok(bytes)
-    }
-}
-
-/// Reads one byte more than the limit, to detect longer input.
-fn read_limited(from: impl Read, bytes: &mut Vec<u8>) -> std::io::Result<usize> {
-    from.take(STDIN_BYTES_MAX as u64 + 1).read_to_end(bytes)
 }
 
 /// What the program has printed.

@@ -10,9 +10,7 @@ use protocol::api::placement::{REPLICAS_MAX, Scale};
 
 use super::Remote;
 use super::error::Error;
-use super::output::{print, print_json};
-use super::wait_for_placement::{apply_and_wait, warn_config_differs};
-use crate::cli::placement_summary::summary;
+use super::wait_for_placement::{apply_and_wait, print_status};
 
 /// Arguments of `cleave scale`.
 #[derive(Debug, Args)]
@@ -55,11 +53,7 @@ pub(super) async fn run(args: &ScaleArgs) -> Result<(), Error> {
     let replicas: BTreeMap<HandlerName, u32> = args.wanted.iter().cloned().collect();
     let change = Scale { replicas };
     let status = apply_and_wait(&args.remote, &endpoints::SCALE, &change, args.timeout).await?;
-    if args.remote.json {
-        return print_json(&status);
-    }
-    warn_config_differs(&status);
-    print(&summary(&status))
+    print_status(&args.remote, &status)
 }
 
 #[cfg(test)]

@@ -34,21 +34,24 @@ enum ScheduleCommand {
 
 pub(super) async fn run(args: &ScheduleArgs) -> Result<(), Error> {
     match &args.command {
-        ScheduleCommand::Ls(remote) => {
-            remote
-                .print_list(&endpoints::SCHEDULES, |items| {
-                    table(items, Clock::system().unix_ms())
-                })
-                .await
-        }
+        ScheduleCommand::Ls(remote) => remote.print_list(&endpoints::SCHEDULES, table).await,
         ScheduleCommand::Show(args) => {
-            args.run("schedule", &endpoints::SCHEDULES, |item| item.name.as_str())
-                .await
+            args.run(
+                "schedule",
+                &endpoints::SCHEDULES,
+                |item| item.name.as_str(),
+                table,
+            )
+            .await
         }
     }
 }
 
-fn table(schedules: &[Schedule], now_ms: i64) -> String {
+fn table(schedules: &[Schedule]) -> Table<'_, Schedule> {
+    table_at(schedules, Clock::system().unix_ms())
+}
+
+fn table_at(schedules: &[Schedule], now_ms: i64) -> Table<'_, Schedule> {
     let next = |next_ms| format!("{} (in {})", time(next_ms), time_between(now_ms, next_ms));
     let last = |last_ms| format!("{} ago", time_between(last_ms, now_ms));
     Table::new(schedules)
@@ -67,7 +70,7 @@ fn table(schedules: &[Schedule], now_ms: i64) -> String {
             let problem = schedule.problem.as_ref();
             problem.map(|problem| format!("the last message could not be sent: {problem}"))
         })
-        .render()
+        .optional(&["TIME ZONE", "SENDS TO", "LAST"])
 }
 
 #[cfg(test)]
@@ -94,6 +97,6 @@ report    queue reports  30 9 * * *  UTC        2026-11-22T09:30:00.000Z (in 2 m
 
 report: the last message could not be sent: the queue is full
 ";
-        assert_eq!(table(&[schedule], 1_795_339_680_000), expected);
+        assert_eq!(table_at(&[schedule], 1_795_339_680_000).render(), expected);
     }
 }

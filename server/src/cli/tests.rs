@@ -295,7 +295,7 @@ fn every_command_has_examples() {
     let program = help::command();
     for command in program.get_subcommands().filter(|command| !command.is_hide_set()) {
         let notes = command
-            .get_after_help()
+            .get_after_long_help()
             .map(ToString::to_string)
             .unwrap_or_default();
         assert!(notes.contains("EXAMPLES:\n"), "{}", command.get_name());

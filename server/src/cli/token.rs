@@ -9,6 +9,7 @@ use protocol::format::age;
 
 use super::Remote;
 use super::error::Error;
+use super::fault::milliseconds;
 use super::output::{Table, enum_name, eprint_line, print, print_json};
 use super::show::ShowArgs;
 
@@ -95,12 +96,11 @@ impl From<Role> for UserRole {
 pub(super) async fn run(args: &TokenArgs) -> Result<(), Error> {
     match &args.command {
         TokenCommand::Create(args) => create(args).await,
-        TokenCommand::Ls(remote) => {
-            remote
-                .print_list(&endpoints::TOKENS, |items| table(items, Clock::system().now_ms()))
+        TokenCommand::Ls(remote) => remote.print_list(&endpoints::TOKENS, table).await,
+        TokenCommand::Show(args) => {
+            args.run("token", &endpoints::TOKENS, |token| &token.id, table)
                 .await
         }
-        TokenCommand::Show(args) => args.run("token", &endpoints::TOKENS, |token| &token.id).await,
         TokenCommand::Rm(args) => revoke(args, &endpoints::REVOKE_TOKEN).await,
     }
 }
@@ -133,19 +133,18 @@ async fn create(args: &CreateArgs) -> Result<(), Error> {
     print(&format!("{}\n", created.token))
 }
 
-fn table(tokens: &[AccessToken], now_ms: u64) -> String {
+fn table(tokens: &[AccessToken]) -> Table<'_, AccessToken> {
     Table::new(tokens)
         .if_empty("no tokens; create one with `cleave token create NAME --role admin`\n")
         .left("TOKEN", |token| &token.id)
         .left("NAME", |token| &token.name)
         .left("ROLE", |token| enum_name(&token.role))
-        .right("EXPIRES IN", |token| time_left(token.expires_unix_ms, now_ms))
-        .render()
+        .right("EXPIRES IN", |token| time_left(token.expires_unix_ms))
 }
 
 /// Formats the time until a token expires.
-pub(super) fn time_left(expires_unix_ms: Option<u64>, now_ms: u64) -> String {
-    let left = expires_unix_ms.map(|at| age(at.saturating_sub(now_ms)));
+pub(super) fn time_left(expires_unix_ms: Option<u64>) -> String {
+    let left = expires_unix_ms.map(|at| age(at.saturating_sub(Clock::system().now_ms())));
     left.unwrap_or_else(|| "never".to_owned())
 }
 
@@ -154,11 +153,7 @@ pub(super) fn lifetime_ms(text: &str) -> Result<u64, String> {
     if text == "never" {
         return Ok(0);
     }
-    let lifetime = humantime::parse_duration(text).map_err(|error| format!("{error}; or write `never`"))?;
-    match u64::try_from(lifetime.as_millis()) {
-        Ok(ms) if ms > 0 => Ok(ms),
-        _ => Err("write a duration of at least 1ms, or `never`".to_owned()),
-    }
+    milliseconds(text).map_err(|error| format!("{error}; or write `never`"))
 }
 
 #[cfg(test)]
@@ -175,9 +170,9 @@ mod tests {
             expires_unix_ms: None,
         }];
         assert_eq!(
-            table(&tokens, 0),
+            table(&tokens).render(),
             "TOKEN             NAME  ROLE     EXPIRES IN\n3f2a9c0d51e8b746  ada   operate       never\n"
         );
-        assert!(table(&[], 0).contains("cleave token create"));
+        assert!(table(&[]).render().contains("cleave token create"));
     }
 }

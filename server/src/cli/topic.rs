@@ -55,15 +55,9 @@ struct PublishArgs {
 
 pub(super) async fn run(args: &TopicArgs) -> Result<(), Error> {
     match &args.command {
-        TopicCommand::Ls(remote) => {
-            remote
-                .print_list(&endpoints::TOPICS, |items| {
-                    table(items, Clock::system().unix_ms())
-                })
-                .await
-        }
+        TopicCommand::Ls(remote) => remote.print_list(&endpoints::TOPICS, table).await,
         TopicCommand::Show(args) => {
-            args.run("topic", &endpoints::TOPICS, |topic| topic.name.as_str())
+            args.run("topic", &endpoints::TOPICS, |topic| topic.name.as_str(), table)
                 .await
         }
         TopicCommand::Publish(args) => {
@@ -78,7 +72,8 @@ pub(super) async fn run(args: &TopicArgs) -> Result<(), Error> {
     }
 }
 
-fn table(topics: &[Topic], now_ms: i64) -> String {
+fn table(topics: &[Topic]) -> Table<'_, Topic> {
+    let now_ms = Clock::system().unix_ms();
     Table::new(topics)
         .if_empty("no topics; add a queue with `topic = \"NAME\"` to cleave.toml\n")
         .left("TOPIC", |topic| &topic.name)
@@ -94,5 +89,5 @@ fn table(topics: &[Topic], now_ms: i64) -> String {
             }))
         })
         .notes(|topic| &topic.problem)
-        .render()
+        .optional(&["NEWEST"])
 }

@@ -22,11 +22,12 @@ use protocol::{HandlerName, TraceId};
 pub(super) use import::import_for_map;
 pub(super) use pagination::parse_time;
 
-use super::Remote;
-use super::error::{Error, failed};
+use super::edge::{self, Spelling};
+use super::error::{ApiError, Error, failed};
 use super::output::{
     Table, duration, eprint_line, list, or_dash, print, print_json, print_json_line, stdout_closed, time,
 };
+use super::{Remote, handler, help};
 
 /// Default number of traces in a list.
 const LIMIT: u32 = 20;
@@ -35,6 +36,7 @@ const LIMIT: u32 = 20;
 #[derive(Debug, Args)]
 #[command(
     args_conflicts_with_subcommands = true,
+    mut_args(help::short_help_has("import")),
     after_help = "\
 `ls` and `show` can be left out. One option has an alias:
   --min-ms 50  the same as --min-duration 50ms
@@ -42,7 +44,7 @@ const LIMIT: u32 = 20;
 EXAMPLES:
   cleave trace ls                                 the newest 20
   cleave trace ls --status error --handler checkout
-  cleave trace ls --edge 'checkout -> shop:email/email' --min-duration 50ms
+  cleave trace ls --edge 'checkout -> email' --min-duration 50ms
   cleave trace ls --query '{ handler = cart && duration > 5ms }'   see docs/measure/traces.md
   cleave trace ls --sort duration --since 10m     the slowest of the last ten minutes
   cleave trace ls -f                              print each trace as it ends
@@ -108,8 +110,8 @@ struct ListArgs {
     #[arg(long, value_parser = HandlerName::parse_traced)]
     handler: Option<HandlerName>,
 
-    /// Only traces with a call on this edge, e.g. `checkout -> shop:email/email`
-    #[arg(long)]
+    /// Only traces with a call on this edge, e.g. 'checkout -> email'
+    #[arg(long, value_parser = edge::parse)]
     edge: Option<String>,
 
     /// Only traces that took at least this long, e.g. 50ms
@@ -230,7 +232,15 @@ async fn follow(args: &ListArgs) -> Result<(), Error> {
     };
     let printing = async {
         let mut events = client.events().await?;
-        let earlier = if args.limit.is_some() { args.page().await?.items } else { Vec::new() };
+        let mut earlier = match args.page().await {
+            // A foreign service is unknown until its first trace arrives.
+            Err(Error::Api(error @ ApiError::Refused(_))) => {
+                eprint_line(&format!("warning: {error}"));
+                Vec::new()
+            }
+            page => page?.items,
+        };
+        earlier.truncate(args.limit.unwrap_or(0) as usize);
         earlier.iter().rev().try_for_each(print_trace)?;
         while let Some((name, data)) = events.next_event().await? {
             if name == Event::Lagged.name() {
@@ -259,7 +269,26 @@ pub(super) fn new_traces(name: &str, data: &str) -> Result<Vec<TraceSummary>, Er
 
 impl ListArgs {
     async fn page(&self) -> Result<TracePage, Error> {
-        pagination::list(&self.remote.client(), self.filters(), self.limit.unwrap_or(LIMIT)).await
+        let client = self.remote.client();
+        let mut query = self.filters();
+        if let Some(text) = &self.edge {
+            let name = edge::name(&client, text).await?;
+            query.edge = Some(protocol::edge_name(&name.caller, &name.interface));
+        }
+        let names = TraceQuery {
+            handler: query.handler.clone(),
+            edge: query.edge.clone(),
+            ..TraceQuery::default()
+        };
+        let page = pagination::list(&client, query, self.limit.unwrap_or(LIMIT)).await?;
+        // A foreign service and a removed handler are known as long as they have traces.
+        if page.items.is_empty() && pagination::list(&client, names, 1).await?.items.is_empty() {
+            handler::check_name(&client, self.handler.as_ref()).await?;
+            if let Some(text) = &self.edge {
+                edge::respell(&client, text, Spelling::Interface).await?;
+            }
+        }
+        Ok(page)
     }
 
     fn min_us(&self) -> Option<u64> {
@@ -272,7 +301,6 @@ impl ListArgs {
     fn filters(&self) -> TraceQuery {
         TraceQuery {
             handler: self.handler.clone(),
-            edge: self.edge.clone(),
             min_us: self.min_us(),
             status: self.status.clone(),
             q: self.query.clone(),
@@ -311,7 +339,8 @@ fn table(traces: &[TraceSummary]) -> String {
         .right("NODES", |trace| trace.nodes)
         .left("PLACEMENT", |trace| &trace.placement)
         .left("HANDLERS", |trace| list(&trace.handlers))
-        .render()
+        .optional(&["HANDLERS", "PLACEMENT", "NODES", "SPANS", "TIME"])
+        .render_list()
 }
 
 fn start(trace: &TraceSummary) -> String {

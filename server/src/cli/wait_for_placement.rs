@@ -13,19 +13,12 @@ use protocol::format::plural;
 use serde::Serialize;
 
 use super::Remote;
-use super::client::Client;
 use super::error::{Error, failed};
 use super::output::{enum_name, eprint_line, list};
+use super::placement_summary::summary;
 
 /// Interval between requests for the placement's status.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-
-#[derive(Clone, Copy)]
-struct WaitOptions {
-    timeout: Duration,
-    /// Suppresses progress, for scripts.
-    is_quiet: bool,
-}
 
 /// Sends a change to a node and waits until it is applied.
 pub(super) async fn apply_and_wait<B: Serialize>(
@@ -36,19 +29,6 @@ pub(super) async fn apply_and_wait<B: Serialize>(
 ) -> Result<PlacementStatus, Error> {
     let client = remote.client();
     let accepted = client.send(endpoint, change).await?;
-    let options = WaitOptions {
-        timeout,
-        is_quiet: remote.json,
-    };
-    wait_until_applied(&client, accepted, options).await
-}
-
-/// Waits until an accepted change is applied.
-async fn wait_until_applied(
-    client: &Client,
-    accepted: Accepted,
-    options: WaitOptions,
-) -> Result<PlacementStatus, Error> {
     let began = Instant::now();
     let mut printed = String::new();
     let mut nodes = BTreeMap::new();
@@ -60,24 +40,24 @@ async fn wait_until_applied(
                 status.desired
             ));
         }
-        if !options.is_quiet {
+        if !remote.json {
             let page = client.fetch(&endpoints::NODES).await?;
             describe_node_changes(&mut nodes, &page.items)
                 .iter()
                 .for_each(|line| eprint_line(line));
         }
         if status.actual_generation >= accepted.generation && status.settled {
-            if !options.is_quiet {
+            if !remote.json {
                 eprint_line(&format!("applied after {:.1} s", began.elapsed().as_secs_f64()));
             }
             return Ok(status);
         }
         let progress = progress(&status);
-        if progress != printed && !options.is_quiet {
+        if progress != printed && !remote.json {
             eprint_line(&progress);
             printed = progress;
         }
-        if began.elapsed() >= options.timeout {
+        if began.elapsed() >= timeout {
             let error = status
                 .error
                 .as_ref()
@@ -85,7 +65,7 @@ async fn wait_until_applied(
                 .unwrap_or_default();
             return Err(failed!(
                 "not applied after {:?}{error}; still in progress, check with `cleave place`\n  {printed}",
-                options.timeout
+                timeout
             ));
         }
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -132,12 +112,13 @@ fn progress(status: &PlacementStatus) -> String {
     )
 }
 
-/// Warns if `cleave.toml` has another placement, which the next start would apply.
-pub(super) fn warn_config_differs(status: &PlacementStatus) {
-    if status.file != status.desired {
+/// Prints a placement, with a warning if a restart would end it.
+pub(super) fn print_status(remote: &Remote, status: &PlacementStatus) -> Result<(), Error> {
+    if !remote.json && status.file != status.desired {
         eprint_line(&format!(
             "temporary: cleave.toml has {}, which applies again after a restart",
             status.file
         ));
     }
+    remote.print(status, &summary(status))
 }

@@ -13,10 +13,10 @@ use protocol::api::endpoints;
 use protocol::api::queues::{WorkEvent, WorkOutcome, WorkRequest};
 use protocol::{HandlerName, QueueName};
 
-use super::Remote;
 use super::client::Client;
 use super::error::{ApiError, Error, INTERRUPTED, failed};
 use super::output::{duration, eprint_line, print, print_json_line, stdout_closed, time};
+use super::{Remote, to_ms};
 
 /// Text below the options of `cleave queue work`.
 pub(super) const NOTES: &str = "\
@@ -72,12 +72,11 @@ pub(super) struct Options {
 
 impl Options {
     fn request(&self) -> WorkRequest {
-        let ms = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
         WorkRequest {
             handler: self.handler.clone(),
             tries: self.tries,
-            backoff_ms: self.backoff.map(ms),
-            timeout_ms: self.timeout.map(ms),
+            backoff_ms: self.backoff.map(to_ms),
+            timeout_ms: self.timeout.map(to_ms),
             concurrency: Some(self.concurrency),
             stop_when_empty: self.stop_when_empty,
         }

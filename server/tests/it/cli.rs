@@ -1,8 +1,10 @@
 //! Commands that use a running home node.
 
+use std::process::{Command, Stdio};
+
 use serde_json::{Value, json};
 
-use crate::support::{ClosedPort, Home, SHOP, card_form, cleave, component, wait_for};
+use crate::support::{ClosedPort, Home, SHOP, card_form, cleave, component, finish, wait_for};
 
 /// Runs a command against a home node.
 fn run_against(home: &Home, arguments: &[&str]) -> crate::support::CommandOutput {
@@ -105,6 +107,99 @@ fn commands_inspect_call_and_place() {
     run_against(&home, &["trace", &"0".repeat(31)]).failed(2);
     run_against(&home, &["trace", &"f".repeat(32)]).failed(1);
     check_queue_commands(&home);
+    check_spellings_of_an_edge(&home, &id);
+    check_unknown_names(&home);
+    check_lists_in_a_terminal(&home);
+}
+
+/// Uses each spelling with each command that takes an edge. `order` is the trace of an order.
+fn check_spellings_of_an_edge(home: &Home, order: &str) {
+    for edge in [
+        "checkout -> payment",
+        "checkout->payment",
+        "checkout → payment",
+        "checkout -> shop:payment/payment",
+        "checkout -> shop:payment/payment@0.1.0",
+    ] {
+        for (arguments, expected) in [
+            (&["edge", "show", edge][..], "\ncalls         1\n"),
+            (&["trace", "ls", "--edge", edge], order),
+            (
+                &["policy", "set", edge, "--breaker"],
+                "checkout -> shop:payment/payment",
+            ),
+            (&["policy", "show", edge], "breaker after 5 failures"),
+            (&["policy", "rm", edge], "shedding"),
+            (&["fault", "set", edge, "--delay", "1ms"], "checkout -> payment: "),
+            (&["fault", "rm", edge], "checkout -> payment: no fault"),
+        ] {
+            let printed = run_against(home, arguments).ok().stdout;
+            assert!(printed.contains(expected), "{arguments:?}: {printed}");
+        }
+    }
+}
+
+fn check_unknown_names(home: &Home) {
+    for (arguments, meant) in [
+        (&["logs", "chekout"][..], "checkout"),
+        (&["logs", "--node", "hom"], "home"),
+        (&["trace", "ls", "--handler", "chekout"], "checkout"),
+        (&["handler", "stop", "chekout"], "checkout"),
+        (&["fault", "kill", "chekout"], "checkout"),
+        (&["call", "chekout", "place-order"], "checkout"),
+        (&["node", "show", "hom"], "home"),
+        (&["queue", "show", "checkout.emial"], "checkout.email"),
+        (&["queue", "pause", "checkout.emial"], "checkout.email"),
+        (&["edge", "show", "checkout -> crat"], "checkout -> cart"),
+        (
+            &["trace", "ls", "--edge", "chekout -> shop:cart/cart"],
+            "checkout -> shop:cart/cart",
+        ),
+        (
+            &["policy", "show", "chekout -> shop:cart/cart"],
+            "checkout -> shop:cart/cart",
+        ),
+        (
+            &["policy", "set", "checkout -> crat", "--breaker"],
+            "checkout -> cart",
+        ),
+    ] {
+        let error = run_against(home, arguments).failed(1).stderr;
+        assert!(
+            error.contains(&format!("did you mean `{meant}`?")),
+            "{arguments:?}: {error}"
+        );
+    }
+    // These exist, although nothing matches.
+    run_against(home, &["logs", "ad", "--level", "critical"]).ok();
+    run_against(home, &["trace", "ls", "--handler", "ad", "--status", "error"]).ok();
+}
+
+fn check_lists_in_a_terminal(home: &Home) {
+    let in_terminal = |arguments: &str| {
+        let program = env!("CARGO_BIN_EXE_cleave");
+        let line = format!("stty cols 80 && '{program}' {arguments} --server {}", home.url());
+        let mut script = Command::new("script");
+        finish(script.args(["-qec", &line, "/dev/null"]).stdin(Stdio::null()))
+            .ok()
+            .stdout
+    };
+    let headings =
+        |list: &str| Vec::from_iter(list.lines().next().unwrap().split_whitespace().map(str::to_owned));
+    for noun in ["handler", "node", "edge", "trace", "policy"] {
+        let narrow = in_terminal(&format!("{noun} ls"));
+        assert!(narrow.lines().all(|line| line.chars().count() <= 80), "{narrow}");
+        let piped = run_against(home, &[noun, "ls"]).ok().stdout;
+        assert_eq!(
+            headings(&in_terminal(&format!("{noun} ls --wide"))),
+            headings(&piped)
+        );
+        assert_eq!(
+            headings(&narrow) == headings(&piped),
+            noun == "policy",
+            "{narrow}"
+        );
+    }
 }
 
 /// Runs the queue commands after one order.

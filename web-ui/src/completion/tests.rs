@@ -92,7 +92,7 @@ fn never_panics_on_odd_text_or_caret() {
 
 #[test]
 fn finds_error_position() {
-    let detail = "read `q`: at character 4: found `5`, expected a duration such as `5ms`";
+    let detail = "the query is not valid: at character 4: found `5`, expected a duration such as `5ms`";
     assert_eq!(
         parse_error_position(detail, "ü > 5"),
         Some((4, "found `5`, expected a duration such as `5ms`"))

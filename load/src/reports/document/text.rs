@@ -127,7 +127,7 @@ fn row(cells: &[&str], columns: &[Column], widths: &[usize]) -> Vec<String> {
 
 /// Divides a text into lines between words. A word that is longer than a line keeps its length, but scripts with wide
 /// characters have no blanks and break anywhere.
-pub(super) fn wrap(text: &str, width: usize) -> Vec<String> {
+pub fn wrap(text: &str, width: usize) -> Vec<String> {
     let mut lines = vec![String::new()];
     for word in text.split(' ') {
         let mut parts = word.split_inclusive(|char: char| char.width() == Some(2));

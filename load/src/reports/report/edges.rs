@@ -99,12 +99,12 @@ pub(super) fn remote_calls(count: f64) -> String {
 /// Returns so many of the costliest edges of a placement.
 pub(super) fn section(report: &Report, placement: &PlacementResult, count: usize) -> Option<Section> {
     let calls = placement.calls.as_ref()?;
-    let mut table = Table::new(&["calls", "#number", "#overhead", "#awaited"]);
+    let mut table = Table::new(&["calls", "#number", "#× each", "#= wait"]);
     for edge in calls.edges.iter().take(count) {
         table.row([
             name(&edge.caller, &edge.callee),
-            format!("{:.2}", edge.calls_per_request),
-            format::duration(edge.overhead_ns),
+            format::significant(edge.calls_per_request),
+            format::duration_f64(edge.request_overhead_ns as f64 / edge.calls_per_request),
             format::duration(edge.request_overhead_ns),
         ]);
     }
@@ -112,8 +112,8 @@ pub(super) fn section(report: &Report, placement: &PlacementResult, count: usize
     let traces = format::plural(calls.requests, "trace", "traces");
     (!table.rows.is_empty()).then(|| Section {
         paragraphs: vec![format!(
-            "From {traces} of this run. The number of calls is that of an average request. The overhead is the median time of \
-             a call without the work of the called handler. Awaited is the overhead that an average request waits for."
+            "An average request of {traces} of this run. The wait is the time of a call without the work of the called handler. It is \
+             0 for a call that the request does not wait for."
         )],
         ..Section::with_table(&format!("{which} in {}{}", placement.name, report.at_rate()), table)
     })

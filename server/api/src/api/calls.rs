@@ -15,7 +15,9 @@ use cleave_core::telemetry::{OpenSpan, redact_error, redact_json};
 use protocol::api::Page;
 use protocol::api::calls::{CallReply, CallRequest, ProtoFile};
 use protocol::api::handlers::Export;
-use protocol::{CallError, HandlerName, InterfaceName, SpanKind, SpanStatus, TraceContext, TraceId, suggest};
+use protocol::{
+    CallError, HandlerName, InterfaceName, SpanKind, SpanStatus, TraceContext, TraceId, did_you_mean,
+};
 use serde_json::Value;
 
 use serde_json::value::RawValue;
@@ -207,7 +209,7 @@ fn find_in_handler(
 ) -> Result<CallableFunction, Failure> {
     let handlers = context.home.handlers();
     let handler = handlers.iter().find(|known| known.name == *name);
-    let exports = &handler.ok_or_else(|| handler_not_found(name))?.exports;
+    let exports = &handler.ok_or_else(|| handler_not_found(context, name))?.exports;
     let matches = exports.iter().filter(|export| has_function(export, function));
     match matches.collect::<Vec<_>>().as_slice() {
         [] => {
@@ -218,12 +220,12 @@ fn find_in_handler(
                 .collect();
             let hint = did_you_mean(function, functions.iter().copied());
             Err(Failure::not_found(format!(
-                "`{name}` has no function `{function}`{hint}; see `cleave handler ls`"
+                "`{name}` has no function `{function}`; see `cleave handler ls`{hint}"
             )))
         }
         [export] => {
             let found = context.home.function(Some(name), &export.interface, function);
-            found.ok_or_else(|| handler_not_found(name))
+            found.ok_or_else(|| handler_not_found(context, name))
         }
         [export, other, ..] => Err(Failure::invalid(format!(
             "`{name}` has `{function}` in `{}` and `{}`; write `{name}@{}`",
@@ -247,7 +249,8 @@ fn suggest_alternatives(
     if let Some(name) = handler
         && !handlers.iter().any(|known| known.name == *name)
     {
-        return format!("there is no handler `{name}`; see `cleave handler ls`");
+        let hint = did_you_mean(name.as_str(), handlers.iter().map(|known| known.name.as_str()));
+        return format!("there is no handler `{name}`; see `cleave handler ls`{hint}");
     }
     let of = handlers
         .iter()
@@ -277,7 +280,7 @@ fn suggest_alternatives(
     if !functions.is_empty() {
         let hint = did_you_mean(function, functions.iter().copied());
         return format!(
-            "`{interface}` has no function `{function}`{hint}; it has {}",
+            "`{interface}` has no function `{function}`; it has {}{hint}",
             functions.join(", ")
         );
     }
@@ -287,12 +290,6 @@ fn suggest_alternatives(
     );
     match handler {
         Some(name) => format!("`{name}` does not export `{interface}`{hint}"),
-        None => format!("no handler exports `{interface}`{hint}; see `cleave handler ls`"),
+        None => format!("no handler exports `{interface}`; see `cleave handler ls`{hint}"),
     }
-}
-
-fn did_you_mean<'a>(wanted: &str, known: impl Iterator<Item = &'a str>) -> String {
-    suggest(wanted, known)
-        .map(|name| format!(" (did you mean `{name}`?)"))
-        .unwrap_or_default()
 }

@@ -69,7 +69,7 @@ fn find(app: &AppState, name: &HandlerName) -> Result<Canary, Failure> {
     let mut canaries = app.home.canaries().into_iter();
     match canaries.find(|canary| canary.handler == *name) {
         Some(canary) => Ok(canary),
-        None if app.home.handler(name).is_none() => Err(handler_not_found(name)),
+        None if app.home.handler(name).is_none() => Err(handler_not_found(app, name)),
         None => Err(Failure::not_found(format!(
             "`{name}` has no canary; start one with `cleave canary start`"
         ))),

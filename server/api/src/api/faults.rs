@@ -72,7 +72,7 @@ async fn inject(app: &AppState, faults: Vec<HandlerFault>) -> Result<(), Failure
             .into_iter()
             .chain(caller);
         if let Some(unknown) = named.find(|name| !handlers.contains(*name)) {
-            return Err(handler_not_found(unknown));
+            return Err(handler_not_found(app, unknown));
         }
         if let Some(node) = &fault.replica {
             find_replica(app, &fault.handler, node.as_str())?;
@@ -146,9 +146,8 @@ pub(super) async fn kill(
 ) -> Result<StatusCode, Failure> {
     if app.home.kill_handler(handler.clone()).await {
         Ok(StatusCode::NO_CONTENT)
-    } else if handler.is_external() {
-        Err(handler_not_found(&handler))
     } else {
+        find_handler(&app, &handler)?;
         Err(Failure::not_found(format!(
             "`{handler}` is not running; see `cleave handler ls`"
         )))

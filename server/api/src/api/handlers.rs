@@ -3,12 +3,13 @@
 use axum::Json;
 use cleave_ingress::error::Failure;
 use http::StatusCode;
-use protocol::HandlerName;
 use protocol::api::Page;
 use protocol::api::handlers::{Handler, HandlerAction, HandlerDetail};
+use protocol::{HandlerName, did_you_mean};
 
 use super::extract::{EmptyBody, JsonBody, PathParam, WasmBody};
 use super::{AppState, JsonResult, single_page};
+use crate::Context;
 
 pub(super) async fn list(app: AppState) -> Json<Page<Handler>> {
     single_page(app.home.handlers())
@@ -36,7 +37,7 @@ pub(super) async fn delete(
     if app.home.delete_handler(name.clone()).await? {
         Ok(StatusCode::NO_CONTENT)
     } else {
-        Err(handler_not_found(&name))
+        Err(handler_not_found(&app, &name))
     }
 }
 
@@ -48,7 +49,7 @@ pub(super) fn control(
 ) -> Result<StatusCode, Failure> {
     match app.home.control_handler(&name, action)? {
         true => Ok(StatusCode::NO_CONTENT),
-        false if app.home.handler(&name).is_none() => Err(handler_not_found(&name)),
+        false if app.home.handler(&name).is_none() => Err(handler_not_found(&app, &name)),
         false => Err(Failure::invalid(format!(
             "`{name}` is not in service, so it cannot {}; see `cleave handler ls`",
             action.as_str()
@@ -58,14 +59,18 @@ pub(super) fn control(
 
 /// Returns a handler, or 404 if it does not exist.
 pub(super) fn find_handler(app: &AppState, name: &HandlerName) -> Result<HandlerDetail, Failure> {
-    app.home.handler(name).ok_or_else(|| handler_not_found(name))
+    app.home.handler(name).ok_or_else(|| handler_not_found(app, name))
 }
 
-pub(super) fn handler_not_found(name: &HandlerName) -> Failure {
+pub(super) fn handler_not_found(context: &Context, name: &HandlerName) -> Failure {
     if name.is_external() {
         return Failure::not_found(format!(
             "`{name}` is a database or a server, not a handler; name a handler that calls it, see `cleave edge ls`"
         ));
     }
-    Failure::not_found(format!("there is no handler `{name}`; see `cleave handler ls`"))
+    let handlers = context.home.handlers();
+    let hint = did_you_mean(name.as_str(), handlers.iter().map(|known| known.name.as_str()));
+    Failure::not_found(format!(
+        "there is no handler `{name}`; see `cleave handler ls`{hint}"
+    ))
 }

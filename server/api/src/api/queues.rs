@@ -12,9 +12,9 @@ pub(super) mod work;
 use axum::Json;
 use cleave_ingress::error::Failure;
 use messaging::ReplayFrom;
-use protocol::QueueName;
 use protocol::api::Page;
 use protocol::api::queues::{MessageCount, Paused, Queue, QueueDetail, ReplayRequest};
+use protocol::{QueueName, did_you_mean};
 
 use super::extract::{JsonBody, PathParam};
 use super::{AppState, JsonResult, single_page};
@@ -25,8 +25,10 @@ pub(super) async fn list(app: AppState) -> JsonResult<Page<Queue>> {
 }
 
 pub(super) async fn show(app: AppState, PathParam(queue): PathParam<QueueName>) -> JsonResult<QueueDetail> {
-    let detail = app.queues.detail(&queue).await?;
-    detail.map(Json).ok_or_else(|| queue_not_found(&queue))
+    match app.queues.detail(&queue).await? {
+        Some(detail) => Ok(Json(detail)),
+        None => Err(queue_not_found(&app, &queue).await),
+    }
 }
 
 pub(super) async fn pause(
@@ -41,7 +43,7 @@ pub(super) async fn pause(
             "`{queue}` has no message, no handler and no queued edge yet; set its `handler`, or wait for one of them"
         )))
     } else {
-        Err(queue_not_found(&queue))
+        Err(queue_not_found(&app, &queue).await)
     }
 }
 
@@ -50,7 +52,7 @@ pub(super) async fn replay(
     PathParam(queue): PathParam<QueueName>,
     JsonBody(request): JsonBody<ReplayRequest>,
 ) -> JsonResult<MessageCount> {
-    require_queue(&app, &queue)?;
+    require_queue(&app, &queue).await?;
     let from = match request {
         ReplayRequest::Earliest => ReplayFrom::Earliest,
         ReplayRequest::Latest => ReplayFrom::Latest,
@@ -69,15 +71,17 @@ pub(super) async fn replay(
     Ok(Json(MessageCount { messages }))
 }
 
-fn require_queue(context: &Context, name: &QueueName) -> Result<(), Failure> {
+async fn require_queue(context: &Context, name: &QueueName) -> Result<(), Failure> {
     if context.queues.contains(name) {
         return Ok(());
     }
-    Err(queue_not_found(name))
+    Err(queue_not_found(context, name).await)
 }
 
-fn queue_not_found(name: &QueueName) -> Failure {
+async fn queue_not_found(context: &Context, name: &QueueName) -> Failure {
+    let queues = context.queues.list().await.unwrap_or_default();
+    let hint = did_you_mean(name.as_str(), queues.iter().map(|known| known.name.as_str()));
     Failure::not_found(format!(
-        "there is no queue `{name}`; a queue is created with its first message, see `cleave queue ls`"
+        "there is no queue `{name}`; a queue is created with its first message, see `cleave queue ls`{hint}"
     ))
 }

@@ -89,8 +89,9 @@ pub(super) fn called_interface(
             edge.interface
         )),
         None => Err(format!(
-            "there is no handler `{}`; see `cleave handler ls`",
-            edge.caller
+            "there is no handler `{}`; see `cleave handler ls`{}",
+            edge.caller,
+            protocol::did_you_mean(edge.caller.as_str(), artifacts.keys().map(HandlerName::as_str))
         )),
     }
 }

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::TransportChoice;
-use crate::suggest;
+use crate::did_you_mean;
 
 /// Value of the setting `transport`, which is written as its name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -40,9 +40,7 @@ impl TransportSetting {
         let setting = Self::ALL.into_iter().find(|setting| setting.as_str() == name);
         setting.ok_or_else(|| {
             let names = Self::ALL.map(Self::as_str);
-            let suggestion = suggest(name, names)
-                .map(|suggestion| format!("; did you mean `{suggestion}`?"))
-                .unwrap_or_default();
+            let suggestion = did_you_mean(name, names);
             format!("not a transport; write one of {}{suggestion}", names.join(", "))
         })
     }

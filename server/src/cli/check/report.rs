@@ -40,11 +40,7 @@ impl<'a> Report<'a> {
             ),
         });
         let count = self.checked.len();
-        let rejected = self
-            .checked
-            .iter()
-            .filter(|checked| checked.outcome.is_err())
-            .count();
+        let rejected = count - super::valid(self.checked).count();
         let mut sum = format!(
             "{} of {count} can be served ({} with missing imports), {rejected} rejected\n",
             count - rejected,
@@ -71,13 +67,7 @@ impl<'a> Report<'a> {
     fn missing_consumers(self) -> impl Iterator<Item = (&'a QueueName, &'a HandlerName)> {
         let queues = self.config.queue.consumers.iter();
         let handlers = queues.filter_map(|(queue, consumer)| Some((queue, consumer.handler.as_ref()?)));
-        handlers.filter(move |(_, handler)| {
-            let mut given = self
-                .checked
-                .iter()
-                .filter_map(|checked| checked.outcome.as_ref().ok());
-            given.all(|good| good.name != **handler)
-        })
+        handlers.filter(move |(_, handler)| super::valid(self.checked).all(|good| good.name != **handler))
     }
 
     /// Returns the handlers that miss something of each interface.

@@ -15,21 +15,11 @@ const TRACES_MAX: usize = 3;
 
 /// What handlers do while they are developed.
 pub(super) struct Activity<'s> {
-    client: &'s Client,
-    /// URL of the web UI.
-    server: &'s str,
-    handlers: &'s [HandlerName],
+    pub(super) client: &'s Client,
+    pub(super) handlers: &'s [HandlerName],
 }
 
-impl<'s> Activity<'s> {
-    pub(super) fn new(client: &'s Client, server: &'s str, handlers: &'s [HandlerName]) -> Self {
-        Self {
-            client,
-            server,
-            handlers,
-        }
-    }
-
+impl Activity<'_> {
     /// Runs until it is dropped, or until the node closes the connection.
     pub(super) async fn print(&self) -> Result<(), Error> {
         tokio::try_join!(self.print_lines(), self.print_traces())?;
@@ -87,7 +77,7 @@ impl<'s> Activity<'s> {
             "  {}{status} in {}: {}/traces/{}\n{failure}",
             escape(&trace.name),
             duration(trace.duration_ns),
-            self.server,
+            self.client.server(),
             trace.trace_id
         )
     }

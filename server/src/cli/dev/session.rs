@@ -88,7 +88,10 @@ impl<'p> Session<'p> {
         let watcher = Watcher::start(self.project)?;
         let status = self.client.fetch(&endpoints::STATUS).await?;
         let handlers: Vec<_> = self.project.chosen().map(|build| build.handler.clone()).collect();
-        let activity = Activity::new(&self.client, &self.server, &handlers);
+        let activity = Activity {
+            client: &self.client,
+            handlers: &handlers,
+        };
         tokio::select! {
             changed = self.rebuild(&status, &watcher, &handlers) => changed,
             Err(error) = activity.print() => Err(error),

@@ -55,7 +55,7 @@ fn all_help_fits_a_terminal() {
         let help = format!("{}{}", command.render_help(), command.render_long_help());
         // Clap would break these lines anywhere, so they are checked before it does.
         let notes = command
-            .get_after_help()
+            .get_after_long_help()
             .map(ToString::to_string)
             .unwrap_or_default();
         let lines = help.lines().chain(notes.lines());
@@ -66,6 +66,43 @@ fn all_help_fits_a_terminal() {
         );
     }
     assert!(wide.is_empty(), "{}", wide.join("\n"));
+}
+
+#[test]
+fn short_help_fits_one_screen_and_long_help_has_every_option() {
+    const LINES_MAX: usize = 40;
+    let mut long = Vec::new();
+    for mut command in visible_commands() {
+        let lines = command.render_help().to_string().lines().count();
+        long.extend((lines > LINES_MAX).then(|| format!("{}: {lines}", name(&command))));
+        let help = command.render_long_help().to_string();
+        let options = command.get_arguments().filter(|arg| !arg.is_hide_set());
+        for option in options.filter_map(Arg::get_long) {
+            assert!(
+                help.contains(&format!(" --{option}")),
+                "{} --{option}",
+                name(&command)
+            );
+        }
+    }
+    assert!(long.is_empty(), "{long:?}");
+}
+
+#[test]
+fn unknown_command_gets_at_most_one_suggestion() {
+    for (line, expected) in [
+        ("cleave split", Some("'place --split'")),
+        ("cleave lod", Some("'load'")),
+        ("cleave handlers", Some("'handler'")),
+        ("cleave queue list", Some("'ls'")),
+        ("cleave profile", None),
+    ] {
+        let error = command().try_get_matches_from(line.split(' ')).unwrap_err();
+        let text = with_suggestion(error).to_string();
+        let tip = text.lines().find_map(|line| line.split_once("exists: "));
+        assert_eq!(tip.map(|(_, meant)| meant), expected, "{text}");
+        assert_eq!(text.contains("tip"), expected.is_some(), "{text}");
+    }
 }
 
 #[test]
@@ -118,7 +155,7 @@ fn common_options_are_the_same_everywhere() {
             let value = value.map_or("", |name| name.as_str());
             assert_eq!(matches!(long, "since" | "until"), value == "WHEN", "{place}");
             let accepts = |text: &str| {
-                let alone = clap::Arg::new("value").value_parser(arg.get_value_parser().clone());
+                let alone = Arg::new("value").value_parser(arg.get_value_parser().clone());
                 Command::new("test")
                     .arg(alone)
                     .try_get_matches_from(["test", text])
@@ -136,7 +173,7 @@ fn common_options_are_the_same_everywhere() {
 fn every_example_is_a_valid_command_line() {
     for command in visible_commands() {
         let notes = command
-            .get_after_help()
+            .get_after_long_help()
             .map(ToString::to_string)
             .unwrap_or_default();
         for line in notes

@@ -1,6 +1,5 @@
-//! Parses the values of arguments, and reads the files that they name.
+//! Parses the values of arguments.
 
-use std::fs::File;
 use std::path::Path;
 use std::time::Duration;
 
@@ -9,15 +8,12 @@ use cleave_node::config::CONFIG_BYTES_MAX;
 use load::node::placement::Side;
 use load_generator::client::Target;
 
+use crate::cli::input::read_text;
+
 /// Most requests per second.
 const RATE_MAX: f64 = 1_000_000.0;
 /// Longest time for which requests are sent. The clock has a limit too.
 const TIME_MAX: Duration = Duration::from_secs(30 * 86_400);
-
-/// Reads a text file of at most [`CONFIG_BYTES_MAX`] bytes.
-pub(super) fn read(path: &Path) -> Result<String, text::Error> {
-    text::read(File::open(path).map_err(text::Error::Read)?, CONFIG_BYTES_MAX)
-}
 
 pub(in crate::cli) fn url(text: &str) -> Result<String, String> {
     Target::check(text)
@@ -69,7 +65,7 @@ fn base_side(text: &str) -> Result<Side, String> {
     match text {
         "together" | "apart" => Side::parse(text, &format!("mode = \"{text}\"")),
         file => {
-            let toml = read(Path::new(file)).map_err(|error| match error {
+            let toml = read_text(file, CONFIG_BYTES_MAX).map_err(|error| match error {
                 text::Error::Read(error) => {
                     format!("neither `together` nor `apart`, nor a readable file: {error}")
                 }

@@ -2,7 +2,6 @@
 
 use std::path::PathBuf;
 
-use anyhow::Context;
 use clap::Args;
 use load::experiments::runs::diff::{Baseline, TOLERANCE};
 use load::experiments::runs::{Store, junit};
@@ -14,6 +13,7 @@ use load_model::scenario::Scenario;
 use super::LoadArgs;
 use super::saving::{FolderArgs, is_file};
 use crate::cli::error::Error;
+use crate::cli::output::write_file;
 
 /// Largest number of runs with the same name that form a baseline.
 const BASELINE_RUNS_MAX: usize = 10;
@@ -56,11 +56,11 @@ fn tolerance(text: &str) -> Result<f64, String> {
 
 impl CheckArgs {
     /// Writes the JUnit file, if it is requested.
-    pub(super) fn write_junit(&self, report: &Report) -> anyhow::Result<()> {
+    pub(super) fn write_junit(&self, report: &Report) -> Result<(), Error> {
         let Some(path) = &self.junit else {
             return Ok(());
         };
-        std::fs::write(path, junit::render(report)).with_context(|| format!("write `{}`", path.display()))
+        write_file(path, &junit::render(report))
     }
 }
 

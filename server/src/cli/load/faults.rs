@@ -4,7 +4,6 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
-use clap::builder::{PossibleValuesParser, TypedValueParser};
 use load::experiments::faults::{FAULT_TIME_MAX, FaultKind, FaultPlan, RATE_MAX};
 use load_model::scenario::Scenario;
 use protocol::HandlerName;
@@ -12,6 +11,7 @@ use protocol::HandlerName;
 use super::write_document::write_document;
 use super::{LoadArgs, RATE, interruptible, options};
 use crate::cli::error::{Error, usage};
+use crate::cli::one_of;
 
 /// Default time for which a handler is slow or overloaded.
 const FAULT_TIME: Duration = Duration::from_secs(2);
@@ -21,9 +21,10 @@ const VISITOR_TIMEOUT: Duration = Duration::from_secs(1);
 /// Arguments of `cleave load --faults`.
 #[derive(Debug, Args)]
 pub(super) struct FaultArgs {
-    /// Kill, slow down and overload one handler after the other, together and apart, and show which operations fail and
-    /// for how long. `--faults=killed` selects one kind. --duration is the time for which a handler is slow or
-    /// overloaded [default: 2s]
+    /// Show which operations fail when a handler does.
+    ///
+    /// Kills, slows down and overloads one handler after the other, together and apart. `--faults=killed` selects one
+    /// kind. --duration is the time for which a handler is slow or overloaded [default: 2s]
     #[arg(
         long,
         value_name = "KIND,…",
@@ -31,7 +32,7 @@ pub(super) struct FaultArgs {
         require_equals = true,
         value_delimiter = ',',
         default_missing_value = "killed,slow,overloaded",
-        value_parser = kind_parser(),
+        value_parser = one_of(FaultKind::ALL, FaultKind::as_str),
         conflicts_with_all = [
             "compare", "threshold", "arrivals", "users", "warmup", "baseline", "junit", "markdown", "name", "runs_dir",
             "scale", "verify",
@@ -49,14 +50,6 @@ impl FaultArgs {
     pub(super) fn is_requested(&self) -> bool {
         !self.faults.is_empty()
     }
-}
-
-fn kind_parser() -> impl TypedValueParser<Value = FaultKind> {
-    let names = PossibleValuesParser::new(FaultKind::ALL.map(FaultKind::as_str));
-    names.try_map(|name| {
-        let kind = FaultKind::ALL.into_iter().find(|kind| kind.as_str() == name);
-        kind.ok_or("unknown kind")
-    })
 }
 
 /// Injects the faults and writes the report.
@@ -82,7 +75,7 @@ pub(super) async fn run(args: &LoadArgs, scenario: Scenario) -> Result<ExitCode,
         visitor_timeout: VISITOR_TIMEOUT,
         compares_policies: args.compare_policies,
     };
-    let sink = args.results.progress.sink(args.is_json_shown());
+    let sink = args.sink();
     let report = interruptible(async |stop| load::experiments::faults::run(&plan, stop, &sink).await).await?;
     write_document(args, &report.to_document(), &report.to_json())?;
     Ok(ExitCode::SUCCESS)

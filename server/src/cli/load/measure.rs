@@ -77,7 +77,7 @@ pub(super) async fn measure(args: &LoadArgs, scenario: Scenario, stop: &Stop) ->
 }
 
 async fn send_load(args: &LoadArgs, mut options: Options, stop: &Stop) -> anyhow::Result<Report> {
-    let sink = args.results.progress.sink(args.is_json_shown());
+    let sink = args.sink();
     if let Some(plan) = &args.repeated {
         return plan.repeat(options, stop, &sink).await;
     }

@@ -16,7 +16,7 @@ pub(super) const OPTIONS: [&str; 8] = [
 /// Sends each step once. Fails after the output if a step did.
 pub(super) async fn run(args: &LoadArgs, scenario: Scenario) -> Result<ExitCode, Error> {
     let report = load::experiments::once::run(options(args, scenario)).await?;
-    let json = serde_json::to_string_pretty(&report).map_err(Error::failed)? + "\n";
+    let json = load::reports::report::indented_json(&report);
     let mut text = String::new();
     for step in &report.steps {
         text += &format!("{}\n", step.step);

@@ -13,8 +13,10 @@ const FACTOR_MAX: f64 = 1_000.0;
 /// Arguments of `cleave load --peak`.
 #[derive(Debug, Args)]
 pub(super) struct PeakArgs {
-    /// Send N times the load for a while, with the usual load before and after it. The report shows the latency over time
-    /// and the depth of the queues, until they are empty
+    /// Send N times the load for a while.
+    ///
+    /// The usual load comes before and after it. The report shows the latency over time and the depth of the queues,
+    /// until they are empty
     #[arg(
         long,
         value_name = "N",

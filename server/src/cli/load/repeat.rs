@@ -9,10 +9,13 @@ use super::arg_values::url;
 use super::demo_shop::ShopArgs;
 use super::{LoadArgs, ResultArgs, read_scenario};
 use crate::cli::client;
+use crate::cli::help::short_help_has;
 
 /// Arguments of `cleave load repeat`.
 #[derive(Debug, Args)]
-#[command(after_help = "\
+#[command(
+    mut_args(short_help_has("target demo scenario threshold details json html")),
+    after_help = "\
 EXAMPLES:
   cleave load repeat last
   cleave load repeat main --baseline main                    fail if the target became slower since
@@ -20,7 +23,8 @@ EXAMPLES:
   cleave load repeat run.json --scenario shop.toml           a report of `--json`, with the secrets of its scenario
 
 The run has the scenario, seed, rates, durations, users and placements of the earlier one. If that had --demo, the demo
-shop is started again.")]
+shop is started again."
+)]
 pub(super) struct RepeatArgs {
     /// Number or name of the run, `last`, or a report that `--json` wrote
     run: String,

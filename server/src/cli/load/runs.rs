@@ -12,7 +12,7 @@ use super::checks::{ToleranceArgs, find_baseline};
 use super::saving::FolderArgs;
 use super::write_document;
 use crate::cli::error::{Error, failed};
-use crate::cli::output::{Table, eprint_line, list, or_dash, print, print_json, print_json_text};
+use crate::cli::output::{Table, eprint_line, list, or_dash, print, print_json, print_json_text, write_file};
 
 /// Commands for stored runs.
 #[derive(Debug, Subcommand)]
@@ -157,8 +157,9 @@ fn table(runs: &[LoadRun], now_unix_ms: u64) -> String {
             count(run.placements.iter().map(|placement| placement.errors).sum())
         })
         .left("RESULT", result)
+        .optional(&["SCENARIO", "P99", "ERRORS", "RATE"])
         .cut_short(|run| Some(format!("cannot be read: {}", run.damaged.as_ref()?)))
-        .render()
+        .render_list()
 }
 
 /// Describes the exit code of a run and its warnings.
@@ -188,8 +189,7 @@ fn show(args: &ShowArgs) -> Result<(), Error> {
         return print_json_text(&report.to_json());
     }
     if let Some(path) = &args.html {
-        let written = std::fs::write(path, report.to_document().to_html());
-        return written.map_err(Error::writing(path));
+        return write_file(path, &report.to_document().to_html());
     }
     let mut text = write_document::text(&report.to_document(), args.details);
     if let Some(run) = &report.run {

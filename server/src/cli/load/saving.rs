@@ -4,11 +4,11 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use cleave_core::clock::Clock;
-use cleave_core::text;
 use load::experiments::runs::{REPORT_BYTES_MAX, Store, earlier};
 use load::reports::report::Report;
 
 use crate::cli::error::{Error, failed};
+use crate::cli::input::read_text;
 
 /// Whether and where a run is stored.
 #[derive(Debug, Args)]
@@ -47,9 +47,7 @@ impl FolderArgs {
     /// Reads a stored run, or a report that `--json` wrote.
     pub(super) fn find(&self, selector: &str) -> Result<Report, Error> {
         if is_file(selector) {
-            let file = std::fs::File::open(selector).map_err(text::Error::Read);
-            return file
-                .and_then(|file| text::read(file, REPORT_BYTES_MAX))
+            return read_text(selector, REPORT_BYTES_MAX)
                 .map_err(|error| error.to_string())
                 .and_then(|json| Report::from_json(json.as_bytes()))
                 .map_err(|reason| failed!("cannot read `{selector}`: {reason}"));

@@ -20,7 +20,9 @@ const DURATION: Duration = Duration::from_secs(180);
 /// Arguments of `cleave load --scale`.
 #[derive(Debug, Args)]
 pub(super) struct ScaleArgs {
-    /// Measure requests per core and memory with N replicas of one handler, with N replicas of everything, with one of
+    /// Measure what replicas of a handler bring.
+    ///
+    /// Measures requests per core and memory with N replicas of one handler, with N replicas of everything, with one of
     /// each, and in one process
     #[arg(
         long,
@@ -56,7 +58,7 @@ pub(super) async fn run(
             ..timing
         },
     };
-    let sink = args.results.progress.sink(args.is_json_shown());
+    let sink = args.sink();
     let report = interruptible(async |stop| load::experiments::scale::run(&scale, stop, &sink).await).await?;
     write_document(args, &report.to_document(), &report.to_json())?;
     Ok(ExitCode::SUCCESS)

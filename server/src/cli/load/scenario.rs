@@ -10,6 +10,7 @@ use load_model::scenario::convert::{Converted, convert};
 use protocol::format::shell_word;
 
 use crate::cli::error::{Error, usage};
+use crate::cli::input;
 use crate::cli::output;
 use crate::cli::output::eprint_line;
 
@@ -44,13 +45,7 @@ impl ScenarioArgs {
     pub(super) fn run(&self) -> Result<(), Error> {
         let file = self.from.display();
         let is_piped = self.from == Path::new("-");
-        let text = if is_piped {
-            text::read(std::io::stdin().lock(), RECORDING_BYTES_MAX)
-        } else {
-            File::open(&self.from)
-                .map_err(text::Error::Read)
-                .and_then(|file| text::read(file, RECORDING_BYTES_MAX))
-        };
+        let text = text::read(input::open(&self.from)?, RECORDING_BYTES_MAX);
         let text = text.map_err(|error| usage!("cannot read the recording `{file}`: {error}"))?;
         let name = self
             .from

@@ -8,7 +8,7 @@ use cleave_core::text;
 use cleave_node::config::CONFIG_BYTES_MAX;
 use load_model::scenario::{Inputs, Problems, Scenario};
 
-use super::arg_values::read;
+use crate::cli::input::read_text;
 use crate::cli::output::eprint_line;
 
 /// Largest CSV file or body of a scenario.
@@ -19,8 +19,8 @@ pub(in crate::cli) fn read_scenario(path: Option<&Path>) -> Result<Scenario, Str
     let Some(path) = path else {
         return Ok(Scenario::shop());
     };
-    let text =
-        read(path).map_err(|error| format!("cannot read the scenario `{}`: {error}", path.display()))?;
+    let text = read_text(path, CONFIG_BYTES_MAX)
+        .map_err(|error| format!("cannot read the scenario `{}`: {error}", path.display()))?;
     let folder = Folder(path.parent().unwrap_or(path));
     Scenario::parse_with(&text, &folder)
         .map_err(|problems| describe(&format!("`{}`", path.display()), &text, problems))

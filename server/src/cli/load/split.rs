@@ -6,14 +6,16 @@ use protocol::HandlerName;
 use protocol::api::load_tests::ComparedPlacement;
 
 use crate::cli::client;
-use crate::cli::error::Error;
+use crate::cli::error::{Error, usage};
 use crate::cli::split::{self, Deployment};
 
 /// Arguments that make a comparison answer one question.
 #[derive(Debug, Args)]
 pub(super) struct SplitArgs {
-    /// Measure what it costs to give each of these handlers a process of its own, for each operation that uses one. With
-    /// --compare, this adds its first placement with that change
+    /// Measure what a process of its own costs a handler.
+    ///
+    /// Each of these handlers gets one, and each operation that uses one is measured. With --compare, this adds its
+    /// first placement with that change
     #[arg(
         long,
         value_name = "HANDLER,…",
@@ -50,10 +52,10 @@ impl SplitArgs {
             .split(base.clone(), &self.split)
             .map_err(Error::Usage)?;
         if let Some(first) = given.first().filter(|_| other == base) {
-            return Err(Error::Usage(format!(
+            return Err(usage!(
                 "--split changes nothing in `{}`; begin --compare with another placement, such as `together`",
                 first.name
-            )));
+            ));
         }
         let side = |side: ComparedPlacement| Side {
             name: side.name,

@@ -6,7 +6,7 @@ use load_generator::client::Target;
 use protocol::api::endpoints;
 
 use crate::cli::client::{self, LOCAL_SERVER};
-use crate::cli::error::Error;
+use crate::cli::error::{Error, failed};
 
 /// Target if no node is named and none runs.
 const WITHOUT_NODE: &str = "http://127.0.0.1:8080";
@@ -30,8 +30,8 @@ pub(in crate::cli) async fn default_target(server: &str) -> Result<String, Error
     // Behind a tunnel or in a container, the address can belong to another server here, which must get no load.
     match Target::resolve(&url).await {
         Ok(target) if load::node::serves(&status, &target).await => Ok(url),
-        _ => Err(Error::Failed(format!(
+        _ => Err(failed!(
             "the ingress of the node at {server} is not reachable at {url} from here; pass its URL with --target"
-        ))),
+        )),
     }
 }

@@ -17,7 +17,9 @@ const VISITS: u32 = 20;
 /// Arguments of `cleave load --verify`.
 #[derive(Debug, Args)]
 pub(super) struct VerifyArgs {
-    /// Send the same requests in each of these placements, and report every difference to the first one: answers,
+    /// Find code that behaves differently when it is split.
+    ///
+    /// Sends the same requests in each of these placements, and reports every difference to the first one: answers,
     /// order, errors, repeated calls, state in instances, and functions without an error type
     #[arg(
         long,
@@ -57,7 +59,7 @@ pub(super) async fn run(args: &LoadArgs, scenario: Scenario) -> Result<ExitCode,
         sides: args.verify.verify.clone(),
         visits: args.verify.visits as usize,
     };
-    let sink = args.results.progress.sink(args.is_json_shown());
+    let sink = args.sink();
     let report =
         interruptible(async |stop| load::experiments::verify::run(&verify, stop, &sink).await).await?;
     write_document(args, &report.to_document(), &report.to_json())?;

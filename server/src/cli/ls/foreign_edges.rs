@@ -29,7 +29,8 @@ pub(super) fn render(report: &ForeignEdges) -> String {
                     .map(|overhead| format!("{:.1} %", overhead.share * 100.0)),
             )
         })
-        .render();
+        .optional(&["P99", "OF REQUEST", "FAILED"])
+        .render_list();
     let has_edge = |service: &EdgeEnd| {
         report
             .edges

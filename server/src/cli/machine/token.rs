@@ -1,7 +1,6 @@
 //! `cleave machine token`: creates, lists and revokes the tokens with which machines join the cluster.
 
 use clap::{Args, Subcommand};
-use cleave_core::clock::Clock;
 use protocol::api::endpoints;
 use protocol::api::machines::{MachineToken, NewMachineToken};
 
@@ -57,16 +56,15 @@ struct CreateArgs {
 pub(super) async fn run(args: &TokenArgs) -> Result<(), Error> {
     match &args.command {
         TokenCommand::Create(args) => create(args).await,
-        TokenCommand::Ls(remote) => {
-            remote
-                .print_list(&endpoints::MACHINE_TOKENS, |items| {
-                    table(items, Clock::system().now_ms())
-                })
-                .await
-        }
+        TokenCommand::Ls(remote) => remote.print_list(&endpoints::MACHINE_TOKENS, table).await,
         TokenCommand::Show(args) => {
-            args.run("machine token", &endpoints::MACHINE_TOKENS, |token| &token.id)
-                .await
+            args.run(
+                "machine token",
+                &endpoints::MACHINE_TOKENS,
+                |token| &token.id,
+                table,
+            )
+            .await
         }
         TokenCommand::Rm(args) => revoke(args, &endpoints::REVOKE_MACHINE_TOKEN).await,
     }
@@ -90,7 +88,7 @@ async fn create(args: &CreateArgs) -> Result<(), Error> {
     ))
 }
 
-fn table(tokens: &[MachineToken], now_ms: u64) -> String {
+fn table(tokens: &[MachineToken]) -> Table<'_, MachineToken> {
     Table::new(tokens)
         .if_empty("no tokens; create one with `cleave machine token create`\n")
         .left("TOKEN", |token| &token.id)
@@ -99,9 +97,8 @@ fn table(tokens: &[MachineToken], now_ms: u64) -> String {
                 .uses
                 .map_or_else(|| "any".to_owned(), |uses| uses.to_string())
         })
-        .right("EXPIRES IN", |token| time_left(token.expires_unix_ms, now_ms))
+        .right("EXPIRES IN", |token| time_left(token.expires_unix_ms))
         .left("NAME", |token| &token.name)
-        .render()
 }
 
 /// Parses a number of machines. 0 stands for any number.

@@ -118,11 +118,7 @@ impl Requests {
         let server = self.remote.server.clone();
         // The replay computes for a while, and must not delay the other tools.
         let predicted = tokio::task::spawn_blocking(move || {
-            let runtime = tokio::runtime::Builder::new_current_thread()
-                .enable_all()
-                .build()
-                .map_err(Error::failed)?;
-            runtime.block_on(predict_stored(server, split, placement, since))
+            crate::cli::run_single_threaded(predict_stored(server, split, placement, since))
         });
         let report = predicted
             .await

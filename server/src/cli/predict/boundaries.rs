@@ -12,17 +12,18 @@ use protocol::api::endpoints;
 use protocol::api::predictions::{Prediction, PredictionRequest};
 
 use super::{AGE_DEFAULT, PredictArgs, prediction, show, write_file};
-use crate::cli::error::Error;
+use crate::cli::error::{Error, failed, usage};
 use crate::cli::load::{interruptible, progress_sink};
 use crate::cli::output::{eprint_line, print_json};
 use crate::cli::split::Deployment;
+use crate::cli::to_ms;
 
 /// Time that a node may need for a prediction.
 const WORK_TIME: Duration = Duration::from_secs(120);
 
 fn request(args: &PredictArgs) -> PredictionRequest {
     let now_ms = Clock::system().now_ms();
-    let time_ms = |age: Duration| now_ms.saturating_sub(u64::try_from(age.as_millis()).unwrap_or(u64::MAX));
+    let time_ms = |age: Duration| now_ms.saturating_sub(to_ms(age));
     PredictionRequest {
         merge: args
             .merge
@@ -65,14 +66,12 @@ pub(in crate::cli) async fn from_files(args: &PredictArgs) -> Result<Prediction,
             predict_url(url, (!token.is_empty()).then_some(token), &request(args), &sink).await
         }
         Some(_) => {
-            return Err(Error::Usage(
-                "`--traces` takes either one URL or files".to_owned(),
-            ));
+            return Err(usage!("`--traces` takes either one URL or files"));
         }
     };
     predicted.map_err(|error| match error.downcast::<Refused>() {
         Ok(refused) => Error::Usage(refused.0),
-        Err(error) => Error::Failed(format!("{error:#}")),
+        Err(error) => error.into(),
     })
 }
 
@@ -81,11 +80,11 @@ pub(super) async fn from_stored(args: &PredictArgs) -> Result<Prediction, Error>
     let client = args.remote.client().waiting(WORK_TIME);
     match client.send(&endpoints::PREDICTIONS, &request(args)).await {
         Ok(prediction) if prediction.spans > 0 || !prediction.notes.is_empty() => Ok(prediction),
-        Ok(_) => Err(Error::Failed(format!(
+        Ok(_) => Err(failed!(
             "the node stores no traces of other systems{}; import some with `cleave trace --import PATH`, or read files \
              with `--traces PATH`",
             if args.since.is_some() { " of this age" } else { "" }
-        ))),
+        )),
         Err(ApiError::Refused(problem)) if problem.code == "invalid" => Err(Error::Usage(problem.detail)),
         Err(error) => Err(error.into()),
     }
@@ -100,8 +99,7 @@ pub(super) async fn of_handlers(args: &PredictArgs, deployment: &Deployment) -> 
         processes: args.processes.map(usize::from),
     };
     let sink = progress_sink(args.remote.json);
-    let advised = interruptible(async |stop| advise(&advice, stop, &sink).await).await;
-    let advised = advised.map_err(|error| Error::Failed(format!("{error:#}")))?;
+    let advised = interruptible(async |stop| advise(&advice, stop, &sink).await).await?;
     if let Some(placement) = &advised.placement {
         deployment.nodes(placement).map_err(Error::Failed)?;
         if let Some(path) = &args.output {

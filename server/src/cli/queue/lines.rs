@@ -13,9 +13,10 @@ use protocol::api::queues::{SEND_MAX, SendRequest, SendResult};
 use protocol::format::{noun, plural};
 use serde_json::Value;
 
-use super::publish::{open, with_content};
+use super::publish::with_content;
 use crate::cli::client::Client;
 use crate::cli::error::{ApiError, Error, failed};
+use crate::cli::input::open;
 use crate::cli::output::eprint_line;
 
 /// Size of the lines from which on they are sent.

@@ -1,7 +1,5 @@
 //! `cleave queue publish`: sends one message, or one for each line of a file. `cleave topic publish` shares it.
 
-use std::fs::File;
-use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -16,10 +14,10 @@ use protocol::api::queues::{MessageCount, QueueDetail, SendRequest, Sent};
 use protocol::format::plural;
 
 use super::lines::LineSender;
-use crate::cli::Remote;
 use crate::cli::client::Client;
-use crate::cli::error::{Error, usage};
+use crate::cli::error::Error;
 use crate::cli::output::eprint_line;
+use crate::cli::{Remote, input, to_ms};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -99,7 +97,7 @@ pub(in crate::cli) async fn send(
     let endpoint = endpoint.at(name);
     let template = SendRequest {
         headers: args.headers.clone(),
-        delay_ms: u64::try_from(args.delay.unwrap_or_default().as_millis()).unwrap_or(u64::MAX),
+        delay_ms: args.delay.map_or(0, to_ms),
         priority: args.priority,
         dedupe_key: args.dedupe_key.clone(),
         order_key: args.key.clone(),
@@ -142,28 +140,7 @@ fn read_content(args: &MessageArgs) -> Result<Vec<u8>, Error> {
         (_, Some(file)) => file,
         (text, None) => return Ok(text.unwrap_or_default().into()),
     };
-    let mut content = Vec::new();
-    let read = open(file)?
-        .take(BODY_BYTES_MAX as u64 + 1)
-        .read_to_end(&mut content);
-    read.map_err(|error| usage!("cannot read `{}`: {error}", file.display()))?;
-    if content.len() <= BODY_BYTES_MAX {
-        Ok(content)
-    } else {
-        Err(usage!(
-            "`{}` has more than {BODY_BYTES_MAX} bytes, the maximum of a message",
-            file.display()
-        ))
-    }
-}
-
-/// Opens a file, or standard input for `-`.
-pub(super) fn open(file: &Path) -> Result<Box<dyn Read>, Error> {
-    if file == Path::new("-") {
-        return Ok(Box::new(std::io::stdin().lock()));
-    }
-    let opened = File::open(file).map_err(|error| usage!("cannot open `{}`: {error}", file.display()))?;
-    Ok(Box::new(opened))
+    input::read(file, BODY_BYTES_MAX, "a message")
 }
 
 /// Adds the content of a message, as Base64 if it is not text.

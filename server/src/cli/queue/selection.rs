@@ -9,11 +9,10 @@ use protocol::api::endpoints;
 use protocol::api::queues::{MessageQuery, MessageSelection, MessageState};
 use protocol::format::{noun, plural};
 
-use super::State;
-use crate::cli::Remote;
 use crate::cli::client::Client;
 use crate::cli::error::{Error, failed, usage};
 use crate::cli::trace::parse_time;
+use crate::cli::{Remote, one_of};
 
 /// Additional time for changes. Those of a full queue with millions of messages take minutes.
 pub(super) const CHANGE_TIMEOUT: Duration = Duration::from_secs(600);
@@ -56,8 +55,8 @@ impl Conditions {
 #[derive(Debug, Args)]
 pub(super) struct MessageFilter {
     /// Only messages in this state: ready, leased, done or dead
-    #[arg(long, value_enum, hide_possible_values = true)]
-    state: Option<State>,
+    #[arg(long, value_parser = one_of(MessageState::ALL, MessageState::as_str), hide_possible_values = true)]
+    state: Option<MessageState>,
 
     #[command(flatten)]
     conditions: Conditions,
@@ -65,7 +64,7 @@ pub(super) struct MessageFilter {
 
 impl MessageFilter {
     fn select(&self, ids: &[i64]) -> MessageSelection {
-        self.conditions.select(ids, self.state.map(MessageState::from))
+        self.conditions.select(ids, self.state)
     }
 
     /// Returns the query for a page of the selected messages.

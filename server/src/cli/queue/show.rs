@@ -11,7 +11,7 @@ use serde_json::Value;
 use super::selection::MessageFilter;
 use crate::cli::Remote;
 use crate::cli::error::{Error, failed};
-use crate::cli::output::{Table, or_dash, shortened, size, time};
+use crate::cli::output::{Table, or_dash, size, time, truncated};
 
 /// Width of the content in a list of messages.
 const CONTENT_COLUMNS_MAX: usize = 80;
@@ -115,15 +115,16 @@ fn messages(page: &Page<Message>) -> String {
         .map(|next| format!("older messages: --before {next}"));
     table
         .left("CONTENT OR LAST ERROR", content_or_error)
+        .optional(&["SIZE", "FUNCTION"])
         .footer(older)
-        .render()
+        .render_list()
 }
 
 fn content_or_error(message: &Message) -> String {
     match (&message.last_error, &message.arguments) {
         (Some(error), _) => format!("{}: {}", error.code, error.message),
-        (None, Some(Value::String(text))) => shortened(text, CONTENT_COLUMNS_MAX),
-        (None, Some(arguments)) => shortened(&arguments.to_string(), CONTENT_COLUMNS_MAX),
+        (None, Some(Value::String(text))) => truncated(text, CONTENT_COLUMNS_MAX),
+        (None, Some(arguments)) => truncated(&arguments.to_string(), CONTENT_COLUMNS_MAX),
         (None, None) => String::new(),
     }
 }

@@ -99,7 +99,7 @@ async fn query_matches_any_span_of_trace() {
         .unwrap_err();
     assert_eq!(
         error.to_string(),
-        "read `q`: at character 14: found `5`, expected a duration such as `5ms`"
+        "the query is not valid: at character 14: found `5`, expected a duration such as `5ms`"
     );
 }
 

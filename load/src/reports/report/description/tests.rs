@@ -121,3 +121,14 @@ fn bare_round_trips_are_those_of_the_new_remote_calls() {
     report.placements[0].operations[0].critical_path = critical_path(&[("cart", 1e3)], 2.0);
     assert!(summary::remarks(&report)[0].contains("about 300 µs"));
 }
+
+#[test]
+fn columns_of_the_edges_multiply() {
+    let mut report = comparison();
+    // The median differs from the mean, as with a few slow calls.
+    let edge = &mut report.placements[1].calls.as_mut().unwrap().edges[0];
+    (edge.calls_per_request, edge.overhead_ns, edge.request_overhead_ns) = (1.3, 419_000, 2_080_000);
+    let section = edges::section(&report, &report.placements[1], 1).unwrap();
+    let row = &section.table.unwrap().rows[0];
+    assert_eq!([1, 2, 3].map(|at| &row[at].text), ["1.30", "1.60 ms", "2.08 ms"]);
+}

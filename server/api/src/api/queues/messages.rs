@@ -36,7 +36,7 @@ pub(in crate::api) async fn list(
         since_unix_ms: query.since_unix_ms,
         until_unix_ms: query.until_unix_ms,
     };
-    let selection = selection(&app, queue, filters)?;
+    let selection = selection(&app, queue, filters).await?;
     // If the last page is full, it is followed by an empty one.
     let stored = app.queues.messages(&selection, query.before, limit).await?;
     let is_full = stored.len() as u64 == u64::from(limit);
@@ -65,7 +65,7 @@ pub(super) async fn find(
     queue: &QueueName,
     id: MessageId,
 ) -> Result<StoredMessage, Failure> {
-    super::require_queue(context, queue)?;
+    super::require_queue(context, queue).await?;
     let stored = context.queues.message(queue, id).await?;
     stored.ok_or_else(|| {
         Failure::not_found(format!(

@@ -14,7 +14,7 @@ pub(in crate::api) async fn start(
     PathParam(queue): PathParam<QueueName>,
     JsonBody(request): JsonBody<MoveRequest>,
 ) -> JsonResult<QueueMove> {
-    super::require_queue(&app, &queue)?;
+    super::require_queue(&app, &queue).await?;
     app.queues.start_move(&queue, &request.to).await?;
     last_move(&app, &queue).await
 }
@@ -23,7 +23,7 @@ pub(in crate::api) async fn show(
     app: AppState,
     PathParam(queue): PathParam<QueueName>,
 ) -> JsonResult<QueueMove> {
-    super::require_queue(&app, &queue)?;
+    super::require_queue(&app, &queue).await?;
     last_move(&app, &queue).await
 }
 

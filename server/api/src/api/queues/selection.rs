@@ -18,7 +18,7 @@ pub(in crate::api) async fn count(
     PathParam(queue): PathParam<QueueName>,
     JsonBody(request): JsonBody<MessageSelection>,
 ) -> JsonResult<MessageCount> {
-    let selection = selection(&app, queue, request)?;
+    let selection = selection(&app, queue, request).await?;
     let messages = app.queues.count(&selection).await?;
     Ok(Json(MessageCount { messages }))
 }
@@ -28,7 +28,7 @@ pub(in crate::api) async fn retry(
     PathParam(queue): PathParam<QueueName>,
     JsonBody(request): JsonBody<MessageSelection>,
 ) -> JsonResult<RetryResult> {
-    let selection = selection(&app, queue, request)?;
+    let selection = selection(&app, queue, request).await?;
     let retried = app.queues.retry(&selection).await?;
     Ok(Json(RetryResult { retried }))
 }
@@ -38,18 +38,18 @@ pub(in crate::api) async fn delete(
     PathParam(queue): PathParam<QueueName>,
     JsonBody(request): JsonBody<MessageSelection>,
 ) -> JsonResult<MessageCount> {
-    let selection = selection(&app, queue, request)?;
+    let selection = selection(&app, queue, request).await?;
     let messages = app.queues.delete(&selection).await?;
     Ok(Json(MessageCount { messages }))
 }
 
 /// Converts a selection of messages of an existing queue, and checks its limits.
-pub(super) fn selection(
+pub(super) async fn selection(
     context: &Context,
     queue: QueueName,
     request: MessageSelection,
 ) -> Result<Selection, Failure> {
-    super::require_queue(context, &queue)?;
+    super::require_queue(context, &queue).await?;
     if request.ids.len() > IDS_MAX {
         let detail = format!(
             "{} ids are too many, at most {IDS_MAX} are accepted; send several requests, or select by other conditions",
