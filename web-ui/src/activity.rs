@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use protocol::HandlerName;
 use protocol::api::history::{EdgeHistory, History};
 use protocol::api::traces::{TraceQuery, TraceSummary};
+use protocol::{HandlerName, Transport};
 
 /// Handler, external callee or edge.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -62,7 +62,8 @@ impl Subject {
 
     pub fn includes(&self, edge: &EdgeHistory) -> bool {
         match self {
-            Self::Handler(name) => edge.callee == *name,
+            // A stored call counts when it is delivered.
+            Self::Handler(name) => edge.callee == *name && edge.transport != Transport::Queue,
             Self::Edge(caller, callee) => edge.caller == *caller && edge.callee == *callee,
         }
     }

@@ -2,8 +2,6 @@
 //!
 //! Every prediction names its basis. Sorting is stable. Not here: the measurement of the costs, which the server does.
 
-use std::cmp::Ordering;
-
 use protocol::api::edge_costs::{CostSample, EdgeCost, EdgeCosts, EstimateSource, TransportCost};
 use protocol::{CallerStages, HandlerName, Transport};
 
@@ -93,7 +91,7 @@ pub fn sorted(costs: &EdgeCosts, sort: Sort, period: Period) -> Vec<&EdgeCost> {
                 .map_or(-1.0, |change| change.predicted.request_ns.unsigned_abs() as f64),
         }
     };
-    edges.sort_by(|a, b| key(b).partial_cmp(&key(a)).unwrap_or(Ordering::Equal));
+    edges.sort_by(|a, b| key(b).total_cmp(&key(a)));
     edges
 }
 

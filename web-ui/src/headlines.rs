@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use protocol::HandlerName;
 use protocol::api::edges::Edge;
 use protocol::api::handlers::{Caller, Handler, HandlerState};
 use protocol::api::nodes::{Node, NodeState};
 use protocol::api::placement::{Mode, PlacementStatus};
 use protocol::api::rows::TraceHead;
 use protocol::api::traces::TraceSummary;
+use protocol::{HandlerName, Transport};
 
 use crate::format;
 
@@ -38,7 +38,7 @@ pub fn critical_path(head: &TraceHead) -> Option<String> {
     let top = head.shares.first()?;
     // The queue's share is the time to store the message, not the waiting time in the queue.
     let top_words = match top.handler.as_str() {
-        "queue" => "writing a message to disk",
+        "queue" => "storing a message in a queue",
         "state" => "reading and writing state",
         name => name,
     };
@@ -95,7 +95,8 @@ pub struct HealthIssue {
     pub is_failing: bool,
 }
 
-/// Returns the problems of all handlers and external callees, at most one for each. Failing handlers come first.
+/// Returns the problems of all handlers and external callees, at most one for each. Failing handlers come first,
+/// and causes before the callers that they affect.
 pub fn health_issues(handlers: &[Handler], nodes: &[Node], edges: &[Edge]) -> Vec<HealthIssue> {
     let mut found: Vec<HealthIssue> = handlers
         .iter()
@@ -108,7 +109,12 @@ pub fn health_issues(handlers: &[Handler], nodes: &[Node], edges: &[Edge]) -> Ve
             .into_iter()
             .filter_map(|name| failing_calls(name, edges)),
     );
-    found.sort_by_key(|ailment| !ailment.is_failing);
+    let calls_failing = |name: &HandlerName| {
+        edges
+            .iter()
+            .any(|edge| edge.caller == *name && edge.error_rate_per_s > 0.0)
+    };
+    found.sort_by_key(|issue| (!issue.is_failing, calls_failing(&issue.handler)));
     found
 }
 
@@ -116,7 +122,10 @@ pub fn health_issues(handlers: &[Handler], nodes: &[Node], edges: &[Edge]) -> Ve
 fn failing_calls(name: &HandlerName, edges: &[Edge]) -> Option<HealthIssue> {
     let (calls, errors): (f64, f64) = edges
         .iter()
-        .filter(|edge| edge.callee == *name)
+        // A stored call counts when it is delivered.
+        .filter(|edge| {
+            edge.callee == *name && (edge.transport != Transport::Queue || edge.error_rate_per_s > 0.0)
+        })
         .fold((0.0, 0.0), |sum, edge| {
             (sum.0 + edge.rate_per_s, sum.1 + edge.error_rate_per_s)
         });
@@ -248,17 +257,10 @@ fn effect_on_callers(callers: &[Caller]) -> String {
 /// handlers ready`.
 pub fn placement_status(status: &PlacementStatus, nodes: &[Node]) -> String {
     if status.settled {
-        let mut used: Vec<_> = status
-            .handlers
-            .values()
-            .flat_map(|place| place.node.iter().chain(&place.nodes))
-            .collect();
-        used.sort();
-        used.dedup();
         return format!(
             "{} on {}",
             format::plural(status.handlers.len() as u64, "handler", "handlers"),
-            format::plural(used.len() as u64, "node", "nodes")
+            format::plural(nodes.len() as u64, "node", "nodes")
         );
     }
     let there = status
@@ -325,7 +327,7 @@ mod tests {
     }
 
     use protocol::api::handlers::{HandlerStats, MissingImport};
-    use protocol::{InterfaceName, TraceId, Transport};
+    use protocol::{InterfaceName, TraceId};
 
     fn handler(name: &str, state: HandlerState) -> Handler {
         Handler {
@@ -443,6 +445,27 @@ mod tests {
         );
         assert_eq!(found[0].sentence, "43 % of its 21 calls/s are failing.");
         assert_eq!(found[2].sentence, "The file is empty. Copy it again.");
+    }
+
+    #[test]
+    fn cause_comes_before_its_caller_and_a_queued_call_counts_once() {
+        let from = |caller: &str, edge| Edge {
+            caller: HandlerName::parse(caller).unwrap(),
+            ..edge
+        };
+        let stored = Edge {
+            transport: Transport::Queue,
+            ..edge("payment", 4.0, 0.0)
+        };
+        let edges = [
+            from("ingress", edge("checkout", 4.0, 4.0)),
+            edge("payment", 4.0, 4.0),
+            stored,
+        ];
+        let handlers = ["checkout", "payment"].map(|name| handler(name, HandlerState::Serving));
+        let found = health_issues(&handlers, &[], &edges);
+        assert_eq!(found[0].title, "payment is failing");
+        assert!(found[0].sentence.starts_with("100 % of its 4"), "{found:?}");
     }
 
     #[test]

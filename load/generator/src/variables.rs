@@ -134,7 +134,7 @@ async fn discover(work: &Workload, discovery: &Discovery) -> anyhow::Result<Vec<
         }
     };
     ensure!(
-        !status.is_server_error(),
+        !status.is_server_error() && status != 429,
         "`{url}` answers {status}, but the scenario needs values from this page"
     );
     let values = attribute_values(&String::from_utf8_lossy(&session.body), attribute);

@@ -17,7 +17,6 @@ use cleave_traces::{BUCKET_BOUNDS_NS, Exemplar};
 use http::HeaderMap;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use protocol::api::attention::Concern;
-use protocol::api::edges::Edge;
 use protocol::api::machines::MachineState;
 use protocol::api::nodes::NodeState;
 
@@ -202,21 +201,15 @@ fn edge_labels(edge: &EdgeKey) -> Labels {
     ]
 }
 
-/// Divides calls by their outcome. `err` is an error value that the callee returned. `failed` calls returned nothing.
+/// Divides calls by their outcome. `err` is an error value that the callee returned. `failed` calls returned nothing,
+/// or an HTTP status of 500 or more.
 fn outcomes(calls: u64, returned_errors: u64, failed: u64) -> [(&'static str, u64); 3] {
     let succeeded = calls.saturating_sub(returned_errors + failed);
     [("ok", succeeded), ("err", returned_errors), ("failed", failed)]
 }
 
 fn edges(text: &mut MetricsWriter, context: &Context) {
-    let labels = |edge: &Edge| {
-        vec![
-            ("caller", edge.caller.to_string()),
-            ("callee", edge.callee.to_string()),
-            ("interface", edge.interface.to_string()),
-        ]
-    };
-    text.each(context.edges.snapshot(), labels)
+    text.each(context.edges.snapshot(), |edge| edge_labels(&edge.into()))
         .metric_by(
             "cleave_edge_calls",
             Counter,

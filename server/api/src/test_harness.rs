@@ -237,6 +237,8 @@ impl HomeState for FakeHome {
             sampling: "all".into(),
             started_unix_ms: 0,
             start_id: "4e21".into(),
+            requests_per_s: 0.0,
+            failed_requests_per_s: 0.0,
             spans: SpanCounts::default(),
             otlp: None,
             store_faults: self.store_faults.lock().clone(),

@@ -127,6 +127,14 @@ pub(super) async fn respond(
             (response, Some(failed_status(&failure, error)))
         }
     };
+    let has_failed = match &failed {
+        // gRPC has its outcome in the trailers.
+        Some(SpanStatus::Failed { code, .. }) if response.status().is_success() => {
+            *code != ErrorCode::Rejected
+        }
+        _ => response.status().is_server_error(),
+    };
+    context.router.edges().count_request(began.elapsed(), has_failed);
     if let Some(mut span) = span {
         let code = response.status().as_u16();
         let record = span.span_mut();

@@ -80,7 +80,7 @@ impl ApiBackend {
     /// Adds the nodes and metrics of each handler.
     fn add_live_stats(&self, mut listed: Vec<Handler>) -> Vec<Handler> {
         let status = self.placement.status();
-        let edges = self.edges.snapshot();
+        self.edges.add_calls(&mut listed);
         let nodes = self.nodes();
         let instances: Vec<_> = self
             .local_node
@@ -106,11 +106,6 @@ impl ApiBackend {
                 let reasons = own.iter().find_map(|node| node.last_error.clone());
                 let reason = reasons.unwrap_or_else(|| "its node stopped".to_owned());
                 handler.state = HandlerState::Down { reason };
-            }
-            for edge in edges.iter().filter(|edge| edge.callee == handler.name) {
-                stats.calls += edge.calls;
-                stats.errors += edge.errors;
-                stats.rate_per_s += edge.rate_per_s;
             }
             for (_, metrics) in instances.iter().filter(|(name, _)| *name == handler.name) {
                 stats.instances_idle += metrics.idle;
@@ -268,6 +263,7 @@ impl HomeState for ApiBackend {
         let folder = self.handlers_folder();
         // Fails only if the working directory was deleted.
         let folder = std::path::absolute(&folder).unwrap_or(folder);
+        let (requests_per_s, failed_requests_per_s) = self.edges.request_rates();
         Status {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             data: self.data.display().to_string(),
@@ -280,6 +276,8 @@ impl HomeState for ApiBackend {
             sampling: self.sampling.to_string(),
             started_unix_ms: self.nodes.started_unix_ms,
             start_id: self.start_id.clone(),
+            requests_per_s,
+            failed_requests_per_s,
             spans: self.traces.counts(),
             otlp: self.otlp.status().map(Box::new),
             store_faults: self.otlp.store_faults(),

@@ -153,7 +153,7 @@ impl ChildContext {
                     Some((_, message)) => self.handle(message).await,
                     None => return,
                 },
-                _ = stats_timer.tick() => self.send(Control::Metrics(Box::new(self.node_stats()))).await,
+                _ = stats_timer.tick() => self.send_metrics().await,
                 batches = finished.due_batches() => {
                     for batch in batches {
                         self.send(batch).await;
@@ -173,7 +173,7 @@ impl ChildContext {
                 self.send(batch).await;
             }
         }
-        self.send(Control::Metrics(Box::new(self.node_stats()))).await;
+        self.send_metrics().await;
         self.local_node.quic.close().await;
     }
 
@@ -194,12 +194,9 @@ impl ChildContext {
             Control::Routes(routes) => {
                 let failed = self.prepare(&routes);
                 let generation = routes.generation;
-                let has_canaries = !routes.policies.0.canaries.is_empty();
                 self.local_node.apply(&Arc::new(*routes));
-                // So home knows which canaries run here when the routes are published.
-                if has_canaries {
-                    self.send(Control::Metrics(Box::new(self.node_stats()))).await;
-                }
+                // So home knows which canaries run here, and which calls were made by the previous routes.
+                self.send_metrics().await;
                 self.send(Control::Ready { generation, failed }).await;
             }
             Control::Credentials(credentials) => {
@@ -225,9 +222,10 @@ impl ChildContext {
         tokio::task::block_in_place(|| self.local_node.prepare(routes))
     }
 
-    fn node_stats(&self) -> NodeMetrics {
+    async fn send_metrics(&self) {
         let (quic_bytes_sent, quic_bytes_received) = self.local_node.quic.transferred_bytes();
-        NodeMetrics {
+        let metrics = NodeMetrics {
+            incarnation: 0,
             spans_finished: self.recorder.finished(),
             spans_dropped: self.recorder.dropped(),
             network_bytes_sent: quic_bytes_sent,
@@ -239,7 +237,8 @@ impl ChildContext {
                 edges: self.local_node.router.export_decisions(),
                 canaries: self.local_node.runtime.canary_metrics(),
             }),
-        }
+        };
+        self.send(Control::Metrics(Box::new(metrics))).await;
     }
 
     async fn send(&self, message: Control) {

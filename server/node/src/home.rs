@@ -378,7 +378,7 @@ impl Home {
                 .into_iter()
                 .for_each(|line| self.stores.recorder.record_log(line)),
             Control::Metrics(metrics) => {
-                let incarnation = self.nodes.incarnation(node);
+                let incarnation = metrics.incarnation;
                 self.edges.merge(node, incarnation, metrics.edges.clone());
                 let decisions = metrics.policies.0.edges.clone();
                 self.local_node

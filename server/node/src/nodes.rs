@@ -27,7 +27,6 @@ use protocol::api::nodes::{Node, NodeState};
 use protocol::control::{
     Control, NodeBootstrap, NodeMetrics, NodeRoute, RejectionCounters, Routes, start_of,
 };
-use protocol::policy::Policies;
 use protocol::{HandlerName, NodeName};
 use tokio::sync::{Notify, mpsc, watch};
 
@@ -72,8 +71,6 @@ pub(super) struct NodeRegistry {
     pub(super) arguments: bool,
     pub(super) started_unix_ms: u64,
     pub(super) event_log: Arc<EventLog>,
-    /// The policies of the last routes that all running nodes have answered.
-    pub(super) applied_policies: watch::Sender<Policies>,
     clock: Clock,
     /// Time at which home's certificate was issued.
     certificate_issued_unix_ms: AtomicU64,
@@ -126,7 +123,6 @@ impl NodeRegistry {
             sampling: config.sampling,
             arguments: config.arguments,
             started_unix_ms,
-            applied_policies: watch::Sender::default(),
             faults_changed: Notify::new(),
             child_states: Mutex::default(),
             instance_totals: Mutex::default(),
@@ -377,15 +373,6 @@ impl NodeRegistry {
         self.instance_totals.lock().concerns()
     }
 
-    /// Returns the number of a child's current process, counted from 1. Zero if there is no child.
-    pub(super) fn incarnation(&self, node: &NodeName) -> u64 {
-        let children = self.child_states.lock();
-        children
-            .get(node)
-            .and_then(|entry| entry.child.as_ref())
-            .map_or(0, |child| child.status().incarnation)
-    }
-
     /// Loads the handlers that `routes` assign to a child. Returns those that it could not load.
     async fn prepare_child(&self, node: NodeRoute, routes: Arc<Routes>) -> anyhow::Result<FailedHandlers> {
         if let Some(machines) = &self.machines {
@@ -527,7 +514,6 @@ impl NodeManager for NodeRegistry {
             }
         });
         futures_util::future::join_all(updates).await;
-        self.applied_policies.send_replace(routes.policies.0.clone());
         self.update_children(|children| {
             for (name, entry) in children.iter_mut() {
                 entry.handlers = served_by(&routes, name);

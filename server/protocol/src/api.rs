@@ -85,6 +85,12 @@ pub struct Status {
     /// Random id of this start of the home node. Unlike the start time, the ingress may show it to everybody.
     #[serde(default)]
     pub start_id: String,
+    /// Requests per second that the ingress has answered in the last ten seconds.
+    #[serde(default)]
+    pub requests_per_s: f64,
+    /// Those of them that got a status of 500 or more, or whose call by gRPC failed.
+    #[serde(default)]
+    pub failed_requests_per_s: f64,
     /// Counters of spans and traces.
     pub spans: SpanCounts,
     /// State of OTLP, if it is enabled.

@@ -361,6 +361,9 @@ pub struct Affinity {
 /// Metrics of a child node, as totals since its start. `P` is another type only for nodes of wire version 5.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct NodeMetrics<P = WithNames<PolicyMetrics>> {
+    /// The process that has counted. It is not encoded: the receiver takes it from the connection.
+    #[serde(skip)]
+    pub incarnation: u64,
     /// Number of finished spans, including dropped ones.
     pub spans_finished: u64,
     /// Number of dropped spans.

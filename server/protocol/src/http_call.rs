@@ -125,6 +125,12 @@ impl Response {
     }
 }
 
+/// Returns true if an encoded [`Response`] has a status of 500 or more.
+pub fn is_server_error(response: &[u8]) -> bool {
+    let status = Reader::new(response).unsigned::<u16>();
+    status.is_ok_and(|status| status >= 500)
+}
+
 /// Encodes a [`Response`] from borrowed parts. `count` must be the number of headers.
 pub fn encode_response<'a>(
     status: u16,

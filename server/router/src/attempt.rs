@@ -6,8 +6,9 @@ use std::time::{Duration, Instant};
 use cleave_core::dispatch::{Call, Reply, ReplyFuture, check_result};
 use cleave_core::policy::did_not_run;
 use cleave_core::telemetry::OpenSpan;
-use protocol::{CallError, ErrorCode, HandlerName, Transport};
+use protocol::{CallError, ErrorCode, HandlerName};
 
+use super::open_call::OpenCall;
 use super::replica::{ChosenReplica, Target};
 use super::table::Route;
 
@@ -30,6 +31,7 @@ pub(super) struct Attempt<'r> {
     /// Effect of injected faults on the call.
     pub(super) fault: Option<Arc<str>>,
     pub(super) history: History,
+    pub(super) open: OpenCall<'r>,
 }
 
 /// Outcome and timing of an attempt.
@@ -42,11 +44,6 @@ pub(super) struct AttemptResult {
 }
 
 impl Attempt<'_> {
-    /// Returns the route and transport, for spans.
-    pub(super) fn route_and_transport(&self) -> (&Route, Transport) {
-        (self.route, self.target.transport)
-    }
-
     /// Sets handler, deadline and trace context for the target.
     pub(super) fn prepare_call(&self, mut call: Call, entered: Instant) -> Call {
         call.handler = Some(self.route.handler.clone());
@@ -64,12 +61,14 @@ impl Attempt<'_> {
 
     /// Passes a call to its target. This is no `async fn`, because that would add a future that holds the call and is
     /// copied.
-    pub(super) fn send(&self, prepared: Call, entered: Instant) -> Result<ReplyFuture<'_>, CallError> {
-        prepared.check_args()?;
+    pub(super) fn send(&self, prepared: Call, entered: Instant) -> ReplyFuture<'_> {
+        if let Err(error) = prepared.check_args() {
+            return Box::pin(std::future::ready(Err(error)));
+        }
         let target = self.route.bound_dispatcher.as_ref().unwrap_or(self.target);
         let deadline = prepared.deadline;
         let reply = target.dispatcher.dispatch(prepared);
-        Ok(match self.replica {
+        match self.replica {
             None => reply,
             Some(replica) => {
                 let in_flight = replica.begin_call();
@@ -83,7 +82,7 @@ impl Attempt<'_> {
                     outcome
                 })
             }
-        })
+        }
     }
 
     /// Marks the replica as down if it could not be reached. Returns true if a healthy replica is left.
@@ -105,6 +104,7 @@ impl Attempt<'_> {
         if let Some(span) = self.span {
             span.discard();
         }
+        self.open.discard();
         self.history
     }
 }

@@ -10,9 +10,10 @@ use arc_swap::ArcSwapOption;
 use cleave_core::dispatch::{Call, Dispatch, ReplyFuture, boxed_in_place};
 use protocol::{FunctionPath, HandlerName, SpanStatus};
 
+use super::open_call::OpenCall;
 use super::spans::{SpanFields, failed_status};
 use super::table::{Route, RouteTable};
-use super::{PolicyStage, Router, edge_record, validate};
+use super::{PolicyStage, Router, validate};
 
 /// Dispatches the calls of one caller to one function.
 pub(super) struct BoundRoute {
@@ -77,16 +78,20 @@ impl BoundRoute {
         if let Some(timeout) = route.timeout {
             call.deadline = call.deadline.min(entered + timeout);
         }
-        let trace = call.trace;
+        let Call { trace, deadline, .. } = call;
         let bytes_in = call.bytes_sent();
         let transport = bound.transport;
         let reply = bound.dispatcher.try_dispatch_now(call)?;
         Ok(Box::pin(async move {
+            let open = OpenCall {
+                route: &route,
+                transport,
+                entered,
+                deadline,
+            };
             let outcome = reply.await;
             let latency = entered.elapsed();
-            route
-                .counters
-                .record(edge_record(&outcome, transport, latency, bytes_in));
+            open.finish(&outcome, latency, bytes_in);
             let status = match &outcome {
                 Ok(_) if !route.counters.is_slow(latency.as_nanos() as u64) => return outcome,
                 Ok(_) => SpanStatus::Ok,

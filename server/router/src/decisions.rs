@@ -76,12 +76,14 @@ impl Router {
     /// Returns the decisions of all nodes.
     pub fn decisions(&self) -> BTreeMap<EdgeKey, PolicyStatus> {
         let own = self.export_decisions();
-        let nodes = self.node_decisions.lock();
+        let mut nodes = self.node_decisions.lock();
+        nodes.past.retain(|key, _| !self.edges.has_ended(key));
         let mut all = nodes.past.clone();
         add(&mut all, &own, true);
         for report in nodes.reports.values() {
             add(&mut all, &report.edges, report.received.elapsed() < STATE_AGE_MAX);
         }
+        all.retain(|key, _| !self.edges.has_ended(key));
         all
     }
 
@@ -103,11 +105,7 @@ fn has_breaker(table: &RouteTable, key: &EdgeKey) -> bool {
 /// Adds the counts of a report, and its states if they are current.
 fn add(all: &mut BTreeMap<EdgeKey, PolicyStatus>, edges: &[EdgeDecisions], is_current: bool) {
     for edge in edges {
-        let key = EdgeKey {
-            caller: edge.caller.clone(),
-            callee: edge.callee.clone(),
-            interface: edge.interface.clone(),
-        };
+        let key = EdgeKey::new(&edge.caller, &edge.callee, &edge.interface);
         let sum = all.entry(key).or_default();
         sum.decisions += edge.status.decisions;
         if is_current {

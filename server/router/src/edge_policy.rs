@@ -11,12 +11,12 @@ use cleave_core::policy::{Admission, EdgeState, FailedAttempt, NextStep, Refusal
 use cleave_core::telemetry::OpenSpan;
 use protocol::policy::{ConstantResult, EdgePolicyRoute};
 use protocol::value::Reader;
-use protocol::{CallError, ErrorCode, HandlerName, SpanKind, Transport, http_call};
+use protocol::{CallError, ErrorCode, HandlerName, SpanKind, http_call};
 
+use super::Router;
 use super::bound_route::BoundRoute;
 use super::spans::{SpanFields, add_decision, failed_status};
 use super::table::Route;
-use super::{Router, edge_record};
 
 /// Tells if a call has passed the policy of its edge.
 pub(super) enum PolicyStage {
@@ -189,7 +189,7 @@ impl Router {
 
     fn refuse(&self, call: &Call, route: &Route, refusal: Refusal) -> CallError {
         let callee = &route.callee;
-        let edge = route.edge(&call.caller, &call.function.interface);
+        let edge = &route.edge;
         let (code, decision, reason) = match refusal {
             Refusal::RateLimit(_) => (
                 ErrorCode::Overloaded,
@@ -213,9 +213,7 @@ impl Router {
     }
 
     fn record_refusal(&self, call: &Call, route: &Route, error: &CallError, decision: &str) {
-        let transport = route.replicas.transport().unwrap_or(Transport::Direct);
-        let failed = edge_record(&Err(error.clone()), transport, Default::default(), 0);
-        route.counters.record(failed);
+        let transport = route.count_unsent();
         if !call.trace.sampled && !route.counters.may_trace_refusal() {
             return;
         }

@@ -3,7 +3,8 @@
 //!
 //! Recording is part of every call. A caller that holds its [`EdgeCounters`] takes no lock, allocates nothing and reads
 //! no clock. Counters only grow. A child sends [`Edges::export_counters`], totals since its start, and the home node
-//! merges them. They remain when the child restarts or ends. Rates cover the last ten seconds.
+//! merges them. They remain when the child restarts or ends. An edge is dropped with its caller or callee. Rates cover
+//! the last ten seconds.
 //!
 //! `history` keeps the last hour, and `costs` breaks down the latency of calls. Not here: queues of edges, which the
 //! API adds.
@@ -27,18 +28,20 @@ use cleave_core::clock::Clock;
 use cleave_core::shutdown::Tasks;
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use protocol::api::edges::Edge;
+use protocol::api::handlers::Handler;
 use protocol::api::history::{History as PastHour, PlacementSnapshot};
 use protocol::api::nodes::Node;
 use protocol::api::placement::PlacementStatus;
 use protocol::builtin::settings;
 use protocol::control::{EdgeMetrics, Routes};
-use protocol::{HandlerName, InterfaceName, NodeName, Transport, edge_name};
+use protocol::{HandlerName, InterfaceName, NodeName, Transport, edge_name, http_call};
 use rustc_hash::FxHashMap;
 
 use active_routes::ActiveRoutes;
 use aggregate::Aggregate;
 pub use counters::EdgeCounters;
 use history::History;
+use rate::EdgeRate;
 
 /// Maximum number of edges: fifty handlers that each call eighty interfaces. Calls along further edges are not counted,
 /// and a warning is logged once.
@@ -56,6 +59,14 @@ pub struct EdgeKey {
 }
 
 impl EdgeKey {
+    pub fn new(caller: &HandlerName, callee: &HandlerName, interface: &InterfaceName) -> Self {
+        Self {
+            caller: caller.clone(),
+            callee: callee.clone(),
+            interface: interface.clone(),
+        }
+    }
+
     /// Returns the name that spans use: `checkout -> shop:email/email`.
     pub fn name(&self) -> String {
         edge_name(&self.caller, &self.interface)
@@ -64,11 +75,7 @@ impl EdgeKey {
 
 impl From<&Edge> for EdgeKey {
     fn from(edge: &Edge) -> Self {
-        Self {
-            caller: edge.caller.clone(),
-            callee: edge.callee.clone(),
-            interface: edge.interface.clone(),
-        }
+        Self::new(&edge.caller, &edge.callee, &edge.interface)
     }
 }
 
@@ -107,6 +114,9 @@ pub struct Edges {
     aggregate: Mutex<Aggregate>,
     routes: Mutex<ActiveRoutes>,
     history: Mutex<History>,
+    /// The requests of the ingress. No edge has their number: one request can be no call, or several.
+    requests: EdgeCounters,
+    request_rate: Mutex<EdgeRate>,
     is_full: AtomicBool,
 }
 
@@ -119,6 +129,8 @@ impl Edges {
             aggregate: Mutex::default(),
             routes: Mutex::default(),
             history: Mutex::default(),
+            requests: EdgeCounters::new(),
+            request_rate: Mutex::default(),
             is_full: AtomicBool::new(false),
         }
     }
@@ -126,18 +138,13 @@ impl Edges {
     /// Starts sampling for the rates and the history. Only the home node needs it, which calls [`Edges::snapshot`].
     pub fn start(self: &Arc<Self>, tasks: &Tasks) {
         let edges = Arc::clone(self);
-        let token = tasks.token();
-        tasks.spawn("edges", async move {
-            let mut ticks = tokio::time::interval(SAMPLE_INTERVAL);
-            ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let sampling = tasks.token().run_until_cancelled_owned(async move {
             loop {
-                tokio::select! {
-                    biased;
-                    () = token.cancelled() => break,
-                    _ = ticks.tick() => edges.sample(),
-                }
+                edges.sample();
+                tokio::time::sleep(SAMPLE_INTERVAL).await;
             }
         });
+        tasks.spawn("edges", sampling);
     }
 
     /// Returns the counters of an edge, which callers can keep. Beyond [`EDGES_MAX`] edges the result is not part of
@@ -168,8 +175,7 @@ impl Edges {
 
     /// Returns this node's counters, as totals since its start, to be sent to the home node.
     pub fn export_counters(&self) -> Vec<EdgeMetrics> {
-        let mut metrics: Vec<EdgeMetrics> = self
-            .local_counters()
+        self.local_counters()
             .into_iter()
             .map(|(key, counters)| {
                 let totals = counters.totals();
@@ -187,24 +193,19 @@ impl Edges {
                 }
             })
             .filter(|metrics| metrics.calls > 0)
-            .collect();
-        metrics
-            .sort_by(|a, b| (&a.caller, &a.callee, &a.interface).cmp(&(&b.caller, &b.callee, &b.interface)));
-        metrics
+            .collect()
     }
 
     /// Merges the counters of another node. A new incarnation adds to the totals of the earlier ones; late counters of
     /// an earlier incarnation are ignored.
     pub fn merge(&self, node: &NodeName, incarnation: u64, metrics: Vec<EdgeMetrics>) {
-        let mut aggregate = self.aggregate.lock();
-        aggregate.merge_node(node, incarnation, metrics);
+        self.aggregate.lock().merge_node(node, incarnation, metrics);
     }
 
     /// Returns all edges that were called since the start, sorted by caller, callee and interface. Includes merged
     /// nodes. An edge has the transport of its next call.
     pub fn snapshot(&self) -> Vec<Edge> {
-        let local = self.local_counters();
-        let mut edges = self.aggregate.lock().snapshot(&local, self.clock.steady_ns());
+        let mut edges = self.updated().snapshot();
         let routes = self.routes.lock();
         for edge in &mut edges {
             edge.transport = routes.transport(&EdgeKey::from(&*edge)).unwrap_or(edge.transport);
@@ -212,9 +213,45 @@ impl Edges {
         edges
     }
 
+    /// Sets the calls of each handler.
+    pub fn add_calls(&self, handlers: &mut [Handler]) {
+        let aggregate = self.updated();
+        for Handler { name, stats, .. } in handlers {
+            if let Some(tally) = aggregate.callees.get(name) {
+                (stats.calls, stats.errors, stats.rate_per_s) =
+                    (tally.calls, tally.errors, tally.per_second.0);
+            }
+        }
+    }
+
+    /// Counts a request that the ingress has answered.
+    pub fn count_request(&self, latency: Duration, has_failed: bool) {
+        let outcome = if has_failed { CallStatus::Failed } else { CallStatus::Ok };
+        self.requests.record_empty(Transport::Direct, outcome, latency);
+    }
+
+    /// Returns the requests and the failed requests per second.
+    pub fn request_rates(&self) -> (f64, f64) {
+        let (calls, errors) = self.requests.calls_and_errors();
+        self.request_rate
+            .lock()
+            .sample(self.clock.steady_ns(), calls, errors)
+    }
+
     /// Records the routes that this node has applied.
     pub fn set_routes(&self, routes: &Arc<Routes>) {
         self.routes.lock().replace(routes, self.clock.steady_ns());
+        // The calls so far are not of the new routes, which may queue them or no longer do so.
+        drop(self.updated());
+    }
+
+    /// Records the handlers that have a file. The edges of others are dropped when they have left the routes.
+    pub fn set_installed(&self, handlers: Vec<HandlerName>) {
+        self.routes.lock().installed = Some(handlers.into_iter().collect());
+    }
+
+    pub(crate) fn has_ended(&self, key: &EdgeKey) -> bool {
+        self.routes.lock().has_ended(key)
     }
 
     /// Returns the time of the last change of the placement, in ns since the Unix epoch.
@@ -229,19 +266,40 @@ impl Edges {
 
     /// Returns the latencies of all edges. Includes merged nodes.
     pub fn latencies(&self) -> Vec<(EdgeKey, Latencies)> {
-        let local = self.local_counters();
+        let aggregate = self.updated();
+        let totals = aggregate.totals();
+        totals
+            .map(|(key, totals, _)| (key, totals.latency.middles()))
+            .collect()
+    }
+
+    /// Returns the aggregate with the newest calls of this node, and without removed handlers.
+    fn updated(&self) -> MutexGuard<'_, Aggregate> {
         let mut aggregate = self.aggregate.lock();
-        aggregate.latencies(&local, self.clock.steady_ns())
+        for (key, counters) in self.counters.read().iter() {
+            aggregate.merge_local(key, counters);
+        }
+        let routes = self.routes.lock();
+        aggregate.callees.retain(|name, _| !routes.is_removed(name));
+        for (key, _) in aggregate.edges.extract_if(.., |key, _| routes.has_ended(key)) {
+            self.counters.write().remove(&key);
+            self.history().remove(&key);
+        }
+        aggregate.sample(self.clock.steady_ns());
+        aggregate
     }
 
     fn sample(&self) {
-        let local = self.local_counters();
-        let mut aggregate = self.aggregate.lock();
-        aggregate.sample(&local, self.clock.steady_ns());
+        self.request_rates();
+        let aggregate = self.updated();
         let now = self.clock.now_ms();
         let mut history = self.history();
         if history.is_due(now) {
-            history.close(now, aggregate.totals_by_edge(&local));
+            let ingress = HandlerName::ingress();
+            let key = EdgeKey::new(&ingress, &ingress, http_call::interface());
+            let mut totals = vec![(key, self.requests.totals(), Transport::Direct)];
+            totals.extend(aggregate.totals());
+            history.close(now, totals);
         }
     }
 

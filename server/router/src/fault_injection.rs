@@ -15,6 +15,7 @@ use protocol::span::Value;
 use protocol::{CallError, ErrorCode};
 
 use super::bound_route::BoundRoute;
+use super::open_call::OpenCall;
 use super::spans::failed_status;
 use super::{Attempt, AttemptResult, History, Router};
 
@@ -71,10 +72,7 @@ impl Router {
         if effects.is_duplicated {
             self.send_copy(&attempt, &call, bound_route, entered);
         }
-        let outcome = match attempt.send(prepared, entered) {
-            Ok(reply) => reply.await,
-            Err(error) => Err(error),
-        };
+        let outcome = attempt.send(prepared, entered).await;
         let mut result = AttemptResult::new(outcome, &call, send, entered);
         if self.can_retry(&mut attempt, &call, &result) {
             return self
@@ -103,10 +101,12 @@ impl Router {
             span: self.open_span(attempt, call, bound_route, entered),
             fault: None,
             history: History::default(),
+            open: OpenCall { ..attempt.open },
         };
         copy.record_fault("copy of a call");
         let prepared = copy.prepare_call(call.clone(), entered);
         let dispatcher = Arc::clone(&copy.target.dispatcher);
+        copy.open.discard();
         let mut span = copy.span;
         self.copies.spawn("copied call", async move {
             let outcome = dispatcher.dispatch(prepared).await;

@@ -10,7 +10,7 @@
 //! - A call is sent again only if no part of it ran, and if there are newer routes or another replica. Only the policy
 //!   of its edge (`edge_policy.rs`) repeats other calls, if they are idempotent.
 //! - An unsampled call to a handler with one replica reads the clock twice, at its start and at its end.
-//! - Counting a call takes no lock. Counters only grow, also when a child restarts.
+//! - Counting a call takes no lock. Counters only grow, also when a child restarts or ends.
 //! - A stored call belongs to one edge, and is a measurement only for the placement in which it was made.
 
 mod attempt;
@@ -20,13 +20,14 @@ mod edge_policy;
 pub mod edges;
 mod external;
 mod fault_injection;
+mod open_call;
 mod replica;
 mod spans;
 pub mod table;
 mod unbound_routes;
 
-use std::sync::{Arc, OnceLock};
-use std::time::{Duration, Instant};
+use std::sync::Arc;
+use std::time::Instant;
 
 use arc_swap::ArcSwap;
 use cleave_core::dispatch::{
@@ -39,14 +40,15 @@ use cleave_core::telemetry::Recorder;
 use http_body_util::BodyExt as _;
 use parking_lot::Mutex;
 use protocol::api::placement::REPLICAS_MAX;
-use protocol::{CallError, ErrorCode, FunctionPath, HandlerName, SpanStatus, Transport};
+use protocol::{CallError, ErrorCode, FunctionPath, HandlerName, SpanStatus, http_call};
 
-use crate::edges::{CallStatus, CompletedCall, EdgeCounters, EdgeKey, Edges};
+use crate::edges::{EdgeCounters, EdgeKey, Edges};
 
 use attempt::{Attempt, AttemptResult, History};
 use bound_route::BoundRoute;
 use decisions::NodeDecisions;
 use edge_policy::PolicyStage;
+use open_call::OpenCall;
 pub use replica::Target;
 use spans::{SpanFields, add_decision, close_span, failed_status};
 use table::Route;
@@ -131,11 +133,10 @@ impl Router {
         stage: PolicyStage,
     ) -> Result<Reply, CallError> {
         let entered = Instant::now();
-        if let Err(error) = validate(&call, entered) {
-            self.record_standalone_span(SpanFields::from_call(&call), None, entered, failed_status(&error));
-            return Err(error);
-        }
-        let (route, decision) = match (self.resolve(&call, bound_route, entered), stage) {
+        validate(&call, entered).map_err(|error| self.unrouted(&call, entered, error))?;
+        let resolved = self.cached_or_resolve(&call, bound_route);
+        let resolved = resolved.map_err(|error| self.unrouted(&call, entered, error));
+        let (route, decision) = match (resolved, stage) {
             (Ok(route), PolicyStage::Pending) if route.policy.is_some() => {
                 return self.dispatch_with_policy(call, route, bound_route).await;
             }
@@ -153,10 +154,7 @@ impl Router {
         // Kept for the span, and for a retry.
         let retained = call.clone();
         let send = attempt.elapsed_if_traced(entered);
-        let outcome = match attempt.send(attempt.prepare_call(call, entered), entered) {
-            Ok(reply) => reply.await,
-            Err(error) => Err(error),
-        };
+        let outcome = attempt.send(attempt.prepare_call(call, entered), entered).await;
         let result = AttemptResult::new(outcome, &retained, send, entered);
         if self.can_retry(&mut attempt, &retained, &result) {
             return Box::pin(self.retry_route(retained, bound_route, entered, attempt.discard())).await;
@@ -174,7 +172,8 @@ impl Router {
     ) -> Result<Reply, CallError> {
         let mut attempts = 1;
         loop {
-            let route = self.resolve(&call, bound_route, entered)?;
+            let resolved = self.cached_or_resolve(&call, bound_route);
+            let route = resolved.map_err(|error| self.unrouted(&call, entered, error))?;
             let mut attempt = self.attempt(&route, &call, bound_route, entered, history)?;
             let send = attempt.elapsed_if_traced(entered);
             let prepared = attempt.prepare_call(call.clone(), entered);
@@ -182,10 +181,7 @@ impl Router {
             let outcome = if prepared.remaining().is_zero() {
                 Err(prepared.deadline_error())
             } else {
-                match attempt.send(prepared, entered) {
-                    Ok(reply) => reply.await,
-                    Err(error) => Err(error),
-                }
+                attempt.send(prepared, entered).await
             };
             let result = AttemptResult::new(outcome, &call, send, entered);
             if attempts == ATTEMPTS_MAX || !self.can_retry(&mut attempt, &call, &result) {
@@ -242,9 +238,8 @@ impl Router {
             history.refused_by = (0, route.version);
         }
         let Some((target, replica)) = route.replicas.choose(call, history.refused_by.0) else {
-            let error = table::node_down_error(&route.callee);
-            self.record_standalone_span(SpanFields::from_call(call), None, entered, failed_status(&error));
-            return Err(error);
+            route.count_unsent();
+            return Err(self.unrouted(call, entered, table::node_down_error(&route.callee)));
         };
         if let Some(probed) = replica.filter(|replica| replica.is_probe() && history.decision.is_none()) {
             history.decision = Some(format!("probe of {}", probed.node()).into());
@@ -256,20 +251,21 @@ impl Router {
             span: None,
             fault: None,
             history,
+            open: OpenCall {
+                route,
+                transport: target.transport,
+                entered,
+                deadline: call.deadline,
+            },
         };
         attempt.span = self.open_span(&attempt, call, bound_route, entered);
         Ok(attempt)
     }
 
-    fn resolve(
-        &self,
-        call: &Call,
-        bound_route: Option<&BoundRoute>,
-        entered: Instant,
-    ) -> Result<Arc<Route>, CallError> {
-        self.cached_or_resolve(call, bound_route).inspect_err(|error| {
-            self.record_standalone_span(SpanFields::from_call(call), None, entered, failed_status(error));
-        })
+    /// Records the span of a call that has failed before it had a target.
+    fn unrouted(&self, call: &Call, entered: Instant, error: CallError) -> CallError {
+        self.record_standalone_span(SpanFields::from_call(call), None, entered, failed_status(&error));
+        error
     }
 
     fn cached_or_resolve(
@@ -290,11 +286,7 @@ impl Router {
         let resolved = table.resolve(call)?;
         let is_queued = resolved.handler != resolved.callee;
         let faults = self.faults.on_way(&call.caller, resolved.callee, is_queued);
-        let key = EdgeKey {
-            caller: call.caller.clone(),
-            callee: resolved.callee.clone(),
-            interface: call.function.interface.clone(),
-        };
+        let key = EdgeKey::new(&call.caller, resolved.callee, &call.function.interface);
         // A callee binds a single function, and other routes are shared by all functions of an interface.
         let bound_dispatcher = bound_route.filter(|_| faults.is_empty()).and_then(|_| {
             let only = resolved.replicas.single()?;
@@ -306,6 +298,8 @@ impl Router {
         });
         let route = Arc::new(Route {
             counters: self.edges.counters(&key),
+            edge: key.name().into(),
+            is_http: key.interface == *http_call::interface(),
             bound_dispatcher,
             callee: key.callee,
             handler: resolved.handler.clone(),
@@ -319,7 +313,6 @@ impl Router {
                 .cloned(),
             placement: Arc::clone(table.placement()),
             version,
-            edge: OnceLock::new(),
         });
         match bound_route {
             Some(bound_route) => bound_route.cache(&table, &route),
@@ -355,24 +348,14 @@ impl Router {
         };
         let counters = &attempt.route.counters;
         let latency = result.latency;
-        let transport = attempt.target.transport;
-        counters.record(edge_record(
-            &result.outcome,
-            transport,
-            latency,
-            call.bytes_sent(),
-        ));
+        let route_and_transport = Some((attempt.route, attempt.target.transport));
+        attempt.open.finish(&result.outcome, latency, call.bytes_sent());
         match result.outcome {
             Ok(mut reply) => {
                 if let Some(span) = &mut span {
                     close_span(span, call, &reply, result.send, latency, entered);
                 } else if counters.is_slow(latency.as_nanos() as u64) {
-                    self.record_standalone_span(
-                        span_fields,
-                        Some(attempt.route_and_transport()),
-                        entered,
-                        SpanStatus::Ok,
-                    );
+                    self.record_standalone_span(span_fields, route_and_transport, entered, SpanStatus::Ok);
                 }
                 reply.span = span;
                 reply.body = reply.body.map(|body| count_body(body, Arc::clone(counters)));
@@ -384,7 +367,7 @@ impl Router {
                     None if error.is_shed() && !counters.may_trace_refusal() => {}
                     None => self.record_standalone_span(
                         span_fields,
-                        Some(attempt.route_and_transport()),
+                        route_and_transport,
                         entered,
                         failed_status(&error),
                     ),
@@ -392,27 +375,6 @@ impl Router {
                 Err(error)
             }
         }
-    }
-}
-
-/// Returns the record of a call for its edge's counters.
-fn edge_record(
-    outcome: &Result<Reply, CallError>,
-    transport: Transport,
-    latency: Duration,
-    bytes_in: u64,
-) -> CompletedCall {
-    let (bytes_out, outcome) = match outcome {
-        Ok(reply) if reply.is_err => (reply.value.len() as u64, CallStatus::Err),
-        Ok(reply) => (reply.value.len() as u64, CallStatus::Ok),
-        Err(_) => (0, CallStatus::Failed),
-    };
-    CompletedCall {
-        transport,
-        outcome,
-        latency_ns: latency.as_nanos() as u64,
-        bytes_in,
-        bytes_out,
     }
 }
 

@@ -4,8 +4,8 @@
 //! nothing for a known interface name. `replica` chooses between several nodes. The table owns all cached routes, so
 //! that they are dropped together.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use cleave_core::dispatch::{Call, Dispatcher};
@@ -14,9 +14,7 @@ use parking_lot::Mutex;
 use protocol::control::Routes;
 use protocol::policy::{DefaultPolicies, EdgePolicyRoute};
 use protocol::transport::TransportConfig;
-use protocol::{
-    CallError, ErrorCode, HandlerName, InterfaceName, NodeName, Transport, builtin, edge_name, http_call,
-};
+use protocol::{CallError, ErrorCode, HandlerName, InterfaceName, NodeName, Transport, builtin, http_call};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::replica::{Replicas, Target, lookup_keys};
@@ -54,18 +52,13 @@ pub(super) struct Route {
     /// Time that the callee must have had before a missed deadline counts against it.
     pub(super) usual_time: Duration,
     pub(super) counters: Arc<EdgeCounters>,
+    /// True if the replies are HTTP responses.
+    pub(super) is_http: bool,
     pub(super) placement: Arc<str>,
     /// Version that the table had when the route was resolved.
     pub(super) version: u64,
-    /// The edge's name in spans, set by the first sampled call.
-    pub(super) edge: OnceLock<Arc<str>>,
-}
-
-impl Route {
-    /// Returns the edge's name, as `checkout -> shop:email/email`.
-    pub(super) fn edge(&self, caller: &HandlerName, interface: &InterfaceName) -> &Arc<str> {
-        self.edge.get_or_init(|| edge_name(caller, interface).into())
-    }
+    /// The edge's name in spans, as `checkout -> shop:email/email`.
+    pub(super) edge: Arc<str>,
 }
 
 /// A handler and the nodes that serve it.

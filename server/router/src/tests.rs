@@ -3,6 +3,7 @@
 mod policies;
 
 use std::future::Future;
+use std::time::Duration;
 
 use bytes::Bytes;
 use cleave_core::clock::Clock;
@@ -12,7 +13,9 @@ use parking_lot::Mutex;
 use protocol::api::faults::{Fault, HandlerFault};
 use protocol::control::{EdgeTimeout, HandlerRoute, InterfaceRoute, Limits, Routes};
 use protocol::span::{Stages, Value};
-use protocol::{CalleeStages, FunctionPath, InterfaceName, NodeName, Span, SpanKind, TraceContext, TraceId};
+use protocol::{
+    CalleeStages, FunctionPath, InterfaceName, NodeName, Span, SpanKind, TraceContext, TraceId, Transport,
+};
 use tokio::sync::mpsc;
 
 use super::*;
@@ -804,4 +807,17 @@ async fn duplicated_call_runs_twice() {
     }
     assert_eq!(callee.seen.lock().len(), 2);
     assert_eq!(harness.counts(), Some((1, 0, 0)), "the copy does not count");
+}
+
+#[tokio::test]
+async fn cancelled_call_counts_without_a_failure() {
+    let harness = harness();
+    let callee = fake_dispatch(|_| std::future::pending());
+    harness.router.swap(table(1, callee as Dispatcher, None));
+    tokio::select! {
+        biased;
+        _ = harness.call(call(false)) => panic!("the callee never answers"),
+        () = std::future::ready(()) => {}
+    }
+    assert_eq!(harness.counts(), Some((1, 0, 0)));
 }

@@ -11,14 +11,13 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
 
 use arc_swap::ArcSwapOption;
-use cleave_core::dispatch::{Call, Reply, ReplyFuture};
+use cleave_core::dispatch::{Call, ReplyFuture};
 use cleave_core::telemetry::fields;
 use parking_lot::Mutex;
 use protocol::canary::{
     ALL_PPM, CallEnd, CanaryMetrics, CanaryRoute, STALLED_AFTER, StickyKey, VersionCounts,
 };
 use protocol::span::Value;
-use protocol::value::Reader;
 use protocol::{HandlerName, Span, encoding_layout, http_call};
 
 use super::artifact::Artifact;
@@ -161,11 +160,6 @@ fn is_http(call: &Call) -> bool {
     call.function.interface.as_str() == http_call::INTERFACE
 }
 
-fn is_server_error(response: &Reply) -> bool {
-    let status = Reader::new(&response.value).unsigned::<u16>();
-    status.is_ok_and(|status| status >= 500)
-}
-
 /// A call that is counted when this is dropped. So a version that hangs until its callers leave has failures.
 struct CountedCall {
     counters: Arc<Counters>,
@@ -225,7 +219,9 @@ impl Runtime {
         Box::pin(async move {
             let outcome = serving.await;
             counted.finish(match &outcome {
-                Ok(reply) if reply.is_err || (is_request && is_server_error(reply)) => CallEnd::ReturnedError,
+                Ok(reply) if reply.is_err || (is_request && http_call::is_server_error(&reply.value)) => {
+                    CallEnd::ReturnedError
+                }
                 Ok(_) => CallEnd::Answered,
                 Err(_) => CallEnd::Failed,
             });

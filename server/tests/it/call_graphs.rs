@@ -5,8 +5,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use http::Method;
 use protocol::api::edge_costs::EdgeCosts;
 use protocol::api::edges::Edge;
+use protocol::api::endpoints;
 use protocol::api::load_tests::LoadSummary;
 use protocol::api::map::MapLayout;
 use protocol::{HandlerName, InterfaceName, Transport};
@@ -15,7 +17,7 @@ use rand::seq::{IndexedRandom as _, SliceRandom as _};
 use rand::{Rng as _, SeedableRng as _};
 use serde_json::{Value, json};
 
-use crate::support::{Home, Req, cleave_in, wait_for};
+use crate::support::{Home, Req, cleave, cleave_in, read_component, wait_for};
 
 /// The first one receives the jobs of the others, through queues.
 const HANDLERS: [&str; 5] = ["worker", "alpha", "beta", "gamma", "delta"];
@@ -101,13 +103,13 @@ fn key(caller: &HandlerName, callee: &HandlerName, interface: &InterfaceName) ->
     )
 }
 
-fn start() -> Home {
+fn start(others: &[&str]) -> Home {
     let mut rules = format!("[interface.\"{JOBS}\"]\nhandler = \"{}\"\n", HANDLERS[0]);
     for caller in &HANDLERS[1..] {
         rules += &format!("[edge.\"{caller} -> {JOBS}\"]\nvia = \"queue\"\n");
     }
     Home::with(&[])
-        .copies("guests/call-graph", &HANDLERS)
+        .copies("guests/call-graph", &[&HANDLERS, others].concat())
         .more_rules(&rules)
         .start()
 }
@@ -127,7 +129,7 @@ fn placement(round: u64, random: &mut StdRng) -> Value {
 
 #[test]
 fn api_and_map_have_exactly_the_calls_of_each_edge() {
-    let home = start();
+    let home = start(&[]);
     let mut since_start = Calls::new();
     for seed in 0..6 {
         let mut random = StdRng::seed_from_u64(seed);
@@ -181,6 +183,162 @@ fn api_and_map_have_exactly_the_calls_of_each_edge() {
     }
 }
 
+/// The calls and the failed calls that an application has made.
+#[derive(Default)]
+struct Ledger {
+    edges: BTreeMap<(String, String, String), (u64, u64)>,
+    handlers: BTreeMap<String, (u64, u64)>,
+}
+
+impl Ledger {
+    fn add(&mut self, (caller, callee, interface): (&str, &str, &str), calls: u64, failed: u64) {
+        let edge = self.edges.entry((caller.into(), callee.into(), interface.into()));
+        let is_stored = interface == JOBS && caller != "queue";
+        let handler = (!is_stored).then(|| self.handlers.entry(callee.into()).or_default());
+        for counts in handler.into_iter().chain([edge.or_default()]) {
+            *counts = (counts.0 + calls, counts.1 + failed);
+        }
+    }
+
+    fn send_random(&mut self, home: &Home, random: &mut StdRng) {
+        for _ in 0..4 {
+            let operation = Operation::random(random);
+            assert_eq!(home.ingress.send(Req::get(&operation.path)).text(), "ok");
+            for ((caller, callee, interface), calls) in &operation.calls {
+                self.add((caller, callee, interface), *calls, 0);
+            }
+        }
+    }
+
+    /// Waits until the edges, their costs, the metrics, the handlers and the map have these calls and no others.
+    fn assert_shown(&self, home: &Home) {
+        wait_for_equal("edges", &self.edges, || {
+            let edges = home.api.fetch(&endpoints::EDGES).items.into_iter();
+            let counts = |edge: Edge| {
+                (
+                    key(&edge.caller, &edge.callee, &edge.interface),
+                    (edge.calls, edge.errors),
+                )
+            };
+            edges.map(counts).collect()
+        });
+        let costs: EdgeCosts = home.api.get("/api/v1/edges/costs?since=0");
+        let mut in_costs = BTreeMap::new();
+        for edge in costs.edges {
+            let is_awaited = edge.sample.is_some_and(|sample| sample.overhead_share > 0.0);
+            assert!(
+                !is_awaited || edge.caller.as_str() != "queue",
+                "nobody waits for a delivery"
+            );
+            in_costs.insert(
+                key(&edge.caller, &edge.callee, &edge.interface),
+                (edge.calls, edge.errors),
+            );
+        }
+        assert_eq!(in_costs, self.edges);
+
+        let metrics = home.api.send(Req::get("/metrics")).text();
+        let mut in_metrics = BTreeMap::<_, (u64, u64)>::new();
+        for line in metrics.lines().filter(|line| line.contains("{caller=")) {
+            let labels: Vec<&str> = line.split('"').collect();
+            let interface = labels[5].split('@').next().expect("a name");
+            let edge = (labels[1].to_owned(), labels[3].to_owned(), interface.to_owned());
+            let counts = in_metrics.entry(edge).or_default();
+            if line.starts_with("cleave_edge_calls_total") {
+                let calls: u64 = labels[8].trim_matches(['}', ' ']).parse().expect("a count");
+                *counts = (
+                    counts.0 + calls,
+                    counts.1 + calls * u64::from(labels[7] == "failed"),
+                );
+            }
+        }
+        assert_eq!(in_metrics, self.edges);
+
+        let called = home
+            .handlers()
+            .into_iter()
+            .filter(|handler| handler.stats.calls > 0);
+        let counts = called.map(|handler| {
+            (
+                handler.name.to_string(),
+                (handler.stats.calls, handler.stats.errors),
+            )
+        });
+        assert_eq!(counts.collect::<BTreeMap<_, _>>(), self.handlers);
+        assert_map_has(
+            home,
+            &self
+                .edges
+                .iter()
+                .map(|(edge, counts)| (edge.clone(), counts.0))
+                .collect(),
+        );
+    }
+}
+
+/// Scenario: processes end right after their last call, while a canary runs and a policy repeats calls. Then a
+/// handler is removed and installed again.
+#[test]
+fn counts_outlast_placements_retries_canaries_and_removed_handlers() {
+    let home = start(&["broken"]);
+    let run = |line: &str| {
+        let line = format!("{line} --server {}", home.url());
+        cleave(&line.split(' ').collect::<Vec<_>>()).ok();
+    };
+    let folder = tempfile::tempdir().expect("a temporary directory can be created");
+    let second = folder.path().join("second.wasm");
+    // An empty custom section makes it another version.
+    std::fs::write(
+        &second,
+        [read_component("guests/call-graph"), vec![0, 2, 1, b'x']].concat(),
+    )
+    .expect("the folder is writable");
+    run(&format!("canary start gamma {} --share 50%", second.display()));
+    run("fault set broken --errors 100% --for 1h");
+    run(&format!(
+        "policy set alpha->{WORK} --idempotent run --retries 2 --fallback delta"
+    ));
+    let mut ledger = Ledger::default();
+    let mut random = StdRng::seed_from_u64(7);
+    for round in [0, 2, 1, 0] {
+        home.place(&placement(round, &mut random));
+        ledger.send_random(&home, &mut random);
+        assert_eq!(home.ingress.send(Req::get("/~alpha/call.broken()")).text(), "ok");
+        ledger.add(("ingress", "alpha", HTTP), 1, 0);
+        ledger.add(("alpha", "broken", WORK), 3, 3);
+        ledger.add(("alpha", "delta", WORK), 1, 0);
+    }
+    ledger.assert_shown(&home);
+    let canary = home.api.fetch(&endpoints::CANARY.at("gamma"));
+    assert_eq!(
+        canary.stable.calls + canary.canary.calls,
+        ledger.handlers["gamma"].0
+    );
+    run("canary promote gamma");
+
+    // Only now a request fails.
+    let failed_requests_per_s = || home.api.fetch(&endpoints::STATUS).failed_requests_per_s;
+    assert_eq!(failed_requests_per_s(), 0.0);
+    let failed = home.ingress.send(Req::get("/~beta/http.broken()"));
+    assert_eq!(failed.status.as_u16(), 599);
+    assert!(failed_requests_per_s() > 0.0);
+    ledger.add(("ingress", "beta", HTTP), 1, 1);
+    ledger.add(("beta", "broken", HTTP), 1, 1);
+
+    let removed = home.api.send(Req::new(Method::DELETE, "/api/v1/handlers/beta"));
+    assert!(removed.status.is_success(), "{}", removed.text());
+    ledger
+        .edges
+        .retain(|(caller, callee, _), _| caller != "beta" && callee != "beta");
+    ledger.handlers.remove("beta");
+    ledger.assert_shown(&home);
+    home.install_component("beta", "guests/call-graph");
+    home.wait_serving("beta");
+    home.place(&placement(2, &mut random));
+    ledger.send_random(&home, &mut random);
+    ledger.assert_shown(&home);
+}
+
 fn wait_for_equal<T: PartialEq + std::fmt::Debug>(what: &str, expected: &T, read: impl Fn() -> T) {
     wait_for(what, || {
         let found = read();
@@ -227,7 +385,7 @@ fn assert_map_has(home: &Home, calls: &Calls) {
 #[ignore = "needs quiet"]
 fn report_and_prediction_have_exactly_the_calls_and_the_delay() {
     const DELAY_NS: i64 = 25_000_000;
-    let home = start();
+    let home = start(&[]);
     // An operation with all kinds of edges, whose request crosses the split only by calls that it waits for.
     let is_suitable = |operation: &Operation| {
         let has = |interface| {

@@ -114,7 +114,7 @@ impl PeerTransport {
     }
 
     async fn handle_message(&self, peer_connection: &PeerConnection, body: &[u8]) -> Result<(), FrameError> {
-        let control = if peer_connection.version == Version::V5 as u32 {
+        let mut control = if peer_connection.version == Version::V5 as u32 {
             frame::v5::decode_control(body)?
         } else {
             frame::decode_control(body)?
@@ -124,6 +124,9 @@ impl PeerTransport {
             return Err(FrameError::Malformed(
                 "control message: only the home node may send it",
             ));
+        }
+        if let Control::Metrics(metrics) = &mut control {
+            metrics.incarnation = peer_connection.incarnation;
         }
         if self.control.send((node.clone(), control)).await.is_err() {
             tracing::debug!(peer.name = %node, "a control message arrived after its receiver had ended");

@@ -32,6 +32,16 @@ pub fn edges(history: &History, bucket: u32) -> Vec<Edge> {
         .collect()
 }
 
+/// Returns the failed requests and all requests in the bucket of a moment.
+pub fn requests(history: &History, unix_ms: u64) -> Option<(f64, f64)> {
+    let all = edge_at(
+        history.requests.as_ref()?,
+        bucket(history, unix_ms)? as usize,
+        1.0,
+    );
+    Some((all.error_rate_per_s, all.rate_per_s))
+}
+
 /// Replaces the latencies since the start by those of the newest bucket. They are 0, which means unknown, for an edge
 /// without calls in it, and if the bucket has calls of another placement.
 pub fn with_recent_latency(mut edges: Vec<Edge>, history: &History) -> Vec<Edge> {
@@ -131,16 +141,17 @@ pub fn curve(totals: &[f64], most: f64) -> String {
     path
 }
 
-/// Describes a node event: `payment stopped unexpectedly: exit code 137`.
+/// Describes a node event: `process payment stopped unexpectedly: exit code 137`.
 pub fn describe_event(event: &NodeEvent) -> String {
-    let node = &event.node;
+    // A child process has the name of its handler, which is not what starts or ends.
+    let node = format!("process {}", event.node);
     match (event.change, &event.reason) {
         (NodeChange::Starting, _) => format!("{node} is starting"),
         (NodeChange::Ready, _) => format!("{node} is up"),
         (NodeChange::Draining, _) => format!("{node} is draining"),
         (NodeChange::Down, Some(reason)) => format!("{node} stopped unexpectedly: {reason}"),
         (NodeChange::Down, None) => format!("{node} stopped unexpectedly"),
-        (NodeChange::Gone, _) => format!("{node} was removed"),
+        (NodeChange::Gone, _) => format!("{node} has ended"),
     }
 }
 
@@ -223,6 +234,18 @@ mod tests {
     }
 
     #[test]
+    fn requests_are_not_those_of_the_edges() {
+        let mut history = history();
+        assert_eq!(requests(&history, 125_000), None);
+        history.requests = Some(EdgeHistory {
+            calls: vec![4, 0, 200],
+            errors: vec![0, 0, 158],
+            ..history.edges[0].clone()
+        });
+        assert_eq!(requests(&history, 125_000), Some((158.0, 200.0)));
+    }
+
+    #[test]
     fn node_state_comes_from_last_event() {
         let event = |unix_ms, change| NodeEvent {
             unix_ms,
@@ -251,7 +274,7 @@ mod tests {
         );
         assert_eq!(
             describe_event(&history.events[1]),
-            "cart stopped unexpectedly: exit code 137"
+            "process cart stopped unexpectedly: exit code 137"
         );
     }
 }

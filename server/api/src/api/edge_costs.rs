@@ -97,11 +97,7 @@ async fn compute_for_period(context: &Context, query: EdgeCostsQuery) -> Result<
     let report = run_blocking(move || costs::cost_report_for_period(listed, &stored(requests)));
     let mut costs = report.await?;
     for edge in &mut costs.edges {
-        let key = EdgeKey {
-            caller: edge.caller.clone(),
-            callee: edge.callee.clone(),
-            interface: edge.interface.clone(),
-        };
+        let key = EdgeKey::new(&edge.caller, &edge.callee, &edge.interface);
         edge.period_rate_per_s = context.edges.rate_between(&key, query.since, query.until);
     }
     costs.now_unix_ms = context.recorder.clock().now_ms();

@@ -39,7 +39,9 @@ impl Home {
 
     /// Sends the current handlers to the placement, the queues and the peers.
     pub(super) fn publish_inventory(&self) {
-        former_names::record(&self.data, &self.handlers.names());
+        let installed = self.handlers.names();
+        former_names::record(&self.data, &installed);
+        self.edges.set_installed(installed);
         let queued = resolve_queued_edges(&self.handlers);
         let policies = self.policies.resolve();
         let problems = queued.problems.iter().map(|(edge, reason)| (edge, reason));

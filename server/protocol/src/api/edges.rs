@@ -60,7 +60,7 @@ pub struct Edge {
     pub configured_transport: Option<TransportOptions>,
     /// Number of calls since the start.
     pub calls: u64,
-    /// Number of failed calls.
+    /// Number of failed calls, including HTTP responses with a status of 500 or more.
     pub errors: u64,
     /// Number of calls that returned `err`.
     #[serde(rename = "errs")]

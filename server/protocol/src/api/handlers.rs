@@ -320,7 +320,7 @@ crate::enum_names!(InstancePolicy {
 /// Live statistics of a handler over all its nodes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
 pub struct HandlerStats {
-    /// Number of calls since the start.
+    /// Number of calls since the start. A queued call counts when it is delivered.
     pub calls: u64,
     /// Number of failed calls since the start.
     pub errors: u64,

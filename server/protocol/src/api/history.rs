@@ -26,6 +26,9 @@ pub struct History {
     pub buckets: u32,
     /// Edges that were called, sorted by caller, callee and interface.
     pub edges: Vec<EdgeHistory>,
+    /// All requests that the ingress has answered, with `ingress` as caller and callee. Absent if there were none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub requests: Option<EdgeHistory>,
     /// Number of edges that were not recorded because there are too many.
     pub left_out: u32,
     /// State changes of nodes, oldest first.

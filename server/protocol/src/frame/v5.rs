@@ -151,6 +151,7 @@ impl Handler {
 
 fn map_metrics<P, Q: Default>(metrics: NodeMetrics<P>) -> NodeMetrics<Q> {
     NodeMetrics {
+        incarnation: metrics.incarnation,
         spans_finished: metrics.spans_finished,
         spans_dropped: metrics.spans_dropped,
         network_bytes_sent: metrics.network_bytes_sent,

@@ -2,7 +2,7 @@
 //!
 //! Counters know only the transport of an edge's last call, which may be from an earlier placement.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -18,6 +18,8 @@ pub(super) struct ActiveRoutes {
     nodes: BTreeMap<HandlerName, Vec<NodeName>>,
     /// Time of the last change of the placement, on the steady clock.
     since_ns: Option<u64>,
+    /// The handlers that have a file, whether they run or not. Only the home node knows them.
+    pub(super) installed: Option<BTreeSet<HandlerName>>,
 }
 
 impl ActiveRoutes {
@@ -42,7 +44,20 @@ impl ActiveRoutes {
             since_ns: self.since_ns.filter(|_| is_same).or(Some(now_ns)),
             routes: Arc::clone(routes),
             nodes,
+            installed: self.installed.take(),
         };
+    }
+
+    /// Returns true if a handler has no file, and the routes no longer lead to it.
+    pub(super) fn is_removed(&self, handler: &HandlerName) -> bool {
+        let has_no_file = self.installed.as_ref().is_some_and(|all| !all.contains(handler));
+        has_no_file && self.first_node(handler).is_none()
+    }
+
+    /// Returns true if caller or callee was removed. A queue takes calls without its callee, so that edge remains.
+    pub(super) fn has_ended(&self, key: &EdgeKey) -> bool {
+        self.is_removed(&key.caller)
+            || (self.is_removed(&key.callee) && self.transport(key) != Some(Transport::Queue))
     }
 
     pub(super) fn since_ns(&self) -> Option<u64> {

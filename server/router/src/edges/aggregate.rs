@@ -1,216 +1,145 @@
 //! `Aggregate`: edge counters of all nodes, kept by the home node.
 //!
-//! Counters of a node are totals since its start, so new ones replace the previous ones. When a node restarts, the
-//! totals of its earlier incarnation are added to the past totals. A node that ended keeps its entry, so that late
-//! counters are still counted once.
+//! Counters of a node are totals since its start. What they have grown by since its last report is added to the edge and
+//! to its callee. So the sums outlast the node, and the calls of a handler outlast the edges of its removed callers. A
+//! node that ended keeps its last report, so that late counters are still counted once.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use protocol::api::edges::Edge;
 use protocol::control::EdgeMetrics;
-use protocol::{NodeName, Transport};
+use protocol::{HandlerName, NodeName, Transport};
 
 use super::counters::{CounterTotals, EdgeCounters};
 use super::rate::EdgeRate;
-use super::{EDGES_MAX, EdgeKey, Latencies};
+use super::{EDGES_MAX, EdgeKey};
 
-/// Merged counters, in addition to the home node's own.
+/// Merged counters, including the home node's own.
 #[derive(Debug, Default)]
 pub(super) struct Aggregate {
-    nodes: HashMap<NodeName, NodeCounters>,
-    edges: HashMap<EdgeKey, AggregateEdge>,
+    /// Incarnation and last report of each node.
+    reports: HashMap<NodeName, (u64, HashMap<EdgeKey, EdgeMetrics>)>,
+    pub(super) edges: BTreeMap<EdgeKey, AggregateEdge>,
+    /// The calls of each callee. A queued call counts on the edge of its delivery.
+    pub(super) callees: HashMap<HandlerName, Tally>,
 }
 
+/// Numbers of calls and of failed calls.
 #[derive(Debug, Default)]
-struct NodeCounters {
-    incarnation: u64,
-    edges: HashMap<EdgeKey, EdgeMetrics>,
+pub(super) struct Tally {
+    pub(super) calls: u64,
+    pub(super) errors: u64,
+    /// Both per second, at the last sample.
+    pub(super) per_second: (f64, f64),
+    rate: EdgeRate,
 }
 
 /// Data of one edge that any node has called.
 #[derive(Debug, Default)]
-struct AggregateEdge {
-    /// Totals of ended incarnations.
-    past: Option<Box<CounterTotals>>,
-    /// Transport of the last call, if known.
+pub(super) struct AggregateEdge {
+    local: Option<Arc<EdgeCounters>>,
+    /// The calls and failed calls of `local` that are part of `tally`.
+    local_counts: (u64, u64),
+    /// Totals of the other nodes.
+    remote: Option<CounterTotals>,
+    tally: Tally,
+    /// Transport of the last call.
     transport: Option<Transport>,
-    /// Number of the home node's own calls when `transport` was last updated.
-    local_calls: u64,
-    rate: EdgeRate,
 }
 
 impl Aggregate {
     pub(super) fn merge_node(&mut self, node: &NodeName, incarnation: u64, metrics: Vec<EdgeMetrics>) {
-        let counters = self.nodes.entry(node.clone()).or_default();
-        if incarnation < counters.incarnation {
-            return;
+        let (known, mut report) = self.reports.remove(node).unwrap_or_default();
+        if incarnation > known {
+            report.clear();
         }
-        if incarnation > counters.incarnation {
-            let previous = std::mem::take(&mut counters.edges);
-            counters.incarnation = incarnation;
-            for (key, metrics) in previous {
-                let edge = self.edges.entry(key).or_default();
-                add_counters(edge.past.get_or_insert_default(), &metrics);
-            }
-        }
-        for metrics in metrics {
-            let key = EdgeKey {
-                caller: metrics.caller.clone(),
-                callee: metrics.callee.clone(),
-                interface: metrics.interface.clone(),
-            };
-            let calls_before = counters.edges.get(&key).map_or(0, |before| before.calls);
-            let is_new = !self.edges.contains_key(&key);
-            if metrics.calls <= calls_before || (is_new && self.edges.len() >= EDGES_MAX) {
+        for now in metrics.into_iter().filter(|_| incarnation >= known) {
+            let key = EdgeKey::new(&now.caller, &now.callee, &now.interface);
+            let before = report.get(&key);
+            let is_known = before.is_some_and(|before| *before == now || before.calls > now.calls);
+            if is_known || (self.edges.len() >= EDGES_MAX && !self.edges.contains_key(&key)) {
                 continue;
             }
-            self.edges.entry(key.clone()).or_default().transport = Some(metrics.transport);
-            counters.edges.insert(key, metrics);
-        }
-    }
-
-    /// Samples all counters for the rates.
-    pub(super) fn sample(&mut self, local: &BTreeMap<EdgeKey, Arc<EdgeCounters>>, unix_ns: u64) {
-        for (key, counters) in local {
-            let (calls, _) = counters.calls_and_errors();
             let edge = self.edges.entry(key.clone()).or_default();
-            if calls > edge.local_calls {
-                edge.local_calls = calls;
-                edge.transport = Some(counters.transport());
-            }
-        }
-        let sums: Vec<(EdgeKey, (u64, u64))> = self
-            .edges
-            .keys()
-            .map(|key| (key.clone(), self.calls_and_errors(local, key)))
-            .collect();
-        for (key, (calls, errors)) in sums {
-            if let Some(edge) = self.edges.get_mut(&key) {
-                edge.rate.sample(unix_ns, calls, errors);
-            }
-        }
-    }
-
-    pub(super) fn snapshot(
-        &mut self,
-        local: &BTreeMap<EdgeKey, Arc<EdgeCounters>>,
-        unix_ns: u64,
-    ) -> Vec<Edge> {
-        self.sample(local, unix_ns);
-        let keys: BTreeSet<&EdgeKey> = self.edges.keys().collect();
-        keys.into_iter()
-            .map(|key| self.edge(local, key, unix_ns))
-            .filter(|edge| edge.calls > 0)
-            .collect()
-    }
-
-    pub(super) fn latencies(
-        &mut self,
-        local: &BTreeMap<EdgeKey, Arc<EdgeCounters>>,
-        unix_ns: u64,
-    ) -> Vec<(EdgeKey, Latencies)> {
-        self.sample(local, unix_ns);
-        let keys: BTreeSet<&EdgeKey> = self.edges.keys().collect();
-        keys.into_iter()
-            .map(|key| (key.clone(), self.edge_totals(local, key).latency.middles()))
-            .filter(|(_, latencies)| !latencies.is_empty())
-            .collect()
-    }
-
-    /// Returns the totals of each edge, with the transport of its last call.
-    pub(super) fn totals_by_edge(
-        &self,
-        local: &BTreeMap<EdgeKey, Arc<EdgeCounters>>,
-    ) -> Vec<(EdgeKey, CounterTotals, Transport)> {
-        let keys: BTreeSet<&EdgeKey> = self.edges.keys().collect();
-        keys.into_iter()
-            .map(|key| (key.clone(), self.edge_totals(local, key), self.transport(key)))
-            .collect()
-    }
-
-    fn transport(&self, key: &EdgeKey) -> Transport {
-        let transport = self.edges.get(key).and_then(|edge| edge.transport);
-        transport.unwrap_or(Transport::Direct)
-    }
-
-    /// Sums the counters of an edge over all nodes and incarnations.
-    fn edge_totals(&self, local: &BTreeMap<EdgeKey, Arc<EdgeCounters>>, key: &EdgeKey) -> CounterTotals {
-        let mut totals = local
-            .get(key)
-            .map(|counters| counters.totals())
-            .unwrap_or_default();
-        if let Some(past) = self.edges.get(key).and_then(|edge| edge.past.as_deref()) {
-            totals.errors += past.errors;
-            totals.errs += past.errs;
-            totals.bytes_in += past.bytes_in;
-            totals.bytes_out += past.bytes_out;
-            totals.latency.merge(&past.latency);
-        }
-        for node in self.nodes.values() {
-            if let Some(metrics) = node.edges.get(key) {
-                add_counters(&mut totals, metrics);
-            }
-        }
-        totals
-    }
-
-    fn edge(&self, local: &BTreeMap<EdgeKey, Arc<EdgeCounters>>, key: &EdgeKey, unix_ns: u64) -> Edge {
-        let totals = self.edge_totals(local, key);
-        let aggregate_edge = self.edges.get(key);
-        let (calls, errors) = self.calls_and_errors(local, key);
-        let (rate_per_s, error_rate_per_s) =
-            aggregate_edge.map_or((0.0, 0.0), |edge| edge.rate.per_second(unix_ns, calls, errors));
-        Edge {
-            caller: key.caller.clone(),
-            callee: key.callee.clone(),
-            interface: key.interface.clone(),
-            transport: self.transport(key),
-            calls: totals.calls(),
-            errors: totals.errors,
-            returned_errors: totals.errs,
-            rate_per_s,
-            error_rate_per_s,
-            bytes_in: totals.bytes_in,
-            bytes_out: totals.bytes_out,
-            latency_ns: totals.latency.to_latency(),
-            queue: None,
-            policy: None,
-            policy_status: None,
-            policy_actions: Vec::new(),
-            configured_transport: None,
-        }
-    }
-
-    fn calls_and_errors(&self, local: &BTreeMap<EdgeKey, Arc<EdgeCounters>>, key: &EdgeKey) -> (u64, u64) {
-        let own_counts = local
-            .get(key)
-            .map_or((0, 0), |counters| counters.calls_and_errors());
-        let past_counts = self
-            .edges
-            .get(key)
-            .and_then(|edge| edge.past.as_deref())
-            .map_or((0, 0), |past| (past.calls(), past.errors));
-        let node_counts = self
-            .nodes
-            .values()
-            .filter_map(|node| node.edges.get(key))
-            .fold((0, 0), |(calls, errors), metrics| {
-                (calls + metrics.calls, errors + metrics.errors)
+            let remote = edge.remote.get_or_insert_default();
+            remote.combine(&now, u64::saturating_add);
+            let before = before.map_or((0, 0), |before| {
+                remote.combine(before, u64::saturating_sub);
+                (before.calls, before.errors)
             });
-        (
-            own_counts.0 + past_counts.0 + node_counts.0,
-            own_counts.1 + past_counts.1 + node_counts.1,
-        )
+            self.count(&key, now.transport, before, (now.calls, now.errors));
+            report.insert(key, now);
+        }
+        self.reports
+            .insert(node.clone(), (incarnation.max(known), report));
     }
-}
 
-fn add_counters(totals: &mut CounterTotals, metrics: &EdgeMetrics) {
-    totals.errors += metrics.errors;
-    totals.errs += metrics.returned_errors;
-    totals.bytes_in += metrics.bytes_in;
-    totals.bytes_out += metrics.bytes_out;
-    for (ns, count) in &metrics.latency_ns {
-        totals.latency.add(*ns, *count);
+    /// Adds the new calls of the home node.
+    pub(super) fn merge_local(&mut self, key: &EdgeKey, counters: &Arc<EdgeCounters>) {
+        let edge = self.edges.entry(key.clone()).or_default();
+        edge.local = Some(Arc::clone(counters));
+        let now = counters.calls_and_errors();
+        let before = std::mem::replace(&mut edge.local_counts, now);
+        self.count(key, counters.transport(), before, now);
+    }
+
+    /// Adds the growth of a node's calls and failed calls.
+    fn count(&mut self, key: &EdgeKey, transport: Transport, before: (u64, u64), now: (u64, u64)) {
+        let Some(edge) = self.edges.get_mut(key).filter(|_| now != before) else {
+            return;
+        };
+        edge.transport = Some(transport);
+        let callee =
+            (transport != Transport::Queue).then(|| self.callees.entry(key.callee.clone()).or_default());
+        for tally in callee.into_iter().chain([&mut edge.tally]) {
+            tally.calls += now.0 - before.0;
+            tally.errors += now.1.saturating_sub(before.1);
+        }
+    }
+
+    /// Updates all rates.
+    pub(super) fn sample(&mut self, now_ns: u64) {
+        let of_edges = self.edges.values_mut().map(|edge| &mut edge.tally);
+        for tally in of_edges.chain(self.callees.values_mut()) {
+            tally.per_second = tally.rate.sample(now_ns, tally.calls, tally.errors);
+        }
+    }
+
+    /// Returns the edges that were called, with their totals and the transport of their last call.
+    pub(super) fn totals(&self) -> impl Iterator<Item = (EdgeKey, CounterTotals, Transport)> {
+        self.edges.iter().filter_map(|(key, edge)| {
+            let mut totals = edge.remote.clone().unwrap_or_default();
+            if let Some(local) = &edge.local {
+                local.add_to(&mut totals);
+            }
+            Some((key.clone(), totals, edge.transport?))
+        })
+    }
+
+    pub(super) fn snapshot(&self) -> Vec<Edge> {
+        let edges = self.totals().map(|(key, totals, transport)| {
+            let (rate_per_s, error_rate_per_s) = self.edges[&key].tally.per_second;
+            Edge {
+                caller: key.caller,
+                callee: key.callee,
+                interface: key.interface,
+                transport,
+                calls: totals.calls(),
+                errors: totals.errors,
+                returned_errors: totals.errs,
+                rate_per_s,
+                error_rate_per_s,
+                bytes_in: totals.bytes_in,
+                bytes_out: totals.bytes_out,
+                latency_ns: totals.latency.to_latency(),
+                queue: None,
+                policy: None,
+                policy_status: None,
+                policy_actions: Vec::new(),
+                configured_transport: None,
+            }
+        });
+        edges.collect()
     }
 }

@@ -3,14 +3,14 @@
 //! Each thread uses one of a few stripes, so that cores do not compete for a cache line. No update is lost. A
 //! concurrent reader may see a call in some counters and not yet in others.
 
-use std::fmt;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU8, AtomicU64, AtomicUsize, Ordering};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use cleave_core::policy::{EdgeState, RateLimiter};
 use parking_lot::{Mutex, MutexGuard};
 use protocol::Transport;
+use protocol::control::EdgeMetrics;
 use protocol::policy::RateLimit;
 
 use super::histogram::{BUCKETS, Histogram, bucket, upper};
@@ -31,6 +31,7 @@ const REFUSAL_SPANS: RateLimit = RateLimit {
 };
 
 /// Counters of one edge.
+#[derive(Debug)]
 pub struct EdgeCounters {
     stripes: [OnceLock<Box<Stripe>>; STRIPES],
     transport: AtomicU8,
@@ -43,6 +44,7 @@ pub struct EdgeCounters {
     refusal_spans: Mutex<RateLimiter>,
 }
 
+#[derive(Debug)]
 #[repr(align(128))]
 struct Stripe {
     calls: AtomicU64,
@@ -68,6 +70,17 @@ impl CounterTotals {
     /// Returns the number of calls. It comes from the histogram, so that the two always agree.
     pub(super) fn calls(&self) -> u64 {
         self.latency.total()
+    }
+
+    /// Adds or subtracts the counters of another node.
+    pub(super) fn combine(&mut self, metrics: &EdgeMetrics, operation: fn(u64, u64) -> u64) {
+        self.errors = operation(self.errors, metrics.errors);
+        self.errs = operation(self.errs, metrics.returned_errors);
+        self.bytes_in = operation(self.bytes_in, metrics.bytes_in);
+        self.bytes_out = operation(self.bytes_out, metrics.bytes_out);
+        for (ns, count) in &metrics.latency_ns {
+            self.latency.combine(*ns, *count, operation);
+        }
     }
 }
 
@@ -105,6 +118,17 @@ impl EdgeCounters {
         if calls.is_multiple_of(SLOW_THRESHOLD_CALLS) {
             self.update_slow_threshold();
         }
+    }
+
+    /// Records a call without arguments and result.
+    pub(crate) fn record_empty(&self, transport: Transport, outcome: CallStatus, latency: Duration) {
+        self.record(CompletedCall {
+            transport,
+            outcome,
+            latency_ns: latency.as_nanos() as u64,
+            bytes_in: 0,
+            bytes_out: 0,
+        });
     }
 
     /// Adds data of a reply that arrived after its call was recorded.
@@ -155,6 +179,11 @@ impl EdgeCounters {
     /// Sums all counters over the stripes.
     pub(super) fn totals(&self) -> CounterTotals {
         let mut totals = CounterTotals::default();
+        self.add_to(&mut totals);
+        totals
+    }
+
+    pub(super) fn add_to(&self, totals: &mut CounterTotals) {
         for stripe in self.initialized_stripes() {
             totals.errors += stripe.errors.load(Ordering::Relaxed);
             totals.errs += stripe.errs.load(Ordering::Relaxed);
@@ -165,7 +194,6 @@ impl EdgeCounters {
             }
             totals.latency.max = totals.latency.max.max(stripe.max_ns.load(Ordering::Relaxed));
         }
-        totals
     }
 
     fn initialized_stripes(&self) -> impl Iterator<Item = &Stripe> {
@@ -212,15 +240,5 @@ impl Stripe {
             max_ns: AtomicU64::new(0),
             buckets: [const { AtomicU64::new(0) }; BUCKETS],
         }
-    }
-}
-
-impl fmt::Debug for EdgeCounters {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let previous = self.previous_buckets.lock();
-        f.debug_struct("EdgeCounters")
-            .field("calls", &self.calls_and_errors().0)
-            .field("calls_at_last_update", &previous.iter().sum::<u64>())
-            .finish_non_exhaustive()
     }
 }

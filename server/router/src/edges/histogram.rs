@@ -60,20 +60,11 @@ impl Default for Histogram {
 }
 
 impl Histogram {
-    /// Adds a value `count` times.
-    pub(super) fn add(&mut self, ns: u64, count: u64) {
-        self.buckets[bucket(ns)] += count;
-        if count > 0 {
-            self.max = self.max.max(ns);
-        }
-    }
-
-    /// Adds the values of another histogram.
-    pub(super) fn merge(&mut self, other: &Self) {
-        for (count, other_count) in self.buckets.iter_mut().zip(&other.buckets) {
-            *count += other_count;
-        }
-        self.max = self.max.max(other.max);
+    /// Adds a value `count` times, or subtracts it. The maximum never decreases.
+    pub(super) fn combine(&mut self, ns: u64, count: u64, operation: fn(u64, u64) -> u64) {
+        let sum = &mut self.buckets[bucket(ns)];
+        *sum = operation(*sum, count);
+        self.max = self.max.max(ns);
     }
 
     /// Returns the number of values.
@@ -136,6 +127,12 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+
+    impl Histogram {
+        pub(in crate::edges) fn add(&mut self, ns: u64, count: u64) {
+            self.combine(ns, count, u64::saturating_add);
+        }
+    }
 
     #[test]
     fn buckets_cover_every_value_without_gap_or_overlap() {

@@ -116,6 +116,10 @@ impl History {
         }
     }
 
+    pub(super) fn remove(&mut self, key: &EdgeKey) {
+        self.edges.remove(key);
+    }
+
     /// Records changes of nodes and of the placement since the last call.
     pub(super) fn record_topology(&mut self, unix_ms: u64, nodes: &[Node], status: &PlacementStatus) {
         for node in nodes {
@@ -236,14 +240,17 @@ impl History {
         let factor = (edges.len() as u64 * count).div_ceil(RESPONSE_ENTRIES_MAX).max(1);
         let buckets = count.div_ceil(factor);
         let first_unix_ms = first * BUCKET_MS;
+        let edges = edges
+            .into_iter()
+            .map(|(key, series)| series.to_api(key, first, buckets, factor));
+        let (mut requests, edges): (Vec<_>, _) =
+            edges.partition(|edge| edge.callee == HandlerName::ingress());
         HistoryResponse {
             bucket_ms: BUCKET_MS * factor,
             first_unix_ms,
             buckets: u32::try_from(buckets).unwrap_or(u32::MAX),
-            edges: edges
-                .into_iter()
-                .map(|(key, series)| series.to_api(key, first, buckets, factor))
-                .collect(),
+            edges,
+            requests: requests.pop(),
             left_out: self.omitted_edges,
             events: self
                 .events

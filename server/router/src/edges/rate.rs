@@ -24,8 +24,8 @@ struct Sample {
 }
 
 impl EdgeRate {
-    /// Adds a sample of the counters.
-    pub(super) fn sample(&mut self, unix_ns: u64, calls: u64, errors: u64) {
+    /// Adds a sample of the counters. Returns the calls and failed calls per second.
+    pub(super) fn sample(&mut self, unix_ns: u64, calls: u64, errors: u64) -> (f64, f64) {
         let is_early = self
             .samples
             .back()
@@ -41,10 +41,6 @@ impl EdgeRate {
         while self.samples.get(1).is_some_and(|sample| is_base(sample, unix_ns)) {
             self.samples.pop_front();
         }
-    }
-
-    /// Returns the calls and failed calls per second.
-    pub(super) fn per_second(&self, unix_ns: u64, calls: u64, errors: u64) -> (f64, f64) {
         let base = self
             .samples
             .front()
@@ -79,22 +75,22 @@ mod tests {
         for second in 0..=30 {
             rate.sample(second * S, second * 50, second);
         }
-        assert_eq!(rate.per_second(30 * S, 1_500, 30), (50.0, 1.0));
+        assert_eq!(rate.sample(30 * S, 1_500, 30), (50.0, 1.0));
         for second in 31..=35 {
             rate.sample(second * S, 1_500, 30);
         }
-        assert_eq!(rate.per_second(35 * S, 1_500, 30), (25.0, 0.5));
+        assert_eq!(rate.sample(35 * S, 1_500, 30), (25.0, 0.5));
         for second in 36..=41 {
             rate.sample(second * S, 1_500, 30);
         }
-        assert_eq!(rate.per_second(41 * S, 1_500, 30), (0.0, 0.0));
+        assert_eq!(rate.sample(41 * S, 1_500, 30), (0.0, 0.0));
     }
 
     #[test]
     fn first_calls_are_averaged_over_window() {
         let mut rate = EdgeRate::default();
         rate.sample(100 * S, 20, 0);
-        assert_eq!(rate.per_second(101 * S, 20, 0), (2.0, 0.0));
+        assert_eq!(rate.sample(101 * S, 20, 0), (2.0, 0.0));
     }
 
     #[test]

@@ -191,6 +191,56 @@ fn duplicate_counters_are_merged_once() {
 }
 
 #[test]
+fn removed_handler_takes_its_edges_but_not_the_calls_of_its_callees() {
+    let home = edges();
+    let (cart, ad) = (key("frontend", "cart"), key("checkout", "ad"));
+    let install = |names: &[&str]| {
+        home.set_installed(
+            names
+                .iter()
+                .map(|name| HandlerName::parse(name).unwrap())
+                .collect(),
+        );
+    };
+    let calls = || Vec::from_iter(home.snapshot().iter().map(|edge| edge.calls));
+    let report = |calls| {
+        home.merge(
+            &node("checkout"),
+            1,
+            node_metrics(&vec![(&ad, completed(9)); calls]),
+        )
+    };
+    home.counters(&cart).record(completed(5));
+    report(2);
+    assert_eq!(calls(), [2, 1]);
+    install(&["cart", "checkout"]);
+    report(2);
+    assert!(calls().is_empty() && home.latencies().is_empty() && home.local_counters().is_empty());
+    assert_eq!(home.updated().callees[&cart.callee].calls, 1);
+    // The node of the caller still has the calls of the removed handler in its totals.
+    install(&["ad", "cart", "checkout"]);
+    report(3);
+    assert_eq!((calls(), home.updated().callees[&ad.callee].calls), (vec![1], 1));
+}
+
+#[test]
+fn requests_have_rates_and_a_history_but_no_edge() {
+    let clock = Clock::test(1_000_000);
+    let edges = Edges::new(clock.clone());
+    edges.sample();
+    for request in 0..200 {
+        edges.count_request(Duration::from_millis(1), request < 158);
+    }
+    clock.advance(Duration::from_secs(10));
+    edges.sample();
+    assert_eq!(edges.request_rates(), (20.0, 15.8));
+    let history = edges.recent_history(1);
+    let requests = history.requests.unwrap();
+    assert_eq!((requests.calls, requests.errors), (vec![200], vec![158]));
+    assert!(history.edges.is_empty() && edges.snapshot().is_empty());
+}
+
+#[test]
 fn slow_means_above_recent_p99() {
     let edges = edges();
     let counters = edges.counters(&key("frontend", "cart"));

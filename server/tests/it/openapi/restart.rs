@@ -27,7 +27,15 @@ const MAY_DIFFER: &[(&str, &[&str])] = &[
     ("/queues/{name}", &["/history", "/queue/enqueue_rate_per_s"]),
     (
         "/status",
-        &["/spans", "/start_id", "/started_unix_ms", "/ingress", "/ui"],
+        &[
+            "/requests_per_s",
+            "/failed_requests_per_s",
+            "/spans",
+            "/start_id",
+            "/started_unix_ms",
+            "/ingress",
+            "/ui",
+        ],
     ),
     // Of the calls since the placement became active.
     ("/edges/costs", &[""]),
