@@ -109,17 +109,24 @@ fn participants_agree_apart() {
     // Meanwhile, the others elect a leader, which takes some seconds.
     place_orders(&home);
 
-    let leader = wait_for("a leader", || {
-        let is_leader = |name: &&str| call(&home, name, "status", &Value::Null)["ok"]["state"] == "leader";
+    let leader = wait_for("a leader that has committed its no-op", || {
+        let is_leader = |name: &&str| {
+            call(&home, name, "status", &Value::Null)["ok"]["state"] == "leader"
+                && fact(&home, name, "committed entries") != "0"
+        };
         RAFT.into_iter()
             .find(is_leader)
             .ok_or_else(|| "there is none".to_owned())
     });
     let stored = call(&home, leader, "propose", &json!(["tea"]));
-    assert_eq!(stored, json!({ "ok": 1 }), "{leader}");
+    let log = fact(&home, leader, "log");
+    let no_ops = log.as_str().unwrap_or_default().matches("no-op").count();
+    assert_eq!(stored, json!({ "ok": no_ops + 1 }), "{leader}: {log}");
     wait_for("the entry to be committed for everybody", || {
         let logs = RAFT.map(|name| (fact(&home, name, "committed entries"), fact(&home, name, "log")));
-        let is_equal = logs.iter().all(|log| log.0 == "1" && log.1 == logs[0].1);
+        let is_equal = logs
+            .iter()
+            .all(|log| log.0 == stored["ok"].to_string().as_str() && log.1 == logs[0].1);
         is_equal.then_some(()).ok_or_else(|| format!("{logs:?}"))
     });
 }

@@ -10,7 +10,7 @@ mod machine;
 mod promises;
 pub mod simulation;
 
-use lab::{Delay, Fault, Gossip, Host, Id, Participant, ParticipantStatus, Peers, find_rule};
+use lab::{Delay, Fault, Gossip, Host, Id, Participant, ParticipantStatus, Peers, check_count, find_rule};
 use sdk::{CallError, Consumer, Names, Outcome as _};
 
 pub use heartbeats::Heartbeats;
@@ -19,7 +19,7 @@ pub use machine::{GossipMachine, Heard, Message, ROUND_MS, Rule, Rumour, Spread,
 sdk::handler! { path: "../wit", world: "gossip-participant", contract: lab, handler: GossipHandler(&World, &World) }
 
 const PARTICIPANTS: std::ops::RangeInclusive<usize> = 2..=100;
-const PEERS: std::ops::RangeInclusive<u32> = 1..=10;
+const PEERS: std::ops::RangeInclusive<usize> = 1..=10;
 const LOSS_MAX: u32 = 90;
 /// Silent rounds after which a participant counts as failed. In a group of this size, a new heartbeat of a running one
 /// is almost never so late.
@@ -42,11 +42,7 @@ impl<'w, H: Host, P> GossipHandler<'w, H, P> {
 
     /// Checks the rules of a new rumour.
     fn spread_rules(&self, peers: u32, loss: u32) -> Result<Spread, Fault> {
-        if !PEERS.contains(&peers) {
-            let (min, max) = (PEERS.start(), PEERS.end());
-            let reason = format!("{peers} peers in each round; choose {min} to {max}");
-            return Err(Fault::Invalid(reason));
-        }
+        check_count(peers as usize, "peers in each round", PEERS)?;
         if loss > LOSS_MAX {
             let reason = format!("a loss of {loss} %; choose 0 to {LOSS_MAX}");
             return Err(Fault::Invalid(reason));
@@ -62,16 +58,8 @@ impl<'w, H: Host, P> GossipHandler<'w, H, P> {
 impl<H: Host, P: Gossip + Names> Gossip for GossipHandler<'_, H, P> {
     fn start(&self, participants: Vec<String>) -> Result<(), Fault> {
         let size = participants.len();
-        if !PARTICIPANTS.contains(&size) {
-            let (min, max) = (PARTICIPANTS.start(), PARTICIPANTS.end());
-            return Err(Fault::Invalid(format!(
-                "{size} participants; choose {min} to {max}"
-            )));
-        }
-        let bytes = self.0.random_bytes(8);
-        let seed = bytes
-            .iter()
-            .fold(0_u64, |seed, byte| (seed << 8) | u64::from(*byte));
+        check_count(size, "participants", PARTICIPANTS)?;
+        let seed = self.participant().random();
         let create = |id: Id| GossipMachine::new(id, size, seed, None).with_heartbeats(SILENCE_MAX);
         self.participant().start(participants, FIRST_ROUND, create)
     }

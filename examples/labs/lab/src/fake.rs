@@ -8,15 +8,19 @@ use sdk::{
     StoreError, SwapError,
 };
 
+use crate::participant::{BUCKET, KEY};
+
 /// State, timer and name of one participant.
 pub struct FakeHost {
     store: Memory,
-    messages: Messages,
+    pub messages: Messages,
     random: Counting,
     now_ms: Cell<u64>,
     names: Named,
     /// Lines of the journal.
     pub journal: Lines,
+    /// Number of further writes of the state that fail, as if another call had come first.
+    pub conflicts: Cell<usize>,
     /// Number of sent messages that [`Self::take_mail`] has considered.
     taken: Cell<usize>,
 }
@@ -31,6 +35,7 @@ impl FakeHost {
             now_ms: Cell::default(),
             names: Named::new(name),
             journal: Lines::default(),
+            conflicts: Cell::default(),
             taken: Cell::default(),
         }
     }
@@ -103,6 +108,11 @@ impl KeyValue for FakeHost {
     }
 
     fn swap(&self, cas: Self::Cas, value: &[u8]) -> Result<(), SwapError<Self::Cas>> {
+        if let Some(rest) = self.conflicts.get().checked_sub(1) {
+            self.conflicts.set(rest);
+            let current = self.store.get(BUCKET, KEY).map_err(SwapError::Store)?;
+            return Err(SwapError::Conflict(current, cas));
+        }
         self.store.swap(cas, value)
     }
 }

@@ -8,6 +8,7 @@ mod cluster;
 #[cfg(not(target_arch = "wasm32"))]
 pub mod fake;
 mod journal;
+mod limits;
 mod machine;
 mod participant;
 mod search;
@@ -19,6 +20,7 @@ pub use bindings::cleave::labs::raft_types::{Appended, Entry, Vote};
 pub use bindings::cleave::labs::types::{Event, Fact, Fault, ParticipantStatus};
 pub use cluster::{Action, Checked, Cluster, Envelope};
 pub use journal::Pictured;
+pub use limits::{VALUE_BYTES, check_count};
 pub use machine::{Delay, Describe, Id, Machine, Outbox, fact};
 pub use participant::{Host, Mail, Participant, Peers, Stored};
 pub use search::{Search, find_rule};

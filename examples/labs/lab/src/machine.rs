@@ -66,6 +66,13 @@ pub struct Delay {
     pub max_ms: u32,
 }
 
+impl Delay {
+    /// Returns the time that a random number selects.
+    pub(crate) fn pick_ms(self, random: u64) -> u64 {
+        u64::from(self.min_ms) + random % (u64::from(self.max_ms.saturating_sub(self.min_ms)) + 1)
+    }
+}
+
 /// What a machine does in one step.
 #[derive(Clone, Debug)]
 pub struct Outbox<T> {

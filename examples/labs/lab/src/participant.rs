@@ -3,7 +3,7 @@
 //! - **State** is one value in `wasi:keyvalue`, changed with compare-and-swap, because several calls can run at a time.
 //! - **The timer** is a delayed message to the queue with the name of the handler. Messages are numbered, and only the
 //!   newest one counts. If the timer was extended meanwhile, its message is sent again. A message is sent before the
-//!   state is written: after a crash in between, the former one is still valid.
+//!   state is written: after a crash in between, the former one is still valid. After a conflict, the sent one is used.
 //! - **Messages** to peers are calls, made after the state is written. The answer is the result of the call. A failed
 //!   call is a lost message. With transactions, the state would be written too late, so the queue of the timer needs
 //!   `transaction = false`. `inbox` has messages that travel through queues.
@@ -27,8 +27,8 @@ use crate::{Event, Fault, ParticipantStatus};
 
 pub use inbox::Mail;
 
-const BUCKET: &str = "lab";
-const KEY: &str = "participant";
+pub(crate) const BUCKET: &str = "lab";
+pub(crate) const KEY: &str = "participant";
 /// Number of changes that a status contains.
 const EVENTS_MAX: usize = 20;
 /// Largest number of messages that follow from one event. It ends an endless exchange.
@@ -69,12 +69,13 @@ pub struct Stored<M> {
 }
 
 /// The timer of a participant. Times are in milliseconds since the Unix epoch.
-#[derive(Clone, Copy, Serialize, Deserialize)]
+#[derive(Clone, Copy, Default, Serialize, Deserialize)]
 struct Timer {
     /// Number of the newest message.
     number: u64,
     /// Time at which that message arrives, or `None` if it has arrived.
     arrives_ms: Option<u64>,
+    /// 0 after it has ended.
     ends_ms: u64,
 }
 
@@ -106,6 +107,7 @@ impl<'w, W: Host, M: Pictured + Serialize + DeserializeOwned> Participant<'w, W,
         let id =
             id.ok_or_else(|| Fault::Invalid(format!("`{own}` is missing in the list of participants")))?;
         let started_ms = self.host.now_ms();
+        let timer_ms = delay.pick_ms(self.random());
         let mut stored = Stored {
             machine: create(id),
             names,
@@ -115,15 +117,14 @@ impl<'w, W: Host, M: Pictured + Serialize + DeserializeOwned> Participant<'w, W,
                 // is less than one per millisecond.
                 number: started_ms,
                 arrives_ms: None,
-                ends_ms: 0,
+                ends_ms: started_ms + timer_ms,
             },
             events: VecDeque::new(),
         };
-        self.set_timer(&mut stored.timer, delay)?;
+        self.send_timer(&mut stored.timer, &mut Timer::default())?;
         let bytes = encode(&stored)?;
         self.host.set(BUCKET, KEY, &bytes).map_err(storage_fault)?;
         let line = Line::new::<M>().with_state(&stored.machine, &stored.names);
-        let timer_ms = stored.timer.ends_ms.saturating_sub(started_ms);
         self.record(&line.with("timer", timer_ms).with("change", "starts"));
         Ok(())
     }
@@ -195,15 +196,15 @@ impl<'w, W: Host, M: Pictured + Serialize + DeserializeOwned> Participant<'w, W,
         let step = self.step(None, |stored, outbox| {
             let timer = &mut stored.timer;
             is_early = number > timer.number;
-            // A message counts only once, also if it arrives twice.
+            // A message counts only once, also if it arrives twice. The error prevents a needless write.
             if number != timer.number || timer.arrives_ms.take().is_none() {
-                return Ok(());
+                return Err(Fault::Stopped);
             }
-            let now = self.host.now_ms();
-            if now < timer.ends_ms {
-                let rest_ms = timer.ends_ms - now;
-                self.send_timer(timer, rest_ms)?;
-            } else if now - timer.ends_ms > DOWN_MS {
+            let Some(late_ms) = self.host.now_ms().checked_sub(timer.ends_ms) else {
+                return Ok(());
+            };
+            timer.ends_ms = 0;
+            if late_ms > DOWN_MS {
                 // A machine that was down begins with a new timer, and does not act on its old one.
                 stored.machine.restart(outbox);
             } else {
@@ -266,15 +267,17 @@ impl<'w, W: Host, M: Pictured + Serialize + DeserializeOwned> Participant<'w, W,
         mut change: impl FnMut(&mut Stored<M>, &mut Outbox<M::Message>) -> Result<(), Fault>,
     ) -> Result<StepResult<M, M::Message>, Fault> {
         let (mut step, mut line) = (None, None);
+        let (random, mut sent) = (self.random(), Timer::default());
         let updated = self.host.update(BUCKET, KEY, |bytes| -> Result<Vec<u8>, Fault> {
             let mut stored: Stored<M> = decode(&bytes.ok_or(Fault::Stopped)?)?;
             let before = stored.machine.clone();
             let mut outbox = Outbox::default();
             change(&mut stored, &mut outbox)?;
-            if let Some(delay) = outbox.timer {
-                self.set_timer(&mut stored.timer, delay)?;
-            }
             let now = self.host.now_ms();
+            if let Some(delay) = outbox.timer {
+                stored.timer.ends_ms = now + delay.pick_ms(random);
+            }
+            self.send_timer(&mut stored.timer, &mut sent)?;
             let changes = stored.machine.changes(&before, &stored.names);
             stored.machine.measure(&before, &outbox.messages, now);
             // Most messages of the timer only find that it was extended.
@@ -307,31 +310,32 @@ impl<'w, W: Host, M: Pictured + Serialize + DeserializeOwned> Participant<'w, W,
         self.host.log(Level::Debug, &line.0);
     }
 
-    /// Starts the timer, and sends a message unless the current one arrives early enough.
-    fn set_timer(&self, timer: &mut Timer, delay: Delay) -> Result<(), Fault> {
-        let bytes = self.host.random_bytes(4);
-        let random = bytes
-            .iter()
-            .fold(0_u64, |sum, byte| (sum << 8) | u64::from(*byte));
-        let range = u64::from(delay.max_ms.saturating_sub(delay.min_ms)) + 1;
-        let delay_ms = u64::from(delay.min_ms) + random % range;
-        timer.ends_ms = self.host.now_ms() + delay_ms;
-        match timer.arrives_ms {
-            Some(arrives_ms) if arrives_ms <= timer.ends_ms => Ok(()),
-            _ => self.send_timer(timer, delay_ms),
-        }
+    /// Returns a random number.
+    pub fn random(&self) -> u64 {
+        let bytes = self.host.random_bytes(8).into_iter();
+        bytes.fold(0, |sum, byte| (sum << 8) | u64::from(byte))
     }
 
-    fn send_timer(&self, timer: &mut Timer, delay_ms: u64) -> Result<(), Fault> {
+    /// Sends a message for a running timer, unless one arrives early enough. `sent` has the message of an earlier
+    /// attempt to write the same step.
+    fn send_timer(&self, timer: &mut Timer, sent: &mut Timer) -> Result<(), Fault> {
+        let ends_ms = timer.ends_ms;
+        let is_in_time = |timer: &Timer| timer.arrives_ms.is_some_and(|arrives_ms| arrives_ms <= ends_ms);
+        if ends_ms == 0 || is_in_time(timer) {
+            return Ok(());
+        }
         timer.number += 1;
-        timer.arrives_ms = Some(self.host.now_ms() + delay_ms);
-        let options = MessageOptions {
-            delay_ms: Some(delay_ms),
-            ..MessageOptions::default()
-        };
-        let (queue, body) = (self.host.own_name(), timer.number.to_string());
-        let sent = self.host.enqueue(&queue, body.as_bytes(), &options);
-        sent.required("the timer")?;
+        if sent.number != timer.number || !is_in_time(sent) {
+            let options = MessageOptions {
+                delay_ms: Some(ends_ms.saturating_sub(self.host.now_ms())),
+                ..MessageOptions::default()
+            };
+            let (queue, body) = (self.host.own_name(), timer.number.to_string());
+            let enqueued = self.host.enqueue(&queue, body.as_bytes(), &options);
+            enqueued.required("the timer")?;
+            (sent.number, sent.arrives_ms) = (timer.number, Some(ends_ms));
+        }
+        timer.arrives_ms = sent.arrives_ms;
         Ok(())
     }
 }

@@ -9,15 +9,16 @@ mod machine;
 mod picture;
 mod promises;
 
-use lab::{Appended, Entry, Fault, Host, Id, Participant, ParticipantStatus, Peers, Raft, Vote, find_rule};
+use lab::{
+    Appended, Entry, Fault, Host, Id, Participant, ParticipantStatus, Peers, Raft, VALUE_BYTES, Vote,
+    check_count, find_rule,
+};
 use sdk::{CallError, Consumer, Names, Outcome as _};
 
 pub use machine::{ELECTION, LogEntry, Message, RaftMachine, Role, Rule};
 
 sdk::handler! { path: "../wit", world: "raft-participant", contract: lab, handler: RaftHandler(&World, &World) }
 
-/// Length of a value in bytes.
-const VALUE_BYTES_MAX: usize = 100;
 const PARTICIPANTS: std::ops::RangeInclusive<usize> = 1..=9;
 
 /// The handler, with its capabilities and the calls to its peers.
@@ -32,12 +33,7 @@ impl<'w, H: Host, P> RaftHandler<'w, H, P> {
 impl<H: Host, P: Raft + Names> Raft for RaftHandler<'_, H, P> {
     fn start(&self, participants: Vec<String>) -> Result<(), Fault> {
         let size = participants.len();
-        if !PARTICIPANTS.contains(&size) {
-            let (min, max) = (PARTICIPANTS.start(), PARTICIPANTS.end());
-            return Err(Fault::Invalid(format!(
-                "{size} participants; choose {min} to {max}"
-            )));
-        }
+        check_count(size, "participants", PARTICIPANTS)?;
         let create = |id: Id| RaftMachine::new(id, size, None);
         self.participant().start(participants, ELECTION, create)
     }
@@ -51,10 +47,7 @@ impl<H: Host, P: Raft + Names> Raft for RaftHandler<'_, H, P> {
     }
 
     fn propose(&self, value: String) -> Result<u32, Fault> {
-        if value.is_empty() || value.len() > VALUE_BYTES_MAX {
-            let reason = format!("a value has 1 to {VALUE_BYTES_MAX} bytes");
-            return Err(Fault::Invalid(reason));
-        }
+        check_count(value.len(), "bytes in the value", VALUE_BYTES)?;
         let (accepted, stored) = self.participant().command(&value, self)?;
         if accepted.role != Role::Leader {
             let leader = accepted.leader.map(|leader| stored.names[leader].as_str());
@@ -184,7 +177,18 @@ impl<H: Host, P: Raft + Names> Peers<Message> for RaftHandler<'_, H, P> {
 
 impl<H: Host, P: Raft + Names> Consumer for RaftHandler<'_, H, P> {
     fn on_message(&self, message: sdk::Message) -> Result<(), String> {
-        self.participant().time_out(&message, self)
+        let participant = self.participant();
+        participant.time_out(&message, self)?;
+        // An election begins with a timer, and ends with the answers to it. For the machine, the no-op is a request like
+        // any other, so the model checker covers it.
+        if participant
+            .read()
+            .is_ok_and(|stored| stored.machine.needs_no_op())
+        {
+            // After a failure, the next heartbeat tries it again.
+            let _ = participant.command(&"no-op".to_owned(), self);
+        }
+        Ok(())
     }
 }
 

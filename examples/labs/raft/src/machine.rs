@@ -155,6 +155,11 @@ impl RaftMachine {
         }
     }
 
+    /// Returns true for a leader without an entry of its own term. Until it has one, it cannot commit older entries.
+    pub fn needs_no_op(&self) -> bool {
+        self.role == Role::Leader && self.term_at(self.last_index()) != self.term
+    }
+
     fn is_without(&self, rule: Rule) -> bool {
         self.without == Some(rule)
     }

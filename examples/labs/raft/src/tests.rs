@@ -109,7 +109,7 @@ fn handlers_elect_a_leader_and_store_a_value() {
     network.time_out("raft-1");
     let states = ["raft-1", "raft-2", "raft-3"].map(|name| network.state(name));
     assert_eq!(states, ["leader", "follower", "follower"]);
-    assert_eq!(network.to("raft-1").propose("tea".into()), Ok(1));
+    assert_eq!(network.to("raft-1").propose("tea".into()), Ok(2));
     let refused = network.to("raft-2").propose("milk".into());
     let reason = "only the leader accepts values: call `raft-1`".to_owned();
     assert_eq!(refused, Err(Fault::Invalid(reason)));
@@ -122,7 +122,9 @@ fn handlers_elect_a_leader_and_store_a_value() {
         changes,
         [
             "votes for raft-1 in term 1",
+            "stores no-op (1)",
             "stores tea (1)",
+            "knows that no-op (1) is committed",
             "knows that tea (1) is committed"
         ]
     );
@@ -137,11 +139,37 @@ fn handlers_elect_a_leader_and_store_a_value() {
             .next(),
         Some(
             "debug raft step | from: raft-1 | message: AppendEntries(heartbeat, term 1) | state: follower | term: 1 \
-             | committed entries: 1 | vote: raft-1 | entry 1: tea (1)"
+             | committed entries: 2 | vote: raft-1 | entry 1: no-op (1) | entry 2: tea (1)"
         )
     );
     assert_eq!(network.to("raft-3").stop(), Ok(()));
     assert_eq!(network.to("raft-3").status().unwrap_err(), Fault::Stopped);
+}
+
+#[test]
+fn new_leader_commits_older_entries_with_one_no_op() {
+    let network = Network::launch();
+    network.time_out("raft-1");
+    assert_eq!(network.to("raft-1").propose("tea".into()), Ok(2));
+    // The timer of a follower is extended first, and the leader's later ones are heartbeats.
+    for _ in 0..5 {
+        network.time_out("raft-2");
+    }
+    let facts = network.to("raft-3").status().unwrap().facts;
+    let values: Vec<_> = facts.iter().map(|fact| fact.value.as_str()).collect();
+    assert_eq!(values[2..], ["raft-2", "no-op (1), tea (1), no-op (2)", "3"]);
+}
+
+#[test]
+fn conflicts_of_the_state_send_no_further_timers() {
+    let sent_with = |conflicts| {
+        let network = Network::launch();
+        network.host("raft-1").conflicts.set(conflicts);
+        network.time_out("raft-1");
+        assert_eq!(network.state("raft-1"), "leader");
+        network.host("raft-1").messages.all().len()
+    };
+    assert_eq!(sent_with(3), sent_with(0));
 }
 
 #[test]

@@ -1,13 +1,13 @@
 //! A proposer of Paxos as a handler. The protocol is in the package `lab-paxos`.
 
-use lab::{Acceptor, Fault, Host, Id, Participant, ParticipantStatus, Peers, Proposal, Proposer, find_rule};
+use lab::{
+    Acceptor, Fault, Host, Id, Participant, ParticipantStatus, Peers, Proposal, Proposer, VALUE_BYTES,
+    check_count, find_rule,
+};
 use lab_paxos::{Message, Propose, RETRY, Rule, exercises};
 use sdk::{CallError, Consumer, Names, Outcome as _};
 
 sdk::handler! { path: "../../wit", world: "paxos-proposer", contract: lab, handler: ProposerHandler(&World, &World) }
-
-/// Length of a value in bytes.
-const VALUE_BYTES_MAX: usize = 100;
 
 /// The handler, with its capabilities and the calls to the acceptors.
 pub struct ProposerHandler<'w, H, P>(pub &'w H, pub &'w P);
@@ -42,10 +42,7 @@ impl<H: Host, P: Acceptor + Names> Proposer for ProposerHandler<'_, H, P> {
     }
 
     fn propose(&self, value: String, slowly: bool) -> Result<String, Fault> {
-        if value.is_empty() || value.len() > VALUE_BYTES_MAX {
-            let reason = format!("a value has 1 to {VALUE_BYTES_MAX} bytes");
-            return Err(Fault::Invalid(reason));
-        }
+        check_count(value.len(), "bytes in the value", VALUE_BYTES)?;
         let request = Propose { value, slowly };
         let (_, stored) = self.participant().command(&request, self)?;
         let chosen = stored.machine.chosen().map(str::to_owned);
