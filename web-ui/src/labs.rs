@@ -7,6 +7,7 @@ pub mod commit;
 pub mod curve;
 pub mod film;
 pub mod gossip;
+pub mod injection;
 pub mod outages;
 pub mod paxos;
 pub mod raft;
@@ -15,13 +16,13 @@ pub mod scene;
 use serde::Deserialize;
 use serde_json::Value;
 
-use curve::Curve;
+use injection::Injection;
 
 /// All labs in their order.
 pub static LABS: [&Lab; 4] = [&commit::LAB, &paxos::LAB, &raft::LAB, &gossip::LAB];
 
 /// Duration of a fault that a later step ends, in seconds. It leaves time to read.
-const LASTING: u32 = 300;
+pub const LASTING: u32 = 300;
 
 /// A protocol with its steps.
 #[derive(Debug)]
@@ -34,23 +35,11 @@ pub struct Lab {
     /// Interfaces of the participants, without versions. Every handler that exports one of them takes part. The first
     /// one has the function `violate`.
     pub interfaces: &'static [&'static str],
-    /// Display of a lab with many participants. Without it, the picture shows their names and links.
-    pub crowd: Option<Crowd>,
     pub steps: &'static [LabStep],
     /// Common simplifications, each with its correction. The last step shows them.
     pub corrections: &'static [(&'static str, &'static str)],
     /// Real systems that use the protocol. Each text continues the name.
     pub systems: &'static [(&'static str, &'static str)],
-}
-
-/// Display of many participants: small shapes without links, and a chart.
-#[derive(Debug)]
-pub struct Crowd {
-    /// Explanation of the shapes in the picture.
-    pub legend: &'static str,
-    /// Curves of the chart. Their horizontal axis has this unit, and the vertical one is the share of all participants.
-    pub curves: fn(&[Participant]) -> Vec<Curve>,
-    pub unit: &'static str,
 }
 
 /// A step of a lab.
@@ -112,23 +101,37 @@ impl Verdict {
 #[derive(Debug)]
 pub struct Action {
     pub label: &'static str,
+    /// Participants on which it acts.
+    pub selected: Selection,
     pub effect: LabEffect,
 }
 
+pub const END_FAULTS: Action = Action::new("End all faults", everybody, LabEffect::Resume);
+
 impl Action {
-    /// Returns an action with [`LabEffect::Call`].
+    const fn new(label: &'static str, selected: Selection, effect: LabEffect) -> Self {
+        Self {
+            label,
+            selected,
+            effect,
+        }
+    }
+
     const fn call(
         label: &'static str,
         function: &'static str,
         arguments: fn(&[Participant]) -> Value,
-        callees: Selection,
+        selected: Selection,
     ) -> Self {
-        let effect = LabEffect::Call {
-            function,
-            arguments,
-            callees,
-        };
-        Self { label, effect }
+        Self::new(label, selected, LabEffect::Call { function, arguments })
+    }
+
+    const fn inject(label: &'static str, faults: Injection, selected: Selection, seconds: u32) -> Self {
+        Self::new(label, selected, LabEffect::Inject { faults, seconds })
+    }
+
+    const fn violate(label: &'static str, rule: &'static str) -> Self {
+        Self::new(label, everybody, LabEffect::Violate { rule })
     }
 }
 
@@ -142,25 +145,15 @@ pub enum LabEffect {
     Call {
         function: &'static str,
         arguments: fn(&[Participant]) -> Value,
-        callees: Selection,
     },
-    /// Kills the selected participants, and keeps them down for some seconds.
-    Stop { selected: Selection, seconds: u32 },
-    /// Lets all participants stand still for some seconds. Their first calls afterwards are slow, so that all of them act
-    /// before they hear from each other.
-    Freeze { seconds: u32 },
-    /// Loses all calls between the selected participants and the others for some seconds. The page still reaches them.
-    Isolate { selected: Selection, seconds: u32 },
-    /// Loses, repeats and delays calls of the selected participants to all others for some seconds.
-    Disturb { callers: Selection, seconds: u32 },
-    /// Distributes the participants evenly over this number of processes, until `Resume`.
-    Distribute { processes: usize },
-    /// Ends all faults, and restores the placement from before `Distribute`.
+    /// Injects faults for some seconds.
+    Inject { faults: Injection, seconds: u32 },
+    /// Ends all faults.
     Resume,
     /// Removes a rule of the protocol, and shows how a simulation then breaks a promise.
     Violate { rule: &'static str },
     /// Places an order in each way at the first selected coordinator, and compares what they cost.
-    CompareOrders { coordinators: Selection },
+    CompareOrders,
 }
 
 /// A participant as the page knows it.
@@ -240,6 +233,11 @@ impl Participant {
 }
 
 impl Lab {
+    /// Returns true for the lab with many participants. It has small shapes without names and links, and a chart.
+    pub fn is_crowd(&self) -> bool {
+        self.id == gossip::LAB.id
+    }
+
     /// Returns a step by its number, from 1.
     pub fn step(&self, number: u8) -> Option<&'static LabStep> {
         self.steps.get(usize::from(number.checked_sub(1)?))

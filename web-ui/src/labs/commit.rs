@@ -3,8 +3,8 @@
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::{Action, LASTING, Lab, LabEffect, LabStep, Participant, Run, Verdict};
-use super::{broken_promise, everybody};
+use super::{Action, END_FAULTS, LASTING, Lab, LabEffect, LabStep, Participant, Run, Verdict};
+use super::{broken_promise, everybody, injection};
 use crate::format;
 
 const COORDINATOR: &str = "cleave:labs/coordinator";
@@ -30,7 +30,6 @@ pub static LAB: Lab = Lab {
     title: "Two-phase commit",
     question: "How do several services do an order together or not at all, and what does that cost?",
     interfaces: &[COORDINATOR, MANAGER],
-    crowd: None,
     steps: STEPS,
     corrections: &[
         (
@@ -99,13 +98,12 @@ const STEPS: &[LabStep] = &[
                 |_| json!(["two-phase-commit", true]),
                 |now| coordinators(now).take(1).collect(),
             ),
-            Action {
-                label: "Stop the coordinator",
-                effect: LabEffect::Stop {
-                    selected: |now| coordinators(now).take(1).collect(),
-                    seconds: LASTING,
-                },
-            },
+            Action::inject(
+                "Stop the coordinator",
+                injection::stop,
+                |now| coordinators(now).take(1).collect(),
+                LASTING,
+            ),
         ],
         goal: "Wait until the coordinator is silent and both services are still locked.",
         check: blocking,
@@ -142,10 +140,7 @@ const STEPS: &[LabStep] = &[
              as committed.",
             "Let it start again.",
         ],
-        actions: &[Action {
-            label: "End all faults",
-            effect: LabEffect::Resume,
-        }],
+        actions: &[END_FAULTS],
         goal: "Wait until the services are no longer locked.",
         check: recovery,
         explanation: "The services learned the decision and committed. Without a stored decision, the coordinator would \
@@ -191,13 +186,12 @@ const STEPS: &[LabStep] = &[
                 |_| json!([5]),
                 |now| managers(now).skip(1).take(1).collect(),
             ),
-            Action {
-                label: "Stop payment",
-                effect: LabEffect::Stop {
-                    selected: |now| managers(now).take(1).collect(),
-                    seconds: 15,
-                },
-            },
+            Action::inject(
+                "Stop payment",
+                injection::stop,
+                |now| managers(now).take(1).collect(),
+                15,
+            ),
             Action::call(
                 "Order with an outbox",
                 "place-order",
@@ -224,12 +218,11 @@ const STEPS: &[LabStep] = &[
                 |_| json!([5]),
                 |now| managers(now).collect(),
             ),
-            Action {
-                label: "Order in all three ways",
-                effect: LabEffect::CompareOrders {
-                    coordinators: |now| coordinators(now).collect(),
-                },
-            },
+            Action::new(
+                "Order in all three ways",
+                |now| coordinators(now).collect(),
+                LabEffect::CompareOrders,
+            ),
         ],
         goal: "Compare the results.",
         check: comparison,
@@ -243,10 +236,7 @@ const STEPS: &[LabStep] = &[
             "A locked service could simply abort the order after a while. That would end the blocking. Allow it, and run \
              random simulations until something breaks.",
         ],
-        actions: &[Action {
-            label: "Let services give up",
-            effect: LabEffect::Violate { rule: "waiting" },
-        }],
+        actions: &[Action::violate("Let services give up", "waiting")],
         goal: "Read how it goes wrong.",
         check: broken_promise,
         explanation: "One service was told to commit, and the other one had given up. The order is half done. A service that \
@@ -258,12 +248,7 @@ const STEPS: &[LabStep] = &[
             "Writing to disk takes time. Let the coordinator send its decision without storing it, and run random \
              simulations with crashes until something breaks.",
         ],
-        actions: &[Action {
-            label: "Do not store decisions",
-            effect: LabEffect::Violate {
-                rule: "stored-decision",
-            },
-        }],
+        actions: &[Action::violate("Do not store decisions", "stored-decision")],
         goal: "Read how it goes wrong.",
         check: broken_promise,
         explanation: "After the crash, the coordinator knew of no decision and aborted the order, but a service had been \

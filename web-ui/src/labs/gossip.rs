@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use serde_json::json;
 
 use super::curve::Curve;
-use super::{Action, Crowd, LASTING, Lab, LabEffect, LabStep, Participant, Run, Selection, Verdict};
-use super::{all_names, broken_promise, everybody};
+use super::{Action, END_FAULTS, LASTING, Lab, LabStep, Participant, Run, Selection, Verdict};
+use super::{all_names, broken_promise, everybody, injection};
 
 /// Number of curves in the chart.
 const CURVES_MAX: usize = 4;
@@ -16,12 +16,6 @@ pub static LAB: Lab = Lab {
     title: "Gossip",
     question: "How does news reach fifty machines without a leader, and how does a group notice that some have failed?",
     interfaces: &["cleave:labs/gossip"],
-    crowd: Some(Crowd {
-        legend: "A circle has not heard the newest rumour, a diamond tells it, and a square knows it and is quiet. The \
-                 small dots are heartbeats.",
-        curves,
-        unit: "rounds",
-    }),
     steps: STEPS,
     corrections: &[
         (
@@ -121,10 +115,7 @@ const STEPS: &[LabStep] = &[
             "Simulate larger groups",
             "simulate",
             |_| json!([1, 0]),
-            |now| {
-                let answering = now.iter().filter(|participant| participant.is_answering);
-                answering.take(1).collect()
-            },
+            |now| answering(now).take(1).collect(),
         )],
         goal: "Compare the numbers of rounds.",
         check: larger_groups,
@@ -133,25 +124,18 @@ const STEPS: &[LabStep] = &[
                       large systems.",
     },
     LabStep {
-        title: "A process fails with five participants",
+        title: "Five participants fail",
         paragraphs: &[
             "Each participant also counts its rounds, and the group passes the highest known counters on like rumours. They \
              are called heartbeats.",
-            "Distribute the participants over ten processes, and stop those of the first one.",
+            "Stop a tenth of the participants, and watch who notices it.",
         ],
-        actions: &[
-            Action {
-                label: "Use ten processes",
-                effect: LabEffect::Distribute { processes: 10 },
-            },
-            Action {
-                label: "Stop the first one",
-                effect: LabEffect::Stop {
-                    selected: |now| now.iter().take(now.len().div_ceil(10)).collect(),
-                    seconds: LASTING,
-                },
-            },
-        ],
+        actions: &[Action::inject(
+            "Stop a tenth of them",
+            injection::stop,
+            |now| now.iter().take(now.len().div_ceil(10)).collect(),
+            LASTING,
+        )],
         goal: "Wait until all others regard them as failed: about 40 seconds.",
         check: detection,
         explanation: "Nobody has asked them. Their heartbeats have not grown for ten rounds, and everybody has noticed that \
@@ -165,10 +149,7 @@ const STEPS: &[LabStep] = &[
              little harm.",
             "End the fault.",
         ],
-        actions: &[Action {
-            label: "End all faults",
-            effect: LabEffect::Resume,
-        }],
+        actions: &[END_FAULTS],
         goal: "Wait until nobody is regarded as failed.",
         check: recovery,
         explanation: "Their heartbeats continue where they had stopped, because they are on disk. If they began at zero, the \
@@ -180,10 +161,7 @@ const STEPS: &[LabStep] = &[
             "It seems useless to tell a rumour to somebody who knows it. Let participants stop after the first such meeting, \
              and run random simulations until something breaks.",
         ],
-        actions: &[Action {
-            label: "Stop after such a meeting",
-            effect: LabEffect::Violate { rule: "keep-telling" },
-        }],
+        actions: &[Action::violate("Stop after such a meeting", "keep-telling")],
         goal: "Read how it goes wrong.",
         check: broken_promise,
         explanation: "Those who knew the rumour met each other, and stopped. The others will never hear it. So participants \
@@ -195,10 +173,7 @@ const STEPS: &[LabStep] = &[
             "A participant that has failed needs no memory any more. Delete its last heartbeat, and run random simulations \
              until something breaks.",
         ],
-        actions: &[Action {
-            label: "Forget failed participants",
-            effect: LabEffect::Violate { rule: "remembering" },
-        }],
+        actions: &[Action::violate("Forget failed participants", "remembering")],
         goal: "Read how it goes wrong.",
         check: broken_promise,
         explanation: "An old message arrived late. Without the memory it looked new, and the failed participant seemed to be \
@@ -335,8 +310,8 @@ fn recovery(run: &Run<'_>) -> Verdict {
     Verdict::when(trusting.count() == size, lesson)
 }
 
-/// Returns the curves of the latest rumours.
-fn curves(participants: &[Participant]) -> Vec<Curve> {
+/// Returns the curves of the latest rumours, with times in rounds.
+pub fn curves(participants: &[Participant]) -> Vec<Curve> {
     let mut arrivals: BTreeMap<_, Vec<f64>> = BTreeMap::new();
     for rumour in participants.iter().flat_map(rumours) {
         let key = (rumour.number, rumour.peers, rumour.loss);

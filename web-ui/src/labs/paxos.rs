@@ -2,8 +2,8 @@
 
 use serde_json::{Value, json};
 
-use super::{Action, LASTING, Lab, LabEffect, LabStep, Participant, Run, Verdict};
-use super::{broken_promise, everybody, quorum};
+use super::{Action, END_FAULTS, LASTING, Lab, LabStep, Participant, Run, Verdict};
+use super::{broken_promise, everybody, injection, quorum};
 
 const PROPOSER: &str = "cleave:labs/proposer";
 const ACCEPTOR: &str = "cleave:labs/acceptor";
@@ -13,7 +13,6 @@ pub static LAB: Lab = Lab {
     title: "Paxos",
     question: "How do machines choose one value for ever, although several propose one and messages get lost?",
     interfaces: &[PROPOSER, ACCEPTOR],
-    crowd: None,
     steps: STEPS,
     corrections: &[
         (
@@ -124,13 +123,12 @@ const STEPS: &[LabStep] = &[
         ],
         actions: &[
             START_AGAIN,
-            Action {
-                label: "Stop three acceptors",
-                effect: LabEffect::Stop {
-                    selected: |now| acceptors(now).take(3).collect(),
-                    seconds: LASTING,
-                },
-            },
+            Action::inject(
+                "Stop three acceptors",
+                injection::stop,
+                |now| acceptors(now).take(3).collect(),
+                LASTING,
+            ),
             Action::call(
                 "Propose “tea”",
                 "propose",
@@ -150,10 +148,7 @@ const STEPS: &[LabStep] = &[
              attempt can fail at any point, and the next one finds what is left of it.",
             "Let the acceptors run again.",
         ],
-        actions: &[Action {
-            label: "End all faults",
-            effect: LabEffect::Resume,
-        }],
+        actions: &[END_FAULTS],
         goal: "Wait until “tea” is chosen.",
         check: recovery,
         explanation: "Paxos never gives a wrong answer, however long messages take. But it does not promise when there is an \
@@ -168,13 +163,12 @@ const STEPS: &[LabStep] = &[
         ],
         actions: &[
             START_AGAIN,
-            Action {
-                label: "Disturb all calls",
-                effect: LabEffect::Disturb {
-                    callers: |now| proposers(now).collect(),
-                    seconds: LASTING,
-                },
-            },
+            Action::inject(
+                "Disturb all calls",
+                injection::disturb,
+                |now| proposers(now).collect(),
+                LASTING,
+            ),
             Action::call(
                 "Propose “tea”",
                 "propose",
@@ -200,10 +194,7 @@ const STEPS: &[LabStep] = &[
             "There are four acceptors, and two of them have chosen “tea”. Let half be enough, and run random simulations \
              until something breaks.",
         ],
-        actions: &[Action {
-            label: "Accept half as a quorum",
-            effect: LabEffect::Violate { rule: "majority" },
-        }],
+        actions: &[Action::violate("Accept half as a quorum", "majority")],
         goal: "Read how it goes wrong.",
         check: broken_promise,
         explanation: "The second proposer asked the two others, and they knew nothing about “tea”. Two halves have nobody in \
@@ -215,12 +206,7 @@ const STEPS: &[LabStep] = &[
             "Two of three acceptors have chosen “tea”. The second proposer reads that in a promise, but proposes its own \
              value nevertheless. Run random simulations until something breaks.",
         ],
-        actions: &[Action {
-            label: "Let it keep its value",
-            effect: LabEffect::Violate {
-                rule: "adopted-value",
-            },
-        }],
+        actions: &[Action::violate("Let it keep its value", "adopted-value")],
         goal: "Read how it goes wrong.",
         check: broken_promise,
         explanation: "An acceptor can change its mind if the number is higher. So a decision is only safe because every \
@@ -233,12 +219,7 @@ const STEPS: &[LabStep] = &[
             "Two of three acceptors have chosen “tea”. Keep promises and accepted values only in memory, let participants \
              crash, and run random simulations until something breaks.",
         ],
-        actions: &[Action {
-            label: "Keep promises in memory",
-            effect: LabEffect::Violate {
-                rule: "stored-promise",
-            },
-        }],
+        actions: &[Action::violate("Keep promises in memory", "stored-promise")],
         goal: "Read how it goes wrong.",
         check: broken_promise,
         explanation: "After its crash, the acceptor was like a new one, and only one other still knew “tea”. That is no \

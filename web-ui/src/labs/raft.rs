@@ -4,16 +4,15 @@ mod claims;
 
 use serde_json::json;
 
-use super::{Action, LASTING, Lab, LabEffect, LabStep, Selection};
-use super::{all_names, broken_promise, everybody};
-use claims::{former_leader, leader};
+use super::{Action, END_FAULTS, LASTING, Lab, LabStep, Selection};
+use super::{all_names, broken_promise, everybody, injection};
+use claims::{followers, former_leader, leader};
 
 pub static LAB: Lab = Lab {
     id: "raft",
     title: "Raft",
     question: "How do machines elect a leader, and keep the same log although some of them fail?",
     interfaces: &["cleave:labs/raft"],
-    crowd: None,
     steps: STEPS,
     corrections: &[
         (
@@ -26,7 +25,7 @@ pub static LAB: Lab = Lab {
         ),
         (
             "An entry is committed when a majority has stored it.",
-            "Only if it belongs to the term of the leader. Older entries become committed together with a newer one.",
+            "Only if it belongs to the term of the leader. Older entries become committed together with its no-op.",
         ),
         (
             "There is never more than one leader.",
@@ -42,11 +41,6 @@ pub static LAB: Lab = Lab {
 };
 
 const LEADER: Selection = |now| leader(now).into_iter().collect();
-
-const END_FAULTS: Action = Action {
-    label: "End all faults",
-    effect: LabEffect::Resume,
-};
 
 const STEPS: &[LabStep] = &[
     LabStep {
@@ -65,8 +59,8 @@ const STEPS: &[LabStep] = &[
         goal: "Wait until there is a leader: about 8 seconds.",
         check: claims::election,
         explanation: "The leader got the votes of a quorum: more than half of all participants. Each of them votes only once \
-                      in a term, so a second leader in the same term is impossible. Now the leader sends a heartbeat each \
-                      second, an AppendEntries without entries, and no election timeout ends.",
+                      in a term, so a second leader in the same term is impossible. A new leader commits a no-op, an entry \
+                      without effect, and all older entries with it. Then its heartbeats keep the timeouts from ending.",
     },
     LabStep {
         title: "Votes can be split",
@@ -75,10 +69,12 @@ const STEPS: &[LabStep] = &[
             "Freeze all of them for nine seconds, so that every election timeout ends. When they continue, their first \
              messages are slow: each follower votes for itself before a RequestVote arrives.",
         ],
-        actions: &[Action {
-            label: "Freeze all participants",
-            effect: LabEffect::Freeze { seconds: 9 },
-        }],
+        actions: &[Action::inject(
+            "Freeze all participants",
+            injection::freeze,
+            everybody,
+            9,
+        )],
         goal: "Wait for an election without a winner, and for the next one: about 20 seconds.",
         check: claims::split_vote,
         explanation: "Each candidate had given its only vote of the term to itself, so nobody reached a quorum. All waited a \
@@ -104,13 +100,12 @@ const STEPS: &[LabStep] = &[
             "Nothing is special about the leader, except that the others get its heartbeats. What happens when they do not?",
             "Cut its connections to all others. It continues to run, and this page still sees it.",
         ],
-        actions: &[Action {
-            label: "Cut off the leader",
-            effect: LabEffect::Isolate {
-                selected: LEADER,
-                seconds: LASTING,
-            },
-        }],
+        actions: &[Action::inject(
+            "Cut off the leader",
+            injection::cut,
+            LEADER,
+            LASTING,
+        )],
         goal: "Wait until the others elect a new leader in a later term.",
         check: claims::second_leader,
         explanation: "The new leader has every committed entry. A quorum has stored each of them, and refuses the \
@@ -145,7 +140,7 @@ const STEPS: &[LabStep] = &[
     LabStep {
         title: "The uncommitted entry is replaced",
         paragraphs: &[
-            "The log of the former leader has “coffee” where all others have “juice”. Only one of them can stay.",
+            "The log of the former leader has “coffee” where all others have the new leader's no-op, and then “juice”.",
             "Connect the former leader again, and watch its log.",
         ],
         actions: &[END_FAULTS],
@@ -163,16 +158,7 @@ const STEPS: &[LabStep] = &[
              store it.",
         ],
         actions: &[
-            Action {
-                label: "Stop three followers",
-                effect: LabEffect::Stop {
-                    selected: |now| {
-                        let followers = now.iter().filter(|participant| participant.is("follower"));
-                        followers.take(3).collect()
-                    },
-                    seconds: LASTING,
-                },
-            },
+            Action::inject("Stop three followers", injection::stop, followers, LASTING),
             Action::call("Store “milk”", "propose", |_| json!(["milk"]), LEADER),
         ],
         goal: "Wait until both running participants have the entry.",
@@ -202,10 +188,7 @@ const STEPS: &[LabStep] = &[
             "Four participants, and a candidate with two votes: half of them, its own included. Let that be enough, and run \
              random simulations until something breaks.",
         ],
-        actions: &[Action {
-            label: "Accept half of the votes",
-            effect: LabEffect::Violate { rule: "majority" },
-        }],
+        actions: &[Action::violate("Accept half of the votes", "majority")],
         goal: "Read how it goes wrong.",
         check: broken_promise,
         explanation: "Two halves have nobody in common, so each can elect its own leader. Two quorums always share a \
@@ -218,12 +201,7 @@ const STEPS: &[LabStep] = &[
             "A participant refuses a RequestVote if its own log is more up to date than that of the candidate. Remove \
              this rule, and run random simulations until something breaks.",
         ],
-        actions: &[Action {
-            label: "Vote for everybody",
-            effect: LabEffect::Violate {
-                rule: "up-to-date-log",
-            },
-        }],
+        actions: &[Action::violate("Vote for everybody", "up-to-date-log")],
         goal: "Read how it goes wrong.",
         check: broken_promise,
         explanation: "A participant that missed an entry became leader. It would replace the logs of the others by its own, \
@@ -235,10 +213,7 @@ const STEPS: &[LabStep] = &[
             "A vote must be on disk before it is sent. Keep it only in memory, let participants crash, and run random \
              simulations until something breaks.",
         ],
-        actions: &[Action {
-            label: "Keep votes in memory",
-            effect: LabEffect::Violate { rule: "stored-vote" },
-        }],
+        actions: &[Action::violate("Keep votes in memory", "stored-vote")],
         goal: "Read how it goes wrong.",
         check: broken_promise,
         explanation: "After its crash, the participant did not remember its vote, and voted again in the same term. That \

@@ -61,7 +61,7 @@ pub fn arrange(participants: &[(String, Part)]) -> Vec<Figure> {
             Part::Service | Part::Acceptor => (85.0, spread(index, count) * 0.96 - 2.0),
             Part::Raft => {
                 let (sine, cosine) = (index / count * std::f64::consts::TAU).sin_cos();
-                (50.0 + 40.0 * sine, 49.0 - 40.0 * cosine)
+                (50.0 + 40.0 * sine, 50.0 - 40.0 * cosine)
             }
             Part::Gossip => {
                 let columns = (count * 2.0).sqrt().ceil();
@@ -78,6 +78,29 @@ pub fn arrange(participants: &[(String, Part)]) -> Vec<Figure> {
         }
     };
     participants.iter().enumerate().map(figure).collect()
+}
+
+/// Returns the part of a way, as shares of it, on which the label of a message covers no participant. Places are in
+/// percent of a picture with this size in pixels. The sizes of labels and participants are those of `labs.css`.
+pub fn clear_part(
+    figures: &[Figure],
+    way: impl Fn(f64) -> (f64, f64),
+    (width, height): (f64, f64),
+) -> Option<(f64, f64)> {
+    let is_clear = |share: &f64| {
+        let (x, y) = way(*share);
+        figures.iter().all(|Figure { place, .. }| {
+            let (beside, below) = (
+                (x - place.0).abs() * width / 100.0,
+                (y - place.1) * height / 100.0,
+            );
+            beside > (width * 0.275).min(115.0) || !(-54.0..74.0).contains(&below)
+        })
+    };
+    let shares = (8..=42).map(|step| f64::from(step) / 50.0);
+    let mut clear = shares.skip_while(|share| !is_clear(share)).take_while(is_clear);
+    let first = clear.next()?;
+    Some((first, clear.last().unwrap_or(first)))
 }
 
 /// How a participant is drawn.

@@ -19,7 +19,7 @@ pub fn list(
         let current = (number == current).then_some("step");
         view! {
             <li>
-                <a href=route(number).path() aria-current=current data-row="" class:done=is_done>
+                <a href=route(number).path() title=title aria-current=current data-row="" class:done=is_done>
                     <span class="lesson-number" aria-hidden="true">{mark}</span>
                     <span>{title}{move || is_done().then(|| view! { <span class="unseen">", done"</span> })}</span>
                 </a>

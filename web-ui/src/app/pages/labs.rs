@@ -7,19 +7,19 @@ mod crowd;
 mod deployment;
 mod participants;
 mod picture;
-mod placement;
 
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 
 use self::actions::ActionResult;
 use self::deployment::Deployment;
+use self::picture::Player;
 use crate::app::browser_storage::{store, stored};
 use crate::app::components::{async_state, badges, step_list};
 use crate::app::live::{FetchState, Live, live};
 use crate::app::shell;
 use crate::app::waiting::{TIMEOUT_MS, sleep};
-use crate::labs::{self, Action, LABS, Lab, LabEffect, LabStep, Participant, Run, Verdict};
+use crate::labs::{self, Action, END_FAULTS, LABS, Lab, LabStep, Participant, Run, Verdict};
 use crate::route::Route;
 
 const DONE_KEY: &str = "cleave.labs.done";
@@ -42,6 +42,7 @@ struct StepPage {
     number: u8,
     step: &'static LabStep,
     participants: RwSignal<Vec<Participant>>,
+    player: Player,
     /// States before the first action.
     before: RwSignal<Vec<Participant>>,
     /// Number of actions that have succeeded one after the other.
@@ -90,11 +91,13 @@ pub fn page(id: &str, number: Option<u8>) -> AnyView {
         return not_found();
     };
     shell::set_title(step.title);
+    let participants = RwSignal::new(Vec::new());
     let page = StepPage {
         lab,
         number,
         step,
-        participants: RwSignal::new(Vec::new()),
+        participants,
+        player: Player::new(lab, participants),
         before: RwSignal::new(Vec::new()),
         performed: RwSignal::new(0),
         state: RwSignal::new(ActionState::Idle),
@@ -103,7 +106,7 @@ pub fn page(id: &str, number: Option<u8>) -> AnyView {
         live: live(),
         done: RwSignal::new(done),
     };
-    participants::poll(lab, page.participants);
+    participants::poll(lab, participants);
     let deployment = Deployment::new(lab);
     let handlers = live().handlers;
     // The states change all the time, and the buttons must stay.
@@ -129,18 +132,19 @@ pub fn page(id: &str, number: Option<u8>) -> AnyView {
     };
     view! {
         {badges::page_header(format!("{}: {}", lab.title, step.title), lab.question, deployment.controls())}
-        <div class="lesson">
-            {step_list::list(titles, number, route, is_done)}
+        <div class="lab">
             <div class="stack">
+                {step_list::list(titles, number, route, is_done)}
                 <section class="card" data-step=number.to_string() aria-label=step.title>
                     {paragraphs.collect_view()}
                     {buttons}
                     <div class="proof" aria-live="polite">{move || page.conclusion()}{move || page.result()}</div>
                     {step_list::links(number, |number| lab.step(number).map(|step| step.title), route)}
                 </section>
-                {participants::view(lab, page.participants)}
-                {(usize::from(number) == lab.steps.len()).then(|| summary(lab))}
             </div>
+            {picture::view(page.player)}
+            {(usize::from(number) == lab.steps.len()).then(|| summary(lab))}
+            {participants::changes(participants)}
         </div>
     }
     .into_any()
@@ -179,10 +183,10 @@ impl StepPage {
         self.reset(index, ActionState::Running);
         let press = self.presses.get_untracked();
         spawn_local(async move {
-            let states = actions::read_states(known).await;
+            let states = actions::states_for(action, known).await;
             let before = if index == 0 { states.clone() } else { earlier };
             let _ = self.before.try_set(before.clone());
-            let outcome = actions::perform(self.lab, &action.effect, &states).await;
+            let outcome = actions::perform(self.lab, action, &states).await;
             self.live.fetch_faults();
             let result = match outcome {
                 Ok(result) => result,
@@ -206,6 +210,7 @@ impl StepPage {
 
     fn reset(self, performed: usize, state: ActionState) {
         self.presses.update(|presses| *presses += 1);
+        self.player.go_live();
         self.performed.set(performed);
         self.verdict.set(Verdict::Waiting);
         self.state.set(state);
@@ -222,6 +227,10 @@ impl StepPage {
             let live = self.participants.get_untracked();
             if judge(&live) != Verdict::Waiting {
                 let verdict = judge(&actions::read_states(live).await);
+                // A simulation has its lines instead of the picture.
+                if verdict != Verdict::Waiting && run.lines.is_empty() {
+                    self.player.catch_up().await;
+                }
                 if !is_current() {
                     return;
                 }
@@ -253,7 +262,7 @@ impl StepPage {
     fn prepare_repeat(self) {
         self.reset(0, ActionState::Running);
         spawn_local(async move {
-            let ended = actions::perform(self.lab, &LabEffect::Resume, &[]).await;
+            let ended = actions::perform(self.lab, &END_FAULTS, &[]).await;
             self.live.fetch_faults();
             let _ = self
                 .state

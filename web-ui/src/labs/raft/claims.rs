@@ -40,12 +40,15 @@ pub(super) fn split_vote(run: &Run<'_>) -> Verdict {
 }
 
 pub(super) fn replication(run: &Run<'_>) -> Verdict {
-    let index = next_index(run.before);
+    let stored = leader(run.now).and_then(|leader| index_of(leader, "tea"));
+    let Some(index) = stored.filter(|index| *index >= next_index(run.before)) else {
+        return Verdict::Waiting;
+    };
     let copies = count(run.now, |one| {
         value(one, index) == Some("tea") && committed(one) >= index
     });
     let lesson = format!("“tea” is committed as entry {index} in all {copies} logs.");
-    Verdict::when(copies > 0 && copies == run.now.len(), lesson)
+    Verdict::when(copies == run.now.len(), lesson)
 }
 
 pub(super) fn second_leader(run: &Run<'_>) -> Verdict {
@@ -66,15 +69,15 @@ pub(super) fn divergence(run: &Run<'_>) -> Verdict {
         return Verdict::missed(NO_FORMER_LEADER, 1);
     };
     let name = &former.name;
-    let index = committed(former) + 1;
-    let Some(own) = value(former, index) else {
+    let new = |one, value| index_of(one, value).filter(|index| *index > committed(former));
+    let juice = leader(run.now).and_then(|leader| new(leader, "juice"));
+    let (Some(coffee), Some(juice)) = (new(former, "coffee"), juice) else {
         return Verdict::Waiting;
     };
-    let others = count(run.now, |one| {
-        value(one, index) == Some("juice") && committed(one) >= index
-    });
+    let others = count(run.now, |one| committed(one) >= juice);
     let lesson = format!(
-        "Entry {index} is “{own}” at {name}, and not committed. At the {others} others it is “juice”, and committed."
+        "“coffee” is entry {coffee} at {name}, and not committed. “juice” is entry {juice} at the {others} others, and \
+         committed."
     );
     Verdict::when(others + 1 == run.now.len(), lesson)
 }
@@ -88,19 +91,13 @@ pub(super) fn replacement(run: &Run<'_>) -> Verdict {
     let Some(lost) = value(former, index) else {
         return Verdict::missed(format!("{name} had no uncommitted entry."), 2);
     };
-    let Some(leader) = leader(run.now) else {
+    let Some(leader) = leader(run.now).filter(|leader| term(leader) > term(former)) else {
         return Verdict::Waiting;
-    };
-    let Some(kept) = value(leader, index).filter(|kept| *kept != lost) else {
-        return Verdict::missed(format!("The new leader had no other entry {index}."), 2);
     };
     let agreeing = count(run.now, |one| {
         term(one) == term(leader) && log(one) == log(leader)
     });
-    let lesson = format!(
-        "{name} has replaced “{lost}” by “{kept}”, and follows {}.",
-        leader.name
-    );
+    let lesson = format!("{name} has replaced “{lost}” by the entries of {}.", leader.name);
     Verdict::when(agreeing == run.now.len(), lesson)
 }
 
@@ -125,15 +122,16 @@ pub(super) fn recovery(run: &Run<'_>) -> Verdict {
     let Some(leader) = leader(run.now) else {
         return Verdict::Waiting;
     };
-    let values = log(leader);
-    if values.last() != Some(&"sugar") {
+    let mut values = log(leader);
+    if !values.contains(&"sugar") {
         return Verdict::missed("The leader changed before “sugar” was committed.", 0);
     }
     let equal = count(run.now, |one| {
         log(one) == values && committed(one) == values.len()
     });
+    values.retain(|value| *value != "no-op");
     let lesson = format!(
-        "All {equal} logs have the same committed entries: {}.",
+        "All {equal} logs have the same committed values: {}.",
         list(&values)
     );
     Verdict::when(equal == run.now.len(), lesson)
@@ -151,6 +149,12 @@ pub(super) fn former_leader(participants: &[Participant]) -> Option<&Participant
     participants
         .iter()
         .find(|one| one.is("leader") && term(one) < latest)
+}
+
+/// Selects three participants besides the leader, if there is one.
+pub(super) fn followers(participants: &[Participant]) -> Vec<&Participant> {
+    let is_led = |one: &&Participant| leader(participants).is_some_and(|leader| leader.name != one.name);
+    participants.iter().filter(is_led).take(3).collect()
 }
 
 /// Returns the leader, if its term began during the step.
@@ -189,6 +193,11 @@ fn log(participant: &Participant) -> Vec<&str> {
 /// Returns the value of an entry. The first one has the index 1.
 fn value(participant: &Participant, index: usize) -> Option<&str> {
     log(participant).get(index - 1).copied()
+}
+
+/// Returns the index of the last entry with a value.
+fn index_of(participant: &Participant, value: &str) -> Option<usize> {
+    Some(log(participant).iter().rposition(|known| *known == value)? + 1)
 }
 
 /// Returns the index that the leader gives to its next entry.
@@ -244,16 +253,22 @@ mod tests {
 
     #[test]
     fn entry_is_replaced_only_if_the_logs_differed() {
-        let new = raft("b", "leader", "2", "tea (1), juice (2)", "2");
+        let new = raft("b", "leader", "2", "tea (1), no-op (2), juice (2)", "3");
         let cut = [raft("a", "leader", "1", "tea (1), coffee (1)", "1"), new.clone()];
-        let healed = [raft("a", "follower", "2", "tea (1), juice (2)", "2"), new];
-        assert!(verdict(&STEPS[4], &cut, &cut).starts_with("Entry 2 is “coffee” at a,"));
+        let healed = [
+            raft("a", "follower", "2", "tea (1), no-op (2), juice (2)", "3"),
+            new,
+        ];
+        assert_eq!(
+            verdict(&STEPS[4], &cut, &cut),
+            "“coffee” is entry 2 at a, and not committed. “juice” is entry 3 at the 1 others, and committed."
+        );
         assert_eq!(verdict(&STEPS[4], &cut, &healed), "repeat 1");
         assert_eq!(verdict(&STEPS[5], &cut, &cut), "waiting");
         assert_eq!(verdict(&STEPS[5], &healed, &healed), "repeat 2");
         assert_eq!(
             verdict(&STEPS[5], &cut, &healed),
-            "a has replaced “coffee” by “juice”, and follows b."
+            "a has replaced “coffee” by the entries of b."
         );
         assert_eq!(
             verdict(&STEPS[2], &healed, &healed),

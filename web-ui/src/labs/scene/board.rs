@@ -82,8 +82,8 @@ fn logs(scene: &Scene) -> Board {
         title: "Logs",
         columns: indices.clone().map(|index| index.to_string()).collect(),
         rows: scene.playing(Part::Raft).map(row).collect(),
-        legend: "Filled with ✓: known to be committed. Dashed: only stored. In the picture, the number is the term, \
-                 the ring is the election timer, and a candidate shows its votes.",
+        legend: "Filled with ✓: known to be committed. Dashed: only stored. A new leader adds a no-op. In the picture, the \
+                 number is the term, the ring is the election timer, and a candidate shows its votes.",
     }
 }
 

@@ -1,9 +1,31 @@
 //! The picture of a lab shows what its steps have done, causes faults, and replays the run.
 
 use chromium::Page;
+use serde_json::json;
+
+/// Lists labels that cover a participant, and controls that do not stand beside the text within 900 px.
+const FLAWS: &str = "(() => {
+    const all = selector => [...document.querySelectorAll(selector)];
+    const box = element => element.getBoundingClientRect();
+    const overlap = (a, b) => a.left < b.right && b.left < a.right && a.top < b.bottom && b.top < a.bottom;
+    const figures = all('.stage-figure, .stage-words').map(box);
+    const labels = all('.stage-message:not(.bare)').filter(label => figures.some(one => overlap(box(label), one)));
+    const text = box(all('[data-step]')[0]);
+    const controls = all('.picture-controls').filter(one => box(one).left < text.right || box(one).bottom + scrollY > 900);
+    return [...labels, ...controls].map(element => element.textContent);
+})()";
 
 /// Checks the picture after a step.
 pub(super) async fn check(page: &mut Page, lab: &str, step: usize) {
+    if (lab, step) == ("raft", 3) {
+        let committed = page.texts("[data-status='committed'][title='tea']").await;
+        assert_eq!(
+            committed.len(),
+            5,
+            "the lesson appears after the picture has shown it"
+        );
+    }
+    assert_eq!(page.evaluate(FLAWS).await, json!([]), "step {step} of {lab}");
     match (lab, step) {
         ("two-phase-commit", 1) => {
             page.wait_for("[data-of='payment-1'] [data-status='committed']")
@@ -26,6 +48,7 @@ pub(super) async fn check(page: &mut Page, lab: &str, step: usize) {
         }
         ("raft", 6) => page.wait_for(".board-dropped s").await,
         ("raft", 11) => {
+            store_value(page).await;
             cause_faults(page).await;
             replay(page).await;
         }
@@ -41,6 +64,14 @@ async fn headline(page: &mut Page, text: &str) {
     let has_text = format!("document.querySelector('[data-headline]').textContent.includes({text:?})");
     page.wait_until(&format!("`{text}` above the picture"), &has_text)
         .await;
+}
+
+/// Gives the leader a value outside of a step, and ends its selection.
+async fn store_value(page: &mut Page) {
+    page.press_by_keyboard("[data-state='leader']").await;
+    page.click("[data-action='store']").await;
+    page.wait_for("[data-status='committed'][title='water']").await;
+    page.press_by_keyboard(".stage-figure[aria-pressed='true']").await;
 }
 
 /// Stops a participant and cuts a link by keyboard, and ends both faults.

@@ -1,15 +1,14 @@
-//! Live state of the participants: the calls that read it, the picture, and their latest changes.
+//! Live state of the participants: the calls that read it, and their latest changes.
 
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 use protocol::HandlerName;
-use protocol::api::calls::CallRequest;
 use protocol::api::handlers::Handler;
 
-use super::picture;
+use super::actions;
 use crate::app::live::{LiveList, live};
+use crate::app::shell;
 use crate::app::waiting::sleep;
-use crate::app::{api, shell};
 use crate::labs::{Event, Lab, Participant, latest_events};
 
 /// Pause between two calls of `status` to a participant, in ms.
@@ -33,21 +32,19 @@ pub fn poll(lab: &'static Lab, participants: RwSignal<Vec<Participant>>) {
                 .collect()
         });
         for (handler, interface) in found {
-            let is_new = participants.try_maybe_update(|known| {
-                let is_new = known.iter().all(|known| known.name != handler.as_str());
-                if is_new {
-                    known.push(Participant {
-                        name: handler.to_string(),
-                        interface: interface.to_owned(),
-                        ..Participant::default()
-                    });
-                    known.sort_by(|a, b| a.name.cmp(&b.name));
-                }
-                (is_new, is_new)
-            });
-            if is_new == Some(true) {
-                spawn_local(poll_one(handler, interface, handlers, participants));
+            let name = handler.to_string();
+            if participants.with_untracked(|known| known.iter().any(|known| known.name == name)) {
+                continue;
             }
+            participants.update(|known| {
+                known.push(Participant {
+                    name,
+                    interface: interface.to_owned(),
+                    ..Participant::default()
+                });
+                known.sort_by_key(|known| known.name.clone());
+            });
+            spawn_local(poll_one(handler, interface, handlers, participants));
         }
     });
 }
@@ -68,15 +65,8 @@ async fn poll_one(
     handlers: LiveList<Handler>,
     participants: RwSignal<Vec<Participant>>,
 ) {
-    let path = api::call(&handler, interface, "status");
-    let request = CallRequest {
-        timeout_ms: Some(STATUS_TIMEOUT_MS),
-        // Otherwise the list of traces would contain little else.
-        sampled: Some(false),
-        ..CallRequest::default()
-    };
     loop {
-        let reply = api::send(&path, &request).await.ok();
+        let reply = actions::status(handler.as_str(), interface, STATUS_TIMEOUT_MS).await;
         let is_deleted = handlers.with_untracked(|list| {
             list.ready()
                 .is_some_and(|all| all.iter().all(|other| other.name != handler))
@@ -92,7 +82,7 @@ async fn poll_one(
                 .find(|participant| participant.name == handler.as_str())
             {
                 let before = participant.clone();
-                participant.update(reply.as_ref().map(|reply| &reply.result));
+                participant.update(reply.as_ref());
                 has_changed = *participant != before;
             }
             (has_changed, known.len() as u64)
@@ -104,8 +94,8 @@ async fn poll_one(
     }
 }
 
-/// Returns the picture and the latest changes.
-pub fn view(lab: &'static Lab, participants: RwSignal<Vec<Participant>>) -> AnyView {
+/// Returns the latest changes.
+pub fn changes(participants: RwSignal<Vec<Participant>>) -> AnyView {
     // Most updates of the participants have no new change.
     let latest = Memo::new(move |_| {
         participants.with(|all| {
@@ -127,8 +117,7 @@ pub fn view(lab: &'static Lab, participants: RwSignal<Vec<Participant>>) -> AnyV
     let events = move || latest.get().into_iter().map(row).collect_view();
     let is_empty = move || participants.with(Vec::is_empty);
     view! {
-        {picture::view(lab, participants)}
-        <section class="card" aria-label="Latest changes" hidden=is_empty>
+        <section class="card lab-changes" aria-label="Latest changes" hidden=is_empty>
             <table data-list="lab-events">
                 <thead><tr><th scope="col">"time"</th><th scope="col">"participant"</th><th scope="col">"change"</th></tr></thead>
                 <tbody>{events}</tbody>

@@ -14,12 +14,17 @@ use std::sync::Arc;
 use leptos::prelude::*;
 
 use super::crowd;
+use crate::app::waiting::sleep;
 use crate::labs::film::Film;
 use crate::labs::scene::{Figure, Part, Scene, arrange};
 use crate::labs::{Lab, Participant};
 
 /// A replay skips pauses that are longer than this, in ms. Those of an election are shorter.
 const PAUSE_MS_MAX: f64 = 10_000.0;
+
+/// Reads of the journal after which the film has what happened before them. One may have begun earlier, lines are held
+/// for one, and those of other processes come late.
+const READS_BEHIND: u32 = 4;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Mode {
@@ -30,13 +35,14 @@ enum Mode {
 
 /// The state of the picture.
 #[derive(Clone, Copy)]
-struct Player {
+pub struct Player {
     lab: &'static Lab,
+    participants: RwSignal<Vec<Participant>>,
     mode: RwSignal<Mode>,
     /// The moment that is shown, on the clock of the film.
     time: RwSignal<f64>,
-    /// Notifies when the film has grown.
-    grown: Trigger,
+    /// Number of times that the journal was read into the film.
+    reads: RwSignal<u32>,
     /// The participant whose faults can be changed.
     selected: RwSignal<Option<String>>,
     /// Reason why the last change of a fault has failed.
@@ -44,17 +50,10 @@ struct Player {
 }
 
 /// Returns the picture.
-pub fn view(lab: &'static Lab, participants: RwSignal<Vec<Participant>>) -> AnyView {
-    let player = Player {
-        lab,
-        mode: RwSignal::new(Mode::Live),
-        time: RwSignal::new(js_sys::Date::now()),
-        grown: Trigger::new(),
-        selected: RwSignal::new(None),
-        problem: RwSignal::new(None),
-    };
-    reel::record(player, participants);
-    player.tick(js_sys::Date::now());
+pub fn view(player: Player) -> AnyView {
+    let Player {
+        lab, participants, ..
+    } = player;
     let parts = Memo::new(move |_| {
         let part = |one: &Participant| (one.name.clone(), Part::of(&one.interface));
         participants.with(|all| all.iter().map(part).collect::<Vec<_>>())
@@ -78,17 +77,15 @@ pub fn view(lab: &'static Lab, participants: RwSignal<Vec<Participant>>) -> AnyV
     view! {
         <section class="card picture" data-picture=lab.id aria-label="Picture of the run" hidden=is_empty>
             <h2 class="picture-headline" data-headline="">{headline}</h2>
+            {move || stage::view(player, figures.get(), scene)}
+            {player.controls()}
+            {faults::panel(player, scene)}
             <div class="picture-parts">
                 <div>
-                    {move || stage::view(player, figures.get(), scene)}
-                    {player.controls()}
-                    {faults::panel(player, scene)}
-                </div>
-                <div>
                     {board::table(scene)}
-                    {lab.crowd.as_ref().map(|crowd| crowd::view(crowd, participants))}
-                    {board::messages(player)}
+                    {lab.is_crowd().then(|| crowd::view(participants))}
                 </div>
+                <div>{board::messages(player)}</div>
             </div>
         </section>
     }
@@ -96,9 +93,44 @@ pub fn view(lab: &'static Lab, participants: RwSignal<Vec<Participant>>) -> AnyV
 }
 
 impl Player {
+    /// Records and plays the film until the page is closed.
+    pub fn new(lab: &'static Lab, participants: RwSignal<Vec<Participant>>) -> Self {
+        let now = js_sys::Date::now();
+        let player = Self {
+            lab,
+            participants,
+            mode: RwSignal::new(Mode::Live),
+            time: RwSignal::new(now),
+            reads: RwSignal::new(0),
+            selected: RwSignal::new(None),
+            problem: RwSignal::new(None),
+        };
+        reel::record(player);
+        player.tick(now);
+        player
+    }
+
+    pub fn go_live(self) {
+        self.mode.set(Mode::Live);
+    }
+
+    /// Waits until the picture has shown everything that has happened so far, or until the page is closed.
+    pub async fn catch_up(self) {
+        let enough = self.reads.try_get_untracked().unwrap_or_default() + READS_BEHIND;
+        while self.reads.try_get_untracked().is_some_and(|reads| reads < enough) {
+            sleep(reel::POLL_INTERVAL_MS).await;
+        }
+        let end = reel::with(self.lab, |film| {
+            film.stops(f64::MAX).last().copied().unwrap_or_default()
+        });
+        while self.time.try_get_untracked().is_some_and(|time| time < end) {
+            sleep(reel::POLL_INTERVAL_MS).await;
+        }
+    }
+
     /// Reads the film at the moment that is shown, and subscribes to both.
     fn with<T>(self, read: impl FnOnce(&Film, f64) -> T) -> T {
-        self.grown.track();
+        self.reads.track();
         let time = self.time.get();
         reel::with(self.lab, |film| read(film, time))
     }
@@ -173,7 +205,7 @@ impl Player {
                 <button class="btn small" data-action="step" on:click=forward>"Step"</button>
                 <input type="range" aria-label="Moment of the run" aria-valuetext=age min="1" max=move || position.get().1.max(1) prop:value=move || position.get().0 on:input=slide />
                 <span class="num soft">{age}</span>
-                <button class="btn small" data-action="live" aria-pressed=move || is(Mode::Live).to_string() on:click=move |_| self.mode.set(Mode::Live)>"Live"</button>
+                <button class="btn small" data-action="live" aria-pressed=move || is(Mode::Live).to_string() on:click=move |_| self.go_live()>"Live"</button>
             </div>
         }
         .into_any()

@@ -1,22 +1,21 @@
-//! Faults that the user causes in the picture. They act on the running lab, also during a replay.
+//! Faults and values that the user gives to participants in the picture. They act on the running lab, also during a replay.
 
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 use protocol::HandlerName;
-use protocol::api::faults::{Fault, HandlerFault};
-use protocol::api::problem::Problem;
-use protocol::api::{Page, endpoints};
+use protocol::api::endpoints;
+use protocol::api::faults::HandlerFault;
+use serde_json::json;
 
-use super::{Mode, Player};
+use super::super::actions;
+use super::Player;
 use crate::app::api::{self, problem_text};
 use crate::app::live::live;
 use crate::app::optional::OptionalSignal;
 use crate::labs::outages::{CUT, Outages};
-use crate::labs::scene::Scene;
+use crate::labs::scene::{Part, Scene};
+use crate::labs::{LASTING, injection};
 use crate::route::Route;
-
-/// Time after which a fault ends by itself, in ms.
-const DURATION_MS: u64 = 300_000;
 
 fn active() -> Vec<HandlerFault> {
     live().faults.map_or_default(Clone::clone)
@@ -24,15 +23,8 @@ fn active() -> Vec<HandlerFault> {
 
 /// Cuts the links between a participant and its peers, or restores them if most are cut.
 pub fn toggle_links(player: Player, name: &str, peers: &[String]) {
-    let cut = Fault {
-        drop_share: 1.0,
-        fail_fast: true,
-        ..Fault::default()
-    };
-    let pairs = peers
-        .iter()
-        .flat_map(|peer| [(name, Some(peer.as_str())), (peer.as_str(), Some(name))]);
-    change(player, pairs, (!untrack(|| are_cut(name, peers))).then_some(cut));
+    let faults = injection::cut(&[name.to_owned()], peers, LASTING);
+    change(player, faults, untrack(|| are_cut(name, peers)));
 }
 
 fn are_cut(name: &str, peers: &[String]) -> bool {
@@ -45,50 +37,31 @@ fn are_cut(name: &str, peers: &[String]) -> bool {
         > peers.len()
 }
 
-/// Injects a fault into pairs of a handler and its caller, or ends their faults.
-fn change<'a>(
-    player: Player,
-    targets: impl Iterator<Item = (&'a str, Option<&'a str>)>,
-    fault: Option<Fault>,
-) {
-    let mut items: Vec<_> = targets
-        .filter_map(|(handler, caller)| {
-            Some(HandlerFault {
-                handler: HandlerName::parse(handler).ok()?,
-                caller: caller.map(HandlerName::parse).transpose().ok()?,
-                replica: None,
-                fault: Fault {
-                    expires_in_ms: DURATION_MS,
-                    ..fault.unwrap_or_default()
-                },
-            })
-        })
-        .collect();
+/// Injects faults, or ends them if they are active.
+fn change(player: Player, mut faults: Vec<HandlerFault>, are_active: bool) {
     let live = live();
     let active = untrack(active);
-    player.mode.set(Mode::Live);
+    player.go_live();
     spawn_local(async move {
-        let result = if fault.is_some() {
-            api::send(&endpoints::SET_FAULTS, &Page { items, next: None })
-                .await
-                .map(drop)
+        let result = if are_active {
+            faults.retain(|one| active.iter().any(|other| other.target() == one.target()));
+            end(&faults).await
         } else {
-            items.retain(|one| active.iter().any(|other| other.target() == one.target()));
-            end(&items).await
+            actions::inject(faults).await
         };
-        player.problem.try_set(result.err().map(problem_text));
+        player.problem.try_set(result.err());
         live.fetch_faults();
     });
 }
 
-async fn end(faults: &[HandlerFault]) -> Result<(), Problem> {
+async fn end(faults: &[HandlerFault]) -> Result<(), String> {
     for fault in faults {
         let path = endpoints::CLEAR_FAULT.at(&fault.handler);
         let path = match &fault.caller {
             Some(caller) => path.with("from", caller),
             None => path.with("own", true),
         };
-        api::fetch(&path).await?;
+        api::fetch(&path).await.map_err(problem_text)?;
     }
     Ok(())
 }
@@ -98,12 +71,13 @@ pub fn panel(player: Player, scene: Memo<Scene>) -> AnyView {
     let content = move || match player.selected.get() {
         Some(name) => selected(player, scene, name),
         None => {
-            let links = if player.lab.crowd.is_some() {
-                ""
-            } else {
-                " Click the dot on a link to cut it."
+            let more = match player.lab.id {
+                "gossip" => "",
+                "raft" => " Select the leader to store a value. Click the dot on a link to cut it.",
+                "paxos" => " Select a proposer to give it a value. Click the dot on a link to cut it.",
+                _ => " Click the dot on a link to cut it.",
             };
-            view! { <p class="soft small">"Select a participant to stop it or to cut it off."{links}</p> }
+            view! { <p class="soft small">"Select a participant to stop it or to cut it off."{more}</p> }
                 .into_any()
         }
     };
@@ -121,9 +95,10 @@ fn selected(player: Player, scene: Memo<Scene>, name: String) -> AnyView {
     let Some(index) = figures.iter().position(|figure| figure.name == name) else {
         return ().into_any();
     };
+    let part = figures[index].part;
     let peers = figures
         .iter()
-        .filter(|peer| peer.name != name && peer.part.talks_to(figures[index].part));
+        .filter(|peer| peer.name != name && peer.part.talks_to(part));
     let peers = StoredValue::new(peers.map(|peer| peer.name.clone()).collect::<Vec<_>>());
     let href = HandlerName::parse(&name).map(|name| Route::Handler(name).path());
     let name = StoredValue::new(name);
@@ -134,15 +109,8 @@ fn selected(player: Player, scene: Memo<Scene>, name: String) -> AnyView {
     };
     let is_cut = move || are_cut(&name.get_value(), &peers.get_value());
     let stop = move |_| {
-        let down = Fault {
-            down: true,
-            ..Fault::default()
-        };
-        change(
-            player,
-            [(name.get_value().as_str(), None)].into_iter(),
-            (!untrack(is_down)).then_some(down),
-        );
+        let faults = injection::stop(&[name.get_value()], &[], LASTING);
+        change(player, faults, untrack(is_down));
     };
     let facts = move || {
         let state = scene.with(|scene| scene.states.get(index).cloned().unwrap_or_default());
@@ -150,15 +118,40 @@ fn selected(player: Player, scene: Memo<Scene>, name: String) -> AnyView {
         facts.collect::<Vec<_>>().join(" · ")
     };
     view! {
-        <p class="buttons">
+        <div class="buttons">
             <a class="strong" href=href.unwrap_or_default()>{name.get_value()}</a>
             <button class="btn small" data-action="stop" on:click=stop>{move || if is_down() { "Start again" } else { "Stop" }}</button>
             <button class="btn small" data-action="cut-off" on:click=move |_| toggle_links(player, &name.get_value(), &peers.get_value())>
                 {move || if is_cut() { "Reconnect" } else { "Cut off" }}
             </button>
-            <span class="soft small">"A fault ends after 5 minutes."</span>
-        </p>
-        <p class="soft small">{facts}</p>
+            {matches!(part, Part::Raft | Part::Proposer).then(|| proposal(player, index, part))}
+        </div>
+        <p class="soft small picture-facts">{facts}</p>
+        <p class="soft small">"A fault ends after 5 minutes. A short stop is a pause; after 10 to 20 s, it loses what is not on disk."</p>
+    }
+    .into_any()
+}
+
+/// Returns a form that gives a value to a participant, and its answer.
+fn proposal(player: Player, index: usize, part: Part) -> AnyView {
+    let (value, answer) = (RwSignal::new("water".to_owned()), RwSignal::new(String::new()));
+    let submit = move |event: leptos::ev::SubmitEvent| {
+        event.prevent_default();
+        player.go_live();
+        let value = value.get_untracked();
+        let arguments = if part == Part::Raft { json!([value]) } else { json!([value, false]) };
+        let all = player.participants.get_untracked();
+        spawn_local(async move {
+            let result = actions::call_each(all.get(index).as_slice(), "propose", &arguments).await;
+            answer.try_set(result.map_or_else(|problem| problem, |result| result.text));
+        });
+    };
+    view! {
+        <form on:submit=submit>
+            <input type="text" aria-label="Value" required prop:value=value on:input=move |event| value.set(event_target_value(&event)) />
+            <button class="btn small" data-action="store">"Store a value"</button>
+        </form>
+        <span class="small" role="status" data-answer="">{answer}</span>
     }
     .into_any()
 }

@@ -18,7 +18,7 @@ use crate::labs::film::{Film, State};
 use crate::labs::outages::Outages;
 use crate::labs::{Lab, Participant};
 
-const POLL_INTERVAL_MS: u64 = 250;
+pub const POLL_INTERVAL_MS: u64 = 250;
 
 #[derive(Default)]
 struct Reel {
@@ -41,8 +41,8 @@ pub fn with<T>(lab: &Lab, read: impl FnOnce(&Film) -> T) -> T {
 }
 
 /// Extends the film until the page is closed.
-pub fn record(player: Player, participants: RwSignal<Vec<Participant>>) {
-    let faults = live().faults;
+pub fn record(player: Player) {
+    let (participants, faults) = (player.participants, live().faults);
     spawn_local(async move {
         let mut query = LogQuery {
             q: Some(format!("{} step | ", player.lab.id)),
@@ -66,8 +66,8 @@ pub fn record(player: Player, participants: RwSignal<Vec<Participant>>) {
                     }
                     cursor
                 });
-                player.grown.notify();
             }
+            player.reads.update(|reads| *reads += 1);
             sleep(POLL_INTERVAL_MS).await;
         }
     });

@@ -17,7 +17,7 @@ pub type Place = (f64, f64);
 /// Returns the stage for these figures.
 pub fn view(player: Player, figures: Arc<[Figure]>, scene: Memo<Scene>) -> AnyView {
     let looks = Memo::new(move |_| scene.with(Scene::looks));
-    let is_crowd = player.lab.crowd.is_some();
+    let is_crowd = player.lab.is_crowd();
     let mut links = Vec::new();
     for (index, one) in figures.iter().enumerate().filter(|_| !is_crowd) {
         let peers = figures[index + 1..]
