@@ -29,6 +29,7 @@ pub use self::resolve::{ResolvedPolicies, resolve_policies};
 use crate::config::{Config, EdgeName, PolicySwitches, Via};
 use crate::handlers::Handlers;
 use crate::nodes::NodeRegistry;
+use crate::queued_edges::edge_timeouts;
 
 /// Maximum time for all nodes to apply a change, which waits for a change of the placement that is in progress.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(15);
@@ -106,13 +107,18 @@ impl PolicyApi for HomePolicies {
         let PolicySwitches { is_enabled, defaults } = *self.switches.lock();
         let mut problems = self.resolve().problems;
         let rules = self.handlers.edge_rules().into_iter();
+        let artifacts = self.handlers.artifacts();
         let edges = rules
-            .filter(|(_, rule)| !rule.policy.is_empty())
+            // A configuration can have many timeouts for handlers that are not deployed, such as those of the labs.
+            .filter(|(edge, rule)| {
+                !rule.policy.is_empty() || edge.caller.is_reserved() || artifacts.contains_key(&edge.caller)
+            })
             .map(|(edge, rule)| EdgePolicySetting {
                 problem: problems.remove(&edge),
                 edge,
-                policy: rule.policy,
-            });
+                policy: rule.policy_with_timeout(),
+            })
+            .filter(|setting| !setting.policy.is_empty());
         PolicySettings {
             enabled: is_enabled,
             defaults,
@@ -181,16 +187,20 @@ impl PolicyApi for HomePolicies {
                 }
                 resolve::check(&self.config, &change.edge, &policy, &artifacts)?;
             }
-            if std::mem::replace(&mut rule.policy, policy.clone()) == policy {
-                return Ok(None);
+            let before = rule.policy_with_timeout();
+            rule.policy = policy;
+            let timeout_ms = rule.policy.timeout_ms.take();
+            if change.timeout_ms.is_some() && rule.via == Via::Call {
+                rule.timeout = timeout_ms.map(Duration::from_millis);
             }
-            rules.insert(edge.clone(), rule);
-            Ok(Some(edge))
+            let after = rule.policy_with_timeout();
+            if after != before {
+                self.record_change(Some(&edge.caller), format!("`{edge}` now has: {after}"));
+                rules.insert(edge, rule);
+            }
+            Ok(())
         });
-        if let Some(edge) = changed.map_err(|reason| format!("`{}`: {reason}", change.edge))? {
-            self.record_change(Some(&edge.caller), format!("`{edge}` now has: {policy}"));
-        }
-        Ok(())
+        changed.map_err(|reason| format!("`{}`: {reason}", change.edge))
     }
 
     fn set_route(&self, change: &RouteLimit) -> Result<(), String> {
@@ -203,15 +213,18 @@ impl PolicyApi for HomePolicies {
     }
 
     fn wait_until_applied(&self) -> BoxFuture<'_, bool> {
-        let mut applied = self.nodes.applied_policies.subscribe();
+        let mut applied = self.nodes.published.subscribe();
         let waiting = async move {
             loop {
                 // Resolved each time, because handlers and policies can change again meanwhile.
                 let wanted = self.for_nodes(self.resolve());
+                let timeouts = edge_timeouts(&self.handlers);
                 let is_applied = {
                     // Canaries come with the placement.
-                    let applied = applied.borrow_and_update();
-                    (applied.defaults, &applied.edges) == (wanted.defaults, &wanted.edges)
+                    let routes = applied.borrow_and_update();
+                    let policies = &routes.policies.0;
+                    (policies.defaults, &policies.edges) == (wanted.defaults, &wanted.edges)
+                        && routes.edge_timeouts == timeouts
                 };
                 if is_applied || applied.changed().await.is_err() {
                     return;
@@ -230,11 +243,7 @@ impl PolicyApi for HomePolicies {
                 applied.caller == edge.caller && applied.interface.is_compatible_with(&edge.interface)
             });
             edge.policy = applied.map(|applied| applied.policy.clone());
-            let key = cleave_router::edges::EdgeKey {
-                caller: edge.caller.clone(),
-                callee: edge.callee.clone(),
-                interface: edge.interface.clone(),
-            };
+            let key = cleave_router::edges::EdgeKey::from(&*edge);
             edge.policy_status = decisions.remove(&key);
             edge.policy_actions = activity.actions(&key);
         }

@@ -142,11 +142,10 @@ pub(super) fn edge_timeouts(handlers: &Handlers) -> Vec<EdgeTimeout> {
     let resolution = handlers.resolution();
     let timeout = |(caller, interface): &(HandlerName, InterfaceName)| {
         let (_, rule) = EdgeName::find_rule(&rules, caller, interface)?;
-        let timeout = rule.timeout.filter(|_| rule.via == Via::Call)?;
         Some(EdgeTimeout {
             caller: caller.clone(),
             interface: interface.clone(),
-            timeout_ms: timeout.as_millis() as u64,
+            timeout_ms: rule.policy_with_timeout().timeout_ms?,
         })
     };
     // Requests to other handlers are not imports of theirs.

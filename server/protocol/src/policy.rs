@@ -68,6 +68,9 @@ impl Default for DefaultPolicies {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct EdgePolicy {
+    /// Maximum time of one attempt. Only the API has it here: nodes get it with the routes, also while policies are off.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub timeout_ms: Option<u64>,
     pub breaker: Option<BreakerPolicy>,
     pub rate_limit: Option<RateLimit>,
     /// Functions that may run twice for one call, or `*` for all. For HTTP requests, these are methods.

@@ -152,6 +152,8 @@ fn assert_invalid_changes_are_refused(home: &Home) {
         (&[ADS, "--retries", "1"], "name the functions that allow that"),
         (&[ADS, "--idempotent", "--retries", "6"], "write 0 to 5"),
         (&[ADS, "--failures", "0"], "write 1 to 1000"),
+        (&[ADS, "--timeout", "2h"], "write 1 to 3600000"),
+        (&["/", "--timeout", "1s"], "only a rate limit"),
         (&[ADS, "--fallback", r#"{"get-ads": {"ok": [7]}}"#], "at `/ok/0`"),
         (&[ADS, "--fallback", "cart"], "`cart` does not export"),
         (&[ADS, "--fallback", "nobody"], "there is no handler `nobody`"),
@@ -178,6 +180,40 @@ fn assert_invalid_changes_are_refused(home: &Home) {
         );
     }
     assert_eq!(home.api.fetch(&endpoints::POLICIES).edges, []);
+}
+
+/// Scenario: the ads hang in another process. With a timeout, the fallback answers.
+#[test]
+fn timeout_lets_a_fallback_answer_for_a_callee_that_hangs() {
+    let handlers = Home::with(&["frontend", "catalog", "currency", "cart", "ad"]);
+    // The second caller is not deployed, so its timeout is not listed.
+    let rules =
+        format!("[edge.'{ADS}']\ntimeout = '1h'\n[edge.'checkout -> shop:cart/cart']\ntimeout = '1s'");
+    let home = handlers.rules(&rules).start();
+    home.place(&json!({ "mode": "groups", "groups": [["frontend"]] }));
+    let timeouts = |arguments: &[&str]| {
+        run(&home, &[&["policy"], arguments].concat()).ok();
+        let edges = home.api.fetch(&endpoints::POLICIES).edges;
+        Vec::from_iter(edges.iter().map(|setting| setting.policy.timeout_ms))
+    };
+    let constant = json!({ "get-ads": { "ok": [{ "text": CONSTANT_AD, "product-id": "kite" }] } });
+    let constant = constant.to_string();
+    assert_eq!(
+        timeouts(&["set", ADS, "--fallback", &constant]),
+        [Some(3_600_000)]
+    );
+    run(&home, &["fault", "set", "ad", "--delay", "1m", "--for", "1h"]).ok();
+    assert_eq!(timeouts(&["set", ADS, "--timeout", "50ms"]), [Some(50)]);
+    assert!(get(&home, "/").text().contains(CONSTANT_AD));
+    assert!(
+        run(&home, &["policy", "ls"])
+            .ok()
+            .stdout
+            .contains("timeout of 50")
+    );
+    assert_eq!(timeouts(&["rm", ADS, "timeout"]), [None]);
+    assert_eq!(timeouts(&["set", ADS, "--timeout", "1s"]), [Some(1_000)]);
+    assert!(timeouts(&["rm", ADS]).is_empty());
 }
 
 /// Scenario: an application of web handlers limits its routes and survives the failure of one handler.

@@ -60,6 +60,7 @@ pub(super) fn read_edge(section: &mut Section<'_, '_>, config: &mut Config) -> E
         config.handler_refs.push(found.with(handler.clone()));
     }
     EdgePolicy {
+        timeout_ms: None,
         breaker,
         rate_limit,
         idempotent,

@@ -14,7 +14,7 @@ use crate::policy::{ALL_FUNCTIONS, BreakerPolicy, DefaultPolicies, EdgePolicy, F
 
 /// Consecutive failures that open a breaker.
 pub const BREAKER_FAILURES: RangeInclusive<u32> = 1..=1_000;
-/// Time between the probes of a breaker, and waiting time above which a call is late.
+/// Timeout of an edge, time between the probes of a breaker, and waiting time above which a call is late.
 pub const DURATIONS_MS: RangeInclusive<u64> = 1..=3_600_000;
 /// Calls of a rate limit in one period, and at once.
 pub const RATE_CALLS: RangeInclusive<u32> = 1..=10_000_000;
@@ -86,11 +86,14 @@ pub struct PolicyChange {
     pub retries: Option<bool>,
 }
 
-/// `PUT policies/edge`: replaces the policy of an edge. Missing fields are removed from it.
+/// `PUT policies/edge`: replaces the policy of an edge. Missing fields are removed from it, except the timeout.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct EdgePolicyChange {
     pub edge: EdgeName,
+    /// Maximum time of one attempt. 0 removes the timeout. Without this field, the edge keeps it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub timeout_ms: Option<u64>,
     pub breaker: Option<BreakerPolicy>,
     pub rate_limit: Option<RateLimit>,
     /// Functions that may run twice for one call, or `*` for all. For HTTP requests, these are methods.
@@ -102,10 +105,11 @@ pub struct EdgePolicyChange {
 }
 
 impl EdgePolicyChange {
-    /// Creates the change that sets exactly this policy.
+    /// Creates the change that keeps this policy as it is.
     pub fn new(edge: EdgeName, policy: EdgePolicy) -> Self {
         Self {
             edge,
+            timeout_ms: None,
             breaker: policy.breaker,
             rate_limit: policy.rate_limit,
             retries: (!policy.idempotent.is_empty()).then_some(policy.retries),
@@ -116,6 +120,10 @@ impl EdgePolicyChange {
 
     /// Returns the policy, or the reason why no edge can have it.
     pub fn to_policy(&self) -> Result<EdgePolicy, String> {
+        let timeout_ms = self.timeout_ms.filter(|ms| *ms > 0);
+        if let Some(ms) = timeout_ms {
+            check_range("timeout_ms", ms, DURATIONS_MS)?;
+        }
         if let Some(breaker) = self.breaker {
             check_range("failures", breaker.failures, BREAKER_FAILURES)?;
             check_range("pause_ms", breaker.pause_ms, DURATIONS_MS)?;
@@ -125,6 +133,7 @@ impl EdgePolicyChange {
             return Err("`fallback` has no result; give one for at least one function".to_owned());
         }
         Ok(EdgePolicy {
+            timeout_ms,
             breaker: self.breaker,
             rate_limit: self.rate_limit,
             idempotent: self.idempotent.clone(),
@@ -247,10 +256,11 @@ impl EdgePolicy {
 
 impl fmt::Display for EdgePolicy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut parts = Vec::new();
+        let duration = |ms: u64| format::duration(ms.saturating_mul(1_000_000));
+        let mut parts = Vec::from_iter(self.timeout_ms.map(|ms| format!("timeout of {}", duration(ms))));
         parts.extend(self.breaker.map(|breaker| {
             let failures = format::plural(breaker.failures.into(), "failure", "failures");
-            let pause = format::duration(breaker.pause_ms.saturating_mul(1_000_000));
+            let pause = duration(breaker.pause_ms);
             format!("breaker after {failures}, with a pause of {pause}")
         }));
         parts.extend(self.rate_limit.map(|limit| format!("rate limit {limit}")));
