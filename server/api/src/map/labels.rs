@@ -12,8 +12,8 @@ use super::{HANDLER_WIDTH, HEADER_HEIGHT, LayoutInput, Scene};
 /// Maximum number of lines with labels. More could not be read, and placing them would take the most time.
 const LABELLED_MAX: usize = 200;
 const HEIGHT: f64 = 18.0;
-/// Width of a label between nodes, such as `quic 4.1/s · 35 ms`, and of a label within a node.
-const WIDTHS: (f64, f64) = (130.0, 98.0);
+/// Width of a label between nodes, such as `quic 4.1/s, p99 35 ms`, and of a label within a node.
+const WIDTHS: (f64, f64) = (149.0, 117.0);
 /// Width of a label with one figure, such as `+2.30 ms`.
 const SHORT_WIDTH: f64 = 72.0;
 /// Space around a label.

@@ -47,7 +47,7 @@ fn stack_boxes(input: &LayoutInput) -> Scene {
     let count = input.handlers.len();
     let columns = columns::assign(input, &Vec::from_iter(0..count), count);
     let sections = columns::find_sections(&input.edges, &input.blocks);
-    let order = |handler: &usize| (sections[*handler], columns[*handler]);
+    let order = |handler: &usize| (sections[*handler], columns[*handler], *handler);
     let mut scene = Scene {
         width: f64::from(input.width),
         handlers: vec![Rect::default(); count],

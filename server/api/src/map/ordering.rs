@@ -1,8 +1,8 @@
 //! Search for a vertical order of the parts in which few lines cross each other or the box of an unrelated node.
 //!
 //! Leaves move towards the mean of their neighbours, as in Sugiyama's method. The result depends on the start, so there
-//! are several attempts from seeded random positions. Promises: the same graph gives the same order, and large graphs
-//! get fewer attempts.
+//! are several attempts from seeded random positions. Fixed leaves move only together with their node. Promises: the same
+//! graph gives the same order, and large graphs get fewer attempts.
 
 use common::splitmix64;
 
@@ -15,6 +15,7 @@ const ATTEMPTS_MAX: usize = 24;
 const ROUNDS: usize = 16;
 /// Costs, compared with that of two lines that cross.
 const CROSSED_NODE_COST: f64 = 20.0;
+const SWAP_COST: f64 = 3.0;
 const SLOPE_COST_PER_PX: f64 = 0.002;
 const HEIGHT_COST_PER_PX: f64 = 0.01;
 
@@ -31,15 +32,17 @@ pub(super) struct Segment {
 pub(super) struct Graph {
     /// Segments in the gap to the right of each column.
     pub(super) gaps: Vec<Vec<Segment>>,
-    /// Position of each leaf that keeps its place among its like.
-    pub(super) fixed: Vec<Option<f64>>,
+    /// Node and position of each leaf that keeps its place among the fixed leaves of that node.
+    pub(super) fixed: Vec<Option<(usize, f64)>>,
+    /// Pairs of leaves of which the first should stay above the second.
+    pub(super) stacked: Vec<(usize, usize)>,
 }
 
-/// Orders and places the parts of the map.
-pub(super) fn arrange(mut map: Part, graph: &Graph) -> Part {
+/// Orders and places the parts of the map. The first attempt begins with the leaves at `centers`, if it has them.
+pub(super) fn arrange(mut map: Part, graph: &Graph, centers: &[f64]) -> Part {
     let count = graph.fixed.len();
     let mut neighbours = vec![Vec::new(); count];
-    let mut work = count;
+    let mut work = count + graph.stacked.len();
     for segments in &graph.gaps {
         for &Segment { leaves: (a, b), .. } in segments.iter().filter(|segment| segment.is_curve()) {
             neighbours[a].push(b);
@@ -57,11 +60,15 @@ pub(super) fn arrange(mut map: Part, graph: &Graph) -> Part {
         splitmix64::to_unit_f64(splitmix64::mix(state))
     };
     let mut best = (f64::INFINITY, map.clone());
-    for _ in 0..(WORK_MAX / (work * ROUNDS).max(1)).clamp(1, ATTEMPTS_MAX) {
-        let start = graph
-            .fixed
-            .iter()
-            .map(|fixed| fixed.unwrap_or_else(|| random() * 1_000.0));
+    for attempt in 0..(WORK_MAX / (work * ROUNDS).max(1)).clamp(1, ATTEMPTS_MAX) {
+        let offsets: Vec<f64> = (0..count).map(|_| random() * 1_000.0).collect();
+        // Each attempt may move the nodes further from their places.
+        let freedom = attempt as f64 / ATTEMPTS_MAX as f64;
+        let start = (0..count).map(|leaf| match (graph.fixed[leaf], centers.get(leaf)) {
+            (Some((node, y)), _) => y + freedom * offsets[node],
+            (None, Some(y)) if attempt == 0 => *y,
+            (None, _) => offsets[leaf],
+        });
         map.arrange(&start.collect::<Vec<_>>(), true);
         for _ in 0..ROUNDS {
             let centers = map.centers(count);
@@ -99,7 +106,8 @@ impl Graph {
     /// Rates how hard the map is to read.
     fn cost(&self, map: &Part, centers: &[f64]) -> f64 {
         let ends = |segment: &Segment| (centers[segment.leaves.0], centers[segment.leaves.1]);
-        let mut cost = map.height * HEIGHT_COST_PER_PX;
+        let swapped = self.stacked.iter().filter(|(a, b)| centers[*a] > centers[*b]);
+        let mut cost = map.height * HEIGHT_COST_PER_PX + swapped.count() as f64 * SWAP_COST;
         for segments in &self.gaps {
             for (left, right) in segments.iter().filter(|segment| segment.is_curve()).map(ends) {
                 cost += (left - right).abs() * SLOPE_COST_PER_PX;

@@ -229,6 +229,47 @@ fn every_split_of_one_or_two_handlers_of_the_shop_is_readable() {
     }
 }
 
+/// Returns the pairs of handlers that are above each other in both maps, but in another order.
+fn swapped<'a>(before: &MapLayout, after: &'a MapLayout) -> Vec<[&'a HandlerBox; 2]> {
+    let is_above = |map: &MapLayout, a: usize, b: usize| {
+        let [a, b] = [a, b].map(|at| map.handlers[at].rect);
+        (a.x - b.x).abs() < ROUNDING && a.y < b.y
+    };
+    let pairs = mesh(after.handlers.len()).filter(|&(a, b)| is_above(before, a, b) && is_above(after, b, a));
+    pairs
+        .map(|(a, b)| [&after.handlers[a], &after.handlers[b]])
+        .collect()
+}
+
+#[test]
+fn handlers_keep_their_order_when_the_placement_changes() {
+    for width in [330, 1_144] {
+        let together = shop(|_| "home".to_owned(), width);
+        let apart = shop(str::to_owned, width);
+        assert_eq!(
+            swapped(&together, &apart),
+            [[&apart.handlers[0]; 2]; 0],
+            "{width} px"
+        );
+    }
+    let mut below = seeded_numbers();
+    for _ in 0..30 {
+        let count = 2 + below(12);
+        let edges = (0..2 * count).map(|_| (below(count), below(count)));
+        let edges: Vec<_> = edges.filter(|(from, to)| from < to).collect();
+        let map = |nodes: Vec<String>| numbered(&nodes, edges.iter().copied(), 1_200);
+        let together = map(vec!["home".to_owned(); count]);
+        let apart = map((0..count).map(|at| format!("n{at}")).collect());
+        assert!(swapped(&together, &apart).is_empty(), "{edges:?}");
+        let groups = map((0..count).map(|_| format!("n{}", below(3))).collect());
+        let is_across_nodes = |[a, b]: [&HandlerBox; 2]| a.node != b.node;
+        assert!(
+            swapped(&together, &groups).into_iter().all(is_across_nodes),
+            "{edges:?}"
+        );
+    }
+}
+
 /// Returns a function that gives a random number below its argument. The sequence is always the same.
 fn seeded_numbers() -> impl FnMut(usize) -> usize {
     let mut state = 0u64;

@@ -3,11 +3,13 @@
 //! have the last column to themselves.
 //!
 //! Promises: a line changes its height only in the gaps between columns. Where it passes columns, it has a *track* of
-//! its own between their boxes. So it never meets the box of a handler.
+//! its own between their boxes. So it never meets the box of a handler. The handlers of a node have the same order in
+//! every placement: the one that they have together. Those of different nodes keep it as far as their boxes allow.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
+use protocol::NodeName;
 use protocol::api::map::Rect;
 
 use super::curves::{Route, STRAIGHT, TURN_MIN};
@@ -47,8 +49,16 @@ pub(super) fn scene(input: &LayoutInput) -> Scene {
     let gap_min = if input.has_short_labels { LABELLED_GAP } else { COLUMN_GAP.0 };
     let fitting = ((room + gap_min) / (box_width + gap_min)) as usize;
     let plan = Plan::new(input, machines, fitting);
-    let graph = plan.graph();
-    let map = ordering::arrange(plan.parts(), &graph);
+    let mut graph = plan.graph();
+    let centers = centers_together(input, fitting);
+    for (at, &node) in plan.nodes.iter().enumerate() {
+        graph.fixed[at] = Some((node, centers[at]));
+        let is_below =
+            |other: &usize| plan.columns[*other] == plan.columns[at] && centers[*other] > centers[at];
+        let below = (0..plan.nodes.len()).filter(is_below);
+        graph.stacked.extend(below.map(|other| (at, other)));
+    }
+    let map = ordering::arrange(plan.parts(), &graph, &centers);
 
     let gaps = *map.columns.end() as f64;
     let boxes = (gaps + 1.0) * box_width;
@@ -86,6 +96,17 @@ pub(super) fn scene(input: &LayoutInput) -> Scene {
     });
     scene.routes = plan.routes(&map.centers(graph.fixed.len()), left);
     scene
+}
+
+/// Returns the vertical center that each leaf has if all handlers run on one node.
+fn centers_together(input: &LayoutInput, fitting: usize) -> Vec<f64> {
+    let mut together = input.clone();
+    for node in together.handlers.iter_mut().flat_map(|place| &mut place.node) {
+        *node = NodeName::home();
+    }
+    let plan = Plan::new(&together, together.machines(), fitting);
+    let graph = plan.graph();
+    ordering::arrange(plan.parts(), &graph, &[]).centers(graph.fixed.len())
 }
 
 impl<'a> Plan<'a> {
@@ -203,11 +224,12 @@ impl<'a> Plan<'a> {
         }
         // Handlers of a block stay sorted by name.
         let blocks = self.input.blocks.iter().enumerate();
-        let fixed = blocks.map(|(at, block)| block.map(|_| at as f64 * ROW_GAP));
+        let fixed = blocks.map(|(at, block)| block.map(|block| (block, at as f64 * ROW_GAP)));
         let tracks = self.tracks.iter().flatten().map(|_| None);
         Graph {
             gaps,
             fixed: fixed.chain(tracks).collect(),
+            stacked: Vec::new(),
         }
     }
 
