@@ -40,7 +40,7 @@ pub fn search(text: &str, names: &Names) -> Vec<Found> {
     }
     let pages = pages()
         .into_iter()
-        .map(|(title, route)| found("page", title.to_owned(), route));
+        .map(|(title, _, route)| found("page", title.to_owned(), route));
     if text.is_empty() {
         return pages.collect();
     }
@@ -89,19 +89,20 @@ pub fn match_rank(name: &str, text: &str) -> Option<usize> {
     Some(name.to_lowercase().find(text)?.min(1))
 }
 
-fn pages() -> [(&'static str, Route); 11] {
+/// Returns all pages, each with its name and the key that opens it after `g`.
+pub fn pages() -> [(&'static str, &'static str, Route); 11] {
     [
-        ("Map", Route::Map(Default::default())),
-        ("Traces", Route::Traces(Default::default())),
-        ("Compare", Route::Compare(String::new(), String::new())),
-        ("Edges", Route::Edges(Default::default())),
-        ("Queues", Route::Queues),
-        ("Handlers", Route::Handlers),
-        ("Logs", Route::Logs(Default::default())),
-        ("Nodes", Route::Nodes),
-        ("Load", Route::Load(None)),
-        ("Learn", Route::Learn(None)),
-        ("Labs", Route::Labs),
+        ("Map", "m", Route::Map(Default::default())),
+        ("Traces", "t", Route::Traces(Default::default())),
+        ("Compare", "c", Route::Compare(String::new(), String::new())),
+        ("Edges", "e", Route::Edges(Default::default())),
+        ("Queues", "q", Route::Queues),
+        ("Handlers", "h", Route::Handlers),
+        ("Logs", "o", Route::Logs(Default::default())),
+        ("Nodes", "n", Route::Nodes),
+        ("Load", "a", Route::Load(None)),
+        ("Learn", "l", Route::Learn(None)),
+        ("Labs", "b", Route::Labs),
     ]
 }
 

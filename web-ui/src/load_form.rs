@@ -162,7 +162,8 @@ mod tests {
     #[test]
     fn each_subject_is_a_mode_of_the_command() {
         let check = |subject, texts: &[_], expected| assert_eq!(command(subject, texts).unwrap(), expected);
-        check("", &[], "load --compare=together,apart");
+        check("", &[], "load");
+        check("together-apart", &[], "load --compare=together,apart");
         check(
             "current",
             &[

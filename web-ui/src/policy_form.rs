@@ -12,6 +12,7 @@ type FieldError = (&'static str, String);
 /// The fields as they were typed. An empty one means the default.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct PolicyForm {
+    pub timeout_ms: String,
     pub has_breaker: bool,
     pub failures: String,
     pub pause_ms: String,
@@ -26,6 +27,7 @@ impl PolicyForm {
     /// Fills the fields with a policy.
     pub fn new(policy: &EdgePolicy) -> Self {
         let mut form = Self {
+            timeout_ms: policy.timeout_ms.map(|ms| ms.to_string()).unwrap_or_default(),
             idempotent: policy.idempotent.join(", "),
             ..Self::default()
         };
@@ -57,6 +59,7 @@ impl PolicyForm {
         let fallback = filled(&self.fallback).map(str::parse).transpose();
         Ok(EdgePolicyChange {
             edge,
+            timeout_ms: Some(number("timeout", &self.timeout_ms, DURATIONS_MS)?.unwrap_or(0)),
             breaker: self.has_breaker.then(|| self.breaker()).transpose()?,
             rate_limit: self.rate_limit()?,
             idempotent: names.map(str::to_owned).collect(),
@@ -129,6 +132,7 @@ mod tests {
     fn unchanged_form_keeps_the_policy_and_errors_name_their_field() {
         let edge = || "frontend -> shop:ad/ad".parse().unwrap();
         let full = EdgePolicy {
+            timeout_ms: Some(200),
             breaker: Some(BreakerPolicy::default()),
             rate_limit: "30/min".parse().ok().map(|limit| RateLimit { burst: 7, ..limit }),
             idempotent: vec!["a".to_owned(), "b".to_owned()],
@@ -147,6 +151,7 @@ mod tests {
             form.change(edge()).unwrap_err().0
         };
         assert_eq!(field(|form| form.failures = "0".into()), "failures");
+        assert_eq!(field(|form| form.timeout_ms = "0".into()), "timeout");
         assert_eq!(field(|form| form.rate.clear()), "burst");
         assert_eq!(field(|form| form.fallback = "{".into()), "fallback");
     }

@@ -207,7 +207,7 @@ impl Route {
     /// Returns the navigation entry that the page belongs to.
     pub fn section(&self) -> &'static str {
         match self.page() {
-            "trace" => "traces",
+            "trace" | "compare" => "traces",
             "queue" | "message" => "queues",
             "handler" => "handlers",
             "lab" => "labs",

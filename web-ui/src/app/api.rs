@@ -9,7 +9,7 @@ use leptos::prelude::{RwSignal, Set};
 use leptos::task::spawn_local;
 use protocol::HandlerName;
 use protocol::api::calls::{CallReply, CallRequest};
-use protocol::api::endpoint::{Endpoint, Wasm};
+use protocol::api::endpoint::Endpoint;
 use protocol::api::endpoints;
 use protocol::api::problem::Problem;
 use serde::Serialize;
@@ -34,23 +34,20 @@ pub fn call(handler: &HandlerName, interface: &str, function: &str) -> Endpoint<
 
 /// Sends a request that has no body.
 pub async fn fetch<Q, R: DeserializeOwned>(endpoint: &Endpoint<Q, (), R>) -> Result<R, Problem> {
-    // The server needs the media type for every `POST` and `PUT`.
-    let body = matches!(endpoint.route.method, "POST" | "PUT").then(|| "{}".to_owned());
-    parse(&request(endpoint.route.method, endpoint.url(), body).await?)
+    send(endpoint, &()).await
 }
 
-/// Sends a request that has no body in the background. Shows its error, or else calls `on_success`.
-pub fn submit<Q: 'static, R: DeserializeOwned + 'static>(
-    endpoint: Endpoint<Q, (), R>,
+/// Sends a request in the background. Shows its error, or else clears that and calls `on_success`.
+pub fn submit<Q: 'static, B: Serialize + 'static, R: DeserializeOwned + 'static>(
+    endpoint: Endpoint<Q, B, R>,
+    body: B,
     error: RwSignal<Option<String>>,
-    on_success: impl FnOnce() + 'static,
+    on_success: impl FnOnce(R) + 'static,
 ) {
     spawn_local(async move {
-        match fetch(&endpoint).await {
-            Ok(_) => on_success(),
-            // The view may have been closed.
-            Err(problem) => drop(error.try_set(Some(problem.detail))),
-        }
+        let outcome = send(&endpoint, &body).await.map(on_success);
+        // The view may have been closed.
+        let _ = error.try_set(outcome.err().map(|problem| problem.detail));
     });
 }
 
@@ -65,68 +62,39 @@ pub struct WithOriginal<T> {
 pub async fn fetch_with_original<T: DeserializeOwned>(
     endpoint: &Endpoint<(), (), T>,
 ) -> Result<WithOriginal<T>, Problem> {
-    let text = request_exact(endpoint.route.method, endpoint.url(), None).await?;
+    let text = request(endpoint.route.method, endpoint.url(), None).await?;
     Ok(WithOriginal {
         original: parse(&text)?,
         shown: parse(&escape_bidi(text))?,
     })
 }
 
-/// Sends a request with a JSON body.
+/// Sends a request with a JSON body. `()` stands for no body.
 pub async fn send<Q, B: Serialize, R: DeserializeOwned>(
     endpoint: &Endpoint<Q, B, R>,
     body: &B,
 ) -> Result<R, Problem> {
     let body = serde_json::to_string(body).map_err(|error| invalid_response(&error.to_string()))?;
-    parse(&request(endpoint.route.method, endpoint.url(), Some(body)).await?)
+    let method = endpoint.route.method;
+    let body = match (body.as_str(), method) {
+        // The server needs the media type for every `POST` and `PUT`.
+        ("null", "POST" | "PUT") => Some("{}"),
+        ("null", _) => None,
+        (json, _) => Some(json),
+    };
+    parse(&escape_bidi(request(method, endpoint.url(), body).await?))
 }
 
-/// Uploads a component. `progress` receives the share that was sent, from 0 to 1.
+/// Uploads a file. `progress` receives the share that was sent, from 0 to 1.
 ///
-/// The server responds once the handler is running, or with the reason why it is not.
-pub async fn upload<T: DeserializeOwned>(
-    endpoint: &Endpoint<(), Wasm, T>,
-    file: &web_sys::File,
-    progress: impl Fn(f64) + 'static,
-) -> Result<T, Problem> {
-    parse(
-        &send_file(
-            endpoint.route.method,
-            endpoint.url(),
-            "application/wasm",
-            file,
-            progress,
-        )
-        .await?,
-    )
-}
-
-/// Uploads a file with JSON, which can be compressed. `progress` is that of [`upload`].
-pub async fn upload_json<T: DeserializeOwned>(
-    endpoint: &Endpoint<(), serde_json::Value, T>,
-    file: &web_sys::File,
-    progress: impl Fn(f64) + 'static,
-) -> Result<T, Problem> {
-    parse(
-        &send_file(
-            endpoint.route.method,
-            endpoint.url(),
-            "application/json",
-            file,
-            progress,
-        )
-        .await?,
-    )
-}
-
-/// Sends a file. It is read first, so that a file that was changed or deleted is not reported as a server error.
-async fn send_file(
-    method: &str,
-    url: &str,
+/// The file is read first, so that one that was changed or deleted is not reported as a server error.
+pub async fn upload<B, T: DeserializeOwned>(
+    endpoint: &Endpoint<(), B, T>,
     media_type: &str,
     file: &web_sys::File,
     progress: impl Fn(f64) + 'static,
-) -> Result<String, Problem> {
+) -> Result<T, Problem> {
+    let (method, url) = (endpoint.route.method, endpoint.url());
     let bytes = JsFuture::from(file.array_buffer()).await;
     let bytes = bytes.map_err(|_| unreadable_file(&file.name()))?;
     let sender = XmlHttpRequest::new().map_err(network_error)?;
@@ -143,17 +111,24 @@ async fn send_file(
     if let Ok(upload) = sender.upload() {
         upload.set_onprogress(Some(callback.as_ref().unchecked_ref()));
     }
-    let waiting = sender.clone();
-    let ended = js_sys::Promise::new(&mut |done, _| waiting.set_onloadend(Some(&done)));
+    let ended = js_sys::Promise::new(&mut |done, _| {
+        // The event of a timeout comes before that of the end.
+        sender.set_ontimeout(Some(&done));
+        sender.set_onloadend(Some(&done));
+    });
     sender
         .send_with_opt_buffer_source(Some(bytes.unchecked_ref()))
         .map_err(network_error)?;
-    JsFuture::from(ended).await.map_err(network_error)?;
+    let end: ProgressEvent = JsFuture::from(ended)
+        .await
+        .map_err(network_error)?
+        .unchecked_into();
     let status = sender.status().unwrap_or_default();
     let text = escape_bidi(sender.response_text().ok().flatten().unwrap_or_default());
     match status {
+        0 if end.type_() == "timeout" => Err(timeout(UPLOAD_TIMEOUT_MS)),
         0 => Err(network_error(JsValue::NULL)),
-        200..=299 => Ok(text),
+        200..=299 => parse(&text),
         _ => Err(problem_from_response(&text, status, &format!("{method} {url}"))),
     }
 }
@@ -169,13 +144,12 @@ fn problem_from_response(text: &str, status: u16, request: &str) -> Problem {
     if status == 401 && navigation::is_remote() {
         navigation::log_in();
     }
-    serde_json::from_str(text).unwrap_or_else(|_| Problem {
-        title: format!("The server answered {status}"),
-        status,
-        code: "unexpected".to_owned(),
-        detail: format!("Unexpected response to `{request}`. Check the output of `cleave up`."),
-        pointer: None,
-        trace_id: None,
+    serde_json::from_str(text).unwrap_or_else(|_| {
+        let detail = format!("Unexpected response to `{request}`. Check the output of `cleave up`.");
+        Problem {
+            status,
+            ..own_problem("unexpected", &format!("The server answered {status}"), &detail)
+        }
     })
 }
 
@@ -185,30 +159,28 @@ fn parse<T: DeserializeOwned>(text: &str) -> Result<T, Problem> {
     serde_json::from_str(text).map_err(|error| invalid_response(&error.to_string()))
 }
 
-async fn request(method: &str, url: &str, body: Option<String>) -> Result<String, Problem> {
-    request_exact(method, url, body).await.map(escape_bidi)
-}
-
-async fn request_exact(method: &str, url: &str, body: Option<String>) -> Result<String, Problem> {
+async fn request(method: &str, url: &str, body: Option<&str>) -> Result<String, Problem> {
     let init = RequestInit::new();
     init.set_method(method);
-    init.set_signal(Some(&AbortSignal::timeout_with_u32(TIMEOUT_MS)));
+    let signal = AbortSignal::timeout_with_u32(TIMEOUT_MS);
+    init.set_signal(Some(&signal));
+    let failure = |error| if signal.aborted() { timeout(TIMEOUT_MS) } else { network_error(error) };
     if let Some(body) = body {
         let headers = web_sys::Headers::new().map_err(network_error)?;
         headers
             .set("content-type", "application/json")
             .map_err(network_error)?;
         init.set_headers(&headers);
-        init.set_body(&JsValue::from_str(&body));
+        init.set_body(&JsValue::from_str(body));
     }
     let answer = JsFuture::from(leptos::prelude::window().fetch_with_str_and_init(url, &init))
         .await
-        .map_err(network_error)?;
+        .map_err(failure)?;
     let response: Response = answer.unchecked_into();
-    let text = response.text().map_err(network_error)?;
+    let text = response.text().map_err(failure)?;
     let text = JsFuture::from(text)
         .await
-        .map_err(network_error)?
+        .map_err(failure)?
         .as_string()
         .unwrap_or_default();
     if response.ok() {
@@ -221,36 +193,37 @@ async fn request_exact(method: &str, url: &str, body: Option<String>) -> Result<
     ))
 }
 
-fn unreadable_file(name: &str) -> Problem {
+/// Returns a problem that the server has not described.
+fn own_problem(code: &str, title: &str, detail: &str) -> Problem {
     Problem {
-        title: format!("{name} cannot be read"),
+        title: title.to_owned(),
         status: 0,
-        code: "unread".to_owned(),
-        detail: "The file was changed, moved or is not readable, or it is a folder. Choose a file again."
-            .to_owned(),
+        code: code.to_owned(),
+        detail: detail.to_owned(),
         pointer: None,
         trace_id: None,
     }
+}
+
+fn unreadable_file(name: &str) -> Problem {
+    let detail = "The file was changed, moved or is not readable, or it is a folder. Choose a file again.";
+    own_problem("unread", &format!("{name} cannot be read"), detail)
 }
 
 fn network_error(_: JsValue) -> Problem {
-    Problem {
-        title: "Cannot reach Cleave".to_owned(),
-        status: 0,
-        code: "unreachable".to_owned(),
-        detail: "It may be restarting or stopped. Start it with `cleave up`.".to_owned(),
-        pointer: None,
-        trace_id: None,
-    }
+    let detail = "It may be restarting or stopped. Start it with `cleave up`.";
+    own_problem("unreachable", "Cannot reach Cleave", detail)
+}
+
+fn timeout(limit_ms: u32) -> Problem {
+    let detail = format!(
+        "Cleave did not answer within {} s. It may be busy, and a change may still take effect. Try again later.",
+        limit_ms / 1_000
+    );
+    own_problem("timeout", "The request timed out", &detail)
 }
 
 fn invalid_response(error: &str) -> Problem {
-    Problem {
-        title: "Unreadable response".to_owned(),
-        status: 0,
-        code: "unreadable".to_owned(),
-        detail: format!("This page and the server may have different versions. Reload the page. ({error})"),
-        pointer: None,
-        trace_id: None,
-    }
+    let detail = format!("This page and the server may have different versions. Reload the page. ({error})");
+    own_problem("unreadable", "Unreadable response", &detail)
 }

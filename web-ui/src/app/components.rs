@@ -13,5 +13,6 @@ pub mod log_lines;
 pub mod period_fields;
 pub mod prose;
 pub mod step_list;
+pub mod table;
 pub mod text_field;
 pub mod value;

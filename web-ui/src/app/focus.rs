@@ -19,6 +19,17 @@ pub fn focus(selector: &str) -> bool {
     find(selector).is_some_and(|element| element.focus().is_ok())
 }
 
+/// Moves the focus by `by` of the elements that match the selector, or to the first if none has it. Returns false if
+/// there is no such element.
+pub fn focus_next(selector: &str, by: i32) -> bool {
+    let Ok(list) = document().query_selector_all(selector) else {
+        return false;
+    };
+    let item = |at| list.item(at)?.dyn_into::<HtmlElement>().ok();
+    let at = (0..list.length()).find(|at| item(*at) == focused());
+    item(at.map_or(0, |at| at.saturating_add_signed(by))).is_some_and(|next| next.focus().is_ok())
+}
+
 /// Scrolls as little as possible until the element is visible.
 pub fn scroll_to(element: &Element) {
     let options = ScrollIntoViewOptions::new();

@@ -6,26 +6,17 @@ use leptos::prelude::*;
 use wasm_bindgen::JsCast;
 use web_sys::{HtmlElement, KeyboardEvent};
 
-use super::focus::{find, focus, focused};
+use super::focus::{find, focus, focus_next, focused};
 use super::navigation::Navigation;
-use crate::route::Route;
+use crate::global_search::pages;
 
 /// Time to press the second key after `g`, in ms.
 const SEQUENCE_TIMEOUT_MS: f64 = 1_200.0;
+const ROWS: &str = "main [data-row]:not([hidden])";
 
-const KEYS: [(&str, &str); 24] = [
+/// The shortcuts besides those that open a page.
+const KEYS: [(&str, &str); 13] = [
     ("Ctrl K", "Search everything"),
-    ("g m", "Map"),
-    ("g t", "Traces"),
-    ("g c", "Compare"),
-    ("g e", "Edges"),
-    ("g q", "Queues"),
-    ("g h", "Handlers"),
-    ("g o", "Logs"),
-    ("g n", "Nodes"),
-    ("g a", "Load"),
-    ("g l", "Learn"),
-    ("g b", "Labs"),
     ("/", "Filter the list"),
     ("j  k", "Next / previous row"),
     ("Enter", "Open or select row"),
@@ -57,7 +48,7 @@ pub fn start(navigation: Navigation, help: RwSignal<bool>, search: RwSignal<bool
         let now = js_sys::Date::now();
         if now - prefix.get_value() < SEQUENCE_TIMEOUT_MS {
             prefix.set_value(f64::NEG_INFINITY);
-            if let Some(route) = page_for_key(&key) {
+            if let Some((.., route)) = pages().into_iter().find(|(_, own, _)| *own == key) {
                 event.prevent_default();
                 navigation.go(&route);
                 return;
@@ -73,8 +64,8 @@ pub fn start(navigation: Navigation, help: RwSignal<bool>, search: RwSignal<bool
                 true
             }
             "/" => focus("[data-search]"),
-            "j" => move_row_focus(1),
-            "k" => move_row_focus(-1),
+            "j" => focus_next(ROWS, 1),
+            "k" => focus_next(ROWS, -1),
             "p" => click("[data-action=pause]"),
             "m" => open_row_menu(),
             "x" => toggle_row_checkbox(),
@@ -107,40 +98,22 @@ pub fn help_dialog(open: RwSignal<bool>) -> impl IntoView {
             dialog.close();
         }
     };
+    let pages = pages().map(|(name, key, _)| shortcut(&format!("g {key}"), name));
     view! {
         <dialog class="help" node_ref=dialog aria-labelledby="help-title" on:close=move |_| open.set(false)>
             <header class="help-head">
                 <h2 id="help-title">"Shortcuts"</h2>
                 <button class="btn small" on:click=move |_| close()>"Close"</button>
             </header>
-            <dl class="keys">
-                {KEYS
-                    .into_iter()
-                    .map(|(keys, what)| {
-                        let caps: Vec<_> = keys.split_whitespace().map(|key| view! { <kbd translate="no">{key}</kbd> }).collect();
-                        view! { <div><dt>{caps}</dt><dd>{what}</dd></div> }
-                    })
-                    .collect_view()}
-            </dl>
+            <dl class="keys">{pages} {KEYS.map(|(keys, what)| shortcut(keys, what))}</dl>
         </dialog>
     }
 }
 
-fn page_for_key(key: &str) -> Option<Route> {
-    Some(match key {
-        "m" => Route::Map(Default::default()),
-        "t" => Route::Traces(Default::default()),
-        "c" => Route::Compare(String::new(), String::new()),
-        "e" => Route::Edges(Default::default()),
-        "q" => Route::Queues,
-        "h" => Route::Handlers,
-        "o" => Route::Logs(Default::default()),
-        "n" => Route::Nodes,
-        "a" => Route::Load(None),
-        "l" => Route::Learn(None),
-        "b" => Route::Labs,
-        _ => return None,
-    })
+fn shortcut(keys: &str, what: &'static str) -> AnyView {
+    let cap = |key: &str| view! { <kbd translate="no">{key.to_owned()}</kbd> };
+    let caps: Vec<_> = keys.split_whitespace().map(cap).collect();
+    view! { <div><dt>{caps}</dt><dd>{what}</dd></div> }.into_any()
 }
 
 /// Returns true if the key belongs to an input field or the browser, or if it was already handled.
@@ -186,24 +159,6 @@ fn open_row_menu() -> bool {
 
 fn focused_row() -> Option<HtmlElement> {
     focused().filter(|active| active.has_attribute("data-row"))
-}
-
-/// Moves the focus by `by` rows.
-fn move_row_focus(by: i32) -> bool {
-    let Ok(list) = document().query_selector_all("main [data-row]:not([hidden])") else {
-        return false;
-    };
-    let current = focused_row();
-    let at: Option<u32> = (0..list.length()).find(|at| {
-        let row = list.item(*at);
-        row.as_ref() == current.as_ref().map(AsRef::as_ref)
-    });
-    let next = match at {
-        Some(at) => u32::saturating_add_signed(at, by),
-        None => 0,
-    };
-    let row = list.item(next).and_then(|row| row.dyn_into::<HtmlElement>().ok());
-    row.is_some_and(|row| row.focus().is_ok())
 }
 
 /// Activates the focused row. Links open on Enter without help; other rows are clicked.

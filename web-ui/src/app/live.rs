@@ -197,6 +197,16 @@ impl Live {
         });
     }
 
+    /// Reads a handler, if it exists.
+    pub fn handler<T>(self, name: &HandlerName, read: impl FnOnce(&Handler) -> T) -> Option<T> {
+        self.handlers.with(|list| {
+            list.items()
+                .iter()
+                .find(|handler| handler.name == *name)
+                .map(read)
+        })
+    }
+
     /// Returns the CSS class of a handler's colour, as a function for views.
     pub fn hue_class(self, name: HandlerName) -> impl Fn() -> &'static str + Clone + Send + Sync {
         move || self.palette.with(|palette| palette.class(&name))

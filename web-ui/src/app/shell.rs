@@ -14,7 +14,7 @@ use crate::format;
 /// Returns the navigation: a sidebar, or a strip at the top of small screens.
 pub fn sidebar(navigation: Navigation, help: RwSignal<bool>, search: RwSignal<bool>) -> impl IntoView {
     let live = live();
-    let entry = move |section: &'static str, label: &'static str, count: AnyView| {
+    let entry = move |section: &'static str, label: &'static str, count: fn(Live) -> Option<usize>| {
         let current = move || {
             navigation
                 .route
@@ -22,10 +22,8 @@ pub fn sidebar(navigation: Navigation, help: RwSignal<bool>, search: RwSignal<bo
                 .then_some("page")
         };
         let href = if section == "map" { "/".to_owned() } else { format!("/{section}") };
-        view! { <a href=href data-nav=section aria-current=current>{label}<span class="n">{count}</span></a> }
+        view! { <a href=href data-nav=section aria-current=current>{label}<span class="n">{move || count(live)}</span></a> }
     };
-    let counted =
-        move |count: fn(Live) -> Option<usize>| (move || count(live).map(|n| n.to_string())).into_any();
     view! {
         <nav class="rail" aria-label="Pages">
             <a class="brand" href="/" aria-label="Cleave" translate="no">{logo()}<span>"Cleave"</span></a>
@@ -33,17 +31,19 @@ pub fn sidebar(navigation: Navigation, help: RwSignal<bool>, search: RwSignal<bo
                 <svg width="14" height="14" viewBox="0 0 14 14" aria-hidden="true"><circle cx="6" cy="6" r="4.2"></circle><path d="M9.2 9.2 13 13"></path></svg>
                 <span class="rail-word">"Search"</span>
             </button>
-            {entry("map", "Map", ().into_any())}
-            {entry("traces", "Traces", ().into_any())}
-            {entry("compare", "Compare", ().into_any())}
-            {entry("edges", "Edges", counted(|live| live.edges.map(Vec::len)))}
-            {entry("queues", "Queues", counted(|live| live.queues.map(Vec::len)))}
-            {entry("handlers", "Handlers", counted(|live| live.handlers.map(Vec::len)))}
-            {entry("logs", "Logs", ().into_any())}
-            {entry("nodes", "Nodes", counted(|live| live.nodes.map(Vec::len)))}
-            {entry("load", "Load", ().into_any())}
-            {entry("learn", "Learn", ().into_any())}
-            {entry("labs", "Labs", ().into_any())}
+            <p class="rail-group">"Observe"</p>
+            {entry("map", "Map", |_| None)}
+            {entry("traces", "Traces", |_| None)}
+            {entry("logs", "Logs", |_| None)}
+            <p class="rail-group">"Application"</p>
+            {entry("handlers", "Handlers", |live| live.handlers.map(Vec::len))}
+            {entry("edges", "Edges", |live| live.edges.map(Vec::len))}
+            {entry("queues", "Queues", |live| live.queues.map(Vec::len))}
+            {entry("nodes", "Nodes", |live| live.nodes.map(Vec::len))}
+            <p class="rail-group">"Experiment"</p>
+            {entry("load", "Load", |_| None)}
+            {entry("learn", "Learn", |_| None)}
+            {entry("labs", "Labs", |_| None)}
             <div class="rail-foot">
                 {theme::theme_button()}
                 <button class="rail-button" data-action="help" title="Shortcuts" on:click=move |_| help.set(true)>

@@ -30,7 +30,11 @@ const fn field(name: &'static str, label: &'static str, kind: FieldKind) -> Fiel
 const RATE: Field = field("rate", "Requests per second", Optional("automatic"));
 const RATES: Field = field("rate", "Requests per second", Optional("automatic, or 50, 100"));
 const SECONDS: Field = field("seconds", "Duration in seconds", Optional("30"));
-const LIMIT: Field = field("seconds", "Time limit in seconds", Optional("automatic"));
+const TIME: Field = field(
+    "seconds",
+    "Seconds to aim for (can take longer)",
+    Optional("automatic"),
+);
 const THRESHOLDS: Field = field("thresholds", "Thresholds", Optional("p99<50ms, errors<1%"));
 const NAME: Field = field("name", "Name of the run", Optional("optional"));
 const BASELINE: Field = field(
@@ -67,7 +71,7 @@ impl Subject {
     /// Returns the subject with this value, or the first one.
     pub fn find(value: &str) -> &'static Self {
         let mut all = GROUPS.iter().flat_map(|(_, subjects)| *subjects);
-        all.find(|subject| subject.value == value).unwrap_or(&COSTS[0])
+        all.find(|subject| subject.value == value).unwrap_or(&SINGLE[0])
     }
 
     /// Returns true if it sends the requests of a scenario that the form can name.
@@ -78,16 +82,16 @@ impl Subject {
 
 /// All subjects under their headings.
 pub const GROUPS: [(&str, &[Subject]); 3] = [
+    ("The current placement", SINGLE),
     ("What a split costs", COSTS),
     ("What a split brings, and what it breaks", EFFECTS),
-    ("One placement", SINGLE),
 ];
 
 const COSTS: &[Subject] = &[
     Subject {
         value: "together-apart",
         label: "Together and apart: what does a split cost?",
-        fields: &[RATES, LIMIT, THRESHOLDS, NAME],
+        fields: &[RATES, TIME, THRESHOLDS, NAME],
         more: OF_RUN,
     },
     Subject {
@@ -100,7 +104,7 @@ const COSTS: &[Subject] = &[
                 Required("names, separated by commas"),
             ),
             RATES,
-            LIMIT,
+            TIME,
             THRESHOLDS,
             NAME,
         ],
@@ -109,7 +113,7 @@ const COSTS: &[Subject] = &[
     Subject {
         value: "current-together",
         label: "Together and the current placement",
-        fields: &[RATES, LIMIT, THRESHOLDS, NAME],
+        fields: &[RATES, TIME, THRESHOLDS, NAME],
         more: OF_RUN,
     },
     Subject {
@@ -119,7 +123,7 @@ const COSTS: &[Subject] = &[
             PLACEMENTS,
             field("focus", "Only operations that use a moved handler", Flag("")),
             RATES,
-            LIMIT,
+            TIME,
             THRESHOLDS,
             NAME,
         ],
@@ -159,7 +163,7 @@ const EFFECTS: &[Subject] = &[
         label: "Replicas: what does scaling one handler bring?",
         fields: &[
             field("scale", "Handler and its replicas", Required("HANDLER=2")),
-            LIMIT,
+            TIME,
         ],
         more: &[WARMUP, USERS, SEED],
     },
@@ -169,7 +173,7 @@ const EFFECTS: &[Subject] = &[
         fields: &[
             PLACEMENTS,
             field("slo", "Latency to hold", Preset("p99<50ms")),
-            LIMIT,
+            TIME,
             NAME,
         ],
         more: &[THRESHOLDS, WARMUP, USERS, SEED, ARRIVALS],
@@ -185,7 +189,7 @@ const EFFECTS: &[Subject] = &[
 const SINGLE: &[Subject] = &[
     Subject {
         value: "current",
-        label: "The current placement",
+        label: "Load test: how fast are the responses?",
         fields: &[RATE, SECONDS, THRESHOLDS, NAME],
         more: OF_RUN,
     },

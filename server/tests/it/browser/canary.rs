@@ -26,6 +26,13 @@ fn canary_is_compared_rolled_back_and_promoted() {
     run_scenario(async {
         let mut chromium = Chromium::start(screenshots_dir()).await;
         let mut page = chromium.open().await;
+        for path in ["/", "/handlers"] {
+            page.goto(&format!("{}{path}", home.url())).await;
+            assert_eq!(
+                page.text("[data-handler='price'] .canary-mark").await,
+                "canary 25%"
+            );
+        }
         page.goto(&format!("{}/handlers/price", home.url())).await;
         page.wait_for("[data-canary='running']").await;
         assert_eq!(

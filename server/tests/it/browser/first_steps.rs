@@ -102,7 +102,8 @@ async fn see_the_cost(page: &mut Page) {
 }
 
 async fn compare_placements(page: &mut Page) {
-    cleave::visit(page, "compare").await;
+    cleave::visit(page, "traces").await;
+    page.click("main a[href='/compare']").await;
     page.click("[data-action='compare-placements']").await;
     page.wait_for("tr[data-path]").await;
     let sides = page.texts(".side-words").await;

@@ -17,7 +17,7 @@ pub(super) async fn drag_out(page: &mut Page, handler: &str) {
     let outside = "(box => box && [box.left + 40, box.bottom + 16])(document.querySelector(\".map-node[data-node='home']\")?.getBoundingClientRect())";
     let is_described = format!(
         "document.querySelector(\"[data-plan='drag']\")?.innerText.toLowerCase() === '{handler} on its own'
-            && document.querySelector('.map-plan').innerText.includes('per call')"
+            && document.querySelector('.map-drag').innerText.includes('per call')"
     );
     page.evaluate(
         "document.querySelector('.map-hint').scrollIntoView({ block: 'end', behavior: 'instant' })",
@@ -37,6 +37,9 @@ pub(super) async fn drag_out(page: &mut Page, handler: &str) {
         "/",
         "the drag was no click"
     );
+    let is_above = "document.querySelector('.map-dock').getBoundingClientRect().bottom
+        <= document.querySelector('.map').getBoundingClientRect().top";
+    assert_eq!(page.evaluate(is_above).await, true, "no panel covers a handler");
 }
 
 /// Waits until the page shows the prediction next to the measurement.

@@ -60,6 +60,11 @@ fn breaker_is_added_in_the_panel_and_opens_on_the_map() {
         page.press_by_keyboard("[data-action='apply-policy']").await;
         page.wait_until("the closed line", "!document.querySelector('[data-switch]')")
             .await;
+        page.evaluate("(AbortSignal.timeout = () => AbortSignal.abort(), 0)")
+            .await;
+        page.press_by_keyboard("[data-action='apply-policy']").await;
+        let alert = page.text(".policy-controls [role='alert']").await;
+        assert!(alert.contains("did not answer within 15 s"), "{alert}");
         let mut complaints = page.take_console_errors().await;
         // The browser reports the refusal of the invalid fallback.
         complaints.retain(|complaint| !complaint.contains("/api/v1/policies/edge"));
@@ -72,6 +77,7 @@ async fn add_policy(page: &mut Page) {
     // By keyboard, because the text above it can arrive late and move it away from the pointer.
     page.press_by_keyboard(".policy-controls summary").await;
     page.select_option(&field("breaker"), "on").await;
+    page.type_into(&field("timeout"), "9000").await;
     page.type_into(&field("failures"), "2").await;
     page.type_into(&field("pause"), "3600000").await;
     page.type_into(&field("fallback"), "cart").await;
@@ -87,7 +93,7 @@ async fn add_policy(page: &mut Page) {
     let text = "document.querySelector('[data-policy-text]').innerText";
     page.wait_until(
         "the new policy",
-        &format!("{text}.startsWith('Breaker after 2 failures')"),
+        &format!("/^Timeout of 9.* s; breaker after 2 failures/.test({text})"),
     )
     .await;
 }

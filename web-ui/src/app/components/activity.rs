@@ -103,7 +103,7 @@ fn charts_and_lists(
     .into_any()
 }
 
-/// Returns a chart of the last hour with its last and its highest value. A value of 0 is a dash.
+/// Returns a chart with its last and its highest value. A value of 0 is a dash.
 pub fn chart(
     name: &'static str,
     values: &[f64],

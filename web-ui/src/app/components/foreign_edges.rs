@@ -5,6 +5,7 @@ use std::cmp::Reverse;
 use leptos::prelude::*;
 use protocol::api::foreign_edges::{EdgeEnd, EdgeEndKind, ForeignEdge, ForeignEdges};
 
+use crate::app::components::table;
 use crate::app::shell;
 use crate::{foreign, format};
 
@@ -40,20 +41,16 @@ pub fn table(edges: &ForeignEdges) -> AnyView {
         );
         view! { <p class="small faint">{text}" left out."</p> }
     });
+    let columns = [
+        ("edge", ""),
+        ("calls in traces", "num"),
+        ("p50", "num wide"),
+        ("p99", "num wide"),
+        ("overhead", "num"),
+        ("share of request", "num wide"),
+    ];
     view! {
-        <table class="foreign-table">
-            <thead>
-                <tr>
-                    <th>"edge"</th>
-                    <th class="num">"calls in traces"</th>
-                    <th class="num wide">"p50"</th>
-                    <th class="num wide">"p99"</th>
-                    <th class="num">"overhead"</th>
-                    <th class="num wide">"share of request"</th>
-                </tr>
-            </thead>
-            <tbody>{rows}</tbody>
-        </table>
+        {table::table("foreign-table", &columns, rows)}
         {omitted}
     }
     .into_any()

@@ -1,7 +1,7 @@
 //! Handler page: state, contract, callers, imports, logs and a form to call a function.
 
 mod call;
-mod canary;
+pub mod canary;
 mod contract;
 mod control;
 mod dependencies;
@@ -17,7 +17,8 @@ use protocol::api::handlers::{Handler, HandlerDetail, HandlerState, HandlerStats
 use protocol::api::traces::TraceQuery;
 use protocol::control::InstanceEnds;
 
-use super::handlers::{compile_time, upload};
+use self::canary::Canaries;
+use super::handlers::{compile_time, instances, upload};
 use crate::activity::Subject;
 use crate::app::components::activity::activity;
 use crate::app::components::{async_state, badges, confirm, event_log, prose};
@@ -40,9 +41,8 @@ pub fn page(name: HandlerName) -> AnyView {
     // Fetches the handler again when a new version is deployed.
     let wanted = name.clone();
     let version = Memo::new(move |_| {
-        live.handlers.and_then(|list| {
-            let found = list.iter().find(|handler| handler.name == wanted)?;
-            Some((found.version.clone(), found.state.clone(), found.nodes.clone()))
+        live.handler(&wanted, |found| {
+            (found.version.clone(), found.state.clone(), found.nodes.clone())
         })
     });
     Effect::new(move |was_deployed: Option<bool>| {
@@ -64,10 +64,7 @@ pub fn page(name: HandlerName) -> AnyView {
     let remove = delete_button(&name);
     let newer = name.clone();
     let shown = name.clone();
-    let about = move || {
-        live.handlers
-            .and_then(|list| list.iter().find(|handler| handler.name == name).map(subtitle))
-    };
+    let about = move || live.handler(&name, subtitle);
     view! {
         {badges::page_header(title, about, view! { <div class="buttons"><a class="btn" href=traces>"Traces"</a>{control}{remove}</div> })}
         {upload::drop_zone(Some(newer))}
@@ -83,14 +80,11 @@ fn delete_button(name: &HandlerName) -> AnyView {
     let called = name.clone();
     let path = endpoints::DELETE_HANDLER.at(name);
     let warning = move || {
-        live.handlers.with_untracked(|list| {
-            let handler = list.items().iter().find(|handler| handler.name == called);
-            let callers = handler.map(|handler| handler.callers.as_slice());
-            headlines::deletion(callers.unwrap_or_default())
-        })
+        let callers = untrack(|| live.handler(&called, |handler| handler.callers.clone()));
+        headlines::deletion(&callers.unwrap_or_default())
     };
     confirm::button("Delete", "delete", warning, move |error| {
-        api::submit(path.clone(), error, move || go.go(&Route::Handlers));
+        api::submit(path.clone(), (), error, move |_| go.go(&Route::Handlers));
     })
 }
 
@@ -119,7 +113,7 @@ fn body(detail: Detail, name: &HandlerName) -> AnyView {
     let imported = Memo::new(move |_| detail.map(|detail| detail.handler.imports.clone()));
     let called = name.clone();
     let own = name.clone();
-    let canary = canary::follow(name);
+    let canary = Canaries::poll().of(name);
     view! {
         {part(warnings_card)}
         {canary::card(canary, name)}
@@ -141,12 +135,12 @@ fn body(detail: Detail, name: &HandlerName) -> AnyView {
 }
 
 /// Returns the versions that were deployed or removed since startup.
-fn history(detail: Detail, canary: canary::Shown, name: &HandlerName) -> AnyView {
+fn history(detail: Detail, shown: canary::Shown, name: &HandlerName) -> AnyView {
     let entries: RwSignal<FetchState<Vec<LifecycleEvent>>> = RwSignal::new(FetchState::Loading);
     let path = StoredValue::new(endpoints::EVENT_LOG.with("handler", name).with("limit", 20));
     let read = move || fetch_items_into(entries, path.get_value());
     // A new version adds an entry, and so does each step of a canary.
-    let step = Memo::new(move |_| canary.map(|canary| (canary.state, canary.share)));
+    let step = Memo::new(move |_| shown.canary.map(|canary| (canary.state, canary.share)));
     Effect::new(move |_| {
         detail.track();
         follow(step);
@@ -214,7 +208,7 @@ fn facts(handler: &Handler) -> AnyView {
             {badges::fact("up since", since)}
             {badges::fact("execution", execution_model(handler))}
             {badges::fact("cold starts", cold_starts(handler))}
-            {badges::fact("instances", format!("{} busy, {} idle", handler.stats.instances_busy, handler.stats.instances_idle))}
+            {badges::fact("instances", instances(handler))}
             {badges::fact("instances stopped", termination_reasons(&handler.stats.instances_ended))}
             {badges::fact("linear memory", format::size(handler.stats.memory_bytes))}
             <div title="Estimate: mean guest time of sampled calls × calls per second">

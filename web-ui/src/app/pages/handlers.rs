@@ -6,7 +6,9 @@ use leptos::prelude::*;
 use protocol::HandlerName;
 use protocol::api::handlers::{Handler, HandlerState, Import, ImportKind};
 
+use super::handler::canary::{self, Canaries};
 use crate::app::components::first_handler::first_handler;
+use crate::app::components::table::table;
 use crate::app::components::{async_state, badges, prose};
 use crate::app::live::{Live, live};
 use crate::app::optional::{ListSignal, OptionalSignal};
@@ -22,7 +24,7 @@ pub fn page() -> AnyView {
         {badges::page_header(title, "Every component in the handlers folder is a handler, named after its file.", ())}
         {upload::drop_zone(None)}
         <section class="card flush">
-            {async_state::list(live.handlers, move || live.fetch_all(), empty, move || table(live))}
+            {async_state::list(live.handlers, move || live.fetch_all(), empty, move || list(live))}
         </section>
     }
     .into_any()
@@ -44,31 +46,24 @@ fn headline(list: &[Handler]) -> String {
     }
 }
 
-fn table(live: Live) -> AnyView {
+fn list(live: Live) -> AnyView {
+    let canaries = Canaries::poll();
     let names = move || live.handlers.map_items(|handler| handler.name.clone());
-    view! {
-        <table class="rows">
-            <thead>
-                <tr>
-                    <th>"handler"</th>
-                    <th>"state"</th>
-                    <th class="wide">"exports"</th>
-                    <th class="wide">"imports"</th>
-                    <th class="num">"calls"</th>
-                    <th class="num wide">"instances"</th>
-                    <th class="num wide">"size"</th>
-                    <th class="num wider">"compile time"</th>
-                </tr>
-            </thead>
-            <tbody>
-                <For each=names key=Clone::clone children=move |name| row(live, name) />
-            </tbody>
-        </table>
-    }
-    .into_any()
+    let columns = [
+        ("handler", ""),
+        ("state", ""),
+        ("exports", "wide"),
+        ("imports", "wide"),
+        ("calls", "num"),
+        ("instances", "num wide"),
+        ("size", "num wide"),
+        ("compile time", "num wider"),
+    ];
+    let rows = view! { <For each=names key=Clone::clone children=move |name| row(live, canaries, name) /> };
+    table("rows", &columns, rows)
 }
 
-fn row(live: Live, name: HandlerName) -> impl IntoView {
+fn row(live: Live, canaries: Canaries, name: HandlerName) -> impl IntoView {
     let wanted = name.clone();
     let handler = Memo::new(move |_| live.handlers.find_item(|handler| handler.name == wanted));
     let file = Memo::new(move |_| handler.and_then(|handler| handler.file.clone()));
@@ -93,7 +88,7 @@ fn row(live: Live, name: HandlerName) -> impl IntoView {
             <td>
                 <a class="row-link" data-row="" href=format!("/handlers/{name}")>{shown}</a>
             </td>
-            <td>{state}</td>
+            <td>{state} {canary::mark(canaries.of(&name))}</td>
             <td class="wide small soft">{text(exports)}</td>
             <td class="wide small">{move || imported.with(|imported| imports(imported))}</td>
             <td class="num">{text(|handler| format::rate(handler.stats.rate_per_s))}</td>
@@ -164,7 +159,7 @@ fn imports(imported: &[Import]) -> AnyView {
     view! { <span class="needs">{needed}</span> }.into_any()
 }
 
-fn instances(handler: &Handler) -> String {
+pub fn instances(handler: &Handler) -> String {
     let stats = &handler.stats;
     format!(
         "{} busy, {} idle",

@@ -38,6 +38,7 @@ use self::foreign::ForeignState;
 use self::placement_toggle::PlacementToggle;
 pub use self::traffic::LastChange;
 use self::traffic::Traffic;
+use super::handler::canary::Canaries;
 use super::handlers::upload::drop_zone;
 use crate::app::components::first_handler::first_handler;
 use crate::app::components::{async_state, badges};
@@ -70,6 +71,7 @@ pub struct MapState {
     /// Current pairs of an importing handler and its provider.
     imports: Memo<BTreeSet<(HandlerName, HandlerName)>>,
     costs: RwSignal<FetchState<EdgeCosts>>,
+    canaries: Canaries,
     fetched_layout: RwSignal<FetchState<MapLayout>>,
     /// Layout without the hidden handlers.
     layout: Memo<FetchState<MapLayout>>,
@@ -125,6 +127,7 @@ fn handlers_page(services: ForeignState) -> AnyView {
         {steps.card()}
         <div class="map-controls">{placement_toggle::bar(toggle)} {steps.switch()} {services.import.button()} {app_link(live)}</div>
         {services.import.status()}
+        <div class="map-dock">{placement_change::panel(view)} {traffic::card(live, traffic)}</div>
         <div class="map-area">
             <div class="map-main">
                 {find_bar::bar(view)}
@@ -135,7 +138,7 @@ fn handlers_page(services: ForeignState) -> AnyView {
             </div>
             {side_panel::panel(view)}
         </div>
-        <div class="map-dock">{placement_change::panel(view)} {traffic::card(live, traffic)}</div>
+        {placement_change::drag_forecast(view)}
         {faults::card(view)}
         {history_slider::card(view)}
         {foreign::section(services)}
@@ -189,6 +192,7 @@ impl MapState {
             edges,
             imports: Memo::new(move |_| links::imports(live)),
             costs: super::edges::poll_costs(),
+            canaries: Canaries::poll(),
             fetched_layout,
             layout,
             layout_query: RwSignal::new(None),
@@ -221,14 +225,9 @@ impl MapState {
             let places: Vec<_> = live
                 .handlers
                 .map_items(|handler| (handler.name.clone(), handler.nodes.clone()));
-            let placed: Vec<_> = live.placement.with(|placement| {
-                let handlers = placement
-                    .ready()
-                    .into_iter()
-                    .flat_map(|placement| &placement.handlers);
-                handlers
-                    .map(|(name, place)| (name.clone(), place.node.clone()))
-                    .collect()
+            let placed = live.placement.map(|placement| {
+                let handlers = placement.handlers.iter();
+                Vec::from_iter(handlers.map(|(name, place)| (name.clone(), place.node.clone())))
             });
             // The first call of an import changes nothing, because its line exists already.
             let mut pairs = self.imports.get();
@@ -376,15 +375,26 @@ fn is_ingress(edge: &Edge) -> bool {
 
 fn stats(view: MapState) -> AnyView {
     let live = view.live;
-    let sum = move |part: fn(&Edge) -> f64| view.edges.with(|list| list.iter().map(part).sum::<f64>());
     let calls = move || {
         if live.edges.is_some() {
-            format::rate(sum(|edge| edge.rate_per_s))
+            format::rate(
+                view.edges
+                    .with(|list| list.iter().map(|edge| edge.rate_per_s).sum()),
+            )
         } else {
             "–".to_owned()
         }
     };
-    let errors = move || sum(|edge| edge.error_rate_per_s);
+    // Failed requests and all requests. A failed call is not yet a failed request.
+    let requests = move || {
+        let counts = match view.shown_unix_ms.get() {
+            None => live
+                .status
+                .map(|status| (status.failed_requests_per_s, status.requests_per_s)),
+            Some(at) => view.history.and_then(|history| history::requests(history, at)),
+        };
+        counts.unwrap_or_default()
+    };
     let ingress_p99 = move || {
         view.edges.with(|list| {
             let ingress = list.iter().filter(|edge| is_ingress(edge) && edge.calls > 0);
@@ -403,7 +413,7 @@ fn stats(view: MapState) -> AnyView {
         <div class="figures">
             {badges::stat("calls", calls, || false)}
             {badges::stat("p99 request latency", move || ingress_p99().map_or_else(|| "–".to_owned(), format::duration), || false)}
-            {badges::stat("failed", move || format::percent(errors(), sum(|edge| edge.rate_per_s)), move || errors() > 0.0)}
+            {badges::stat("requests failed", move || format::percent(requests().0, requests().1), move || requests().0 > 0.0)}
             {badges::stat("spans recorded", recorded, dropped)}
         </div>
     }

@@ -179,16 +179,9 @@ fn delete_button(page: MessagePage) -> AnyView {
         let name = page.name.get_value();
         let path = endpoints::DELETE_MESSAGES.at(&name);
         let queue = Route::Queue(name, MessageSearch::default());
-        spawn_local(async move {
-            match api::send(&path, &page.selection()).await {
-                Ok(_) => {
-                    live.fetch_queues();
-                    navigation.go(&queue);
-                }
-                Err(problem) => {
-                    let _ = error.try_set(Some(problem.detail));
-                }
-            }
+        api::submit(path, page.selection(), error, move |_| {
+            live.fetch_queues();
+            navigation.go(&queue);
         });
     })
 }

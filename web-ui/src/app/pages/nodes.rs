@@ -177,7 +177,7 @@ fn actions(name: &NodeName) -> AnyView {
         "drain",
         || "Replaces the process without failing any call.".to_owned(),
         move |error| {
-            api::submit(endpoints::DRAIN_NODE.at(&drained), error, || ());
+            api::submit(endpoints::DRAIN_NODE.at(&drained), (), error, drop);
         },
     );
     let kill = confirm::button(
@@ -185,7 +185,7 @@ fn actions(name: &NodeName) -> AnyView {
         "kill",
         || "Simulates a crash: calls fail until it has restarted.".to_owned(),
         move |error| {
-            api::submit(endpoints::KILL_NODE.at(&killed), error, || ());
+            api::submit(endpoints::KILL_NODE.at(&killed), (), error, drop);
         },
     );
     view! { <div class="buttons">{drain}{kill}</div> }.into_any()

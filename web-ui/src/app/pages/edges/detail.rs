@@ -8,6 +8,7 @@ use protocol::api::traces::TraceQuery;
 
 use super::suggestion::map_link;
 use crate::app::components::activity::activity_of_edge;
+use crate::app::components::table::table;
 use crate::app::optional::OptionalSignal;
 use crate::edge_costs::{self, SuggestedChange};
 use crate::edge_id::EdgeId;
@@ -130,13 +131,13 @@ fn transport_costs(edge: &EdgeCost) -> AnyView {
             }
         })
         .collect_view();
-    view! {
-        <table class="prices">
-            <thead><tr><th>"transport"</th><th class="num">"overhead per call"</th><th class="num">"per request"</th><th>"based on"</th></tr></thead>
-            <tbody>{rows}</tbody>
-        </table>
-    }
-    .into_any()
+    let columns = [
+        ("transport", ""),
+        ("overhead per call", "num"),
+        ("per request", "num"),
+        ("based on", ""),
+    ];
+    table("prices", &columns, rows)
 }
 
 /// Explains why a queued edge has no costs.

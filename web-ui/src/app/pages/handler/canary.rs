@@ -1,18 +1,17 @@
 //! Card that compares the stable version of a handler with its canary, changes the share, promotes and rolls back.
+//! Also the mark of a running canary for other pages.
 
 use std::time::Duration;
 
 use leptos::prelude::*;
-use leptos::task::spawn_local;
 use protocol::HandlerName;
 use protocol::api::canaries::{Canary, CanaryShare, CanaryState, VersionStats, percent};
 use protocol::api::endpoint::Endpoint;
 use protocol::api::endpoints;
-use protocol::api::problem::Problem;
 
 use crate::app::components::{confirm, prose};
-use crate::app::live::fetch_repeatedly;
-use crate::app::optional::OptionalSignal;
+use crate::app::live::{FetchState, LiveList, fetch_items_into, fetch_repeatedly};
+use crate::app::optional::{ListSignal, OptionalSignal};
 use crate::app::{api, shell};
 use crate::{format, headlines};
 
@@ -21,29 +20,52 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The shares that the user can choose, besides the current one.
 const SHARES: [f64; 7] = [0.0, 0.01, 0.05, 0.1, 0.25, 0.5, 1.0];
 
-/// The running or the last canary of the handler.
-pub type Shown = RwSignal<Option<Canary>>;
+/// The running or the last canary of each handler.
+#[derive(Clone, Copy)]
+pub struct Canaries(LiveList<Canary>);
 
-/// Follows the canary of a handler until the page is closed.
-pub fn follow(name: &HandlerName) -> Shown {
-    let (shown, name): (Shown, _) = (RwSignal::new(None), StoredValue::new(name.clone()));
-    let read = move || {
-        let name = name.get_value();
-        spawn_local(async move {
-            // The list, because a handler without a canary is no error.
-            if let Ok(page) = api::fetch(&endpoints::CANARIES).await {
-                let _ = shown.try_set(page.items.into_iter().find(|canary| canary.handler == name));
-            }
-        });
-    };
-    fetch_repeatedly(read, POLL_INTERVAL);
-    shown
+/// The running or the last canary of one handler.
+#[derive(Clone, Copy)]
+pub struct Shown {
+    pub canary: Memo<Option<Canary>>,
+    all: Canaries,
+}
+
+impl Canaries {
+    /// Follows them until the page is closed.
+    pub fn poll() -> Self {
+        let canaries = Self(RwSignal::new(FetchState::Loading));
+        fetch_repeatedly(move || canaries.fetch(), POLL_INTERVAL);
+        canaries
+    }
+
+    fn fetch(self) {
+        fetch_items_into(self.0, endpoints::CANARIES);
+    }
+
+    pub fn of(self, name: &HandlerName) -> Shown {
+        let name = name.clone();
+        let canary = Memo::new(move |_| self.0.find_item(|canary| canary.handler == name));
+        Shown { canary, all: self }
+    }
+}
+
+/// Returns the mark with the share of a canary while it runs.
+pub fn mark(shown: Shown) -> AnyView {
+    (move || {
+        let canary = shown
+            .canary
+            .get()
+            .filter(|canary| canary.state == CanaryState::Running)?;
+        Some(view! { <small class="canary-mark">"canary " {percent(canary.share)}</small> })
+    })
+    .into_any()
 }
 
 /// Returns the card, which is absent without a canary.
 pub fn card(shown: Shown, name: &HandlerName) -> AnyView {
     // The controls keep their focus and their question while the numbers change.
-    let state = Memo::new(move |_| shown.map(|canary| canary.state));
+    let state = Memo::new(move |_| shown.canary.map(|canary| canary.state));
     let name = name.clone();
     (move || {
         let state = state.get()?;
@@ -55,7 +77,7 @@ pub fn card(shown: Shown, name: &HandlerName) -> AnyView {
         Some(view! {
             <section class="card canary" aria-label="Canary" data-canary=state.label()>
                 <div class="card-head"><h2>"Canary"</h2><span class=class>{state.label()}</span></div>
-                {move || shown.map(comparison)}
+                {move || shown.canary.map(comparison)}
                 {(state == CanaryState::Running).then(|| controls(shown, &name))}
             </section>
         })
@@ -125,10 +147,7 @@ fn controls(shown: Shown, name: &HandlerName) -> AnyView {
             label,
             action,
             move || warning.to_owned(),
-            move |error| {
-                let endpoint = endpoint.clone();
-                spawn_local(async move { store(shown, error, api::fetch(&endpoint).await) });
-            },
+            move |error| api::submit(endpoint.clone(), (), error, move |_| shown.all.fetch()),
         )
     };
     let promote = "Replaces the handler's file with the canary.";
@@ -145,7 +164,7 @@ fn controls(shown: Shown, name: &HandlerName) -> AnyView {
 
 /// Returns the list of shares. A button applies the choice, so that arrow keys do not move calls.
 fn share_choice(shown: Shown, name: &HandlerName) -> AnyView {
-    let current = Memo::new(move |_| shown.map_or(0.0, |canary| canary.share));
+    let current = Memo::new(move |_| shown.canary.map_or(0.0, |canary| canary.share));
     let chosen = RwSignal::new(None::<f64>);
     let error = RwSignal::new(None::<String>);
     let options = move || {
@@ -163,10 +182,11 @@ fn share_choice(shown: Shown, name: &HandlerName) -> AnyView {
     };
     let endpoint = endpoints::SET_CANARY_SHARE.at(name);
     let apply = move |_| {
-        let endpoint = endpoint.clone();
-        let share = chosen.get_untracked();
-        let Some(share) = share else { return };
-        spawn_local(async move { store(shown, error, api::send(&endpoint, &CanaryShare { share }).await) });
+        if let Some(share) = chosen.get_untracked() {
+            api::submit(endpoint.clone(), CanaryShare { share }, error, move |_| {
+                shown.all.fetch()
+            });
+        }
     };
     view! {
         <select aria-label="Share of the canary" data-canary-share
@@ -175,12 +195,4 @@ fn share_choice(shown: Shown, name: &HandlerName) -> AnyView {
         {prose::alert(error)}
     }
     .into_any()
-}
-
-/// Shows the result of a command. The card may be gone.
-fn store(shown: Shown, error: RwSignal<Option<String>>, result: Result<Canary, Problem>) {
-    let _ = error.try_set(result.as_ref().err().map(|problem| problem.detail.clone()));
-    if let Ok(canary) = result {
-        let _ = shown.try_set(Some(canary));
-    }
 }

@@ -8,7 +8,6 @@ use protocol::api::handlers::HandlerAction;
 use crate::app::api;
 use crate::app::components::{confirm, prose};
 use crate::app::live::live;
-use crate::app::optional::OptionalSignal;
 use crate::headlines;
 
 pub fn buttons(name: &HandlerName) -> AnyView {
@@ -16,10 +15,10 @@ pub fn buttons(name: &HandlerName) -> AnyView {
     let known = name.clone();
     // `None` while no version of the handler could serve.
     let is_stopped = Memo::new(move |_| {
-        live.handlers.and_then(|list| {
-            let handler = list.iter().find(|handler| handler.name == known)?;
+        let is_stopped = live.handler(&known, |handler| {
             (!handler.version.is_empty()).then_some(handler.stopped)
-        })
+        });
+        is_stopped.flatten()
     });
     let name = name.clone();
     (move || {
@@ -57,11 +56,8 @@ fn stop(name: &HandlerName) -> AnyView {
     let called = name.clone();
     let name = name.clone();
     let warning = move || {
-        live.handlers.with_untracked(|list| {
-            let handler = list.items().iter().find(|handler| handler.name == called);
-            let callers = handler.map(|handler| handler.callers.as_slice());
-            headlines::stop(callers.unwrap_or_default())
-        })
+        let callers = untrack(|| live.handler(&called, |handler| handler.callers.clone()));
+        headlines::stop(&callers.unwrap_or_default())
     };
     confirm::button("Stop", "stop", warning, move |error| {
         send(&name, HandlerAction::Stop, error)
@@ -71,5 +67,5 @@ fn stop(name: &HandlerName) -> AnyView {
 fn send(name: &HandlerName, action: HandlerAction, error: RwSignal<Option<String>>) {
     let path = endpoints::control_handler(name, action);
     error.set(None);
-    api::submit(path, error, || ());
+    api::submit(path, (), error, drop);
 }

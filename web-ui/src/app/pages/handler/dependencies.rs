@@ -6,6 +6,7 @@ use protocol::api::edges::Edge;
 use protocol::api::handlers::{Import, ImportKind, describe_unsupported};
 
 use crate::app::components::badges;
+use crate::app::components::table::table;
 use crate::app::live::live;
 use crate::app::optional::OptionalSignal;
 use crate::edge_id::EdgeId;
@@ -17,12 +18,12 @@ use crate::route::Route;
 pub fn tables(name: &HandlerName) -> AnyView {
     let called = name.clone();
     let calling = name.clone();
-    let callers = table(
+    let callers = edge_table(
         "No calls since startup.",
         move |edge| edge.callee == called,
         |edge| &edge.caller,
     );
-    let callees = table(
+    let callees = edge_table(
         "No outgoing calls since startup.",
         move |edge| edge.caller == calling,
         |edge| &edge.callee,
@@ -37,7 +38,7 @@ pub fn tables(name: &HandlerName) -> AnyView {
 }
 
 /// Returns a table of the handler's own edges, with the handler on their other side. `none` replaces an empty table.
-fn table(
+fn edge_table(
     none: &'static str,
     is_own: impl Fn(&Edge) -> bool + Send + Sync + 'static,
     other: fn(&Edge) -> &HandlerName,
@@ -56,17 +57,19 @@ fn table(
     let rows = move || {
         view! { <For each=move || edges.get() key=|edge| EdgeId::from(edge) children=move |edge| row(edges, &edge, other(&edge)) /> }
     };
+    let columns = [
+        ("handler", ""),
+        ("transport", ""),
+        ("rate", "num"),
+        ("p50", "num wide"),
+        ("p99", "num"),
+        ("failed", "num"),
+    ];
     (move || if is_empty.get() {
         view! { <p class="small soft">{none}</p> }.into_any()
     } else {
         view! {
-            <table class="rows">
-                <thead><tr>
-                    <th scope="col">"handler"</th><th scope="col">"transport"</th><th scope="col" class="num">"rate"</th>
-                    <th scope="col" class="num wide">"p50"</th><th scope="col" class="num">"p99"</th><th scope="col" class="num">"failed"</th>
-                </tr></thead>
-                <tbody>{rows()}</tbody>
-            </table>
+            {table("rows", &columns, rows())}
             <p class="small soft">"Latencies and failures cover all placements since startup. "<a href="/edges">"Edges"</a>" has those of this one."</p>
         }
         .into_any()

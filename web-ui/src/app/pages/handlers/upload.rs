@@ -154,13 +154,8 @@ impl DropZone {
         self.file.set_value(Some(file));
         match name {
             Ok(name) => {
-                let serves = live().handlers.with_untracked(|list| {
-                    list.ready().is_some_and(|list| {
-                        list.iter()
-                            .any(|handler| handler.name == name && !handler.version.is_empty())
-                    })
-                });
-                if serves {
+                let serves = live().handler(&name, |handler| !handler.version.is_empty());
+                if serves == Some(true) {
                     self.state.set(UploadState::ConfirmReplace(name))
                 } else {
                     self.upload_as(name)
@@ -187,7 +182,7 @@ impl DropZone {
                 // The page may have been closed.
                 let _ = self.state.try_set(UploadState::Uploading(text, share));
             };
-            let outcome = match api::upload(&path, &file, progress).await {
+            let outcome = match api::upload(&path, "application/wasm", &file, progress).await {
                 Ok(handler) => UploadState::Done(
                     result_text(&handler),
                     self.name.get_value().is_none().then_some(name),

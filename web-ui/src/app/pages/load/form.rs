@@ -7,7 +7,7 @@ use protocol::api::placement::Placement;
 use super::progress::{CurrentTest, is_running, start};
 use crate::app::components::badges;
 use crate::app::components::text_field::{FormError, error_of};
-use crate::app::live::live;
+use crate::app::live::{Live, live};
 use crate::app::optional::OptionalSignal;
 use crate::load_form::LoadForm;
 use crate::load_form::subjects::{Field, FieldKind, GROUPS, Subject};
@@ -24,11 +24,12 @@ pub fn card(test: CurrentTest) -> AnyView {
         form: RwSignal::new(LoadForm::default()),
         error: RwSignal::new(None),
     };
+    let live = live();
     let submit = move |event: leptos::ev::SubmitEvent| {
         event.prevent_default();
         let request = state
             .form
-            .with_untracked(|form| form.request(&current_placement()));
+            .with_untracked(|form| form.request(&current_placement(live)));
         match request {
             Ok(request) => {
                 state.error.set(None);
@@ -133,21 +134,18 @@ fn scenario(form: RwSignal<LoadForm>, subject: Memo<&'static Subject>) -> AnyVie
     .into_any()
 }
 
-fn current_placement() -> Placement {
-    live().placement.with_untracked(|placement| {
-        placement
-            .ready()
-            .map(|status| status.desired.clone())
-            .unwrap_or_default()
-    })
+fn current_placement(live: Live) -> Placement {
+    live.placement.map_or_default(|status| status.desired.clone())
 }
 
 /// Returns the equivalent command with its files while the form is valid.
 fn command(state: FormState) -> AnyView {
     let live = live();
     let text = Memo::new(move |_| {
-        let placement = live.placement.map_or_default(|status| status.desired.clone());
-        let request = state.form.with(|form| form.request(&placement)).ok()?;
+        let request = state
+            .form
+            .with(|form| form.request(&current_placement(live)))
+            .ok()?;
         live.status
             .map(|status| request.script(&status.ingress, &status.ui))
     });

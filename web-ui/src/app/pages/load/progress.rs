@@ -8,6 +8,7 @@ use protocol::api::endpoints;
 use protocol::api::load_tests::{LoadTest, LoadTestRequest, LoadTestSecond, LoadTestState};
 
 use crate::app::api;
+use crate::app::components::activity::chart;
 use crate::app::components::prose;
 use crate::app::live::fetch_on_connect;
 use crate::app::navigation::navigation;
@@ -15,7 +16,6 @@ use crate::app::optional::OptionalSignal;
 use crate::app::while_shown;
 use crate::first_steps::is_measurement;
 use crate::format;
-use crate::map::history::curve;
 use crate::route::Route;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -80,7 +80,7 @@ pub async fn start(test: CurrentTest, request: &LoadTestRequest) -> Result<u64, 
             if let Ok(status) = api::fetch(&endpoints::LOAD_TEST).await {
                 let _ = test.try_set(status.test);
             }
-            Err(format!("{}: {}", problem.title, problem.detail))
+            Err(api::problem_text(problem))
         }
     }
 }
@@ -155,27 +155,12 @@ fn charts(seconds: &[LoadTestSecond]) -> AnyView {
     if seconds.is_empty() {
         return ().into_any();
     }
-    let chart = |name: &'static str, value: fn(&LoadTestSecond) -> f64, text: fn(f64) -> String| {
-        let values: Vec<f64> = seconds.iter().map(value).collect();
-        let highest = values.iter().copied().fold(0.0, f64::max);
-        let last = text(values.last().copied().unwrap_or_default());
-        let label = format!("{name}: now {last}, highest {}", text(highest));
-        let size = format!("0 0 {} 1", values.len().max(1));
-        view! {
-            <figure class="activity-chart" role="img" aria-label=label>
-                <figcaption><span class="faint">{name}</span> " " <b class="num">{last}</b></figcaption>
-                <svg viewBox=size preserveAspectRatio="none" aria-hidden="true"><path d=curve(&values, highest)></path></svg>
-            </figure>
-        }
-    };
-    // A second without responses has no latency.
-    let latency = |ns: f64| {
-        if ns > 0.0 { format::duration(ns as u64) } else { "–".to_owned() }
-    };
+    let values =
+        |value: fn(&LoadTestSecond) -> u64| Vec::from_iter(seconds.iter().map(|second| value(second) as f64));
     view! {
-        {chart("requests", |second| second.requests as f64, format::rate)}
-        {chart("failed", |second| second.errors as f64, format::rate)}
-        {chart("p99", |second| second.p99_ns.unwrap_or_default() as f64, latency)}
+        {chart("requests", &values(|second| second.requests), "", format::rate)}
+        {chart("failed", &values(|second| second.errors), "bad", format::rate)}
+        {chart("p99", &values(|second| second.p99_ns.unwrap_or_default()), "", |ns| format::duration(ns as u64))}
     }
     .into_any()
 }

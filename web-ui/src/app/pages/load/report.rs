@@ -29,7 +29,7 @@ pub fn page(run: u32) -> AnyView {
         "delete-run",
         || "The report is deleted.".to_owned(),
         move |error| {
-            api::submit(endpoints::DELETE_LOAD_RUN.at(run), error, move || {
+            api::submit(endpoints::DELETE_LOAD_RUN.at(run), (), error, move |_| {
                 go.go(&Route::Load(None))
             });
         },

@@ -8,6 +8,7 @@ use protocol::api::load_tests::LoadWarning;
 
 use super::progress::CurrentTest;
 use crate::app::components::async_state;
+use crate::app::components::table::table;
 use crate::app::live::{FetchState, fetch_items_into, follow, live};
 use crate::app::optional::{ListSignal, OptionalSignal};
 use crate::app::shell;
@@ -37,27 +38,21 @@ pub fn card(test: CurrentTest) -> AnyView {
     };
     let all = move || runs.map_or_default(Clone::clone);
     let has_several = Memo::new(move |_| runs.item_count() > 1);
-    let table = move || {
-        view! {
-            <table class="rows load-runs">
-                <thead>
-                    <tr>
-                        <th class="choice"><span class="by-ear">"compare"</span></th>
-                        <th class="num">"run"</th>
-                        <th>"scenario"</th>
-                        <th>"placement"</th>
-                        <th class="num">"rate"</th>
-                        <th class="num">"p50"</th>
-                        <th class="num">"p99"</th>
-                        <th class="num wide">"CPU per request"</th>
-                        <th class="num wide">"failed"</th>
-                        <th class="wide">"ended"</th>
-                    </tr>
-                </thead>
-                <tbody><For each=all key=|run| (run.id, run.ended_unix_ms) children=move |run| row(&run, selected) /></tbody>
-            </table>
-        }
-        .into_any()
+    let list = move || {
+        let columns = [
+            ("compare", "choice unnamed"),
+            ("run", "num"),
+            ("scenario", ""),
+            ("placement", ""),
+            ("rate", "num"),
+            ("p50", "num"),
+            ("p99", "num"),
+            ("CPU per request", "num wide"),
+            ("failed", "num wide"),
+            ("ended", "wide"),
+        ];
+        let rows = view! { <For each=all key=|run| (run.id, run.ended_unix_ms) children=move |run| row(&run, selected) /> };
+        table("rows load-runs", &columns, rows)
     };
     view! {
         <section class="card flush" aria-label="Stored runs">
@@ -65,7 +60,7 @@ pub fn card(test: CurrentTest) -> AnyView {
                 <h2 class="card-title">"Stored runs"</h2>
                 {move || has_several.get().then(|| comparison(selected))}
             </div>
-            {async_state::list(runs, read, empty, table)}
+            {async_state::list(runs, read, empty, list)}
         </section>
     }
     .into_any()

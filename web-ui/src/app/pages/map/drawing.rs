@@ -13,10 +13,12 @@ mod node;
 
 use std::collections::BTreeSet;
 
+use leptos::attr::any_attribute::{AnyAttribute, IntoAnyAttribute};
 use leptos::html;
 use leptos::prelude::*;
-use protocol::HandlerName;
+use leptos::tachys::html::style::style;
 use protocol::api::map::{MapLayout, Rect};
+use protocol::{HandlerName, NodeName, Transport};
 use wasm_bindgen::JsCast;
 use wasm_bindgen::prelude::Closure;
 
@@ -27,6 +29,7 @@ use super::links::{drawn_links, handler_caption, links};
 use super::{MapState, faults, menu, placement_change, policies};
 use crate::activity::Subject;
 use crate::app::optional::OptionalSignal;
+use crate::app::pages::handler::canary;
 use crate::headlines::HealthIssue;
 
 pub fn drawing(view: MapState) -> AnyView {
@@ -117,14 +120,20 @@ fn names<T>(view: MapState, read: impl Fn(&MapLayout) -> Vec<T>) -> Vec<T> {
 
 fn handler_rect(view: MapState, name: &HandlerName) -> Rect {
     view.layout
-        .and_then(|layout| {
-            let handler = layout.handlers.iter().find(|known| known.name == *name);
-            let external = layout.externals.iter().find(|known| known.name == *name);
-            handler
-                .map(|found| found.rect)
-                .or_else(|| external.map(|found| found.rect))
-        })
+        .and_then(|layout| box_rect(layout, name))
         .unwrap_or_default()
+}
+
+/// Returns the box of a handler or of an external callee.
+pub(super) fn box_rect(layout: &MapLayout, name: &HandlerName) -> Option<Rect> {
+    let handler = layout.handlers.iter().find(|known| known.name == *name);
+    let external = || layout.externals.iter().find(|known| known.name == *name);
+    handler.map(|found| found.rect).or_else(|| Some(external()?.rect))
+}
+
+/// Returns the box of a node.
+pub(super) fn node_rect(layout: &MapLayout, name: &NodeName) -> Option<Rect> {
+    Some(layout.nodes.iter().find(|node| node.name == *name)?.rect)
 }
 
 /// Keeps `width` in sync with the width of the frame.
@@ -150,12 +159,17 @@ pub(super) fn track_width(frame: NodeRef<html::Div>, width: RwSignal<f64>) {
     });
 }
 
-pub(super) fn css_rect(rect: Rect) -> (String, String, String) {
+/// Returns the styles that give an element the position and the size of a box.
+pub(super) fn placed(rect: Memo<Rect>) -> AnyAttribute {
+    let transform = move || rect.with(|rect| format!("translate({:.1}px, {:.1}px)", rect.x, rect.y));
+    let width = move || format!("{:.1}px", rect.get().w);
+    let height = move || format!("{:.1}px", rect.get().h);
     (
-        format!("translate({:.1}px, {:.1}px)", rect.x, rect.y),
-        format!("{:.1}px", rect.w),
-        format!("{:.1}px", rect.h),
+        style(("transform", transform)),
+        style(("width", width)),
+        style(("height", height)),
     )
+        .into_any_attr()
 }
 
 fn handler_box(view: MapState, name: HandlerName) -> AnyView {
@@ -185,9 +199,8 @@ fn handler_box(view: MapState, name: HandlerName) -> AnyView {
         if let Some(text) = fault.get().or_else(|| policies::ingress_note(view, &wanted)) {
             return Some(text);
         }
-        live.handlers.and_then(|list| {
-            let handler = list.iter().find(|handler| handler.name == wanted)?;
-            Some(issue.with(|issue| handler_caption(handler, issue.as_ref(), past_rate(view, &wanted))))
+        live.handler(&wanted, |handler| {
+            issue.with(|issue| handler_caption(handler, issue.as_ref(), past_rate(view, &wanted)))
         })
     };
     let known = name.clone();
@@ -201,6 +214,7 @@ fn handler_box(view: MapState, name: HandlerName) -> AnyView {
     let title = move || issue.map(text);
     view! {
         <a
+            {..placed(rect)}
             class=move || format!("map-handler {}", hue())
             class:sick=is_failing
             class:uneasy=has_warning
@@ -218,12 +232,10 @@ fn handler_box(view: MapState, name: HandlerName) -> AnyView {
             data-handler=name.to_string()
             href=format!("/handlers/{name}")
             title=title
-            style:transform=move || rect.get().0
-            style:width=move || rect.get().1
-            style:height=move || rect.get().2
         >
             <b>{shown}</b>
             <span>{caption}</span>
+            {canary::mark(view.canaries.of(&name))}
         </a>
         {menu::button(view.change.menu, name.clone(), name.as_str(), at)}
     }
@@ -232,23 +244,20 @@ fn handler_box(view: MapState, name: HandlerName) -> AnyView {
 
 /// Returns the name of a handler and the number of its replicas.
 fn display_name(view: MapState, name: &HandlerName) -> String {
-    view.live.handlers.with(|list| {
-        let found = list.items().iter().find(|handler| handler.name == *name);
-        found.map_or_else(
-            || name.to_string(),
-            |handler| match handler.nodes.len() {
-                0 | 1 => handler.display_name().to_owned(),
-                replicas => format!("{} ×{replicas}", handler.display_name()),
-            },
-        )
-    })
+    let shown = view.live.handler(name, |handler| match handler.nodes.len() {
+        0 | 1 => handler.display_name().to_owned(),
+        replicas => format!("{} ×{replicas}", handler.display_name()),
+    });
+    shown.unwrap_or_else(|| name.to_string())
 }
 
 /// Returns the handler's calls per second at the selected moment, or `None` for live data.
 fn past_rate(view: MapState, name: &HandlerName) -> Option<f64> {
     view.shown_unix_ms.get()?;
     let rates = |edges: &Vec<protocol::api::edges::Edge>| {
-        let own = edges.iter().filter(|edge| edge.callee == *name);
+        let own = edges
+            .iter()
+            .filter(|edge| edge.callee == *name && edge.transport != Transport::Queue);
         own.map(|edge| edge.rate_per_s).sum::<f64>()
     };
     Some(view.edges.with(rates))

@@ -57,7 +57,7 @@ pub fn card(view: MapState) -> AnyView {
                         <h2 class="warn">"Injected faults"</h2>
                         <button class="btn small" data-action="end-faults" on:click=end>"End all"</button>
                     </div>
-                    {error_text(error)}
+                    {prose::alert(error)}
                     {list(view, |_| true)}
                 </section>
             }
@@ -68,21 +68,7 @@ pub fn card(view: MapState) -> AnyView {
 
 /// Ends the faults that a request selects. `error` gets the reason if that fails.
 fn end_faults<Q: 'static>(live: Live, path: Endpoint<Q, (), ()>, error: RwSignal<Option<String>>) {
-    spawn_local(async move {
-        let ended = api::fetch(&path).await;
-        live.fetch_faults();
-        // The button may be gone already.
-        let _ = error.try_set(ended.err().map(|problem| problem.detail));
-    });
-}
-
-fn error_text(error: RwSignal<Option<String>>) -> AnyView {
-    let text = move || {
-        error
-            .get()
-            .map(|text| view! { <span class="bad" role="alert">{prose::with_code(&text)}</span> })
-    };
-    text.into_any()
+    api::submit(path, (), error, move |()| live.fetch_faults());
 }
 
 /// Returns the faults of a handler or an edge, and the form that injects another one.
@@ -151,7 +137,7 @@ fn row(view: MapState, own_key: FaultKey) -> AnyView {
             <a data-in-place="" href=href>{name}</a>
             <span class="warn">{text}</span>
             <button class="btn tiny" data-action="end-fault" aria-label=format!("End the fault of {target}") on:click=end>"End"</button>
-            {error_text(error)}
+            {prose::alert(error)}
         </li>
     }
     .into_any()

@@ -242,11 +242,7 @@ fn trace_rows(list: RwSignal<FetchState<Vec<TraceSummary>>>) -> AnyView {
     });
     let keys = move || list.map_items(|trace| trace.trace_id);
     let row = move |id| {
-        let trace = list.with_untracked(|list| {
-            list.ready()
-                .and_then(|list| list.iter().find(|trace| trace.trace_id == id))
-                .cloned()
-        });
+        let trace = untrack(|| list.find_item(|trace| trace.trace_id == id));
         trace.map_or_else(|| ().into_any(), |trace| summary_row(&trace, longest))
     };
     view! { <table class="rows compact"><tbody><For each=keys key=|id| *id children=row /></tbody></table> }

@@ -118,7 +118,7 @@ impl MapLink {
                 };
                 let mut text = format!("{label} {}", format::rate(self.rate));
                 if self.p99 > 0 {
-                    text.push_str(&format!(" · {}", brief_duration(self.p99)));
+                    text.push_str(&format!(", p99 {}", brief_duration(self.p99)));
                 }
                 text.trim_start().to_owned()
             }
@@ -164,40 +164,27 @@ pub fn links(live: Live, edges: &[Edge], imports: &BTreeSet<(HandlerName, Handle
         if edge.caller == edge.callee || !known.contains(&edge.caller) || !has_box {
             continue;
         }
-        let failing = edge.error_rate_per_s > 0.0;
-        links
+        // The first edge that is not queued replaces this transport.
+        let link = links
             .entry((&edge.caller, &edge.callee))
-            .and_modify(|link| {
-                link.rate += edge.rate_per_s;
-                link.p50 = link.p50.max(edge.latency_ns.p50);
-                link.p99 = link.p99.max(edge.latency_ns.p99);
-                link.failing |= failing;
-                link.has_open_breaker |= edge.has_open_breaker();
-                for note in edge.policy_notes() {
-                    if !link.policy_notes.contains(&note) {
-                        link.policy_notes.push(note);
-                    }
-                }
-                if link.transport == Transport::Queue {
-                    link.transport = edge.transport;
-                }
-                if let Some(queue) = &edge.queue {
-                    *link.depth.get_or_insert(0) += queue.depth;
-                }
-            })
-            .or_insert_with(|| MapLink {
-                from: edge.caller.clone(),
-                to: edge.callee.clone(),
-                transport: edge.transport,
-                rate: edge.rate_per_s,
-                p50: edge.latency_ns.p50,
-                p99: edge.latency_ns.p99,
-                failing,
-                depth: edge.queue.as_ref().map(|queue| queue.depth),
-                has_open_breaker: edge.has_open_breaker(),
-                policy_notes: edge.policy_notes(),
-                is_unused: false,
-            });
+            .or_insert_with(|| MapLink::unused(&edge.caller, &edge.callee, true));
+        link.is_unused = false;
+        link.rate += edge.rate_per_s;
+        link.p50 = link.p50.max(edge.latency_ns.p50);
+        link.p99 = link.p99.max(edge.latency_ns.p99);
+        link.failing |= edge.error_rate_per_s > 0.0;
+        link.has_open_breaker |= edge.has_open_breaker();
+        for note in edge.policy_notes() {
+            if !link.policy_notes.contains(&note) {
+                link.policy_notes.push(note);
+            }
+        }
+        if link.transport == Transport::Queue {
+            link.transport = edge.transport;
+        }
+        if let Some(queue) = &edge.queue {
+            *link.depth.get_or_insert(0) += queue.depth;
+        }
     }
     let is_queued = |from: &HandlerName, to: &HandlerName| {
         live.handlers.with(|list| {

@@ -6,8 +6,6 @@ use leptos::html;
 use leptos::prelude::*;
 use protocol::api::map::{MapLayout, Rect};
 use protocol::{HandlerName, NodeName};
-use wasm_bindgen::JsCast;
-use web_sys::HtmlElement;
 
 use super::{MapState, find_bar, placement_change, side_panel};
 use crate::activity::Subject;
@@ -20,6 +18,7 @@ use crate::map::{Move, describe_move};
 const NODES_MAX: usize = 16;
 /// Width with a margin, in px. The style sheet sets 300 px.
 const MENU_WIDTH: f64 = 304.0;
+const ITEMS: &str = ".map-menu [role=menuitem]";
 
 /// Returns the button beside the box `name`, which shows `title`. `menu` has the box whose menu is open.
 pub fn button(
@@ -149,15 +148,11 @@ pub fn popup(
 ) -> AnyView {
     let frame = NodeRef::<html::Div>::new();
     Effect::new(move |_| {
-        if let Some(first) = frame.get().and_then(|frame| items(&frame).into_iter().next()) {
-            // Fails only if the element cannot have the focus. It can.
-            let _ = first.focus();
+        if frame.get().is_some() {
+            focus::focus(ITEMS);
         }
     });
     let key = move |event: KeyboardEvent| {
-        let Some(frame) = frame.get_untracked() else {
-            return;
-        };
         let by = match event.key().as_str() {
             "ArrowDown" | "j" => 1,
             "ArrowUp" | "k" => -1,
@@ -169,7 +164,7 @@ pub fn popup(
             _ => return,
         };
         event.prevent_default();
-        move_focus(&frame, by);
+        focus::focus_next(ITEMS, by);
     };
     let label = format!("Actions for {title}");
     view! { <div class="map-menu" role="menu" aria-label=label node_ref=frame style:transform=place on:keydown=key>{entries}</div> }
@@ -190,28 +185,4 @@ fn entry(view: MapState, change: Move, label: String) -> AnyView {
         </button>
     }
     .into_any()
-}
-
-fn items(frame: &HtmlElement) -> Vec<HtmlElement> {
-    let Ok(list) = frame.query_selector_all("[role=menuitem]") else {
-        return Vec::new();
-    };
-    (0..list.length())
-        .filter_map(|at| list.item(at)?.dyn_into().ok())
-        .collect()
-}
-
-fn move_focus(frame: &HtmlElement, by: isize) {
-    let items = items(frame);
-    let active = document().active_element();
-    let at = items
-        .iter()
-        .position(|item| Some(item.as_ref()) == active.as_ref());
-    let next = at.map_or(0, |at| {
-        at.saturating_add_signed(by).min(items.len().saturating_sub(1))
-    });
-    if let Some(item) = items.get(next) {
-        // Fails only if the element cannot have the focus. It can.
-        let _ = item.focus();
-    }
 }

@@ -1,15 +1,15 @@
 //! Move of a handler: the forecast, the change itself and the measured result.
 
 use leptos::prelude::*;
-use leptos::task::spawn_local;
 use protocol::HandlerName;
 use protocol::api::endpoints;
 use protocol::api::placement::{Mode, Placement, PlacementStatus};
 
 use super::MapState;
-use crate::app::api;
 use crate::app::components::prose;
+use crate::app::components::table::table;
 use crate::app::optional::OptionalSignal;
+use crate::app::{api, focus};
 use crate::format;
 use crate::headlines::sentence_case;
 use crate::map::forecast::{Forecast, Outcome};
@@ -112,47 +112,51 @@ pub fn apply_move(view: MapState, change: Move) {
         address.at_unix_ms = None;
     });
     view.change.error.set(None);
-    spawn_local(async move {
-        match api::send(&endpoints::PLACE, &wanted).await {
-            Ok(accepted) => {
-                view.change.pending.set(Some(PendingChange {
-                    change,
-                    forecast,
-                    before,
-                    wanted,
-                    generation: accepted.generation,
-                }));
-                view.live.fetch_placement();
-            }
-            Err(problem) => view
-                .change
-                .error
-                .set(Some(format!("{}: {}", problem.title, problem.detail))),
-        }
-    });
+    api::submit(
+        endpoints::PLACE,
+        wanted.clone(),
+        view.change.error,
+        move |accepted| {
+            view.change.pending.set(Some(PendingChange {
+                change,
+                forecast,
+                before,
+                wanted,
+                generation: accepted.generation,
+            }));
+            view.live.fetch_placement();
+        },
+    );
 }
 
 /// Content of the panel. It contains no live data, so its buttons stay while the user presses them.
 #[derive(Debug, Clone, PartialEq)]
 enum PanelContent {
     Failed(String),
-    Dragging(HandlerName, Option<Move>),
     Submitted(Box<PendingChange>),
     Proposed(Move),
 }
 
-/// Returns the panel below the map.
+/// Returns the panel above the map. It scrolls into view when it gets new content.
 pub fn panel(view: MapState) -> AnyView {
     let content = Memo::new(move |_| panel_content(view));
     let body = move || {
         content.get().map(|content| match content {
             PanelContent::Failed(error) => failed(view.change, &error),
-            PanelContent::Dragging(handler, change) => dragging(view, &handler, change),
             PanelContent::Submitted(pending) => outcome(view, *pending),
             PanelContent::Proposed(change) => proposal(view, change),
         })
     };
     let hidden = move || content.is_none();
+    Effect::new(move |_| {
+        if content.is_some() {
+            request_animation_frame(|| {
+                focus::find(".map-plan")
+                    .iter()
+                    .for_each(|panel| focus::scroll_to(panel))
+            });
+        }
+    });
     view! { <aside class="map-plan" role="status" aria-label="Change of placement" hidden=hidden>{body}</aside> }.into_any()
 }
 
@@ -161,10 +165,6 @@ fn panel_content(view: MapState) -> Option<PanelContent> {
     if let Some(error) = state.error.get() {
         return Some(PanelContent::Failed(error));
     }
-    let dragged = state.drag.with(|drag| {
-        let drag = drag.as_ref().filter(|drag| drag.is_past_threshold)?;
-        Some(PanelContent::Dragging(drag.handler.clone(), drag.change.clone()))
-    });
     let submitted = || {
         let pending = state.pending.get()?;
         let is_replaced = view
@@ -177,7 +177,7 @@ fn panel_content(view: MapState) -> Option<PanelContent> {
         let change = view.address.with(|address| address.change.clone());
         change.map(PanelContent::Proposed)
     };
-    dragged.or_else(submitted).or_else(proposed)
+    submitted().or_else(proposed)
 }
 
 fn failed(state: ChangeState, error: &str) -> AnyView {
@@ -188,6 +188,20 @@ fn failed(state: ChangeState, error: &str) -> AnyView {
         <p class="buttons"><button class="btn small" on:click=move |_| state.error.set(None)>"Close"</button></p>
     }
     .into_any()
+}
+
+/// Returns what a drop would do. It lies over the top of the window, because the map must not move during a drag.
+pub fn drag_forecast(view: MapState) -> AnyView {
+    let dragged = Memo::new(move |_| {
+        let drag = view.change.drag.get().filter(|drag| drag.is_past_threshold)?;
+        Some((drag.handler, drag.change))
+    });
+    let body = move || {
+        dragged
+            .get()
+            .map(|(handler, change)| dragging(view, &handler, change))
+    };
+    view! { <div class="map-drag" role="status">{body}</div> }.into_any()
 }
 
 fn dragging(view: MapState, handler: &HandlerName, change: Option<Move>) -> AnyView {
@@ -264,13 +278,7 @@ fn outcome(view: MapState, pending: PendingChange) -> AnyView {
 /// Restores the placement from before the change.
 fn undo(state: ChangeState, before: Placement) {
     state.pending.set(None);
-    state.error.set(None);
-    spawn_local(async move {
-        if let Err(problem) = api::send(&endpoints::PLACE, &before).await {
-            let text = format!("{}: {}", problem.title, problem.detail);
-            state.error.set(Some(text));
-        }
-    });
+    api::submit(endpoints::PLACE, before, state.error, drop);
 }
 
 /// Returns a table of predicted and measured overhead for each edge.
@@ -304,11 +312,16 @@ fn comparison_table(outcomes: &[Outcome]) -> AnyView {
             </tr>
         }
     };
-    view! {
-        <table class="compared small">
-            <thead><tr><th>"overhead per call"</th><th class="num">"before"</th><th class="num">"predicted"</th><th class="num">"measured"</th><th class="num wide">"sample"</th></tr></thead>
-            <tbody>{outcomes.iter().map(row).collect_view()}</tbody>
-        </table>
-    }
-    .into_any()
+    let columns = [
+        ("overhead per call", ""),
+        ("before", "num"),
+        ("predicted", "num"),
+        ("measured", "num"),
+        ("sample", "num wide"),
+    ];
+    table(
+        "compared small",
+        &columns,
+        outcomes.iter().map(row).collect_view(),
+    )
 }

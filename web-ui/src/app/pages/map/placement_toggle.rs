@@ -110,8 +110,7 @@ impl PlacementToggle {
                 Ok(_) => self.live.fetch_placement(),
                 Err(problem) => {
                     self.requested.set(None);
-                    self.error
-                        .set(Some(format!("{}: {}", problem.title, problem.detail)));
+                    self.error.set(Some(api::problem_text(problem)));
                 }
             }
         });

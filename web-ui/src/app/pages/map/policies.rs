@@ -13,6 +13,7 @@ use protocol::{EdgeName, HandlerName, InterfaceName, Transport};
 use super::MapState;
 use crate::activity::Subject;
 use crate::app::api;
+use crate::app::components::badges;
 use crate::app::components::text_field::{FormError, error_of, text_field};
 use crate::app::live::Live;
 use crate::app::optional::{ListSignal, OptionalSignal};
@@ -151,7 +152,7 @@ impl Section {
             let counts: Vec<_> = decisions
                 .get()
                 .into_iter()
-                .map(|(label, count)| view! { <div><dt>{label}</dt><dd>{format::count(count)}</dd></div> })
+                .map(|(label, count)| badges::fact(label, format::count(count)))
                 .collect();
             (!counts.is_empty())
                 .then(|| view! { <dl class="facts small" title="Since the start">{counts}</dl> })
@@ -188,7 +189,7 @@ impl Section {
             }
         };
         if !settings.enabled {
-            text.push_str(" All policies are turned off.");
+            text.push_str(" All policies except timeouts are turned off.");
         }
         Some(text)
     }
@@ -235,12 +236,16 @@ impl Section {
                 |form| &mut form.retries,
             ),
         ];
+        let timeout = field("timeout", "Timeout in milliseconds", "none", |form| {
+            &mut form.timeout_ms
+        });
         let label = r#"Fallback: a handler, or {"FUNCTION": RESULT}"#;
         let fallback = field("fallback", label, "none", |form| &mut form.fallback);
         let saved = move || self.is_saved.get().then_some("Applied until Cleave restarts.");
         view! {
             <form class="load-form" data-form="policy" on:input=move |_| self.is_saved.set(false) on:submit=move |event| { event.prevent_default(); self.send(&form.get_untracked()) }>
-                <label class="load-wide">
+                {timeout}
+                <label>
                     <span>"Circuit breaker"</span>
                     <select name="breaker" on:change=switch>
                         <option value="off" selected=!had_breaker>"Off"</option>

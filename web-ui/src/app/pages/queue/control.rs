@@ -88,16 +88,10 @@ fn pause(name: &QueueName, is_paused: Memo<bool>) -> AnyView {
     let path = StoredValue::new(endpoints::PAUSE_QUEUE.at(name));
     let error = RwSignal::new(None::<String>);
     let press = move |_| {
-        let path = path.get_value();
         let request = Paused {
             paused: !is_paused.get_untracked(),
         };
-        spawn_local(async move {
-            let response = api::send(&path, &request).await;
-            // The page may have been closed.
-            let _ = error.try_set(response.err().map(|problem| problem.detail));
-            live.fetch_queues();
-        });
+        api::submit(path.get_value(), request, error, move |_| live.fetch_queues());
     };
     let (action, label) = (
         move || {
@@ -131,11 +125,8 @@ fn purge(name: &QueueName) -> AnyView {
         });
     };
     confirm::button_after("Purge", "purge", prepare, move |error| {
-        let path = delete.clone();
-        spawn_local(async move {
-            let response = api::send(&path, &MessageSelection::default()).await;
-            let _ = error.try_set(response.err().map(|problem| problem.detail));
-            live.fetch_queues();
+        api::submit(delete.clone(), MessageSelection::default(), error, move |_| {
+            live.fetch_queues()
         });
     })
 }

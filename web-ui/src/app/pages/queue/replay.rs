@@ -1,7 +1,6 @@
 //! Form that makes a subscribed queue receive messages of its topic again.
 
 use leptos::prelude::*;
-use leptos::task::spawn_local;
 use protocol::QueueName;
 use protocol::api::endpoints;
 use protocol::api::queues::{Queue, ReplayRequest};
@@ -41,17 +40,9 @@ pub fn form(name: &QueueName, queue: Memo<Option<Queue>>) -> AnyView {
     let act = move |error: RwSignal<Option<String>>| {
         let Ok(request) = request() else { return };
         replayed.set(None);
-        let path = path.get_value();
-        spawn_local(async move {
-            match api::send(&path, &request).await {
-                Ok(count) => {
-                    let _ = replayed.try_set(Some(count.messages));
-                    live.fetch_queues();
-                }
-                Err(problem) => {
-                    let _ = error.try_set(Some(problem.detail));
-                }
-            }
+        api::submit(path.get_value(), request, error, move |count| {
+            let _ = replayed.try_set(Some(count.messages));
+            live.fetch_queues();
         });
     };
     let options = STARTS.map(|(value, label)| view! { <option value=value>{label}</option> });

@@ -163,7 +163,7 @@ impl MessagesState {
 
     /// Shows the result of an action, and the messages after it.
     fn report(self, result: Result<String, Problem>) {
-        let notice = result.unwrap_or_else(|problem| format!("{}: {}", problem.title, problem.detail));
+        let notice = result.unwrap_or_else(api::problem_text);
         // The page may have been closed.
         if self.notice.try_set(Some(notice)).is_none() {
             self.resume();

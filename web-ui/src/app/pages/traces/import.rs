@@ -27,7 +27,7 @@ pub fn button() -> AnyView {
         let Some(file) = file else { return };
         result.set(Some(Ok("Importing …".to_owned())));
         spawn_local(async move {
-            let imported = api::upload_json(&endpoints::IMPORT_TRACES, &file, |_| ()).await;
+            let imported = api::upload(&endpoints::IMPORT_TRACES, "application/json", &file, |_| ()).await;
             if let Ok(Imported {
                 traces, refused: 0, ..
             }) = &imported
@@ -37,7 +37,7 @@ pub fn button() -> AnyView {
             }
             let text = match imported {
                 Ok(imported) => Ok(describe(&imported)),
-                Err(problem) => Err(format!("{}: {}", problem.title, problem.detail)),
+                Err(problem) => Err(api::problem_text(problem)),
             };
             // The page may have been closed.
             let _ = result.try_set(Some(text));

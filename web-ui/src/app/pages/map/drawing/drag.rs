@@ -9,7 +9,6 @@ use protocol::api::map::{MapLayout, Rect};
 use wasm_bindgen::JsCast;
 
 use super::super::placement_change::DragState;
-use super::css_rect;
 use crate::app::live::FetchState;
 use crate::map::{Move, drop_target};
 
@@ -39,8 +38,8 @@ impl HandlerDrag {
         }
     }
 
-    /// Returns the CSS of a box that rests `at` and follows the pointer, and whether it is dragged.
-    pub fn follow(self, at: Memo<Rect>) -> (Memo<(String, String, String)>, Memo<bool>) {
+    /// Returns the place of a box that rests `at` and follows the pointer, and whether it is dragged.
+    pub fn follow(self, at: Memo<Rect>) -> (Memo<Rect>, Memo<bool>) {
         let offset = Memo::new(move |_| {
             self.area.state.with(|drag| {
                 let drag = drag.as_ref().filter(|drag| drag.is_past_threshold)?;
@@ -52,7 +51,7 @@ impl HandlerDrag {
         let rect = Memo::new(move |_| {
             let (mut rect, (x, y)) = (at.get(), offset.get().unwrap_or_default());
             (rect.x, rect.y) = (rect.x + x, rect.y + y);
-            css_rect(rect)
+            rect
         });
         (rect, Memo::new(move |_| offset.get().is_some()))
     }

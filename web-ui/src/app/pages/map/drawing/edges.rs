@@ -71,10 +71,6 @@ impl EdgeLayer {
                 keys.collect::<Vec<LinkKey>>()
             })
         };
-        let count = move || {
-            let count = self.links.with(Vec::len);
-            format::plural(count as u64, "edge as a list", "edges as a list")
-        };
         let omitted = move || {
             let drawn = self.links.with(Vec::len);
             let total = self.total.get();
@@ -82,14 +78,14 @@ impl EdgeLayer {
                 let drawn = format::count(drawn as u64);
                 let total = format::count(total as u64);
                 let text = format!(
-                    "Showing {drawn} of {total} edges: where many handlers call each other, only the busiest. "
+                    "Showing {drawn} of {total} lines: where many handlers call each other, only the busiest. "
                 );
                 view! { <p class="map-hint small faint">{text}<a href="/edges">"All edges"</a></p> }
             })
         };
         view! {
             <details class="map-edges small">
-                <summary>{count}</summary>
+                <summary>"The lines as a list"</summary>
                 <ul><For each=keys key=Clone::clone children=move |key| self.entry(key) /></ul>
             </details>
             {omitted}

@@ -4,7 +4,7 @@ use leptos::prelude::*;
 use protocol::HandlerName;
 
 use super::super::{MapState, side_panel};
-use super::{css_rect, handler_rect, names};
+use super::{handler_rect, names, placed};
 use crate::activity::Subject;
 use crate::format;
 
@@ -28,7 +28,7 @@ fn external_box(view: MapState, name: HandlerName) -> AnyView {
     let href = side_panel::address(view, Subject::Handler(name.clone()));
     let name = StoredValue::new(name);
     let is_own = move |other: &HandlerName| name.with_value(|name| name == other);
-    let rect = Memo::new(move |_| name.with_value(|name| css_rect(handler_rect(view, name))));
+    let rect = Memo::new(move |_| name.with_value(|name| handler_rect(view, name)));
     let is_failing = move || {
         view.health_issues
             .with(|all| all.iter().any(|issue| is_own(&issue.handler)))
@@ -47,6 +47,7 @@ fn external_box(view: MapState, name: HandlerName) -> AnyView {
     };
     view! {
         <a
+            {..placed(rect)}
             class=format!("map-handler map-external {kind}")
             class:sick=is_failing
             class:matching=move || view.found.with(|found| found.iter().any(is_own))
@@ -56,9 +57,6 @@ fn external_box(view: MapState, name: HandlerName) -> AnyView {
             data-handler=title.clone()
             href=href
             title=title.clone()
-            style:transform=move || rect.get().0
-            style:width=move || rect.get().1
-            style:height=move || rect.get().2
         >
             <b>{shown}</b>
             <span>{caption}</span>

@@ -6,7 +6,7 @@ use protocol::api::history::NodeChange;
 use protocol::api::nodes::Node;
 
 use super::super::MapState;
-use super::css_rect;
+use super::{node_rect, placed};
 use crate::app::components::badges;
 use crate::app::optional::{ListSignal, OptionalSignal};
 use crate::format;
@@ -19,11 +19,9 @@ pub fn node_box(view: MapState, name: NodeName) -> AnyView {
     let live = view.live;
     let wanted = name.clone();
     let rect = Memo::new(move |_| {
-        view.layout.with(|layout| {
-            let nodes = layout.ready().map_or(&[][..], |layout| &layout.nodes);
-            let found = nodes.iter().find(|node| node.name == wanted);
-            css_rect(found.map(|node| node.rect).unwrap_or_default())
-        })
+        view.layout
+            .and_then(|layout| node_rect(layout, &wanted))
+            .unwrap_or_default()
     });
     let wanted = name.clone();
     let target = move || is_target(view, &wanted);
@@ -54,13 +52,11 @@ pub fn node_box(view: MapState, name: NodeName) -> AnyView {
     };
     view! {
         <div
+            {..placed(rect)}
             class="map-node"
             class:target=target
             data-node=name.to_string()
             data-state=state
-            style:transform=move || rect.get().0
-            style:width=move || rect.get().1
-            style:height=move || rect.get().2
         >
             <p class="map-node-head"><span>{title}</span><span class="num">{caption}</span></p>
         </div>

@@ -7,13 +7,13 @@ use leptos::prelude::*;
 use leptos::task::spawn_local;
 use protocol::api::endpoints;
 use protocol::api::foreign_edges::EdgeEndKind;
-use protocol::api::map::{MapGraph, MapLayout, MapLine, Rect};
+use protocol::api::map::{HandlerBox, MapGraph, MapLayout, MapLine, Rect};
 use protocol::api::predictions::Prediction;
 use protocol::api::traces::TraceQuery;
 use protocol::{HandlerName, NodeName};
 
 use super::super::drawing::drag::{DragArea, HandlerDrag};
-use super::super::drawing::{css_rect, tip, track_width};
+use super::super::drawing::{box_rect, node_rect, placed, tip, track_width};
 use super::super::{WIDTH_DEFAULT, layout_width, menu};
 use super::ForeignState;
 use crate::app::components::async_state;
@@ -148,7 +148,15 @@ impl Drawing {
                     self.diagram.with(|diagram| diagram.lines.get(&key).cloned())?,
                 ))
             };
-            self.read(|layout| layout.lines.iter().filter_map(with_figures).collect::<Vec<_>>())
+            self.read(|layout| {
+                let loops: Vec<MapLine> = layout.handlers.iter().map(own_loop).collect();
+                layout
+                    .lines
+                    .iter()
+                    .chain(&loops)
+                    .filter_map(with_figures)
+                    .collect::<Vec<_>>()
+            })
         });
         view! {
             <div
@@ -172,30 +180,15 @@ impl Drawing {
     }
 
     fn rect(self, id: &HandlerName) -> Option<Rect> {
-        self.read(|layout| {
-            let inside = layout.handlers.iter().map(|known| (&known.name, known.rect));
-            let outside = layout.externals.iter().map(|known| (&known.name, known.rect));
-            inside
-                .chain(outside)
-                .find(|(name, _)| *name == id)
-                .map(|(_, rect)| rect)
-        })
+        self.read(|layout| box_rect(layout, id))
     }
 
     /// Returns the frame of a process. That of a single service shows only as the target of a drop.
     fn frame(self, name: NodeName, destination: Memo<Option<Option<HandlerName>>>) -> AnyView {
         let name = StoredValue::new(name);
         let rect = Memo::new(move |_| {
-            let own = |layout: &MapLayout| {
-                Some(
-                    layout
-                        .nodes
-                        .iter()
-                        .find(|node| node.name == name.get_value())?
-                        .rect,
-                )
-            };
-            css_rect(self.read(own).unwrap_or_default())
+            self.read(|layout| node_rect(layout, &name.get_value()))
+                .unwrap_or_default()
         });
         let title = Memo::new(move |_| {
             self.diagram
@@ -209,12 +202,10 @@ impl Drawing {
         };
         view! {
             <div
+                {..placed(rect)}
                 class="map-node"
                 class:bare=move || title.get().is_none()
                 class:target=is_target
-                style:transform=move || rect.get().0
-                style:width=move || rect.get().1
-                style:height=move || rect.get().2
             >
                 <p class="map-node-head"><span>{title}</span></p>
             </div>
@@ -249,9 +240,8 @@ impl Drawing {
             } => "map-handler map-external server foreign",
         };
         let content = view! { <b dir="auto">{name.clone()}</b><span>{caption}</span> }.into_any();
-        let (transform, width, height) = (move || rect.get().0, move || rect.get().1, move || rect.get().2);
         if !part.is_movable() {
-            return view! { <div class=class data-part=name.clone() title=name.clone() style:transform=transform style:width=width style:height=height>{content}</div> }.into_any();
+            return view! { <div {..placed(rect)} class=class data-part=name.clone() title=name.clone()>{content}</div> }.into_any();
         }
         let click = move |event: web_sys::MouseEvent| {
             drag.click(&event);
@@ -262,6 +252,7 @@ impl Drawing {
         };
         view! {
             <button
+                {..placed(rect)}
                 id=id.to_string()
                 class=class
                 class:dragged=is_dragged
@@ -275,9 +266,6 @@ impl Drawing {
                 data-row=""
                 data-part=name.clone()
                 title=name.clone()
-                style:transform=transform
-                style:width=width
-                style:height=height
             >
                 {content}
             </button>
@@ -327,6 +315,17 @@ impl Drawing {
         let place =
             move || menu::place_below(self.area.layout, self.rect(&id.get_value()).unwrap_or_default());
         menu::popup(part.name(), place, leave, entries.into_any())
+    }
+}
+
+/// Returns the line above a box for the calls of a service to itself.
+fn own_loop(HandlerBox { name, rect, .. }: &HandlerBox) -> MapLine {
+    let right = rect.x + rect.w;
+    MapLine {
+        caller: name.clone(),
+        callee: name.clone(),
+        path: format!("M{} {} c0 -28 -26 -28 -26 0", right - 14.0, rect.y),
+        label: Some((right - 90.0, rect.y - 13.0)),
     }
 }
 

@@ -160,7 +160,7 @@ impl Import {
             progress(0.0);
             report.add(
                 &file.name(),
-                api::upload_json(&endpoints::IMPORT_TRACES, &file, progress).await,
+                api::upload(&endpoints::IMPORT_TRACES, "application/json", &file, progress).await,
             );
         }
         self.files.set_value(Vec::new());

@@ -6,6 +6,7 @@ use wasm_bindgen::JsCast;
 use web_sys::Element;
 
 use super::super::{TracesState, time_context};
+use crate::app::components::table;
 use crate::format;
 use crate::heatmap::{SHADES, max_count, table_rows};
 
@@ -53,12 +54,13 @@ pub fn table(traces: TracesState) -> AnyView {
                 </tr>
             }
         });
-        Some(view! {
-            <table class="heat-rows">
-                <thead><tr><th>"from"</th><th class="num">"traces"</th><th class="num">"failed"</th><th class="num">"median"</th></tr></thead>
-                <tbody>{rows.collect_view()}</tbody>
-            </table>
-        })
+        let columns = [
+            ("from", ""),
+            ("traces", "num"),
+            ("failed", "num"),
+            ("median", "num"),
+        ];
+        Some(table::table("heat-rows", &columns, rows.collect_view()))
     };
     let toggled = move |event: ev::Event| {
         let details = event
