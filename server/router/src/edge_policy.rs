@@ -25,15 +25,6 @@ pub(super) enum PolicyStage {
     Applied(Option<Arc<str>>),
 }
 
-impl PolicyStage {
-    pub(super) fn into_decision(self) -> Option<Arc<str>> {
-        match self {
-            Self::Pending => None,
-            Self::Applied(decision) => decision,
-        }
-    }
-}
-
 impl Router {
     /// Counts a request on its edge that the ingress has shed, or refused by a rate limit.
     pub fn record_refused_request(&self, call: &Call, error: &CallError) {

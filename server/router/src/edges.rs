@@ -20,8 +20,7 @@ mod rate;
 mod tests;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use cleave_core::clock::Clock;
@@ -117,7 +116,7 @@ pub struct Edges {
     /// The requests of the ingress. No edge has their number: one request can be no call, or several.
     requests: EdgeCounters,
     request_rate: Mutex<EdgeRate>,
-    is_full: AtomicBool,
+    limit_warning: Once,
 }
 
 impl Edges {
@@ -131,7 +130,7 @@ impl Edges {
             history: Mutex::default(),
             requests: EdgeCounters::new(),
             request_rate: Mutex::default(),
-            is_full: AtomicBool::new(false),
+            limit_warning: Once::new(),
         }
     }
 
@@ -159,12 +158,12 @@ impl Edges {
         }
         let mut all = self.counters.write();
         if all.len() >= EDGES_MAX && !all.contains_key(key) {
-            if !self.is_full.swap(true, Ordering::Relaxed) {
+            self.limit_warning.call_once(|| {
                 tracing::warn!(
                     edges.max = EDGES_MAX,
                     "too many edges; calls along further ones are not counted"
                 );
-            }
+            });
             return Arc::new(EdgeCounters::new());
         }
         Arc::clone(
@@ -256,7 +255,7 @@ impl Edges {
 
     /// Returns the time of the last change of the placement, in ns since the Unix epoch.
     pub fn placed_since_unix_ns(&self) -> u64 {
-        let Some(since_ns) = self.routes.lock().since_ns() else {
+        let Some(since_ns) = self.routes.lock().since_ns else {
             return 0;
         };
         // The wall clock may have been set since then.
@@ -283,7 +282,7 @@ impl Edges {
         aggregate.callees.retain(|name, _| !routes.is_removed(name));
         for (key, _) in aggregate.edges.extract_if(.., |key, _| routes.has_ended(key)) {
             self.counters.write().remove(&key);
-            self.history().remove(&key);
+            self.history().edges.remove(&key);
         }
         aggregate.sample(self.clock.steady_ns());
         aggregate
@@ -342,8 +341,8 @@ impl Edges {
     }
 
     pub(crate) fn local_counters(&self) -> BTreeMap<EdgeKey, Arc<EdgeCounters>> {
-        let counters = self.counters.read();
-        counters
+        self.counters
+            .read()
             .iter()
             .map(|(key, edge)| (key.clone(), Arc::clone(edge)))
             .collect()

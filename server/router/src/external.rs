@@ -12,11 +12,7 @@ use crate::edges::{CallStatus, CompletedCall, EdgeKey};
 
 impl Router {
     pub(super) fn count_external(&self, call: ExternalCall<'_>) {
-        let key = EdgeKey {
-            caller: call.caller.clone(),
-            callee: call.callee.clone(),
-            interface: call.interface.clone(),
-        };
+        let key = EdgeKey::new(call.caller, call.callee, call.interface);
         self.edges.counters(&key).record(CompletedCall {
             transport: Transport::External,
             outcome: match call.status {

@@ -141,7 +141,8 @@ impl Router {
                 return self.dispatch_with_policy(call, route, bound_route).await;
             }
             (Err(error), PolicyStage::Pending) => return self.fall_back_without_callee(call, error).await,
-            (route, stage) => (route?, stage.into_decision()),
+            (route, PolicyStage::Pending) => (route?, None),
+            (route, PolicyStage::Applied(decision)) => (route?, decision),
         };
         let history = History {
             decision,

@@ -48,10 +48,7 @@ impl Router {
         record.transport = Some(attempt.target.transport);
         let text = |text: &Arc<str>| Value::Text(Arc::clone(text));
         record.attributes.extend([
-            (
-                fields::EDGE.into(),
-                text(route.edge(&call.caller, &call.function.interface)),
-            ),
+            (fields::EDGE.into(), text(&route.edge)),
             (fields::PLACEMENT.into(), text(&route.placement)),
         ]);
         if self.records_args && call.args.len() <= RECORDED_ARGS_BYTES_MAX {
@@ -87,7 +84,7 @@ impl Router {
         record.peer = route_and_transport.map(|(route, _)| route.callee.clone());
         record.transport = Some(route_and_transport.map_or(Transport::Direct, |(_, transport)| transport));
         let edge = match route_and_transport {
-            Some((route, _)) => Arc::clone(route.edge(caller, &function.interface)),
+            Some((route, _)) => Arc::clone(&route.edge),
             None => edge_name(caller, &function.interface).into(),
         };
         record.attributes.push((fields::EDGE.into(), Value::Text(edge)));

@@ -17,7 +17,7 @@ pub(super) struct ActiveRoutes {
     routes: Arc<Routes>,
     nodes: BTreeMap<HandlerName, Vec<NodeName>>,
     /// Time of the last change of the placement, on the steady clock.
-    since_ns: Option<u64>,
+    pub(super) since_ns: Option<u64>,
     /// The handlers that have a file, whether they run or not. Only the home node knows them.
     pub(super) installed: Option<BTreeSet<HandlerName>>,
 }
@@ -58,10 +58,6 @@ impl ActiveRoutes {
     pub(super) fn has_ended(&self, key: &EdgeKey) -> bool {
         self.is_removed(&key.caller)
             || (self.is_removed(&key.callee) && self.transport(key) != Some(Transport::Queue))
-    }
-
-    pub(super) fn since_ns(&self) -> Option<u64> {
-        self.since_ns
     }
 
     /// Returns the transport of the edge's next call. Returns `None` if its caller or callee has no node.
@@ -200,7 +196,7 @@ mod tests {
         let mut active = ActiveRoutes::default();
         let mut since = |routes: Routes, now_ns| {
             active.replace(&Arc::new(routes), now_ns);
-            active.since_ns()
+            active.since_ns
         };
         assert_eq!(since(routes(&[("a", "home")]), 1), Some(1));
         assert_eq!(since(routes(&[("a", "home"), ("b", "home")]), 2), Some(1));

@@ -60,18 +60,13 @@ type CallsByTransport<'a> = BTreeMap<Transport, Vec<StoredCall<'a>>>;
 /// estimates.
 pub fn cost_report(edges: Vec<Edge>, requests: &[Request], since_unix_ns: u64) -> EdgeCosts {
     let mut by_edge = calls_by_edge(&edges, requests);
-    let is_current = |request: &Request| request.start_unix_ns >= since_unix_ns;
+
     for (edge, by_transport) in edges.iter().zip(&mut by_edge) {
         if let Some(calls) = by_transport.get_mut(&edge.transport) {
-            calls.retain(|call| is_current(&requests[call.request]));
+            calls.retain(|call| requests[call.request].start_unix_ns >= since_unix_ns);
         }
     }
-    let current = requests
-        .iter()
-        .filter(|request| is_current(request))
-        .filter(|request| !request.is_continuation)
-        .count();
-    report(edges, &by_edge, requests, current)
+    report(edges, &by_edge, requests, since_unix_ns)
 }
 
 /// Creates the report of a period in the past. Edges may use other transports now, so each edge gets the one that most of
@@ -83,8 +78,7 @@ pub fn cost_report_for_period(mut edges: Vec<Edge>, requests: &[Request]) -> Edg
             edge.transport = *transport;
         }
     }
-    let current = requests.iter().filter(|request| !request.is_continuation).count();
-    report(edges, &by_edge, requests, current)
+    report(edges, &by_edge, requests, 0)
 }
 
 /// Returns the stored calls of each edge, in the order of `edges`.
@@ -101,7 +95,10 @@ fn calls_by_edge<'a>(edges: &[Edge], requests: &'a [Request]) -> Vec<CallsByTran
     let mut by_edge = vec![CallsByTransport::new(); edges.len()];
     for (request, stored) in requests.iter().enumerate() {
         for span in &stored.calls {
-            let key = edge_name_of_span(span).zip(span.peer.as_ref());
+            let key = span
+                .text_attribute(fields::EDGE)
+                .map(|name| &**name)
+                .zip(span.peer.as_ref());
             let index = key.and_then(|key| indexes.get(&key).copied());
             if let (Some(index), Some(transport), Some(stages)) = (index, span.transport, caller_stages(span))
             {
@@ -118,13 +115,14 @@ fn calls_by_edge<'a>(edges: &[Edge], requests: &'a [Request]) -> Vec<CallsByTran
     by_edge
 }
 
-/// `current` is the number of requests that the samples come from.
+/// The samples come from the requests since `since_unix_ns`.
 fn report(
     edges: Vec<Edge>,
     by_edge: &[CallsByTransport<'_>],
     requests: &[Request],
-    current: usize,
+    since_unix_ns: u64,
 ) -> EdgeCosts {
+    let is_current = |request: &&Request| request.start_unix_ns >= since_unix_ns && !request.is_continuation;
     let medians = medians(by_edge);
     let durations: Vec<u64> = requests.iter().map(|request| request.duration_ns).collect();
     let sampled: Vec<&[StoredCall<'_>]> = edges
@@ -136,7 +134,7 @@ fn report(
     let costs = edges.into_iter().enumerate();
     EdgeCosts {
         now_unix_ms: 0,
-        requests: count(current),
+        requests: count(requests.iter().filter(is_current).count()),
         calls: count(sampled.iter().map(|calls| calls.len()).sum()),
         handlers,
         foreign: None,
@@ -326,10 +324,6 @@ fn benchmark_estimate(choice: TransportChoice, sample: Option<&CostSample>) -> u
 fn overhead_percentile(calls: &[StoredCall<'_>], permille: usize) -> u64 {
     let mut overheads: Vec<u64> = calls.iter().map(|call| call.stages.overhead()).collect();
     percentile(&mut overheads, permille)
-}
-
-fn edge_name_of_span(span: &Span) -> Option<&str> {
-    span.text_attribute(fields::EDGE).map(AsRef::as_ref)
 }
 
 /// Returns the stages of a call that was answered. Those of an external call are 0, so it has no overhead.

@@ -37,7 +37,7 @@ pub(super) struct History {
     open: u64,
     /// First bucket that was recorded completely.
     first: u64,
-    edges: BTreeMap<EdgeKey, EdgeSeries>,
+    pub(super) edges: BTreeMap<EdgeKey, EdgeSeries>,
     omitted_edges: u32,
     nodes: BTreeMap<NodeName, (u64, NodeState)>,
     events: VecDeque<NodeEvent>,
@@ -48,7 +48,7 @@ pub(super) struct History {
 
 /// History of one edge.
 #[derive(Debug, Default)]
-struct EdgeSeries {
+pub(super) struct EdgeSeries {
     /// Latencies at the beginning of the open bucket.
     latency_before: Histogram,
     errors_before: u64,
@@ -116,10 +116,6 @@ impl History {
         }
     }
 
-    pub(super) fn remove(&mut self, key: &EdgeKey) {
-        self.edges.remove(key);
-    }
-
     /// Records changes of nodes and of the placement since the last call.
     pub(super) fn record_topology(&mut self, unix_ms: u64, nodes: &[Node], status: &PlacementStatus) {
         for node in nodes {
@@ -137,14 +133,10 @@ impl History {
             }
             self.record_node_change(unix_ms, node, node_change(node.state));
         }
-        let removed: Vec<NodeName> = self
+        let removed = self
             .nodes
-            .keys()
-            .filter(|name| !nodes.iter().any(|node| node.name == **name))
-            .cloned()
-            .collect();
-        for name in removed {
-            let incarnation = self.nodes.remove(&name).map_or(0, |(incarnation, _)| incarnation);
+            .extract_if(.., |name, _| !nodes.iter().any(|node| node.name == *name));
+        for (name, (incarnation, _)) in Vec::from_iter(removed) {
             self.push_event(NodeEvent {
                 unix_ms,
                 node: name,

@@ -290,8 +290,8 @@ impl EdgesState {
                     <td class="wide stages">{move || edge.map(|edge| bar(edge, longest.get()))}</td>
                     <td class="num wide">{text(|edge| duration(edge, |sample| sample.duration_p50_ns))}</td>
                     <td class="num wide">{text(|edge| duration(edge, |sample| sample.duration_p99_ns))}</td>
-                    <td class="num">{text(overhead)}</td>
-                    <td class="num strong">{text(request_share)}</td>
+                    <td class="num">{text(|edge| overhead(edge, |sample| format::duration(sample.overhead_p50_ns)))}</td>
+                    <td class="num strong">{text(|edge| overhead(edge, request_share))}</td>
                     <td class="num wide">{suggestion::cell(edge, self.period)}</td>
                 </tr>
                 {move || is_open.get().then(|| detail::row(edge, self.period))}
@@ -317,16 +317,10 @@ fn transport_cell(edge: Memo<Option<EdgeCost>>) -> AnyView {
     .into_any()
 }
 
-/// Returns the sample of calls that have an overhead. Those to a database or a server have none.
-fn overhead_sample(edge: &EdgeCost) -> Option<&CostSample> {
-    edge.sample.as_ref().filter(|_| !edge.callee.is_external())
-}
-
-fn overhead(edge: &EdgeCost) -> String {
-    overhead_sample(edge).map_or_else(
-        || "–".to_owned(),
-        |sample| format::duration(sample.overhead_p50_ns),
-    )
+/// Formats a figure of the overhead. Calls to a database or a server have none.
+fn overhead(edge: &EdgeCost, figure: fn(&CostSample) -> String) -> String {
+    let sample = edge.sample.as_ref().filter(|_| !edge.callee.is_external());
+    sample.map_or_else(|| "–".to_owned(), figure)
 }
 
 /// Formats a duration of the sampled calls.
@@ -335,12 +329,11 @@ fn duration(edge: &EdgeCost, part: fn(&CostSample) -> u64) -> String {
     sample.map_or_else(|| "–".to_owned(), |sample| format::duration(part(sample)))
 }
 
-fn request_share(edge: &EdgeCost) -> String {
-    match overhead_sample(edge) {
-        None => "–".to_owned(),
-        Some(sample) if sample.awaited_per_request == 0.0 => "not awaited".to_owned(),
-        Some(sample) => format::percent(sample.overhead_share, 1.0),
+fn request_share(sample: &CostSample) -> String {
+    if sample.awaited_per_request == 0.0 {
+        return "not awaited".to_owned();
     }
+    format::percent(sample.overhead_share, 1.0)
 }
 
 /// Returns a stacked bar of the call steps. Its length is the square root of the total, so that short calls stay
