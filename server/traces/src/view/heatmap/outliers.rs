@@ -19,8 +19,8 @@ const OUTLIER_FACTOR: u64 = 1_000;
 /// At most one in this many traces is an outlier, or a single one in small sets.
 const OUTLIER_SHARE: usize = 100;
 
-/// Keeps only the traces of one period if columns would be too wide otherwise: the newest period that is not in the
-/// future.
+/// Keeps only the traces of one period if columns would be too wide otherwise: the newest period that does not begin in
+/// the future.
 pub(super) fn keep_one_period(points: &mut Vec<Point>, now_ms: u64, columns: u32) {
     let mut starts: Vec<u64> = points.iter().map(|point| point.start_ms).collect();
     starts.sort_unstable_by(|a, b| b.cmp(a));
@@ -33,7 +33,7 @@ pub(super) fn keep_one_period(points: &mut Vec<Point>, now_ms: u64, columns: u32
     let periods = periods(&starts);
     let present = periods
         .iter()
-        .filter(|(_, last, _)| *last <= now_ms.saturating_add(CLOCK_SKEW_MAX_MS));
+        .filter(|(first, ..)| *first <= now_ms.saturating_add(CLOCK_SKEW_MAX_MS));
     let chosen = present
         .clone()
         .find(|(_, _, count)| *count >= PERIOD_TRACES_MIN)
@@ -118,6 +118,8 @@ mod tests {
         );
         // Some traces arrived while the clock was ahead.
         assert_eq!(minutes_kept(&[-last_year, -last_year + 1, 3, 4]), [3, 4]);
+        // One sender's clock is 20 minutes ahead.
+        assert_eq!(minutes_kept(&[-20, 3, 4, last_year, last_year + 1]), [-20, 3, 4]);
         // One current trace among many imported ones.
         assert_eq!(
             minutes_kept(&[1, last_year, last_year + 1]),
