@@ -22,7 +22,7 @@ const OWN_CALLS_MIN: usize = 5;
 /// Minimum number of another edge's calls for its median to count.
 const OTHER_CALLS_MIN: usize = 5;
 
-/// Round trip of 200 bytes per transport, in ns, measured by `cargo xtask bench ladder`. See `docs/performance.md`.
+/// Round trip of 200 bytes per transport, in ns, measured by `cargo xtask bench ladder`.
 const BENCHMARK_ROUND_TRIP_NS: [(TransportChoice, u64); 5] = [
     (TransportChoice::Direct, 200),
     (TransportChoice::Codec, 1_150),
