@@ -70,19 +70,18 @@ pub fn interval(shift: &Shift) -> String {
 /// Returns the headline: the faster side, the difference and its main cause.
 pub fn sentence(diff: &Diff) -> String {
     let whole = diff.whole;
+    let [a, b] = side_names(diff);
+    let by = format::duration(whole.by_ns.unsigned_abs());
     let mut text = match whole.verdict {
-        Verdict::Longer => format!("A is faster by {}", format::duration(whole.by_ns.unsigned_abs())),
-        Verdict::Shorter => format!("B is faster by {}", format::duration(whole.by_ns.unsigned_abs())),
-        Verdict::Same => format!("A and B are {}", whole.verdict.describe(whole.resolution)),
-        Verdict::Undecided if compares_single_traces(diff) => match whole.by_ns {
-            0 => "A and B took the same time".to_owned(),
-            ns => {
-                let slower = if ns > 0 { "B" } else { "A" };
-                format!(
-                    "{slower} took {} longer; one trace each is not significant",
-                    format::duration(ns.unsigned_abs())
-                )
-            }
+        Verdict::Longer => format!("{a} is faster by {by}"),
+        Verdict::Shorter => format!("{b} is faster by {by}"),
+        Verdict::Same => format!("{a} and {b} are {}", whole.verdict.describe(whole.resolution)),
+        Verdict::Undecided if diff.a.traces == 1 && diff.b.traces == 1 => match whole.by_ns {
+            0 => format!("{a} and {b} took the same time"),
+            ns => format!(
+                "{} took {by} longer; one trace each is not significant",
+                if ns > 0 { b } else { a }
+            ),
         },
         Verdict::Undecided => format!(
             "Not decided with {} and {}",
@@ -103,14 +102,13 @@ pub fn sentence(diff: &Diff) -> String {
     text
 }
 
-/// Describes the path with the largest difference in self time.
+/// Describes the path whose difference in self time adds most to a trace.
 pub fn main_contributor(diff: &Diff) -> Option<String> {
-    let most = diff
+    let (path, a, b, own) = diff
         .paths
         .iter()
-        .filter_map(|path| path.own.map(|own| (path, own)))
-        .max_by_key(|(_, own)| own.by_ns.unsigned_abs())?;
-    let (path, own) = most;
+        .filter_map(|path| Some((path, path.a.as_ref()?, path.b.as_ref()?, path.own?)))
+        .max_by_key(|(_, _, b, own)| (own.by_ns.unsigned_abs() as f64 * b.calls_per_trace) as u64)?;
     if own.by_ns == 0 {
         return None;
     }
@@ -120,10 +118,7 @@ pub fn main_contributor(diff: &Diff) -> Option<String> {
         path.label,
         signed(own.by_ns)
     );
-    let between =
-        |side: &Option<protocol::api::diff::PathSide>| side.as_ref().map_or(0, |side| side.between_median_ns);
-    let a = between(&path.a);
-    let b = between(&path.b);
+    let (a, b) = (a.between_median_ns, b.between_median_ns);
     if a.abs_diff(b) * 2 > own.by_ns.unsigned_abs() {
         text.push_str(&format!(
             "; encoding and transport take {} instead of {}",
@@ -135,16 +130,22 @@ pub fn main_contributor(diff: &Diff) -> Option<String> {
     Some(text)
 }
 
-fn compares_single_traces(diff: &Diff) -> bool {
-    diff.a.traces == 1 && diff.b.traces == 1
+/// Returns the names of the sides, with their placement if that tells them apart: `A (together)`.
+fn side_names(diff: &Diff) -> [String; 2] {
+    match (diff.a.placements.as_slice(), diff.b.placements.as_slice()) {
+        ([a], [b]) if a != b => [format!("A ({a})"), format!("B ({b})")],
+        _ => ["A", "B"].map(str::to_owned),
+    }
 }
 
 /// Describes a side: `POST /cart/checkout, apart: 30 traces, 1,470 spans`.
 pub fn describe_side(side: &DiffSide) -> String {
     let name = if side.name.is_empty() { "several requests" } else { &side.name };
     let mut text = format!(
-        "{name}, {}: {}, {}",
-        format::list(&side.placements),
+        "{}: {}, {}",
+        [name, &side.placements.join(", ")]
+            .join(", ")
+            .trim_end_matches(", "),
         format::plural(u64::from(side.traces), "trace", "traces"),
         format::plural(side.spans, "span", "spans")
     );
@@ -250,6 +251,9 @@ mod tests {
             text,
             "A is faster by 1.20 ms; 0 calls are only in A, 1 is only in B."
         );
+        let mut split = diff(30, shift(1_200_000, Verdict::Longer));
+        split.a.placements = vec!["together".to_owned()];
+        assert!(sentence(&split).starts_with("A (together) is faster by 1.20 ms"));
         let text = sentence(&diff(30, shift(5, Verdict::Undecided)));
         assert!(text.starts_with("Not decided with 30 and 30 traces"), "{text}");
         let text = sentence(&diff(1, shift(-2_000, Verdict::Undecided)));

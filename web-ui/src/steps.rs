@@ -1,130 +1,9 @@
-//! The nine steps of a call, with their durations and titles.
-//!
-//! The durations add up to the duration of the call. Only the sum of both network steps is measured, so each of them is
-//! marked as half. Not here: the measurement, which the server does.
+//! The nine steps of a call as a sentence and as a diagram.
 
+pub use protocol::steps::{CallStep, StepKind, steps, total};
 use protocol::{CallerStages, Transport};
 
 use crate::format;
-
-/// Kind of a step. It determines the colour in tables, diagrams and legends.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum StepKind {
-    /// Copying values from or to a module's memory.
-    Lower,
-    /// Waiting for a connection to open.
-    Connect,
-    /// Encoding or decoding of values.
-    Codec,
-    /// Transfer of the encoded bytes.
-    Travel,
-    /// Waiting for a free instance.
-    Wait,
-    /// Execution of the module.
-    Run,
-    /// Waiting for nested calls.
-    Outgoing,
-}
-
-impl StepKind {
-    /// Returns false for the waits that only some calls have. They are not among the nine steps.
-    pub fn is_numbered(self) -> bool {
-        !matches!(self, Self::Connect | Self::Outgoing)
-    }
-
-    /// Returns the CSS class that sets `--stage`.
-    pub fn class(self) -> &'static str {
-        match self {
-            Self::Lower => "stage-lower",
-            Self::Connect => "stage-connect",
-            Self::Codec => "stage-codec",
-            Self::Travel => "stage-travel",
-            Self::Wait => "stage-wait",
-            Self::Run => "stage-run",
-            Self::Outgoing => "stage-outgoing",
-        }
-    }
-}
-
-/// One step of a call.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct CallStep {
-    /// Number from 1 to 9. A step that is not among the nine has the number of the one before it.
-    pub number: u8,
-    pub title: String,
-    /// Kind, which determines the colour.
-    pub kind: StepKind,
-    /// Duration, in ns.
-    pub ns: u64,
-    /// True if the duration is half of a measured one.
-    pub is_half_of_measured: bool,
-    /// True if the step happens in the callee.
-    pub at_callee: bool,
-}
-
-/// Returns the nine steps in order, and the waits for a new connection and for nested calls if there are any.
-pub fn steps(stages: &CallerStages, connect_ns: u64, callee: &str) -> Vec<CallStep> {
-    let mut steps = Vec::with_capacity(11);
-    let mut add = |number, text: &str, colour, ns, at_callee| {
-        steps.push(CallStep {
-            number,
-            title: text.to_owned(),
-            kind: colour,
-            ns,
-            is_half_of_measured: matches!(number, 3 | 8) && ns > 0,
-            at_callee,
-        });
-    };
-    let inside = &stages.callee;
-    // The rest of the callee's total is the time between its stages. It is added to the server stub.
-    let parts = inside.decode + inside.wait + inside.run + inside.outgoing + inside.encode;
-    let between = inside.total.saturating_sub(parts);
-    let there = stages.travel / 2;
-    let read = "read arguments from caller's memory";
-    add(1, read, StepKind::Lower, stages.lift, false);
-    if connect_ns > 0 {
-        add(
-            1,
-            "wait for a new connection",
-            StepKind::Connect,
-            connect_ns,
-            false,
-        );
-    }
-    let send = "client: encode, route and send";
-    add(2, send, StepKind::Codec, stages.send, false);
-    add(3, "request in transit", StepKind::Travel, there, false);
-    let decode = "server: decode into callee's memory";
-    add(4, decode, StepKind::Codec, inside.decode + between, true);
-    add(5, "wait for a free instance", StepKind::Wait, inside.wait, true);
-    add(6, &format!("{callee} runs"), StepKind::Run, inside.run, true);
-    if inside.outgoing > 0 {
-        let nested = format!("{callee} waits for calls it made");
-        add(6, &nested, StepKind::Outgoing, inside.outgoing, true);
-    }
-    add(
-        7,
-        "server: encode the result",
-        StepKind::Codec,
-        inside.encode,
-        true,
-    );
-    add(
-        8,
-        "reply in transit",
-        StepKind::Travel,
-        stages.travel - there,
-        false,
-    );
-    let write = "write result to caller's memory";
-    add(9, write, StepKind::Lower, stages.lower, false);
-    steps
-}
-
-/// Returns the duration of the whole call, in ns.
-pub fn total(steps: &[CallStep]) -> u64 {
-    steps.iter().map(|step| step.ns).sum()
-}
 
 /// Describes in a sentence how the time of the call was spent.
 pub fn sentence(
@@ -138,12 +17,18 @@ pub fn sentence(
     let total = total(&steps) as f64;
     let work = stages.callee.run + stages.callee.outgoing;
     let share = format::percent(work as f64, total);
-    let stubs = stages.lift + stages.send + stages.lower + stages.callee.decode + stages.callee.encode;
+    let stubs = stages.overhead() - stages.travel;
     let carrier = match transport {
         Transport::Quic => Some("QUIC"),
         Transport::Tcp => Some("TCP with TLS"),
         Transport::Uds => Some("A Unix socket"),
-        Transport::Direct | Transport::Codec | Transport::Queue | Transport::External => None,
+        Transport::Queue => {
+            return format!(
+                "{caller} waited until its message was stored, but not for the consumer. Storing it accounts for \
+                 {share} of the call."
+            );
+        }
+        _ => None,
     };
     let handing_over = match transport {
         Transport::Codec => "encoding and decoding the values",
@@ -295,6 +180,15 @@ mod tests {
             "{text}"
         );
         assert!(text.contains("58 % of the call"), "{text}");
+    }
+
+    #[test]
+    fn sentence_of_queued_call_is_about_storing_its_message() {
+        let text = sentence(&APART, 0, "checkout", "queue", Transport::Queue);
+        assert!(
+            text.ends_with("Storing it accounts for 58 % of the call."),
+            "{text}"
+        );
     }
 
     #[test]

@@ -7,11 +7,13 @@ pub mod row_cache;
 pub mod sequence;
 pub mod ticks;
 
+pub use protocol::format::short_name;
+
 /// Shortest visible time range, in ns. Clocks are not more precise.
 const ZOOM_MIN_NS: f64 = 20.0;
 
 /// Visible time range.
-#[derive(Debug, Clone, Copy, PartialEq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct Zoom {
     /// Start, in ns after the start of the trace.
     pub from: f64,
@@ -144,14 +146,6 @@ impl Scroll {
             return offset;
         }
         (top - self.seen / 2.5).clamp(0.0, self.max_offset())
-    }
-}
-
-/// Returns the function name: `shop:cart/cart.get-cart` → `get-cart`. Other names stay unchanged.
-pub fn short_name(name: &str) -> &str {
-    match name.rsplit_once('.') {
-        Some((interface, function)) if interface.contains(':') && !interface.contains(' ') => function,
-        _ => name,
     }
 }
 

@@ -1,4 +1,4 @@
-//! Durations, sizes and counts as text for people.
+//! Durations, sizes, counts and names as text for people.
 //!
 //! Invariants: a quantity has three significant digits and a space before its unit, and never 1,000 of a unit that has
 //! a larger one. Sizes are decimal: 1 KB is 1,000 bytes. `limits` formats sizes for `cleave.toml`, which needs exact
@@ -97,6 +97,14 @@ pub fn shell_word(text: &str) -> String {
         text.to_owned()
     } else {
         format!("'{}'", text.replace('\'', r"'\''"))
+    }
+}
+
+/// Returns the function name: `shop:cart/cart.get-cart` → `get-cart`. Other names stay unchanged.
+pub fn short_name(name: &str) -> &str {
+    match name.rsplit_once('.') {
+        Some((interface, function)) if interface.contains(':') && !interface.contains(' ') => function,
+        _ => name,
     }
 }
 

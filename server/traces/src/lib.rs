@@ -39,6 +39,8 @@ use parking_lot::Mutex;
 use protocol::api::SpanCounts;
 use protocol::api::traces::{LinkedTrace, StepsQuery, TraceSummary, TypicalSteps};
 use protocol::{HandlerName, InterfaceName, NodeName, Span, SpanId, TraceId, edge_name};
+use sqlx::Sqlite;
+use sqlx::pool::PoolConnection;
 use tokio::sync::{broadcast, mpsc, oneshot};
 
 use ingest::exemplars::Exemplars;
@@ -110,7 +112,7 @@ pub enum Error {
         expected: &'static str,
     },
     /// The query text has a syntax error.
-    #[error("read `q`: {0}")]
+    #[error("the query is not valid: {0}")]
     QuerySyntax(String),
     /// The trace was deleted while it was read.
     #[error("trace {0} no longer exists: it was deleted as one of the oldest while it was read")]
@@ -140,6 +142,17 @@ struct Inner {
     nodes: Mutex<HashMap<NodeName, NodeSpans>>,
     /// Layouts of traces that were viewed recently.
     layout_cache: LayoutCache,
+}
+
+impl Inner {
+    /// Returns a connection for reading.
+    async fn reader(&self) -> Result<PoolConnection<Sqlite>, db::Error> {
+        self.db
+            .readers()
+            .acquire()
+            .await
+            .map_err(|error| self.db.error(error))
+    }
 }
 
 /// Span counts of a node: of its current incarnation and of earlier ones.
@@ -330,7 +343,7 @@ impl Traces {
     pub async fn span_columns(&self, trace_id: TraceId) -> Result<Option<Arc<SpanColumns>>, Error> {
         let inner = &self.0;
         let fault = |error| inner.db.error(error);
-        let mut connection = inner.db.readers().acquire().await.map_err(fault)?;
+        let mut connection = inner.reader().await?;
         let columns = inner.column_cache.get(&mut connection, &inner.strings, trace_id);
         Ok(columns.await.map_err(fault)?)
     }
@@ -339,7 +352,7 @@ impl Traces {
     pub async fn spans_at(&self, columns: &SpanColumns, indices: &[usize]) -> Result<Vec<Span>, Error> {
         let inner = &self.0;
         let fault = |error| inner.db.error(error);
-        let mut connection = inner.db.readers().acquire().await.map_err(fault)?;
+        let mut connection = inner.reader().await?;
         let spans = store::column_cache::spans_at(&mut connection, &inner.strings, columns, indices);
         let spans = spans.await.map_err(fault)?;
         spans.ok_or(Error::Deleted(columns.trace_id))
@@ -354,7 +367,7 @@ impl Traces {
     ) -> Result<Option<Vec<LinkedTrace>>, Error> {
         let inner = &self.0;
         let fault = |error| inner.db.error(error);
-        let mut connection = inner.db.readers().acquire().await.map_err(fault)?;
+        let mut connection = inner.reader().await?;
         let row = store::blocks::trace_row_id(&mut connection, trace_id)
             .await
             .map_err(fault)?;
@@ -376,7 +389,7 @@ impl Traces {
         let edge = edge_name(&query.caller, &interface);
         let inner = &self.0;
         let fault = |error| inner.db.error(error);
-        let mut connection = inner.db.readers().acquire().await.map_err(fault)?;
+        let mut connection = inner.reader().await?;
         let samples = sample::call_samples(&mut connection, &inner.strings, query, &edge)
             .await
             .map_err(fault)?;

@@ -408,6 +408,11 @@ async fn update_traces(
                 .into_iter()
                 .map(|string_id| (string_id, id)),
         );
+        if let Some(summary) = &mut trace.summary
+            && summary.may_have_skew()
+        {
+            blocks::align_summary(connection, id, summary).await?;
+        }
         if let Some(merged) = trace.tail.take_mergeable() {
             blocks::merge_blocks(connection, strings, id, merged).await?;
         }

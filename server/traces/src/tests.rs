@@ -302,7 +302,10 @@ proptest! {
                 }
             }
             for (id, spans) in [(1, first), (2, second)] {
-                let expected = test_harness::summary(&spans);
+                let mut expected = test_harness::summary(&spans);
+                let tree = view::tree::Tree::build(&test_harness::span_columns(&spans), Some(expected.root.span_id.0));
+                expected.start_unix_ns = tree.start_unix_ns.unsigned_abs();
+                expected.end_unix_ns = expected.start_unix_ns + tree.length_ns;
                 let detail = harness.get(id).await;
                 let missing = detail.summary.missing;
                 assert_eq!(Some(detail.summary), expected.to_trace_summary(TraceId(id), missing, test_harness::string));

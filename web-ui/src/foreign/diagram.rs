@@ -167,11 +167,12 @@ impl Diagram {
         let (Some((_, from)), Some((_, to))) = (self.parts.get(&key.0), self.parts.get(&key.1)) else {
             return;
         };
-        line.is_crossing = from != to;
-        line.is_merged &= from == to;
+        // A service that calls itself does so over the network.
+        line.is_crossing = from != to || caller == callee && line.is_crossing;
+        line.is_merged &= !line.is_crossing;
         if self.lines.len() >= GRAPH_LINES_MAX {
             self.is_partial = true;
-        } else if caller != callee {
+        } else if caller != callee || line.is_crossing {
             self.lines.insert(key, line);
         }
     }
@@ -245,7 +246,8 @@ impl Diagram {
             name: id.clone(),
             node: process.clone(),
         });
-        let lines = self.lines.iter().map(|((caller, callee), line)| GraphLine {
+        let between = self.lines.iter().filter(|((caller, callee), _)| caller != callee);
+        let lines = between.map(|((caller, callee), line)| GraphLine {
             caller: caller.clone(),
             callee: callee.clone(),
             calls: line.calls,
@@ -422,6 +424,16 @@ pub(super) mod tests {
             (inner_lines(&apart), apart.parts.len()),
             (vec![["web", "pages"]], 6)
         );
+    }
+
+    #[test]
+    fn calls_of_a_service_to_itself_have_a_line_outside_of_the_layout() {
+        let mut edges = shop();
+        edges.edges[0].callee = edges.edges[0].caller.clone();
+        let diagram = Diagram::new(&edges, None, &Plan::default());
+        let web = Part::service("web").id();
+        assert_eq!(diagram.lines[&(web.clone(), web)].label, "7 calls");
+        assert_eq!(diagram.graph(800).lines.len(), 2);
     }
 
     #[test]

@@ -92,6 +92,12 @@ impl<'a> RowRef<'a> {
         if let Some(later) = row.later {
             parts.push(format!("handled {}", queue_delay(later.wait_ns)));
         }
+        if let Some(ns) = row.moved_ns {
+            parts.push(format!(
+                "moved by {} for clock skew",
+                crate::comparison::signed(ns)
+            ));
+        }
         if row.orphan {
             parts.push("caller not recorded".to_owned());
         }
@@ -223,6 +229,7 @@ pub(super) mod tests {
             folded: false,
             outer,
             inner: None,
+            moved_ns: None,
             bar: RowBar::Solid,
             failed: false,
             orphan: false,

@@ -63,7 +63,9 @@ pub fn sequence<'a>(
     for (place, row_ref) in rows {
         let depth = row_ref.row.depth as usize;
         let queued = row_ref.row.bar == protocol::api::rows::RowBar::Queued;
-        let elsewhere = queued.then(|| consumer_node(row_ref.row.key.span)).flatten();
+        let elsewhere = queued
+            .then(|| consumer_node(row_ref.row.server.unwrap_or(row_ref.row.key.span)))
+            .flatten();
         let node = elsewhere.unwrap_or_else(|| row_ref.node().to_owned());
         let to = lifeline(&mut lifelines, row_ref.handler(), &node);
         levels.truncate(depth);

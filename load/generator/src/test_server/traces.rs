@@ -37,6 +37,7 @@ pub fn call(caller: &str, callee: &str, transport: Transport, overhead_ns: u64) 
         span,
         depth: 1,
         offset_ns: 0,
+        moved_ns: None,
         self_ns: overhead_ns,
         critical: vec![(0, overhead_ns)],
     }

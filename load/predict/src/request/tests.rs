@@ -96,6 +96,7 @@ fn row(
         },
         depth: 0,
         offset_ns: start,
+        moved_ns: None,
         self_ns: 0,
         critical: Vec::new(),
     }

@@ -48,6 +48,7 @@ fn analyse(traces: Vec<Vec<Span>>) -> TracedStatements {
             span,
             depth: 1,
             offset_ns: 0,
+            moved_ns: None,
             self_ns: 0,
             critical: Vec::new(),
         };

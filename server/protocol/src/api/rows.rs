@@ -20,7 +20,7 @@ pub const TOGGLED_MAX: usize = 500;
 /// Maximum number of columns of an overview.
 pub const COLUMNS_MAX: u32 = 1_024;
 /// Maximum number of cells (columns times levels) of an overview.
-pub const CELLS_MAX: u32 = 8_192;
+pub const CELLS_MAX: u32 = 16_384;
 /// Maximum size of a response. A window that would be larger has fewer rows.
 pub const WINDOW_BYTES_MAX: usize = 256 << 10;
 
@@ -154,6 +154,9 @@ pub struct TraceRow {
     /// Start and end of the work in the callee, if it was recorded separately.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub inner: Option<(u64, u64)>,
+    /// Correction for clock skew, if a span of the row was moved.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub moved_ns: Option<i64>,
     pub bar: RowBar,
     /// True if the call failed.
     pub failed: bool,
@@ -169,7 +172,7 @@ pub struct TraceRow {
 
 impl TraceRow {
     /// Estimated maximum size in JSON, without the bars of repeated calls.
-    pub const JSON_BYTES: usize = 330;
+    pub const JSON_BYTES: usize = 380;
 }
 
 /// Calls that a summary row represents.
@@ -185,7 +188,7 @@ pub struct RowRepeats {
     pub bars: Vec<(u64, u64)>,
 }
 
-/// Trace in which a message was processed.
+/// Trace in which a message was processed. It can be the trace that sent it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConsumerTrace {
     pub trace_id: TraceId,
@@ -277,7 +280,8 @@ pub struct Overview {
     pub depth: u32,
     /// Strings that `handler` and `label` refer to.
     pub words: Vec<String>,
-    /// Runs of columns from left to right, by level below the root.
+    /// Runs of columns from left to right, by level. Calls are below their caller, and below the calls that are still
+    /// running when they start.
     pub levels: Vec<Vec<Run>>,
 }
 
@@ -360,6 +364,7 @@ mod tests {
             folded: false,
             outer: (DAY_NS, DAY_NS),
             inner: Some((DAY_NS, DAY_NS)),
+            moved_ns: Some(-DAY_NS.cast_signed()),
             bar: RowBar::Remote,
             failed: false,
             orphan: false,
@@ -378,8 +383,6 @@ mod tests {
             ..call.clone()
         };
         let message = TraceRow {
-            server: None,
-            inner: None,
             later: Some(ConsumerTrace {
                 trace_id: TraceId(1),
                 wait_ns: DAY_NS,

@@ -19,7 +19,7 @@ pub struct TraceSummary {
     pub handler: HandlerName,
     /// Earliest start of its spans.
     pub start_unix_ns: u64,
-    /// Time from the earliest start to the latest end.
+    /// Time from the earliest start to the latest end, with corrections for clock skew.
     pub duration_ns: u64,
     /// Number of recorded spans.
     pub spans: u32,
@@ -74,6 +74,9 @@ pub struct SpanRow {
     pub depth: u32,
     /// Start in ns after the start of the trace. The clocks of nodes are aligned by parent spans.
     pub offset_ns: u64,
+    /// Correction of the start for clock skew, if the span was moved.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub moved_ns: Option<i64>,
     /// Duration without the time that its children cover.
     pub self_ns: u64,
     /// Parts of the critical path within this span, as (start, end) offsets in ns.

@@ -6,9 +6,9 @@ use cleave_core::telemetry::fields;
 use cleave_core::text::escape;
 use protocol::api::traces::{SpanRow, TraceDetail};
 use protocol::external::DB_QUERY_TEXT;
-use protocol::format::plural;
+use protocol::format::{duration_f64, plural};
 use protocol::span::{CallerStages, Span, Stages, Value};
-use protocol::{SpanKind, SpanStatus, Transport};
+use protocol::{SpanStatus, Transport};
 
 use crate::cli::output::{Table, duration, enum_name, log_text};
 
@@ -61,7 +61,7 @@ fn tree(rows: &[SpanRow]) -> String {
         .left("SPAN", |row| {
             format!("{}{} {}", indent(row.depth), row.span.handler, row.span.name)
         })
-        .left("KIND", |row| kind(row.span.kind))
+        .left("KIND", |row| enum_name(&row.span.kind))
         .right("STARTS", |row| format!("+{}", duration(row.offset_ns)))
         .right("DURATION", |row| duration(row.span.duration_ns))
         .right("SELF", |row| duration(row.self_ns))
@@ -69,7 +69,7 @@ fn tree(rows: &[SpanRow]) -> String {
         .left("VIA", |row| {
             row.span.transport.as_ref().map(enum_name).unwrap_or_default()
         })
-        .left("", |row| annotation(&row.span))
+        .left("", annotation)
         .render()
 }
 
@@ -82,18 +82,11 @@ fn indent(depth: u32) -> String {
     }
 }
 
-fn kind(kind: SpanKind) -> &'static str {
-    match kind {
-        SpanKind::Internal => "internal",
-        SpanKind::Server => "server",
-        SpanKind::Client => "client",
-        SpanKind::Producer => "producer",
-        SpanKind::Consumer => "consumer",
-    }
-}
-
-fn annotation(span: &Span) -> String {
+fn annotation(row: &SpanRow) -> String {
+    let span = &row.span;
     let mut remarks = Vec::new();
+    let moved = row.moved_ns.map(|ns| duration_f64(ns as f64));
+    remarks.extend(moved.map(|by| format!("moved by {by} for clock skew")));
     let callee = span.peer.as_ref().filter(|_| span.is_external());
     remarks.extend(callee.map(ToString::to_string));
     remarks.extend(span.text_attribute(DB_QUERY_TEXT).map(ToString::to_string));
@@ -143,48 +136,32 @@ fn stack_traces(rows: &[SpanRow]) -> String {
     text
 }
 
+/// Returns the call that took longest without the calls that it made.
 fn slowest_call(rows: &[SpanRow]) -> Option<(&Span, &CallerStages)> {
     let calls = rows.iter().filter_map(|row| match &row.span.stages {
         Some(Stages::Caller(stages)) => Some((&row.span, stages)),
         _ => None,
     });
-    calls.max_by_key(|(span, _)| span.duration_ns)
+    calls.max_by_key(|(span, stages)| span.duration_ns.saturating_sub(stages.callee.outgoing))
 }
 
 /// Renders the nine steps. Steps 3 and 8 are the halves of one measured value.
 fn steps(span: &Span, stages: &CallerStages) -> String {
-    let callee = &stages.callee;
-    let half = stages.travel / 2;
     let peer = span.peer.as_ref().map_or("its callee", |peer| peer.as_str());
-    let lift = format!("{} reads the arguments from its memory", span.handler);
-    let decode = format!("{peer} writes them into its memory");
-    let lower = format!("{} writes it into its memory", span.handler);
-    let connect = format!("waits for a new connection to {peer}");
-    let is_remote = span.transport.is_some_and(Transport::is_between_nodes);
-    let way = if is_remote { "network" } else { "within the process" };
-    let there = format!("{way} to the callee");
-    let back = format!("{way} to the caller");
-    let mut rows = vec![
-        ("1", lift.as_str(), stages.lift),
-        ("2", "routes, encodes and sends the request", stages.send),
-        ("3 ≈", &there, half),
-        ("4", &decode, callee.decode),
-        ("5", "waits for an instance", callee.wait),
-        ("6", "runs", callee.run),
-        ("", "and waits for its own calls", callee.outgoing),
-        ("7", "reads the result from its memory", callee.encode),
-        ("8 ≈", &back, stages.travel - half),
-        ("9", &lower, stages.lower),
-    ];
-    if span.connect_ns() > 0 {
-        rows.insert(1, ("", &connect, span.connect_ns()));
-    }
+    let callee = if span.transport == Some(Transport::Queue) { "queue" } else { peer };
+    let rows = protocol::steps::steps(stages, span.connect_ns(), callee);
     let table = Table::new(&rows)
-        .left("STEP", |(step, ..)| step)
-        .left("", |(_, what, _)| what)
-        .right("DURATION", |(.., ns)| duration(*ns));
+        .left("STEP", |step| {
+            match (step.kind.is_numbered(), step.is_half_of_measured) {
+                (false, _) => String::new(),
+                (true, false) => step.number.to_string(),
+                (true, true) => format!("{} ≈", step.number),
+            }
+        })
+        .left("", |step| &step.title)
+        .right("DURATION", |step| duration(step.ns));
     format!(
-        "\nSlowest call: {} -> {peer} {}, {}\n{}",
+        "\nSlowest call by its own time: {} -> {peer} {}, {}\n{}",
         span.handler,
         escape(&span.name),
         duration(span.duration_ns),
@@ -197,7 +174,7 @@ mod tests {
     use std::sync::Arc;
 
     use protocol::api::traces::TraceSummary;
-    use protocol::{CalleeStages, HandlerName, NodeName, SpanId, TraceId};
+    use protocol::{CalleeStages, HandlerName, NodeName, SpanId, SpanKind, TraceId};
 
     use super::*;
 
@@ -224,6 +201,7 @@ mod tests {
             },
             depth,
             offset_ns: 10,
+            moved_ns: None,
             self_ns: duration_ns,
             critical: Vec::new(),
         }
@@ -252,6 +230,15 @@ mod tests {
             text.contains("external  db:orders · SELECT *\\nFROM t · err"),
             "{text}"
         );
+    }
+
+    #[test]
+    fn marks_span_that_was_moved() {
+        let moved = SpanRow {
+            moved_ns: Some(-400_000_000),
+            ..row(1, 0, 100, None)
+        };
+        assert!(tree(&[moved]).contains("moved by -400 ms for clock skew"));
     }
 
     #[test]
@@ -325,10 +312,11 @@ mod tests {
             orphans: 0,
             linked: Vec::new(),
         };
-        let mut direct = detail.spans[0].span.clone();
-        assert!(steps(&direct, &stages).contains("network to the callee"));
-        direct.transport = Some(Transport::Direct);
-        assert!(!steps(&direct, &stages).contains("network"));
+        let mut queued = detail.spans[0].span.clone();
+        assert!(steps(&queued, &stages).contains("cart runs"));
+        queued.transport = Some(Transport::Queue);
+        assert!(steps(&queued, &stages).contains("queue runs"));
+        assert!(!steps(&queued, &stages).contains("network"));
         let text = render(&detail);
         assert!(text.contains("  checkout shop:cart/cart.get"), "{text}");
         assert!(
@@ -341,7 +329,7 @@ mod tests {
         let with_handshake = steps(&first_call, &stages);
         let line = with_handshake
             .lines()
-            .find(|line| line.contains("waits for a new connection to cart"));
+            .find(|line| line.contains("wait for a new connection"));
         assert!(
             line.is_some_and(|line| line.ends_with("70 ns")),
             "{with_handshake}"

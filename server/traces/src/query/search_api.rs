@@ -35,7 +35,7 @@ impl Traces {
         let mut filter = filter_from_query(query)?;
         let inner = &self.0;
         let fault = |error| inner.db.error(error);
-        let mut connection = inner.db.readers().acquire().await.map_err(fault)?;
+        let mut connection = inner.reader().await?;
         let text = query.q.as_deref().filter(|text| !text.trim().is_empty());
         let mut search = text.map(|text| inner.parse_query(text)).transpose()?;
         if let Some(handler) = &query.handler {

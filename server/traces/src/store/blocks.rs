@@ -11,8 +11,9 @@ use super::active::ActiveTrace;
 use super::row::{block_id, block_number, corrupt_block, trace_bytes};
 use super::strings::StringTable;
 use crate::store::block;
-use crate::store::block::{BLOCK_SPANS_MAX, Details, Head, NameResolver, StringIds};
-use crate::store::summary::{INGRESS, SpanFacts};
+use crate::store::block::{BLOCK_SPANS_MAX, Columns, Details, Head, NameResolver, StringIds};
+use crate::store::summary::{INGRESS, SpanFacts, Summary};
+use crate::view::tree::Tree;
 
 /// Returns the row id of a trace.
 pub(crate) async fn trace_row_id(
@@ -168,6 +169,20 @@ pub(super) async fn load_active_trace(
         }
     }
     Ok(open)
+}
+
+/// Corrects the start and the end of a trace for clock skew, so that lists agree with its tree.
+pub(super) async fn align_summary(
+    connection: &mut SqliteConnection,
+    trace: i64,
+    summary: &mut Summary,
+) -> Result<(), sqlx::Error> {
+    let mut columns = Columns::default();
+    read_heads(connection, trace, 0, |_, head| columns.extend_from(head, 0)).await?;
+    let tree = Tree::build(&columns, Some(summary.root.span_id.0));
+    summary.start_unix_ns = tree.start_unix_ns.unsigned_abs();
+    summary.end_unix_ns = summary.start_unix_ns.saturating_add(tree.length_ns);
+    Ok(())
 }
 
 /// Merges the blocks `first` to `last` of a trace into one with the number of the first.

@@ -17,6 +17,9 @@ use super::block::{Head, StringIds, flag};
 /// Handler name of external requests.
 pub(crate) const INGRESS: &str = "ingress";
 
+/// Maximum number of spans of a trace whose summary is corrected for clock skew. Each batch reads all of them again.
+const ALIGNED_SPANS_MAX: u32 = 1_000;
+
 /// Facts of a span that its trace's summary needs.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct SpanFacts<'a> {
@@ -211,6 +214,14 @@ impl Summary {
     /// Returns the time from the earliest start to the latest end.
     pub(crate) fn duration_ns(&self) -> u64 {
         self.end_unix_ns.saturating_sub(self.start_unix_ns)
+    }
+
+    /// Returns true if a span is outside of the root, and the clock of another node could be the reason.
+    pub(crate) fn may_have_skew(&self) -> bool {
+        self.has_root()
+            && self.nodes.len() > 1
+            && self.duration_ns() > self.root.duration_ns
+            && self.spans <= ALIGNED_SPANS_MAX
     }
 
     /// Returns the placement at the time of the trace, if a span has one.

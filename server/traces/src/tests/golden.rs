@@ -90,6 +90,12 @@ fn render_layout(layout: &TraceLayout) -> String {
         if let Some(repeats) = &row.repeats {
             let _ = write!(out, " x{} {}", repeats.count, repeats.total_ns);
         }
+        if let Some(ns) = row.moved_ns {
+            let _ = write!(out, " moved {ns:+}");
+        }
+        if let Some(later) = row.later {
+            let _ = write!(out, " handled after {}", later.wait_ns);
+        }
         for (mark, is_so) in [
             ("remote", row.bar == RowBar::Remote),
             ("queued", row.bar == RowBar::Queued),
@@ -118,7 +124,6 @@ fn render_diff(pair: &str) -> String {
         let layout = parse_layout(input);
         Side {
             traces: vec![TraceSample {
-                duration_ns: layout.duration_ns(),
                 layout: Arc::new(layout),
                 name: String::new(),
                 placement: String::new(),

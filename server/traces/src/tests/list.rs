@@ -298,3 +298,31 @@ async fn http_status_of_the_root_survives_a_restart_and_later_spans() {
     let page = harness.traces.list(&TraceQuery::default()).await.unwrap();
     assert_eq!((page.items[0].http_status, page.items[0].spans), (Some(502), 2));
 }
+
+#[tokio::test]
+async fn list_and_tree_agree_on_duration_of_trace_with_clock_skew() {
+    let harness = Harness::new().await;
+    let client = Span {
+        kind: protocol::SpanKind::Client,
+        duration_ns: 50,
+        ..span(1, 1, None)
+    };
+    let server = Span {
+        kind: protocol::SpanKind::Server,
+        node: NodeName::parse("cart").unwrap(),
+        start_unix_ns: client.start_unix_ns + 410,
+        duration_ns: 30,
+        ..span(1, 2, Some(1))
+    };
+    harness.store(vec![server]).await;
+    harness.store(vec![client.clone()]).await;
+    let listed = harness.traces.list(&TraceQuery::default()).await.unwrap().items;
+    assert_eq!(
+        (listed[0].start_unix_ns, listed[0].duration_ns),
+        (client.start_unix_ns, 50)
+    );
+    let detail = harness.traces.get(client.trace_id).await.unwrap().unwrap();
+    assert_eq!(detail.summary, listed[0]);
+    let moves: Vec<_> = detail.spans.iter().map(|row| row.moved_ns).collect();
+    assert_eq!(moves, [None, Some(-400)]);
+}

@@ -9,12 +9,13 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use protocol::api::rows::{CallDetail, Overview, OverviewQuery, PathShare, Rows, RowsQuery, TraceHead};
-use protocol::api::traces::{SPANS_MAX, SpanRow, TraceDetail};
+use protocol::api::traces::{LinkedTrace, SPANS_MAX, SpanRow, TraceDetail, TraceSummary};
+use protocol::format::short_name;
 use protocol::span::Stages;
 use protocol::{Span, SpanId, SpanKind, SpanStatus, TraceId};
 
 use super::overview::overview;
-use super::rows::{TraceLayout, View, short_name, window};
+use super::rows::{TraceLayout, View, window};
 use crate::store::read;
 use crate::store::read::StoredTrace;
 use crate::store::span_columns::NONE;
@@ -31,10 +32,7 @@ impl Traces {
         let Some((stored, layout)) = self.layout(trace_id).await? else {
             return Ok(None);
         };
-        let linked = self
-            .linked_traces(stored.summary.trace_id, None)
-            .await?
-            .unwrap_or_default();
+        let linked = self.links(trace_id).await?;
         let order = layout.tree.first_spans(SPANS_MAX);
         let at: Vec<usize> = order.iter().map(|at| *at as usize).collect();
         let spans = self.spans_at(&layout.columns, &at).await?;
@@ -54,10 +52,7 @@ impl Traces {
         let Some((stored, layout)) = self.layout(trace_id).await? else {
             return Ok(None);
         };
-        let linked = self
-            .linked_traces(stored.summary.trace_id, None)
-            .await?
-            .unwrap_or_default();
+        let linked = self.links(trace_id).await?;
         let has_head = view.has_head;
         let for_window = Arc::clone(&layout);
         let links = linked.clone();
@@ -85,7 +80,7 @@ impl Traces {
 
     /// Returns a row with everything that was recorded about its call.
     pub async fn call(&self, trace_id: TraceId, span: SpanId) -> Result<Option<CallDetail>, Error> {
-        let Some((stored, layout)) = self.layout(trace_id).await? else {
+        let Some((_, layout)) = self.layout(trace_id).await? else {
             return Ok(None);
         };
         let Some(row) = layout.row_of_span(span.0) else {
@@ -100,14 +95,8 @@ impl Traces {
             return Ok(None);
         };
         let server = rows.next();
-        let mut linked = self
-            .linked_traces(stored.summary.trace_id, None)
-            .await?
-            .unwrap_or_default();
-        let is_own = |id: SpanId| {
-            id == own.span.span_id || server.as_ref().is_some_and(|server| id == server.span.span_id)
-        };
-        linked.retain(|link| is_own(link.here));
+        let mut linked = self.links(trace_id).await?;
+        linked.retain(|link| at.iter().any(|at| layout.columns.id[*at] == link.here.0));
         Ok(Some(CallDetail {
             key: layout.table.key(&layout.columns, row),
             above: ancestors(&layout, row),
@@ -124,41 +113,51 @@ impl Traces {
         &self,
         trace_id: TraceId,
     ) -> Result<Option<(StoredTrace, Arc<TraceLayout>)>, Error> {
-        let inner = &self.0;
-        let stored = async {
-            let mut connection = inner.db.readers().acquire().await?;
-            read::trace(&mut connection, &inner.strings, trace_id).await
-        };
-        let Some(stored) = stored.await.map_err(|error| inner.db.error(error))? else {
+        let Some(mut stored) = self.stored_trace(trace_id).await? else {
             return Ok(None);
         };
-        let cache = &inner.layout_cache;
-        let spans = stored.summary.spans;
+        let layout = self.cached_layout(&stored).await?;
+        Ok(layout.map(|layout| {
+            // The stored times of a large trace are not corrected for clock skew.
+            stored.summary.start_unix_ns = layout.tree.start_unix_ns.unsigned_abs();
+            stored.summary.duration_ns = layout.duration_ns();
+            (stored, layout)
+        }))
+    }
+
+    async fn cached_layout(&self, stored: &StoredTrace) -> Result<Option<Arc<TraceLayout>>, Error> {
+        let cache = &self.0.layout_cache;
+        let TraceSummary { trace_id, spans, .. } = stored.summary;
         if let Some(layout) = cache.get(trace_id, spans) {
-            return Ok(Some((stored, layout)));
+            return Ok(Some(layout));
         }
         let _guard = cache.compute_lock.lock().await;
         if let Some(layout) = cache.get(trace_id, spans) {
-            return Ok(Some((stored, layout)));
+            return Ok(Some(layout));
         }
-        let Some(columns) = self.span_columns(trace_id).await? else {
-            return Ok(None);
-        };
-        let root = stored.root.0;
-        let layout = Arc::new(run_blocking(move || TraceLayout::compute(columns, root)).await?);
-        cache.insert(trace_id, spans, &layout);
-        Ok(Some((stored, layout)))
+        let layout = self.compute_layout(stored).await?;
+        Ok(layout.inspect(|layout| cache.insert(trace_id, spans, layout)))
     }
 
-    /// Returns the id of the span that represents the trace, or 0 if the trace does not exist.
-    pub(crate) async fn root_span_id(&self, trace_id: TraceId) -> Result<u64, Error> {
-        let inner = &self.0;
-        let stored = async {
-            let mut connection = inner.db.readers().acquire().await?;
-            read::trace(&mut connection, &inner.strings, trace_id).await
-        };
-        let stored = stored.await.map_err(|error| inner.db.error(error))?;
-        Ok(stored.map_or(0, |stored| stored.root.0))
+    /// Computes the layout of a trace without the cache.
+    pub(crate) async fn compute_layout(
+        &self,
+        stored: &StoredTrace,
+    ) -> Result<Option<Arc<TraceLayout>>, Error> {
+        let columns = self.span_columns(stored.summary.trace_id).await?;
+        let root = stored.root.0;
+        run_blocking(move || Some(Arc::new(TraceLayout::compute(columns?, root)))).await
+    }
+
+    /// Returns the row of a trace.
+    pub(crate) async fn stored_trace(&self, trace_id: TraceId) -> Result<Option<StoredTrace>, Error> {
+        let stored = read::trace(&mut *self.0.reader().await?, &self.0.strings, trace_id).await;
+        Ok(stored.map_err(|error| self.0.db.error(error))?)
+    }
+
+    /// Returns all traces that are linked to a trace.
+    pub(crate) async fn links(&self, trace_id: TraceId) -> Result<Vec<LinkedTrace>, Error> {
+        Ok(self.linked_traces(trace_id, None).await?.unwrap_or_default())
     }
 
     async fn head(&self, stored: StoredTrace, layout: &Arc<TraceLayout>) -> Result<TraceHead, Error> {
@@ -173,24 +172,18 @@ impl Traces {
             )
         })
         .await?;
-        let longest: HashMap<u64, u64> = shares
-            .longest
-            .iter()
-            .map(|(at, ns)| (layout.columns.id[*at], *ns))
-            .collect();
         let mut at: Vec<usize> = shares.longest.iter().map(|(at, _)| *at).collect();
         at.extend(failure);
         let spans = self.spans_at(&layout.columns, &at).await?;
-        let waits = spans.iter().filter_map(|span| match span.stages {
-            Some(Stages::Callee(stages)) => longest.get(&span.span_id.0).map(|part| stages.wait.min(*part)),
-            _ => None,
-        });
-        let wait_ns = waits.sum();
-        let failed = failure.map(|at| layout.columns.id[at]);
-        let failure = spans
+        let waits = spans
             .iter()
-            .find(|span| Some(span.span_id.0) == failed)
-            .and_then(failure_message);
+            .zip(&shares.longest)
+            .filter_map(|(span, (_, part))| match span.stages {
+                Some(Stages::Callee(stages)) => Some(stages.wait.min(*part)),
+                _ => None,
+            });
+        let wait_ns = waits.sum();
+        let failure = spans.get(shares.longest.len()).and_then(failure_message);
         Ok(TraceHead {
             failure: stored
                 .summary
@@ -203,17 +196,16 @@ impl Traces {
             linked: Vec::new(),
             shares: shares
                 .handlers
-                .iter()
+                .into_iter()
                 .enumerate()
                 .map(|(place, (handler, ns))| PathShare {
-                    handler: layout.columns.text(*handler).to_owned(),
-                    ns: *ns,
+                    handler,
+                    ns,
                     wait_ns: if place == 0 { wait_ns } else { 0 },
                 })
                 .collect(),
             travel_ns: shares.travel_ns,
-            highlighted_span: highlighted
-                .map(|row| SpanId(layout.columns.id[layout.table.span[row as usize] as usize])),
+            highlighted_span: highlighted.map(|row| layout.table.key(&layout.columns, row).span),
             summary: stored.summary,
         })
     }
@@ -245,7 +237,7 @@ fn ancestors(layout: &TraceLayout, row: u32) -> Vec<(SpanId, String)> {
         let span = table.span[at as usize] as usize;
         if table.repeats(at).is_none() {
             let handler = layout.columns.text(table.handler(&layout.columns, at));
-            let name = short_name(layout.columns.text(layout.columns.name[span]));
+            let name = short_name(layout.columns.text(table.name(&layout.columns, at)));
             above.push((SpanId(layout.columns.id[span]), format!("{handler} {name}")));
         }
         at = table.parent[at as usize];
@@ -273,6 +265,7 @@ fn span_rows(layout: &TraceLayout, spans: Vec<Span>, order: &[u32]) -> Vec<SpanR
             span: by_id.remove(&layout.columns.id[index])?,
             depth: layout.tree.depth[index],
             offset_ns: layout.tree.offset_ns[index],
+            moved_ns: layout.tree.moved_ns(&layout.columns, index),
             self_ns: layout.tree.self_ns[index],
             critical: critical.remove(at).unwrap_or_default(),
         })

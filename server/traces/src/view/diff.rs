@@ -1,11 +1,12 @@
 //! Comparison of two sets of traces, call by call. Pure.
 //!
 //! - Calls are matched by the path of callees from the root. The transport does not matter, so local, remote and queued
-//!   calls match.
+//!   calls match. Requests match by their route.
 //! - Calls that only one side has are marked.
 //! - A time difference is reported with its confidence interval, or not at all.
 //! - Comparing some hundred thousand spans per side takes a fraction of a second.
 
+mod routes;
 mod shift;
 mod sides;
 
@@ -17,8 +18,9 @@ use common::statistics::Test;
 use protocol::api::diff::{Diff, DiffPath, DiffSide, PATHS_MAX, PathSide};
 use protocol::{SpanId, TraceId, Transport};
 
+use self::routes::Routes;
 use self::shift::{median_of, shift};
-use super::rows::{TraceLayout, short_name};
+use super::rows::TraceLayout;
 use crate::store::span_columns::NONE;
 
 /// A trace of one side.
@@ -27,7 +29,6 @@ pub(crate) struct TraceSample {
     pub(crate) layout: Arc<TraceLayout>,
     pub(crate) name: String,
     pub(crate) placement: String,
-    pub(crate) duration_ns: u64,
     pub(crate) has_failed: bool,
 }
 
@@ -58,18 +59,16 @@ struct Calls {
 /// The distinct paths of both sides.
 #[derive(Debug, Default)]
 struct Paths {
-    string_ids: HashMap<Arc<str>, u32>,
-    strings: Vec<Arc<str>>,
     /// Key: parent path, callee and function name.
-    path_ids: HashMap<(u32, u32, u32), u32>,
+    path_ids: HashMap<(u32, String, String), u32>,
     paths: Vec<Path>,
 }
 
 #[derive(Debug)]
 struct Path {
     parent: u32,
-    handler: u32,
-    label: u32,
+    handler: String,
+    label: String,
     depth: u32,
     children: Vec<u32>,
     sides: [Calls; 2],
@@ -79,33 +78,49 @@ struct Path {
 pub(crate) fn diff(a: &Side, b: &Side) -> Diff {
     let mut paths = Paths::default();
     let is_single = a.traces.len() == 1 && b.traces.len() == 1;
+    let mut routes = Routes::default();
+    for member in a.traces.iter().chain(&b.traces) {
+        member
+            .layout
+            .columns
+            .strings
+            .iter()
+            .for_each(|name| routes.add(name));
+    }
     for (side, read) in [a, b].into_iter().enumerate() {
         for member in &read.traces {
-            paths.add_trace(&member.layout, side, is_single);
+            paths.add_trace(&member.layout, &routes, side, is_single);
         }
     }
-    let lengths = |side: &Side| -> Vec<u64> { side.traces.iter().map(|member| member.duration_ns).collect() };
     let traces = [a.traces.len(), b.traces.len()];
     let (diff_paths, left_out) = paths.diff_paths(traces);
     Diff {
         whole: shift(&lengths(a), &lengths(b), Test::new(1)),
-        a: summarize_side(a),
-        b: summarize_side(b),
+        a: summarize_side(a, &routes),
+        b: summarize_side(b, &routes),
         paths: diff_paths,
         left_out,
     }
 }
 
-fn summarize_side(side: &Side) -> DiffSide {
+fn lengths(side: &Side) -> Vec<u64> {
+    side.traces
+        .iter()
+        .map(|member| member.layout.duration_ns())
+        .collect()
+}
+
+fn summarize_side(side: &Side, routes: &Routes<'_>) -> DiffSide {
     let members = &side.traces;
-    let name = members.first().map_or("", |first| first.name.as_str());
-    let is_shared = members.iter().all(|member| member.name == name);
+    let mut names: Vec<String> = members.iter().map(|member| routes.label(&member.name)).collect();
+    names.dedup();
     let mut placements: Vec<String> = members.iter().map(|member| member.placement.clone()).collect();
+    // Foreign traces have none.
+    placements.retain(|placement| !placement.is_empty());
     placements.sort();
     placements.dedup();
-    let mut lengths: Vec<u64> = members.iter().map(|member| member.duration_ns).collect();
     DiffSide {
-        name: if is_shared { name.to_owned() } else { String::new() },
+        name: names.pop().filter(|_| names.is_empty()).unwrap_or_default(),
         traces: saturating_u32(members.len()),
         spans: members
             .iter()
@@ -113,19 +128,19 @@ fn summarize_side(side: &Side) -> DiffSide {
             .sum(),
         is_cut: side.is_cut,
         failed: saturating_u32(members.iter().filter(|member| member.has_failed).count()),
-        median_ns: median(&mut lengths),
+        median_ns: median(&mut lengths(side)),
         placements,
     }
 }
 
 impl Paths {
     /// Adds the calls of a trace.
-    fn add_trace(&mut self, layout: &TraceLayout, side: usize, is_single: bool) {
+    fn add_trace(&mut self, layout: &TraceLayout, routes: &Routes<'_>, side: usize, is_single: bool) {
         let TraceLayout {
             columns, tree, table, ..
         } = layout;
-        // Maps string indices of the trace to those of this comparison, so that each is looked up once.
-        let mut indices: HashMap<(u32, bool), u32> = HashMap::new();
+        // Paths by the string indices of the trace, so that each is looked up once.
+        let mut known: HashMap<(u32, u32, u32), u32> = HashMap::new();
         let mut path_of: Vec<u32> = Vec::with_capacity(table.len());
         let mut touched: Vec<u32> = Vec::new();
         for row in 0..saturating_u32(table.len()) {
@@ -137,14 +152,14 @@ impl Paths {
             }
             let span = table.span[row as usize] as usize;
             let handler = table.handler(columns, row);
-            let name = columns.name[span];
-            let handler = *indices
-                .entry((handler, false))
-                .or_insert_with(|| self.intern(columns.text(handler)));
-            let label = *indices
-                .entry((name, true))
-                .or_insert_with(|| self.intern(short_name(columns.text(name))));
-            let path = self.path_id(parent_path, handler, label);
+            let name = table.name(columns, row);
+            let path = *known.entry((parent_path, handler, name)).or_insert_with(|| {
+                self.path_id(
+                    parent_path,
+                    columns.text(handler).to_owned(),
+                    routes.label(columns.text(name)),
+                )
+            });
             path_of.push(path);
             let (start, end) = table.outer(tree, row);
             let server = table.server(row).map(|server| server as usize);
@@ -186,22 +201,13 @@ impl Paths {
         }
     }
 
-    fn intern(&mut self, text: &str) -> u32 {
-        if let Some(index) = self.string_ids.get(text) {
-            return *index;
-        }
-        let text: Arc<str> = text.into();
-        self.strings.push(Arc::clone(&text));
-        let index = saturating_u32(self.strings.len() - 1);
-        self.string_ids.insert(text, index);
-        index
-    }
-
-    fn path_id(&mut self, parent_path: u32, handler: u32, label: u32) -> u32 {
-        if let Some(path) = self.path_ids.get(&(parent_path, handler, label)) {
-            return *path;
-        }
+    fn path_id(&mut self, parent_path: u32, handler: String, label: String) -> u32 {
         let path = saturating_u32(self.paths.len());
+        let key = (parent_path, handler.clone(), label.clone());
+        let known = *self.path_ids.entry(key).or_insert(path);
+        if known != path {
+            return known;
+        }
         let depth = match self.paths.get_mut(parent_path as usize) {
             Some(parent) => {
                 parent.children.push(path);
@@ -217,7 +223,6 @@ impl Paths {
             children: Vec::new(),
             sides: Default::default(),
         });
-        self.path_ids.insert((parent_path, handler, label), path);
         path
     }
 
@@ -250,26 +255,22 @@ impl Paths {
     }
 
     fn diff_path(&mut self, path: u32, traces: [usize; 2], test: Test) -> DiffPath {
-        let text = |index: u32| self.strings[index as usize].as_ref().to_owned();
         let path = &self.paths[path as usize];
         let caller = self
             .paths
             .get(path.parent as usize)
-            .map(|parent| text(parent.handler));
+            .map(|parent| parent.handler.clone());
         let [mut a, mut b] = path.sides.clone();
         let is_in_both = a.count > 0 && b.count > 0;
-        let sides =
-            [(&mut a, traces[0]), (&mut b, traces[1])].map(|(calls, traces)| to_path_side(calls, traces));
-        let [side_a, side_b] = sides;
         DiffPath {
             depth: path.depth,
             caller: caller.unwrap_or_default(),
-            handler: text(path.handler),
-            label: text(path.label),
+            handler: path.handler.clone(),
+            label: path.label.clone(),
             length: is_in_both.then(|| shift(&a.durations_ns, &b.durations_ns, test)),
             own: is_in_both.then(|| shift(&a.self_times_ns, &b.self_times_ns, test)),
-            a: side_a,
-            b: side_b,
+            a: to_path_side(&mut a, traces[0]),
+            b: to_path_side(&mut b, traces[1]),
         }
     }
 }

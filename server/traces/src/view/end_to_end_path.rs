@@ -32,17 +32,10 @@ impl Traces {
             is_cut: false,
         };
         let mut visited = HashSet::from([first]);
-        let mut waiting = vec![(0_u32, 0_usize, stored)];
-        while let Some((at, hops, stored)) = waiting.pop() {
-            let links = self
-                .linked_traces(stored.summary.trace_id, None)
-                .await?
-                .unwrap_or_default();
-            let mut links: Vec<LinkedTrace> = links.into_iter().filter(|link| link.follows).collect();
-            links.retain(|link| visited.insert(link.trace_id));
-            let Some((_, layout)) = self.layout(stored.summary.trace_id).await? else {
-                continue;
-            };
+        let mut waiting = vec![(0_u32, 0_usize, layout)];
+        while let Some((at, hops, layout)) = waiting.pop() {
+            let mut links = self.links(layout.columns.trace_id).await?;
+            links.retain(|link| link.follows && visited.insert(link.trace_id));
             for link in links {
                 if path.legs.len() >= SEGMENTS_MAX || hops >= HOPS_MAX {
                     path.is_cut = true;
@@ -60,7 +53,7 @@ impl Traces {
                 let leg = build_leg(&next, &next_laid, Some(from), sent_ns + link.wait_ns);
                 let place = u32::try_from(path.legs.len()).unwrap_or(u32::MAX);
                 path.legs.push(leg);
-                waiting.push((place, hops + 1, next));
+                waiting.push((place, hops + 1, next_laid));
             }
         }
         mark_critical_legs(&mut path);
@@ -72,13 +65,7 @@ impl Traces {
         let mut first = trace_id;
         let mut visited = HashSet::from([first]);
         for _ in 0..HOPS_MAX {
-            let Some((stored, _)) = self.layout(first).await? else {
-                break;
-            };
-            let links = self
-                .linked_traces(stored.summary.trace_id, None)
-                .await?
-                .unwrap_or_default();
+            let links = self.links(first).await?;
             let before = links
                 .iter()
                 .find(|link| !link.follows && visited.insert(link.trace_id));
@@ -128,7 +115,9 @@ fn leg_parts(layout: &TraceLayout, start_ns: u64) -> Vec<PathPart> {
     let min_ns = layout.duration_ns() / PARTS_PER_LEG;
     let mut merged: Vec<(u32, u64, u64)> = Vec::new();
     for part in &layout.critical_path {
-        let handler = layout.columns.handler[part.span as usize];
+        let handler = layout
+            .table
+            .handler(&layout.columns, layout.table.row_of[part.span as usize]);
         match merged.last_mut() {
             Some(last) if last.0 == handler => last.2 = part.end,
             _ => {

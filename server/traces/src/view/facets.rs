@@ -85,7 +85,7 @@ impl Traces {
         if traces.is_empty() {
             return Ok((opened, nodes, edges));
         }
-        let mut connection = inner.db.readers().acquire().await.map_err(fault)?;
+        let mut connection = inner.reader().await?;
         for some in traces.chunks(TRACES_AT_ONCE) {
             let mut ids = Vec::with_capacity(some.len());
             for trace_id in some {

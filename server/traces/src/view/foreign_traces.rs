@@ -34,7 +34,7 @@ impl Traces {
         let ns = |ms: u64| i64::try_from(ms.saturating_mul(1_000_000)).unwrap_or(i64::MAX);
         let period = (since_ms.map_or(0, ns), until_ms.map_or(i64::MAX, ns));
         let fault = |error| self.0.db.error(error);
-        let mut connection = self.0.db.readers().acquire().await.map_err(fault)?;
+        let mut connection = self.0.reader().await?;
         let mut moment = connection.begin().await.map_err(fault)?;
         let (stored, starts) = foreign::count(&mut moment, period).await.map_err(fault)?;
         let mut sample = foreign::sample(&mut moment, period, traces_max)

@@ -6,7 +6,6 @@ use cleave_core::telemetry::SPAN_QUEUE_SIZE;
 use protocol::api::traces::TraceSummary;
 use protocol::{Span, TraceId};
 
-use crate::store::read;
 use crate::{Error, Traces};
 
 /// Maximum number of spans of a trace that is returned at once.
@@ -44,14 +43,9 @@ impl Traces {
 
     /// Returns a trace with all its spans. Fails if it has more than [`FULL_TRACE_SPANS_MAX`].
     pub async fn full_trace(&self, trace_id: TraceId) -> Result<Option<FullTrace>, Error> {
-        let inner = &self.0;
-        let fault = |error| inner.db.error(error);
-        let mut connection = inner.db.readers().acquire().await.map_err(fault)?;
-        let stored = read::trace(&mut connection, &inner.strings, trace_id).await;
-        let Some(stored) = stored.map_err(fault)? else {
+        let Some(stored) = self.stored_trace(trace_id).await? else {
             return Ok(None);
         };
-        drop(connection);
         let Some(columns) = self.span_columns(trace_id).await? else {
             return Ok(None);
         };

@@ -1,15 +1,16 @@
-//! Overview of a trace or a part of it: the dominant call for each level and column of the screen. Pure.
+//! Overview of a trace or a part of it: its calls by level and column of the screen. Pure.
 //!
 //! - The result has at most `CELLS_MAX` cells, whatever the size of the trace.
-//! - If several calls share a cell, it shows the one that takes most of its time, and the number of all.
-//! - Time is limited, even if a million rows are as long as the trace.
+//! - A call that starts while another one runs is below that, with an empty level between them. The last level has
+//!   all calls that find no room.
+//! - Calls without a column of their own join the run before them. It shows the longest call, and the number of all.
 
-use protocol::SpanId;
+use std::ops::Range;
+
 use protocol::api::rows::{CELLS_MAX, COLUMNS_MAX, Overview, OverviewQuery, Run};
 
 use super::rows::{ResponseStrings, TraceLayout};
 use crate::Error;
-use crate::store::span_columns::NONE;
 
 const COLUMNS_DEFAULT: u32 = 256;
 const COLUMNS_MIN: u32 = 16;
@@ -19,53 +20,9 @@ const LEVELS_MAX: u32 = 64;
 const NAMED_RUNS_MAX: usize = 2_048;
 /// Maximum number of runs without names, to keep the response below 64 KB.
 const RUNS_MAX: usize = 1_200;
-/// Maximum number of cell updates. Above it, long rows only update the cells at their ends and in their middle.
-const CELL_UPDATES_MAX: u64 = 24_000_000;
 
-#[derive(Debug, Clone, Copy)]
-struct Cell {
-    /// Row that takes most of the cell's time.
-    row: u32,
-    ns: u64,
-    calls: u32,
-    failed: u32,
-}
-
-const EMPTY_CELL: Cell = Cell {
-    row: NONE,
-    ns: 0,
-    calls: 0,
-    failed: 0,
-};
-
-/// The requested range, with limits applied.
-#[derive(Debug, Clone, Copy)]
-struct Viewport {
-    from: u64,
-    to: u64,
-    columns: u32,
-    levels: u32,
-}
-
-impl Viewport {
-    /// Returns the first and last column of a time range.
-    fn columns(self, (start, end): (u64, u64)) -> (u32, u32) {
-        let duration = u128::from(self.to - self.from);
-        let column = |ns: u64| {
-            let ns = u128::from(ns.clamp(self.from, self.to) - self.from);
-            let column = ns * u128::from(self.columns) / duration;
-            u32::try_from(column).unwrap_or(0).min(self.columns - 1)
-        };
-        (column(start), column(end.max(start + 1) - 1))
-    }
-
-    /// Returns the start of a column.
-    fn start(self, column: u32) -> u64 {
-        let duration = u128::from(self.to - self.from);
-        let ns = duration * u128::from(column) / u128::from(self.columns);
-        self.from + u64::try_from(ns).unwrap_or(0)
-    }
-}
+/// Start, end and row of a call.
+type Call = (u64, u64, u32);
 
 /// Computes the overview.
 pub(crate) fn overview(layout: &TraceLayout, query: &OverviewQuery) -> Result<Overview, Error> {
@@ -88,130 +45,101 @@ pub(crate) fn overview(layout: &TraceLayout, query: &OverviewQuery) -> Result<Ov
     let depths = rows.clone().map(|row| layout.table.depth[row as usize] - base);
     let depth = depths.max().map_or(0, |depth| depth + 1);
     let from = query.from.unwrap_or(0);
-    let viewport = Viewport {
+    let to = query.to.unwrap_or_else(|| layout.duration_ns());
+    let mut overview = Overview {
         from,
-        to: query
-            .to
-            .unwrap_or_else(|| layout.duration_ns())
-            .max(from.saturating_add(1)),
+        to: to.max(from.saturating_add(1)),
         columns,
-        levels: depth.min(CELLS_MAX / columns).clamp(1, LEVELS_MAX),
-    };
-    let cells = accumulate(layout, viewport, rows, base);
-    Ok(encode_overview(
-        layout,
-        viewport,
-        &cells,
         depth,
-        query.names.unwrap_or(false),
-    ))
-}
-
-fn accumulate(layout: &TraceLayout, viewport: Viewport, rows: std::ops::Range<u32>, base: u32) -> Vec<Cell> {
-    let TraceLayout {
-        columns, tree, table, ..
-    } = layout;
-    let visible_rows = || {
-        rows.clone().filter_map(|row| {
-            let level = table.depth[row as usize] - base;
-            let outer = table.outer(tree, row);
-            let is_in = outer.1 >= viewport.from && outer.0 <= viewport.to && level < viewport.levels;
-            is_in.then_some((row, level, outer))
-        })
+        words: Vec::new(),
+        levels: Vec::new(),
     };
-    let work: u64 = visible_rows()
-        .map(|(_, _, outer)| {
-            let (first, last) = viewport.columns(outer);
-            u64::from(last - first + 1)
-        })
-        .sum();
-    let is_coarse = work > CELL_UPDATES_MAX;
-    let mut cells = vec![EMPTY_CELL; (viewport.columns * viewport.levels) as usize];
-    for (row, level, outer) in visible_rows() {
-        let (first, last) = viewport.columns(outer);
-        let failed = u32::from(table.has_failed(columns, row));
-        let step = if is_coarse { ((last - first) / 2).max(1) } else { 1 };
-        for column in (first..=last).step_by(step as usize) {
-            let start = viewport.start(column);
-            let end = viewport.start(column + 1);
-            let ns = outer.1.min(end).saturating_sub(outer.0.max(start)).max(1);
-            let cell = &mut cells[(level * viewport.columns + column) as usize];
-            cell.calls += 1;
-            cell.failed += failed;
-            if ns > cell.ns {
-                (cell.row, cell.ns) = (row, ns);
-            }
-        }
-    }
-    cells
-}
-
-fn encode_overview(
-    layout: &TraceLayout,
-    viewport: Viewport,
-    cells: &[Cell],
-    depth: u32,
-    has_names: bool,
-) -> Overview {
-    let TraceLayout {
-        columns, tree, table, ..
-    } = layout;
+    let has_names = query.names == Some(true);
     let mut strings = ResponseStrings::default();
-    let mut levels: Vec<Vec<Run>> = Vec::with_capacity(viewport.levels as usize);
-    let max = if has_names { NAMED_RUNS_MAX } else { RUNS_MAX };
-    let mut runs = 0;
-    for row_of_cells in cells.chunks(viewport.columns as usize) {
-        let mut level: Vec<(Run, u32, u64)> = Vec::new();
-        for (column, cell) in (0..).zip(row_of_cells) {
-            if cell.row == NONE {
-                continue;
-            }
-            let handler = strings.intern(layout, table.handler(columns, cell.row), false);
-            if let Some((run, row, ns)) = level.last_mut()
-                && run.at + run.len == column
-                && (*row == cell.row || !has_names && run.handler == handler)
-            {
-                run.len += 1;
-                run.calls = run.calls.max(cell.calls);
-                run.failed = run.failed.max(cell.failed);
-                if cell.ns > *ns {
-                    (*row, *ns) = (cell.row, cell.ns);
-                }
-                continue;
-            }
-            let run = Run {
-                at: column,
-                len: 1,
-                handler,
-                calls: cell.calls,
-                failed: cell.failed,
-                label: None,
-                span: None,
-                outer: None,
-            };
-            level.push((run, cell.row, cell.ns));
-        }
-        runs += level.len();
-        if runs > max {
+    let mut count = 0;
+    for mut calls in levels(layout, rows, (CELLS_MAX / columns).min(LEVELS_MAX) as usize) {
+        calls.retain(|(start, end, _)| *end >= from && *start <= overview.to);
+        calls.sort_unstable();
+        let runs = runs(layout, &overview, &calls, has_names, &mut strings);
+        count += runs.len();
+        if count > if has_names { NAMED_RUNS_MAX } else { RUNS_MAX } {
             break;
         }
-        let encoded = level.into_iter().map(|(mut run, row, _)| {
-            if has_names {
-                let span = table.span[row as usize] as usize;
-                run.label = Some(strings.intern(layout, columns.name[span], true));
-                run.span = Some(SpanId(columns.id[span]));
-                run.outer = Some(table.outer(tree, row));
+        overview.levels.push(runs);
+    }
+    overview.words = strings.strings;
+    Ok(overview)
+}
+
+/// Distributes rows over levels, so that the calls of a level do not overlap.
+fn levels(layout: &TraceLayout, rows: Range<u32>, levels_max: usize) -> Vec<Vec<Call>> {
+    let mut levels: Vec<Vec<Call>> = Vec::new();
+    let mut ends = vec![0; levels_max];
+    let mut level_of: Vec<usize> = Vec::new();
+    for row in rows.clone() {
+        let (start, end) = layout.table.outer(&layout.tree, row);
+        let parent = layout.table.parent[row as usize].wrapping_sub(rows.start);
+        let highest = level_of.get(parent as usize).map_or(0, |level| level + 1);
+        let busy = (highest..levels.len()).rfind(|level| ends[*level] > start);
+        let level = busy.map_or(highest, |level| level + 2).min(levels_max - 1);
+        ends[level] = end.max(ends[level]);
+        level_of.push(level);
+        levels.resize(levels.len().max(level + 1), Vec::new());
+        levels[level].push((start, end, row));
+    }
+    levels
+}
+
+/// Returns the runs of a level. Its calls are sorted by start.
+fn runs(
+    layout: &TraceLayout,
+    view: &Overview,
+    calls: &[Call],
+    has_names: bool,
+    strings: &mut ResponseStrings,
+) -> Vec<Run> {
+    let TraceLayout { columns, table, .. } = layout;
+    let column = |ns: u64| {
+        let scaled = u128::from(ns.saturating_sub(view.from)) * u128::from(view.columns);
+        (scaled / u128::from((view.to - view.from).max(1))).min(u128::from(view.columns - 1)) as u32
+    };
+    // The columns and the calls of each run.
+    let mut runs: Vec<(Range<u32>, Vec<Call>)> = Vec::new();
+    for &(start, end, row) in calls {
+        let call = (start, end, row);
+        let first = column(start);
+        let after = column(end.saturating_sub(1).max(start)) + 1;
+        match runs.last_mut() {
+            Some((taken, calls))
+                if after <= taken.end
+                    || !has_names
+                        && first <= taken.end
+                        && table.handler(columns, calls[0].2) == table.handler(columns, row) =>
+            {
+                taken.end = taken.end.max(after);
+                calls.push(call);
             }
-            run
-        });
-        levels.push(encoded.collect());
+            last => {
+                let free = last.map_or(0, |(taken, _)| taken.end);
+                runs.push((first.max(free)..after, vec![call]));
+            }
+        }
     }
-    Overview {
-        from: viewport.from,
-        to: viewport.to,
-        columns: viewport.columns,
-        depth,
-        words: strings.strings,
-        levels,
-    }
+    let encode = |(taken, calls): (Range<u32>, Vec<Call>)| {
+        let &(start, end, row) = calls.iter().max_by_key(|(start, end, _)| end - start)?;
+        Some(Run {
+            at: taken.start,
+            len: taken.end - taken.start,
+            handler: strings.intern(layout, table.handler(columns, row), false),
+            calls: calls.len() as u32,
+            failed: calls
+                .iter()
+                .filter(|call| table.has_failed(columns, call.2))
+                .count() as u32,
+            label: has_names.then(|| strings.intern(layout, table.name(columns, row), true)),
+            span: has_names.then(|| table.key(columns, row).span),
+            outer: has_names.then_some((start, end)),
+        })
+    };
+    runs.into_iter().filter_map(encode).collect()
 }

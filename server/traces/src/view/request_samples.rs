@@ -99,7 +99,7 @@ impl Traces {
         let mut spans_read = 0;
         for filter in filters {
             let found = {
-                let mut connection = inner.db.readers().acquire().await.map_err(fault)?;
+                let mut connection = inner.reader().await?;
                 let rows = read::list(&mut connection, &inner.strings, &filter).await;
                 rows.map_err(fault)?
             };

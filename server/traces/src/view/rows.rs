@@ -1,6 +1,7 @@
 //! `RowTable`: the rows of a trace in the waterfall, one per call. Pure.
 //!
-//! - A client span and its only server span share one row, which shows the callee.
+//! - A client span and its only server span share one row, which shows the callee. So do a queued call and the
+//!   span that stores its message.
 //! - At least [`REPEATS_MIN`] consecutive calls of one function form a group. They are one level below the row of the
 //!   group.
 //! - Rows are in tree order.
@@ -46,7 +47,7 @@ pub(crate) struct RowTable {
 }
 
 /// Summary of a group of consecutive calls.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct RepeatedCalls {
     pub(crate) count: u32,
     pub(crate) total_ns: u64,
@@ -76,7 +77,6 @@ impl RowTable {
             ..Self::default()
         };
         let new_rows = table.group_runs(&ungrouped);
-        table.sum_groups(columns, tree, &ungrouped, &new_rows);
         for row in &mut table.row_of {
             if *row != NONE {
                 *row = new_rows[*row as usize].0;
@@ -89,6 +89,10 @@ impl RowTable {
                 *above += below;
             }
         }
+        let groups = (0..table.len() as u32).filter(|row| table.server[*row as usize] == GROUP);
+        table.groups = groups
+            .map(|row| (row, table.sum_group(columns, tree, row)))
+            .collect();
         table
     }
 
@@ -117,17 +121,28 @@ impl RowTable {
         }
     }
 
+    /// Returns the span that gives a row its name and its handler. That of a group is the one of its first call.
+    fn named_span(&self, columns: &SpanColumns, row: u32) -> usize {
+        let row = row as usize + usize::from(self.server[row as usize] == GROUP);
+        named_span(columns, self.span[row], self.server[row])
+    }
+
+    /// Returns the string index of the function or request.
+    pub(crate) fn name(&self, columns: &SpanColumns, row: u32) -> u32 {
+        columns.name[self.named_span(columns, row)]
+    }
+
     /// Returns the string index of the callee.
     pub(crate) fn handler(&self, columns: &SpanColumns, row: u32) -> u32 {
-        callee(columns, self.span[row as usize], self.server(row))
+        callee(columns, self.named_span(columns, row))
     }
 
     /// Returns the string index of the node that did the work. No node does that of an external call.
     pub(crate) fn node(&self, columns: &SpanColumns, row: u32) -> u32 {
-        let at = self.server(row).unwrap_or(self.span[row as usize]);
-        match columns.transport(at as usize) {
+        let at = self.named_span(columns, row);
+        match columns.transport(at) {
             Some(Transport::External) => NONE,
-            _ => columns.node[at as usize],
+            _ => columns.node[at],
         }
     }
 
@@ -200,40 +215,26 @@ impl RowTable {
         self.depth.push(depth);
     }
 
-    /// Adds up the calls of each group.
-    fn sum_groups(
-        &mut self,
-        columns: &SpanColumns,
-        tree: &Tree,
-        ungrouped: &UngroupedRows,
-        new_rows: &[(u32, u32)],
-    ) {
-        for (row, (span, (first, length))) in ungrouped.span.iter().zip(&ungrouped.run).enumerate() {
-            let is_first = *first as usize == row;
-            if is_first && *length >= REPEATS_MIN {
-                let none = RepeatedCalls {
-                    count: 0,
-                    total_ns: 0,
-                    failed: 0,
-                    end: 0,
-                };
-                self.groups.push((new_rows[row].0 - 1, none));
-            }
-            if ungrouped.run[*first as usize].1 < REPEATS_MIN {
-                continue;
-            }
-            let group = new_rows[*first as usize].0 - 1;
-            let Ok(at) = self.groups.binary_search_by_key(&group, |(row, _)| *row) else {
-                continue;
-            };
-            let server = Some(ungrouped.server[row]).filter(|server| *server < GROUP);
-            let failed = |span: u32| columns.has_failed(span as usize);
-            let sum = &mut self.groups[at].1;
+    /// Returns the rows directly below a row.
+    pub(crate) fn children(&self, row: u32) -> impl Iterator<Item = u32> {
+        let after = move |row: u32| row + 1 + self.descendant_count[row as usize];
+        let within = move |child: &u32| *child < after(row);
+        std::iter::successors(Some(row + 1).filter(within), move |child| {
+            Some(after(*child)).filter(within)
+        })
+    }
+
+    /// Adds up the calls of a group.
+    fn sum_group(&self, columns: &SpanColumns, tree: &Tree, group: u32) -> RepeatedCalls {
+        let mut sum = RepeatedCalls::default();
+        for row in self.children(group) {
+            let (start, end) = self.outer(tree, row);
             sum.count += 1;
-            sum.total_ns += tree.duration_ns[*span as usize];
-            sum.failed += u32::from(failed(*span) || server.is_some_and(failed));
-            sum.end = sum.end.max(tree.end_ns(*span as usize));
+            sum.total_ns += end - start;
+            sum.failed += u32::from(self.has_failed(columns, row));
+            sum.end = sum.end.max(end);
         }
+        sum
     }
 }
 
@@ -250,7 +251,10 @@ fn ungrouped_rows(columns: &SpanColumns, tree: &Tree, row_of: &mut [u32]) -> Ung
     for span in &tree.order {
         let at = *span as usize;
         let above = tree.parent[at];
-        let is_server = columns.kind(at) == SpanKind::Server;
+        let is_server = columns.kind(at) == SpanKind::Server
+            || columns.kind(at) == SpanKind::Producer
+                && above != NONE
+                && bar(columns, above) == RowBar::Queued;
         if is_server
             && above != NONE
             && columns.kind(above as usize) == SpanKind::Client
@@ -291,26 +295,28 @@ fn ungrouped_rows(columns: &SpanColumns, tree: &Tree, row_of: &mut [u32]) -> Ung
 /// Returns true if two rows are calls of the same function. Enqueues never match, because each one leads to its own
 /// trace.
 fn is_same_call(columns: &SpanColumns, ungrouped: &UngroupedRows, one: usize, other: usize) -> bool {
-    let server = |row: usize| Some(ungrouped.server[row]).filter(|server| *server < GROUP);
-    let a = ungrouped.span[one];
-    let b = ungrouped.span[other];
-    columns.name[a as usize] == columns.name[b as usize]
-        && bar(columns, a) != RowBar::Queued
-        && bar(columns, a) == bar(columns, b)
-        && callee(columns, a, server(one)) == callee(columns, b, server(other))
+    let call = |row: usize| {
+        let at = named_span(columns, ungrouped.span[row], ungrouped.server[row]);
+        (
+            columns.name[at],
+            callee(columns, at),
+            bar(columns, ungrouped.span[row]),
+        )
+    };
+    call(one) == call(other) && bar(columns, ungrouped.span[one]) != RowBar::Queued
 }
 
-fn callee(columns: &SpanColumns, span: u32, server: Option<u32>) -> u32 {
-    let at = span as usize;
-    match server {
-        Some(server) => columns.handler[server as usize],
-        None if is_caller(columns.kind(at)) && columns.peer[at] != NONE => columns.peer[at],
-        None => columns.handler[at],
+/// Returns the server span of a call, whose name says more than `GET`. Without one, returns the span of the row.
+fn named_span(columns: &SpanColumns, span: u32, server: u32) -> usize {
+    let has_server = server < GROUP && columns.kind(server as usize) == SpanKind::Server;
+    (if has_server { server } else { span }) as usize
+}
+
+fn callee(columns: &SpanColumns, at: usize) -> u32 {
+    match columns.kind(at) {
+        SpanKind::Client | SpanKind::Producer if columns.peer[at] != NONE => columns.peer[at],
+        _ => columns.handler[at],
     }
-}
-
-fn is_caller(kind: SpanKind) -> bool {
-    matches!(kind, SpanKind::Client | SpanKind::Producer)
 }
 
 fn bar(columns: &SpanColumns, span: u32) -> RowBar {
@@ -319,14 +325,6 @@ fn bar(columns: &SpanColumns, span: u32) -> RowBar {
         (SpanKind::Producer, _) | (SpanKind::Client, Some(Transport::Queue)) => RowBar::Queued,
         (SpanKind::Client, Some(transport)) if transport.is_between_nodes() => RowBar::Remote,
         _ => RowBar::Solid,
-    }
-}
-
-/// Shortens `shop:cart/cart.get-cart` to `get-cart`. Other names are unchanged.
-pub(crate) fn short_name(name: &str) -> &str {
-    match name.rsplit_once('.') {
-        Some((interface, function)) if interface.contains(':') && !interface.contains(' ') => function,
-        _ => name,
     }
 }
 

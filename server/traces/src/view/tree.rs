@@ -5,41 +5,25 @@
 //! - There is no recursion, so depth is limited only by memory.
 //! - Data is in flat columns, so that a million spans take a fraction of a second.
 //!
-//! Clocks of nodes differ slightly. If a span is on another node than its parent and extends beyond the parent, it is
-//! centered in the parent. Its descendants on the same node move with it.
+//! Clocks of nodes differ. A span on another node than its parent is moved only if its times are impossible: it starts
+//! before its parent, or it is a server that works after its client has the answer. It is then centered in the parent,
+//! and its descendants on the same node move with it. A consumer can start at any time, so it is never aligned.
 
 mod span_index;
 
+use protocol::SpanKind;
+
 pub(crate) use self::span_index::SpanIndex;
-use crate::store::span_columns::{NONE, SpanColumns};
-
-/// Input columns. An index refers to the same span in each column.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct SpanTimes<'a> {
-    pub(crate) id: &'a [u64],
-    /// Span id of the parent, or 0.
-    pub(crate) parent: &'a [u64],
-    /// Node whose clock measured the span.
-    pub(crate) node: &'a [u32],
-    pub(crate) start_ns: &'a [u64],
-    pub(crate) duration_ns: &'a [u64],
-}
-
-impl<'a> From<&'a SpanColumns> for SpanTimes<'a> {
-    fn from(columns: &'a SpanColumns) -> Self {
-        Self {
-            id: &columns.id,
-            parent: &columns.parent,
-            node: &columns.node,
-            start_ns: &columns.start_ns,
-            duration_ns: &columns.duration_ns,
-        }
-    }
-}
+use crate::store::block::Columns;
+use crate::store::span_columns::NONE;
 
 /// A tree of spans. Indices are those of the input.
 #[derive(Debug, Default)]
 pub(crate) struct Tree {
+    /// Earliest start, with aligned clocks.
+    pub(crate) start_unix_ns: i64,
+    /// Time from then to the latest end.
+    pub(crate) length_ns: u64,
     /// Start relative to the start of the trace, with aligned clocks.
     pub(crate) offset_ns: Vec<u64>,
     pub(crate) duration_ns: Vec<u64>,
@@ -75,15 +59,15 @@ impl Children {
 
 impl Tree {
     /// Builds the tree. `root` is the id of the span that represents the trace.
-    pub(crate) fn build(spans: SpanTimes<'_>, root: Option<u64>) -> Self {
-        let ids = SpanIndex::new(spans.id);
+    pub(crate) fn build(spans: &Columns, root: Option<u64>) -> Self {
+        let ids = SpanIndex::new(&spans.id);
         let parents: Vec<u32> = spans
             .parent
             .iter()
-            .map(|parent| ids.find(spans.id, *parent))
+            .map(|parent| ids.find(&spans.id, *parent))
             .collect();
         let root = root
-            .map(|id| ids.find(spans.id, id))
+            .map(|id| ids.find(&spans.id, id))
             .filter(|at| *at != NONE)
             .map(|at| topmost_ancestor(&parents, at));
         let roots = top_spans(spans, &parents, root);
@@ -127,6 +111,12 @@ impl Tree {
         self.offset_ns[at].saturating_add(self.duration_ns[at])
     }
 
+    /// Returns the correction of a span's start, if it was moved.
+    pub(crate) fn moved_ns(&self, spans: &Columns, at: usize) -> Option<i64> {
+        let start = self.start_unix_ns.saturating_add_unsigned(self.offset_ns[at]);
+        Some(start.saturating_sub(signed(spans.start_ns[at]))).filter(|ns| *ns != 0)
+    }
+
     /// Returns at most `max` indices in tree order. Upper levels are chosen first, so the parent of each span is
     /// included.
     pub(crate) fn first_spans(&self, max: usize) -> Vec<u32> {
@@ -162,7 +152,7 @@ fn topmost_ancestor(parents: &[u32], start: u32) -> u32 {
 }
 
 /// Returns the spans without a known parent: the root, then the others sorted by start.
-fn top_spans(spans: SpanTimes<'_>, parents: &[u32], root: Option<u32>) -> Vec<u32> {
+fn top_spans(spans: &Columns, parents: &[u32], root: Option<u32>) -> Vec<u32> {
     let mut roots: Vec<u32> = indices(parents.len())
         .filter(|at| parents[*at as usize] == NONE)
         .collect();
@@ -177,7 +167,7 @@ fn top_spans(spans: SpanTimes<'_>, parents: &[u32], root: Option<u32>) -> Vec<u3
 }
 
 struct TreeBuilder<'a> {
-    spans: SpanTimes<'a>,
+    spans: &'a Columns,
     tree: Tree,
     /// Aligned start times. They can be before the start of the root, because clocks can differ in both directions.
     starts: Vec<i64>,
@@ -188,21 +178,20 @@ struct TreeBuilder<'a> {
 }
 
 impl<'a> TreeBuilder<'a> {
-    fn new(spans: SpanTimes<'a>, parents: &[u32]) -> Self {
+    fn new(spans: &'a Columns, parents: &[u32]) -> Self {
         let count = spans.id.len();
         let nodes = spans.node.iter().filter(|node| **node != NONE).max();
         Self {
             spans,
             tree: Tree {
                 offset_ns: vec![0; count],
-                duration_ns: spans.duration_ns.to_vec(),
+                duration_ns: spans.duration_ns.clone(),
                 depth: vec![0; count],
                 self_ns: vec![0; count],
                 parent: vec![NONE; count],
                 order: Vec::with_capacity(count),
-                root: None,
-                orphans: 0,
                 children: children(parents),
+                ..Tree::default()
             },
             starts: vec![0; count],
             seen: vec![false; count],
@@ -228,6 +217,10 @@ impl<'a> TreeBuilder<'a> {
             self.tree.order.push(next);
             let first = self.tree.children.first[at] as usize;
             let end = first + self.tree.children.count[at] as usize;
+            // Each correction affects the next ones, so their order must not be that of arrival.
+            let Columns { id, start_ns, .. } = self.spans;
+            self.tree.children.list[first..end]
+                .sort_unstable_by_key(|child| (start_ns[*child as usize], id[*child as usize]));
             let mut next_slot = first;
             for from in first..end {
                 let child = self.tree.children.list[from];
@@ -243,11 +236,7 @@ impl<'a> TreeBuilder<'a> {
             }
             self.tree.children.count[at] = u32::try_from(next_slot - first).unwrap_or(NONE);
             let children = &mut self.tree.children.list[first..next_slot];
-            if children.len() > 1 {
-                let starts = &self.starts;
-                let ids = self.spans.id;
-                children.sort_unstable_by_key(|child| (starts[*child as usize], ids[*child as usize]));
-            }
+            children.sort_unstable_by_key(|child| (self.starts[*child as usize], id[*child as usize]));
             self.waiting.extend(children.iter().rev());
             self.tree.self_ns[at] = self.self_time(at, first..next_slot);
         }
@@ -261,20 +250,26 @@ impl<'a> TreeBuilder<'a> {
             self.starts[child] = raw.saturating_add(shift);
             return;
         }
-        let child_ns = spans.duration_ns[child];
-        let parent_ns = spans.duration_ns[parent];
-        let clock = self.clock_index(child);
-        let start = raw.saturating_add(self.clock_offsets[clock]);
-        let sticks_out = start < self.starts[parent]
-            || start.saturating_add(signed(child_ns)) > self.starts[parent].saturating_add(signed(parent_ns));
-        if !sticks_out {
-            self.starts[child] = start;
+        if spans.kind(child) == SpanKind::Consumer {
+            self.starts[child] = raw;
             return;
         }
-        // A span that is longer than its parent, for example after a timeout, starts with it.
-        let before = parent_ns.saturating_sub(child_ns) / 2;
-        self.starts[child] = self.starts[parent].saturating_add(signed(before));
-        self.clock_offsets[clock] = self.starts[child].saturating_sub(raw);
+        let clock = self.clock_index(child);
+        let start = raw.saturating_add(self.clock_offsets[clock]);
+        let after_ns = start.saturating_sub(self.starts[parent]);
+        let parent_ns = signed(spans.duration_ns[parent]);
+        let spare_ns = parent_ns - signed(spans.duration_ns[child]);
+        // A client that failed alone has given up, for example after a timeout.
+        let is_awaited = spans.kind(parent) == SpanKind::Client
+            && spans.kind(child) == SpanKind::Server
+            && (spans.has_failed(child) || !spans.has_failed(parent));
+        // A server that is longer than its client goes on after its answer, so only its start is known to be within.
+        let latest_ns = if spare_ns < 0 { parent_ns } else { spare_ns };
+        self.starts[child] = start;
+        if after_ns < 0 || is_awaited && after_ns > latest_ns {
+            self.starts[child] = self.starts[parent].saturating_add(spare_ns.max(0) / 2);
+            self.clock_offsets[clock] = self.starts[child].saturating_sub(raw);
+        }
     }
 
     /// Returns the part of a span's duration that no child covers. The children are sorted by start.
@@ -300,7 +295,12 @@ impl<'a> TreeBuilder<'a> {
         for (offset, start) in self.tree.offset_ns.iter_mut().zip(&self.starts) {
             *offset = start.saturating_sub(zero).unsigned_abs();
         }
-        self.tree
+        let ends = (0..self.starts.len()).map(|at| self.tree.end_ns(at));
+        Tree {
+            start_unix_ns: zero,
+            length_ns: ends.max().unwrap_or(0),
+            ..self.tree
+        }
     }
 }
 

@@ -86,7 +86,7 @@ fn body(diff: Arc<Diff>, (a, b): (String, String), chosen: RwSignal<Option<Order
         })
     };
     let more = (diff.left_out > 0).then(|| {
-        view! { <p class="said">{format!("{} shorter calls not shown.", format::plural(diff.left_out, "call", "calls"))}</p> }
+        view! { <p class="said">{format::plural(diff.left_out, "shorter call is not shown.", "shorter calls are not shown.")}</p> }
     });
     let swap = view! { <a class="btn small" href=swap data-action="swap">"Swap A and B"</a> };
     view! {
@@ -109,7 +109,7 @@ fn body(diff: Arc<Diff>, (a, b): (String, String), chosen: RwSignal<Option<Order
                         {sort_header((order, chosen), Order::B, "B", "num")}
                         {sort_header((order, chosen), Order::Difference, "B − A", "num")}
                         <th class="wide">"95 % interval"</th>
-                        <th class="num wide">"self time"</th>
+                        <th class="num wide">"self time, B − A"</th>
                         <th class="num wide">"transport (round trip)"</th>
                         <th>"verdict"</th>
                     </tr>
@@ -218,7 +218,7 @@ fn call_counts(path: &DiffPath) -> String {
     let count = |side: &Option<PathSide>| match side {
         None => "–".to_owned(),
         Some(side) if side.calls_per_trace.fract() == 0.0 => format::count(side.calls_per_trace as u64),
-        Some(side) => format!("{:.1}", side.calls_per_trace),
+        Some(side) => format!("{:.2}", side.calls_per_trace),
     };
     let a = count(&path.a);
     let b = count(&path.b);

@@ -29,7 +29,7 @@ use protocol::api::rows::{Rows, TraceHead};
 use protocol::api::traces::LinkedTrace;
 use protocol::{SpanKind, TraceId};
 
-pub use self::chart::{CHAR_WIDTH, Canvas, Colours, TextStyle, capture_palette, class, colours};
+pub use self::chart::{CHAR_WIDTH, Canvas, Colours, TextStyle, capture_palette, class};
 use self::state::TraceState;
 use crate::app::components::{async_state, badges, prose};
 use crate::app::keyboard;
@@ -175,7 +175,7 @@ fn body(state: TraceState) -> AnyView {
         {badges::page_header(move || title.get(), move || read_head(state, subtitle), toolbar::header_actions(state))}
         {failure}
         {gone}
-        {move || linked.with(|linked| linked_traces(linked))}
+        {move || linked.with(|linked| linked_traces("Linked traces", linked))}
         <div class="trace-layout">
             <div class="stack">
                 <section class="card flush waterfall-card">
@@ -235,14 +235,14 @@ fn subtitle(head: &TraceHead) -> String {
 }
 
 /// Returns links to the traces on the other side of a queue.
-fn linked_traces(links: &[LinkedTrace]) -> AnyView {
+fn linked_traces(label: &'static str, links: &[LinkedTrace]) -> AnyView {
     if links.is_empty() {
         return ().into_any();
     }
     let chips: Vec<_> = links.iter().take(12).map(linked_trace).collect();
     let more = links.len().saturating_sub(chips.len());
     let more = (more > 0).then(|| view! { <span class="small soft">{format!("{more} more …")}</span> });
-    view! { <nav class="links" aria-label="Linked traces">{chips} {more}</nav> }.into_any()
+    view! { <nav class="links" aria-label=label>{chips} {more}</nav> }.into_any()
 }
 
 /// Returns a link to a trace on the other side of a queue.

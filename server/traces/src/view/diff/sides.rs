@@ -51,10 +51,10 @@ impl Traces {
                 side.is_cut = true;
                 break;
             }
-            if let Some(columns) = self.span_columns(summary.trace_id).await? {
-                let root = self.root_span_id(summary.trace_id).await?;
-                let layout = run_blocking(move || TraceLayout::compute(columns, root)).await?;
-                side.traces.push(trace_sample(summary, Arc::new(layout)));
+            if let Some(stored) = self.stored_trace(summary.trace_id).await? {
+                let layout = self.compute_layout(&stored).await?;
+                side.traces
+                    .extend(layout.map(|layout| trace_sample(summary, layout)));
             }
         }
         if side.traces.is_empty() {
@@ -69,7 +69,6 @@ fn trace_sample(summary: &TraceSummary, layout: Arc<TraceLayout>) -> TraceSample
         layout,
         name: summary.name.clone(),
         placement: summary.placement.clone(),
-        duration_ns: summary.duration_ns,
         has_failed: summary.errors > 0,
     }
 }

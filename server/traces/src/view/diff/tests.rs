@@ -48,7 +48,6 @@ fn spans(calls: &[Call], trace: u128, apart: bool) -> Vec<Span> {
 fn member(spans: &[Span], placement: &str) -> TraceSample {
     let layout = TraceLayout::compute(span_columns(spans), spans[0].span_id.0);
     TraceSample {
-        duration_ns: layout.duration_ns(),
         layout: Arc::new(layout),
         name: "GET /cart".to_owned(),
         placement: placement.to_owned(),
@@ -179,4 +178,28 @@ fn limits_number_of_paths() {
         (diff.paths.len(), diff.left_out),
         (PATHS_MAX, 2_004 - PATHS_MAX as u64)
     );
+}
+
+#[test]
+fn requests_for_different_products_share_their_rows() {
+    let side = |products: [&str; 2]| {
+        let trace = |product| {
+            let mut request = spans(&REQUEST, 1, false);
+            request[0].name = format!("GET /product/{product}").into();
+            member(&request, "together")
+        };
+        Side {
+            traces: products.map(trace).into(),
+            is_cut: false,
+        }
+    };
+    let diff = diff(
+        &side(["oil-lamp", "tin-cup"]),
+        &side(["oil-lamp", "storm-kettle"]),
+    );
+    assert_eq!(
+        (diff.paths.len(), diff.paths[0].label.as_str()),
+        (4, "GET /product/*")
+    );
+    assert_eq!(diff.paths[3].b.as_ref().unwrap().calls, 2);
 }

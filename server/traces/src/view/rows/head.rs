@@ -4,18 +4,19 @@ use std::collections::HashMap;
 
 use super::layout::TraceLayout;
 use crate::store::span_columns::NONE;
+use crate::store::summary::INGRESS;
 use protocol::{SpanKind, Transport};
 
 /// Maximum number of handlers in the result.
-const SHARES_MAX: usize = 12;
+const SHARES_MAX: usize = 64;
 /// Maximum number of calls whose wait time is read.
 const CALLS_MAX: usize = 64;
 
 /// Shares of the critical path.
 #[derive(Debug, Default)]
 pub(crate) struct PathShares {
-    /// String index and time of each handler and external callee, the largest share first.
-    pub(crate) handlers: Vec<(u32, u64)>,
+    /// Name and time of each handler and external callee, the largest share first.
+    pub(crate) handlers: Vec<(String, u64)>,
     /// Time in ns that remote calls spend outside their callee.
     pub(crate) travel_ns: u64,
     /// Calls of the first handler with their time on the path, the longest first.
@@ -25,38 +26,38 @@ pub(crate) struct PathShares {
 impl TraceLayout {
     /// Returns the shares of handlers and transports in the critical path.
     pub(crate) fn critical_path_shares(&self) -> PathShares {
-        let columns = &self.columns;
-        let mut by_handler: HashMap<u32, u64> = HashMap::new();
+        let Self { columns, table, .. } = self;
+        let mut by_span: HashMap<usize, u64> = HashMap::new();
+        for segment in &self.critical_path {
+            *by_span.entry(segment.span as usize).or_default() += segment.end - segment.start;
+        }
+        let mut by_handler: HashMap<&str, u64> = HashMap::new();
         let mut travel_ns = 0;
-        for segment in &self.critical_path {
-            let at = segment.span as usize;
-            let ns = segment.end - segment.start;
-            match columns
-                .transport(at)
-                .filter(|_| columns.kind(at) == SpanKind::Client)
-            {
-                Some(transport) if transport.is_between_nodes() => travel_ns += ns,
-                Some(Transport::External) => *by_handler.entry(columns.peer[at]).or_default() += ns,
-                _ => *by_handler.entry(columns.handler[at]).or_default() += ns,
-            }
+        for (&at, ns) in &by_span {
+            let row = table.row_of[at];
+            let is_client = columns.kind(at) == SpanKind::Client;
+            // The own time of a client span is a wait for the network or for the callee.
+            *match columns.transport(at) {
+                Some(Transport::Queue) if columns.kind(at) != SpanKind::Consumer => {
+                    by_handler.entry("queue").or_default()
+                }
+                Some(transport) if is_client && transport.is_between_nodes() => &mut travel_ns,
+                None if is_client && table.server(row).is_some() => &mut travel_ns,
+                _ => by_handler
+                    .entry(columns.text(table.handler(columns, row)))
+                    .or_default(),
+            } += ns;
         }
-        let mut handlers: Vec<(u32, u64)> = by_handler.into_iter().collect();
-        handlers.sort_by_key(|(handler, ns)| (std::cmp::Reverse(*ns), *handler));
+        let mut handlers: Vec<_> = by_handler
+            .into_iter()
+            .map(|(name, ns)| (name.to_owned(), ns))
+            .collect();
+        handlers.sort_by(|a, b| (b.1, &a.0).cmp(&(a.1, &b.0)));
         handlers.truncate(SHARES_MAX);
-        let mut calls: HashMap<u32, u64> = HashMap::new();
-        for segment in &self.critical_path {
-            let at = segment.span as usize;
-            let is_call = columns.kind(at) == SpanKind::Server;
-            if is_call
-                && handlers
-                    .first()
-                    .is_some_and(|(top, _)| columns.handler[at] == *top)
-            {
-                *calls.entry(segment.span).or_default() += segment.end - segment.start;
-            }
-        }
-        let mut longest: Vec<(usize, u64)> =
-            calls.into_iter().map(|(span, ns)| (span as usize, ns)).collect();
+        let mut longest = Vec::from_iter(by_span);
+        longest.retain(|(at, _)| {
+            columns.kind(*at) == SpanKind::Server && columns.text(columns.handler[*at]) == handlers[0].0
+        });
         longest.sort_by_key(|(at, ns)| (std::cmp::Reverse(*ns), *at));
         longest.truncate(CALLS_MAX);
         PathShares {
@@ -89,15 +90,15 @@ impl TraceLayout {
         }
         let mut parts = vec![0u64; table.len()];
         for segment in &self.critical_path {
-            let row = table.row_of[segment.span as usize] as usize;
-            if table.server(row as u32).is_some() {
-                parts[row] += segment.end - segment.start;
+            let at = segment.span as usize;
+            // The ingress has no steps that could explain its time.
+            if self.columns.text(self.columns.handler[at]) != INGRESS
+                || self.columns.kind(at) == SpanKind::Client
+            {
+                parts[table.row_of[at] as usize] += segment.end - segment.start;
             }
         }
-        let longest = rows().max_by_key(|row| (parts[*row as usize], std::cmp::Reverse(*row)));
-        longest
-            .filter(|row| parts[*row as usize] > 0)
-            .or_else(|| rows().next())
+        rows().max_by_key(|row| (parts[*row as usize], std::cmp::Reverse(*row)))
     }
 
     /// Returns the number of levels.

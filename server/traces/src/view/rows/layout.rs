@@ -14,7 +14,7 @@ use super::{FoldState, RowTable};
 use crate::store::span_columns::SpanColumns;
 use crate::view::critical;
 use crate::view::critical::PathSegment;
-use crate::view::tree::{SpanIndex, SpanTimes, Tree};
+use crate::view::tree::{SpanIndex, Tree};
 
 /// Maximum size of the cache. A million spans need about 120 MB with their span columns.
 const BYTES_MAX: usize = 256 << 20;
@@ -50,7 +50,7 @@ pub(crate) struct VisibleRows {
 impl TraceLayout {
     /// Computes the layout. A million spans take a fraction of a second on one core.
     pub(crate) fn compute(columns: Arc<SpanColumns>, root: u64) -> Self {
-        let tree = Tree::build(SpanTimes::from(&*columns), Some(root));
+        let tree = Tree::build(&columns, Some(root));
         let table = RowTable::build(&columns, &tree);
         let path = critical::path(&tree);
         Self {
@@ -76,8 +76,7 @@ impl TraceLayout {
 
     /// Returns the duration of the trace in ns.
     pub(crate) fn duration_ns(&self) -> u64 {
-        let ends = (0..self.columns.len()).map(|at| self.tree.end_ns(at));
-        ends.max().unwrap_or(0)
+        self.tree.length_ns
     }
 
     /// Returns the visible rows for this fold state.

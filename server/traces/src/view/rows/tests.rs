@@ -80,6 +80,64 @@ fn client_and_server_span_share_one_row() {
 }
 
 #[test]
+fn slowest_call_is_highlighted_and_named_also_if_it_is_queued() {
+    let queued = |span| Span {
+        transport: Some(Transport::Queue),
+        ..span
+    };
+    let layout = compute_layout(&[
+        call_span(1, 0, SpanKind::Internal, (0, 408)),
+        call_span(2, 1, SpanKind::Client, (0, 3)),
+        call_span(3, 2, SpanKind::Server, (1, 2)),
+        queued(call_span(4, 1, SpanKind::Client, (4, 408))),
+        queued(call_span(5, 4, SpanKind::Producer, (400, 407))),
+    ]);
+    assert_eq!(layout.highlighted_row(), layout.row_of_span(4));
+    let consumer = protocol::api::traces::LinkedTrace {
+        trace_id: protocol::TraceId(2),
+        name: "process".to_owned(),
+        here: SpanId(5),
+        duration_ns: 1,
+        wait_ns: 9,
+        follows: true,
+        handler: HandlerName::queue(),
+        node: NodeName::home(),
+        errors: 0,
+    };
+    let view = View::from_query(&RowsQuery::default()).unwrap();
+    let row = window(&layout, &view, &[consumer]).rows.remove(2);
+    assert_eq!((row.outer, row.later.unwrap().wait_ns), ((4, 408), 9));
+    let shares = layout.critical_path_shares();
+    assert_eq!(
+        (&shares.handlers[0], shares.travel_ns),
+        (&("queue".to_owned(), 404), 2)
+    );
+}
+
+#[test]
+fn concurrent_calls_have_their_own_levels_in_the_overview() {
+    let layout = compute_layout(&[
+        call_span(1, 0, SpanKind::Internal, (0, 1_000)),
+        call_span(2, 1, SpanKind::Internal, (0, 500)),
+        call_span(3, 2, SpanKind::Internal, (100, 400)),
+        call_span(4, 1, SpanKind::Internal, (10, 600)),
+        call_span(5, 1, SpanKind::Internal, (700, 900)),
+    ]);
+    let query = protocol::api::rows::OverviewQuery {
+        names: Some(true),
+        ..Default::default()
+    };
+    let levels = crate::view::overview::overview(&layout, &query).unwrap().levels;
+    let spans = levels
+        .iter()
+        .map(|runs| runs.iter().map(|run| run.span.unwrap().0).collect());
+    assert_eq!(
+        spans.collect::<Vec<Vec<u64>>>(),
+        [vec![1], vec![2, 5], vec![3], vec![], vec![4]]
+    );
+}
+
+#[test]
 fn client_with_two_servers_has_its_own_row() {
     let layout = compute_layout(&[
         call_span(1, 0, SpanKind::Client, (0, 100)),

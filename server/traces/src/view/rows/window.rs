@@ -5,14 +5,15 @@
 
 use std::collections::HashMap;
 
-use protocol::SpanId;
 use protocol::api::rows::{
     ConsumerTrace, CriticalSegment, LocatedSpan, RowKey, RowRepeats, Rows, TraceRow, WINDOW_BYTES_MAX,
 };
 use protocol::api::traces::LinkedTrace;
+use protocol::format::short_name;
+use protocol::{SpanId, SpanKind};
 
 use super::layout::{TraceLayout, VisibleRows};
-use super::{FoldState, View, short_name};
+use super::{FoldState, View};
 use crate::store::span_columns::NONE;
 
 /// Resolution of the critical path: shorter segments than this fraction of the time range are omitted.
@@ -55,22 +56,11 @@ pub(crate) fn window(layout: &TraceLayout, view: &View, linked: &[LinkedTrace]) 
         let row = revealed.as_ref().map_or(0, |revealed| revealed.row);
         row.saturating_sub(view.count as u64 / 3)
     });
-    let consumers: HashMap<SpanId, ConsumerTrace> = linked
-        .iter()
-        .filter(|link| link.follows)
-        .map(|link| {
-            let consumer = ConsumerTrace {
-                trace_id: link.trace_id,
-                wait_ns: link.wait_ns,
-            };
-            (link.here, consumer)
-        })
-        .collect();
     let mut encoder = RowEncoder {
         layout,
         view,
         visible: &visible,
-        later: consumers,
+        linked,
         strings: ResponseStrings::default(),
         bytes: RESERVED_BYTES,
     };
@@ -136,7 +126,7 @@ struct RowEncoder<'a> {
     layout: &'a TraceLayout,
     view: &'a View,
     visible: &'a VisibleRows,
-    later: HashMap<SpanId, ConsumerTrace>,
+    linked: &'a [LinkedTrace],
     strings: ResponseStrings,
     /// Maximum size of the response so far, without strings.
     bytes: usize,
@@ -149,6 +139,7 @@ impl RowEncoder<'_> {
         } = self.layout;
         let span = table.span[row as usize];
         let at = span as usize;
+        let moved_ns = |span: u32| tree.moved_ns(columns, span as usize);
         self.bytes += TraceRow::JSON_BYTES;
         TraceRow {
             key: table.key(columns, row),
@@ -159,34 +150,53 @@ impl RowEncoder<'_> {
                 .strings
                 .intern(self.layout, table.handler(columns, row), false),
             node: self.strings.intern(self.layout, table.node(columns, row), false),
-            label: self.strings.intern(self.layout, columns.name[at], true),
+            label: self.strings.intern(self.layout, table.name(columns, row), true),
             depth: table.depth[row as usize],
             below: table.descendant_count[row as usize],
             folded: table.descendant_count[row as usize] > 0
                 && table.is_folded(row as usize, &self.view.folds, &self.visible.toggled),
             outer: table.outer(tree, row),
             inner: table.inner(tree, row),
+            moved_ns: table.server(row).and_then(moved_ns).or_else(|| moved_ns(span)),
             bar: table.bar(columns, row),
             failed: table.has_failed(columns, row),
             orphan: columns.parent[at] != 0 && tree.parent[at] == NONE && tree.root != Some(at),
             repeats: self.encode_repeats(row),
-            later: self.later.get(&SpanId(columns.id[at])).copied(),
+            later: self
+                .consumer(at)
+                .or_else(|| self.consumer(table.server(row)? as usize)),
         }
+    }
+
+    /// Returns the consumer of the message that a span has sent, in another trace or in this one.
+    fn consumer(&self, at: usize) -> Option<ConsumerTrace> {
+        let TraceLayout { columns, tree, .. } = self.layout;
+        let is_next = |link: &&LinkedTrace| link.follows && link.here.0 == columns.id[at];
+        let (trace_id, wait_ns) = match self.linked.iter().rfind(is_next) {
+            Some(link) => (link.trace_id, link.wait_ns),
+            None => {
+                let first = *tree.children(at).first()? as usize;
+                if columns.kind(at) != SpanKind::Producer || columns.kind(first) != SpanKind::Consumer {
+                    return None;
+                }
+                (
+                    columns.trace_id,
+                    tree.offset_ns[first].saturating_sub(tree.end_ns(at)),
+                )
+            }
+        };
+        Some(ConsumerTrace { trace_id, wait_ns })
     }
 
     fn encode_repeats(&mut self, row: u32) -> Option<RowRepeats> {
         let TraceLayout { tree, table, .. } = self.layout;
         let repeats = table.repeats(row)?;
-        let mut bars = Vec::new();
-        let end = row + table.descendant_count[row as usize];
-        let mut one = row + 1;
-        while one <= end && bars.len() <= BARS_MAX {
-            let (start, stop) = table.outer(tree, one);
-            if stop >= self.view.from && start <= self.view.to {
-                bars.push((start, stop));
-            }
-            one += 1 + table.descendant_count[one as usize];
-        }
+        let mut bars: Vec<_> = table
+            .children(row)
+            .map(|call| table.outer(tree, call))
+            .filter(|(start, end)| *end >= self.view.from && *start <= self.view.to)
+            .take(BARS_MAX + 1)
+            .collect();
         if bars.len() > BARS_MAX || self.bytes + bars.len() * BAR_BYTES > WINDOW_BYTES_MAX / 2 {
             bars.clear();
         }

@@ -27,17 +27,21 @@ fn test_span(id: u64, parent: u64, node: u32, start_ns: u64, duration_ns: u64) -
 /// Builds a tree from spans.
 pub(crate) fn build_tree(spans: &[TestSpan], root: Option<u64>) -> Tree {
     let column = |of: fn(&TestSpan) -> u64| spans.iter().map(of).collect::<Vec<_>>();
-    let node: Vec<u32> = spans.iter().map(|span| span.node).collect();
-    let (id, parent) = (column(|span| span.id), column(|span| span.parent));
-    let (start_ns, duration_ns) = (column(|span| span.start_ns), column(|span| span.duration_ns));
-    let columns = SpanTimes {
-        id: &id,
-        parent: &parent,
-        node: &node,
-        start_ns: &start_ns,
-        duration_ns: &duration_ns,
+    // A span is a server if its parent is on another node, and a client otherwise.
+    let kind = |span: &TestSpan| match spans.get((span.parent as usize).wrapping_sub(1)) {
+        Some(parent) if parent.node != span.node => SpanKind::Server as u8,
+        _ => SpanKind::Client as u8,
     };
-    Tree::build(columns, root)
+    let columns = Columns {
+        id: column(|span| span.id),
+        parent: column(|span| span.parent),
+        node: spans.iter().map(|span| span.node).collect(),
+        start_ns: column(|span| span.start_ns),
+        duration_ns: column(|span| span.duration_ns),
+        kind_byte: spans.iter().map(kind).collect(),
+        ..Columns::default()
+    };
+    Tree::build(&columns, root)
 }
 
 /// Returns rows as (id, depth, offset, self time).
@@ -166,9 +170,11 @@ fn does_not_move_span_within_parent() {
 }
 
 #[test]
-fn server_longer_than_client_starts_with_it() {
-    let spans = [test_span(1, 0, 0, 1_000, 100), test_span(2, 1, 7, 1_050, 300)];
-    assert_eq!(tree_rows(&spans), [(1, 0, 0, 0), (2, 1, 0, 300)]);
+fn server_longer_than_client_is_moved_only_if_it_starts_outside() {
+    for (start, offset, self_ns) in [(1_050, 50, 50), (900, 0, 0), (1_101, 0, 0)] {
+        let spans = [test_span(1, 0, 0, 1_000, 100), test_span(2, 1, 7, start, 300)];
+        assert_eq!(tree_rows(&spans), [(1, 0, 0, self_ns), (2, 1, offset, 300)]);
+    }
 }
 
 #[test]

@@ -25,6 +25,7 @@ use web_sys::{HtmlCanvasElement, HtmlElement};
 
 pub use self::canvas::{CHAR_WIDTH, Canvas, TextStyle};
 pub use self::colours::{Colours, capture_palette, class};
+pub use self::draw::{draw_axis, draw_grid};
 pub use self::interaction::{handle_key, view};
 use self::minimap::Minimap;
 use self::row_pool::RowPool;
@@ -38,7 +39,7 @@ pub const ROW_HEIGHT: f64 = 33.0;
 /// Maximum number of visible rows.
 const ROWS_MAX: u64 = 22;
 /// Height of the time axis, in px.
-const AXIS_HEIGHT: f64 = 26.0;
+pub const AXIS_HEIGHT: f64 = 26.0;
 
 /// Elements that the chart draws on.
 struct Dom {
@@ -53,6 +54,7 @@ struct Dom {
     row_pool: RowPool,
 }
 
+#[derive(Default)]
 pub struct Chart {
     state: Option<TraceState>,
     pub rows: RowCache,
@@ -84,33 +86,6 @@ pub struct Chart {
     tooltip: String,
     /// Incremented with each zoom change, so that only the last one causes a request.
     zoom_version: u32,
-}
-
-impl Default for Chart {
-    fn default() -> Self {
-        Self {
-            state: None,
-            rows: RowCache::default(),
-            zoom: Zoom::all(1),
-            offset: 0.0,
-            cursor: 0,
-            is_cursor_new: false,
-            minimap: Minimap::default(),
-            matches: Rc::default(),
-            folds: Vec::new(),
-            colours: Colours::default(),
-            dom: None,
-            lane: (0.0, 1.0),
-            height: ROW_HEIGHT,
-            hover: None,
-            is_frame_requested: false,
-            are_rows_stale: false,
-            is_layout_stale: true,
-            axis_zoom: None,
-            tooltip: String::new(),
-            zoom_version: 0,
-        }
-    }
 }
 
 impl Chart {
@@ -323,7 +298,7 @@ impl Chart {
         if self.axis_zoom != Some(self.zoom)
             && let Some(pen) = Canvas::new(&dom.axis, self.lane.1, AXIS_HEIGHT)
         {
-            draw::draw_axis(&pen, self.zoom, &self.colours);
+            draw_axis(&pen, self.zoom, &self.colours);
             self.axis_zoom = Some(self.zoom);
         }
         self.minimap.show(&dom.minimap, self.zoom, &mut self.colours);
@@ -358,7 +333,6 @@ impl Chart {
     pub fn refresh_colours(&mut self) {
         if let Some(dom) = &self.dom {
             self.colours = Colours::read(&dom.viewport);
-            self.colours.clear_handlers();
         }
         self.minimap.invalidate();
         self.is_layout_stale = true;
@@ -369,9 +343,4 @@ impl Chart {
 /// Returns the first descendant that matches the selector.
 fn find_element<T: JsCast>(within: &HtmlElement, selector: &str) -> Option<T> {
     within.query_selector(selector).ok()??.dyn_into().ok()
-}
-
-/// Returns the theme colours at an element.
-pub fn colours(within: &HtmlElement) -> Colours {
-    Colours::read(within)
 }

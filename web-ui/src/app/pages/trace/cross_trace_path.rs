@@ -66,7 +66,7 @@ fn drawing(state: TraceState, path: &TracePath) -> AnyView {
     .into_any()
 }
 
-/// Returns the summary: `Everything finished after 240 ms; the last message waited 46.3 ms`.
+/// Returns the summary: `Everything finished after 240 ms; the queues delivered 46.3 ms later`.
 fn sentence(path: &TracePath) -> String {
     let critical: Vec<&PathSegment> = path.legs.iter().filter(|leg| leg.is_critical).collect();
     let waited: u64 = path
@@ -81,9 +81,9 @@ fn sentence(path: &TracePath) -> String {
             format::duration(path.end_ns)
         ),
         _ => format!(
-            "Everything finished after {}; the last message waited {}",
+            "Everything finished after {}; the queues delivered {}",
             format::duration(path.end_ns),
-            format::duration(waited)
+            format::queue_delay(waited)
         ),
     }
 }

@@ -20,12 +20,11 @@ use crate::app::components::{badges, prose};
 use crate::app::live::{FetchState, live};
 use crate::app::optional::OptionalSignal;
 use crate::app::{api, shell};
+use crate::comparison::signed;
 use crate::steps::{CallStep, sentence, steps, total};
 use crate::waterfall::short_name;
 use crate::{format, headlines};
 
-/// Maximum number of linked traces.
-const LINKS_MAX: usize = 12;
 /// End of the names of attributes with a stack trace, such as `exception.stacktrace`.
 const STACK_TRACE: &str = ".stacktrace";
 
@@ -75,32 +74,37 @@ fn steps_query(detail: &CallDetail) -> Option<StepsQuery> {
 fn details(state: TraceState, detail: &CallDetail, typical: TypicalByTransport) -> AnyView {
     let own = &detail.own;
     let server = detail.server.as_ref();
+    let spans: Vec<&SpanRow> = [own].into_iter().chain(server).collect();
+    let attributes = match server {
+        Some(server) => vec![
+            facts("Attributes of the caller", own),
+            facts("Attributes of the callee", server),
+        ],
+        None => vec![facts("Attributes", own)],
+    };
     let (explanation, table) = stages(own, server, typical);
-    let fault = attribute_text(own, server, "cleave.fault").map(|text| {
+    let fault = attribute_text(&spans, "cleave.fault").map(|text| {
         view! { <section class="card note" data-fault=""><h2>"Injected fault"</h2><p>{text}</p></section> }
     });
-    let policy = attribute_text(own, server, "cleave.policy").map(|text| {
+    let policy = attribute_text(&spans, "cleave.policy").map(|text| {
         view! { <section class="card note" data-policy=""><h2>"Decision of a policy"</h2><p>{text}</p></section> }
     });
     view! {
         <div class="columns details" data-details=detail.key.span.to_string()>
             {ancestors(state, detail)}
-            {stack_traces(own, server)}
-            <div class="stack">{fault} {policy} {explanation} {table} {replay::card(detail)} {facts(own, server)}</div>
-            <div class="stack">{links(detail)} {logs(own, server)}</div>
+            {stack_traces(&spans)}
+            <div class="stack">{fault} {policy} {explanation} {table} {replay::card(detail)} {attributes}</div>
+            <div class="stack">{links(detail)} {logs(&spans)}</div>
         </div>
     }
     .into_any()
 }
 
 /// Returns the values of an attribute in the caller's and the callee's span as a sentence.
-fn attribute_text(own: &SpanRow, server: Option<&SpanRow>, key: &str) -> Option<String> {
-    let both = own
-        .span
-        .attributes
+fn attribute_text(spans: &[&SpanRow], key: &str) -> Option<String> {
+    let effects: Vec<String> = spans
         .iter()
-        .chain(server.iter().flat_map(|server| &server.span.attributes));
-    let effects: Vec<String> = both
+        .flat_map(|row| &row.span.attributes)
         .filter(|(name, _)| name.as_ref() == key)
         .map(|(_, value)| value.to_string())
         .collect();
@@ -129,18 +133,9 @@ fn ancestors(state: TraceState, detail: &CallDetail) -> AnyView {
 
 /// Returns links to the traces that the call continues or that continue it.
 fn links(detail: &CallDetail) -> AnyView {
-    let chips: Vec<_> = detail
-        .linked
-        .iter()
-        .take(LINKS_MAX)
-        .map(super::linked_trace)
-        .collect();
-    let more = detail.linked.len().saturating_sub(chips.len());
-    let more = (more > 0).then(|| view! { <p class="small soft">{format!("{more} more …")}</p> });
-    (!chips.is_empty())
-        .then(|| {
-            view! { <section class="card"><h2>"Through queues"</h2><nav class="links" aria-label="Linked traces of this call">{chips} {more}</nav></section> }
-        })
+    let chips = super::linked_traces("Linked traces of this call", &detail.linked);
+    (!detail.linked.is_empty())
+        .then(|| view! { <section class="card"><h2>"Through queues"</h2>{chips}</section> })
         .into_any()
 }
 
@@ -196,8 +191,9 @@ fn nine_steps_card(
 ) -> AnyView {
     let steps = steps(stages, span.connect_ns(), callee.as_str());
     let title = format!(
-        "{} → {callee}.{}, in nine steps",
+        "{} → {}.{}, in nine steps",
         span.handler,
+        span.peer.as_ref().unwrap_or(callee),
         short_name(&span.name)
     );
     let callee_node = server.map_or_else(
@@ -239,7 +235,7 @@ fn no_steps_card(span: &Span, callee: &HandlerName) -> AnyView {
     };
     let name = short_name(&span.name);
     let title = if is_caller(span.kind) {
-        format!("{} → {callee}.{name}", span.handler)
+        format!("{} → {callee}: {name}", span.handler)
     } else {
         format!("{}: {name}", span.handler)
     };
@@ -270,51 +266,43 @@ fn table_card(steps: &[CallStep], other: Option<&TypicalTimes>) -> AnyView {
     view! { <section class="card steps-card">{nine_steps::table(steps, other)}</section> }.into_any()
 }
 
-fn facts(own: &SpanRow, server: Option<&SpanRow>) -> AnyView {
+/// Returns the card with everything that one span has recorded.
+fn facts(title: &'static str, own: &SpanRow) -> AnyView {
     let span = &own.span;
-    let fact = |name: String, value: String| {
+    let fact = |name: &str, value: String| {
         let shown = readable(&value);
         let exact = (shown != value).then_some(value);
-        view! { <tr><th scope="row">{name}</th><td class="num-left" title=exact>{shown}</td></tr> }
+        view! { <tr><th scope="row">{name.to_owned()}</th><td class="num-left" title=exact>{shown}</td></tr> }
     };
     let mut rows = vec![
-        fact("span".to_owned(), span.span_id.to_string()),
-        fact("name".to_owned(), span.name.to_string()),
-        fact("status".to_owned(), status(&span.status)),
-        fact("self time".to_owned(), format::duration(own.self_ns)),
-        fact("node".to_owned(), span.node.to_string()),
+        fact("span", span.span_id.to_string()),
+        fact("name", span.name.to_string()),
+        fact("status", status(&span.status)),
+        fact("duration", format::duration(span.duration_ns)),
+        fact("self time", format::duration(own.self_ns)),
+        fact("node", span.node.to_string()),
     ];
-    if let Some(transport) = span.transport {
-        rows.push(fact(
-            "transport".to_owned(),
-            format!("{transport:?}").to_lowercase(),
-        ));
-    }
-    if let Some(server) = server {
-        rows.push(fact("callee span".to_owned(), server.span.span_id.to_string()));
-        rows.push(fact("callee node".to_owned(), server.span.node.to_string()));
-    }
-    if let Some(cold) = server.map_or(span.cold, |server| server.span.cold) {
-        rows.push(fact(
-            "instance".to_owned(),
-            if cold { "cold start" } else { "warm" }.to_owned(),
-        ));
-    }
-    let mut known = std::collections::BTreeSet::new();
-    let both = span
-        .attributes
-        .iter()
-        .chain(server.iter().flat_map(|server| &server.span.attributes));
-    for (name, value) in both {
+    rows.extend(own.moved_ns.map(|ns| fact("moved for clock skew", signed(ns))));
+    rows.extend(
+        span.transport
+            .map(|way| fact("transport", way.as_str().to_owned())),
+    );
+    rows.extend(
+        span.cold
+            .map(|cold| fact("instance", if cold { "cold start" } else { "warm" }.to_owned())),
+    );
+    for (name, value) in &span.attributes {
         // The arguments and stack traces have cards of their own.
-        if name.as_ref() != "cleave.args" && !name.ends_with(STACK_TRACE) && known.insert(name.clone()) {
-            let name = name.strip_prefix("cleave.span.").unwrap_or(name);
-            rows.push(fact(name.to_owned(), value.to_string()));
+        if name.as_ref() != "cleave.args" && !name.ends_with(STACK_TRACE) {
+            rows.push(fact(
+                name.strip_prefix("cleave.span.").unwrap_or(name),
+                value.to_string(),
+            ));
         }
     }
     view! {
         <section class="card">
-            <h2>"Attributes"</h2>
+            <h2>{title}</h2>
             <table class="attributes" translate="no"><tbody>{rows}</tbody></table>
         </section>
     }
@@ -322,11 +310,8 @@ fn facts(own: &SpanRow, server: Option<&SpanRow>) -> AnyView {
 }
 
 /// Returns a card for each stack trace of the call's exceptions.
-fn stack_traces(own: &SpanRow, server: Option<&SpanRow>) -> AnyView {
-    let attributes = [own]
-        .into_iter()
-        .chain(server)
-        .flat_map(|row| &row.span.attributes);
+fn stack_traces(spans: &[&SpanRow]) -> AnyView {
+    let attributes = spans.iter().flat_map(|row| &row.span.attributes);
     let card = |text: String| {
         view! {
             <section class="card stack-trace">
@@ -342,13 +327,8 @@ fn stack_traces(own: &SpanRow, server: Option<&SpanRow>) -> AnyView {
         .into_any()
 }
 
-fn logs(own: &SpanRow, server: Option<&SpanRow>) -> AnyView {
-    let mut lines: Vec<_> = own
-        .span
-        .logs
-        .iter()
-        .chain(server.iter().flat_map(|server| &server.span.logs))
-        .collect();
+fn logs(spans: &[&SpanRow]) -> AnyView {
+    let mut lines: Vec<_> = spans.iter().flat_map(|row| &row.span.logs).collect();
     lines.sort_by_key(|line| line.unix_ns);
     let none = lines
         .is_empty()
@@ -365,10 +345,10 @@ fn logs(own: &SpanRow, server: Option<&SpanRow>) -> AnyView {
             }
         })
         .collect();
-    let handler = server.map_or(&own.span.handler, |server| &server.span.handler);
+    let handler = spans.last().map(|row| badges::handler_label(&row.span.handler));
     view! {
         <section class="card">
-            <div class="card-head"><h2>"Log"</h2>{badges::handler_label(handler)}</div>
+            <div class="card-head"><h2>"Log"</h2>{handler}</div>
             {none}
             <ol class="logs">{rows}</ol>
         </section>

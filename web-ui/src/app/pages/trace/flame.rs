@@ -1,4 +1,5 @@
-//! Flame graph: the width of a call is its duration, and callees are below their callers.
+//! Flame graph: the width of a call is its duration, and callees are below their callers. Concurrent calls are
+//! below each other, with a gap.
 //!
 //! The server aggregates the visible time range, so the number of bars does not depend on the trace's size.
 
@@ -13,18 +14,16 @@ use protocol::api::rows::{Overview, Run};
 use wasm_bindgen::JsCast;
 use web_sys::{HtmlElement, MouseEvent, WheelEvent};
 
-use super::chart::{CHAR_WIDTH, Canvas, Colours, TextStyle};
+use super::chart::{AXIS_HEIGHT, CHAR_WIDTH, Canvas, Colours, TextStyle, draw_axis, draw_grid};
 use super::state::TraceState;
-use crate::app::api;
 use crate::app::live::{follow, live};
 use crate::app::version::Version;
+use crate::app::{api, while_shown};
 use crate::format;
 use crate::palette::text_colour_on;
 use crate::waterfall::Zoom;
-use crate::waterfall::ticks::{tick_label, ticks};
 
 const LEVEL_HEIGHT: f64 = 24.0;
-const AXIS_HEIGHT: f64 = 26.0;
 const COLUMNS: u32 = 256;
 /// Delay between the last zoom change and the request.
 const DEBOUNCE: Duration = Duration::from_millis(60);
@@ -49,11 +48,9 @@ pub fn view(state: TraceState) -> AnyView {
         state.view.track();
         request_animation_frame(paint);
     });
-    let again = [
-        window_event_listener_untyped("resize", move |_| request_animation_frame(paint)),
-        window_event_listener_untyped("themechange", move |_| request_animation_frame(paint)),
-    ];
-    on_cleanup(move || again.into_iter().for_each(|listener| listener.remove()));
+    for event in ["resize", "themechange"] {
+        while_shown::listen_by_name(event, move |_| request_animation_frame(paint));
+    }
     let find = move |event: &MouseEvent| run_at(state, drawn, canvas, event);
     let point = move |event: web_sys::PointerEvent| {
         let words = find(&event)
@@ -205,7 +202,7 @@ fn paint(state: TraceState, drawn: DrawnOverview, canvas: NodeRef<html::Canvas>)
     let Some(zoom) = state.with_chart(|chart| chart.zoom) else {
         return;
     };
-    let mut colours = super::chart::colours(&within);
+    let mut colours = Colours::read(&within);
     let chosen = state.selected.get_untracked();
     let size = (
         f64::from(canvas.client_width()),
@@ -214,7 +211,8 @@ fn paint(state: TraceState, drawn: DrawnOverview, canvas: NodeRef<html::Canvas>)
     let Some(pen) = Canvas::new(&canvas, size.0.max(1.0), size.1.max(1.0)) else {
         return;
     };
-    axis(&pen, &colours, zoom);
+    draw_axis(&pen, zoom, &colours);
+    draw_grid(&pen, zoom, &colours, AXIS_HEIGHT);
     drawn.with_value(|drawn| {
         let Some(drawn) = drawn else { return };
         for (level, runs) in drawn.levels.iter().enumerate() {
@@ -230,29 +228,6 @@ fn paint(state: TraceState, drawn: DrawnOverview, canvas: NodeRef<html::Canvas>)
             }
         }
     });
-}
-
-/// Draws the ticks over the full height.
-fn axis(pen: &Canvas, colours: &Colours, zoom: Zoom) {
-    let marks = ticks(zoom.from, zoom.to, (pen.width / 110.0) as usize + 1);
-    let between = marks
-        .windows(2)
-        .next()
-        .map_or_else(|| zoom.span(), |two| two[1] - two[0]);
-    for ns in marks {
-        let x = (ns - zoom.from) / zoom.span() * pen.width;
-        pen.fill(&colours.hairline);
-        pen.rect(x, AXIS_HEIGHT, 1.0, pen.height);
-        pen.fill(&colours.soft);
-        let text = tick_label(ns, zoom.to, between);
-        let half = text.chars().count() as f64 * CHAR_WIDTH / 2.0;
-        pen.text(
-            &text,
-            (x - half).clamp(4.0, (pen.width - half * 2.0).max(4.0)),
-            AXIS_HEIGHT / 2.0,
-            TextStyle::Small,
-        );
-    }
 }
 
 /// Draws one call, or several that are too close to separate.

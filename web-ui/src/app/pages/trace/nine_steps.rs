@@ -127,7 +127,7 @@ impl TypicalTimes {
 
     fn total(&self) -> String {
         self.typical.with(|response| match response {
-            FetchState::Ready(Some(typical)) => format::duration(typical.duration_ns),
+            FetchState::Ready(Some(typical)) => format::duration(sum(typical)),
             FetchState::Loading => "…".to_owned(),
             _ => "–".to_owned(),
         })
@@ -148,7 +148,7 @@ impl TypicalTimes {
             }
             FetchState::Ready(Some(typical)) => format!(
                 "{mode}: {}; {}, latest at {}.",
-                ratio(self.call_ns, typical.duration_ns),
+                ratio(self.call_ns, sum(typical)),
                 match typical.samples {
                     1 => "one call".to_owned(),
                     samples => format!("medians of {samples} calls"),
@@ -157,6 +157,11 @@ impl TypicalTimes {
             ),
         })
     }
+}
+
+/// Returns the sum of the column. The median of whole calls would differ from it.
+fn sum(typical: &TypicalSteps) -> u64 {
+    total(&steps(&typical.stages, 0, ""))
 }
 
 /// Returns the median time of the same step.

@@ -23,17 +23,7 @@ impl TypicalByTransport {
             response.set(FetchState::Loading);
             let Some(requested) = query.get() else { return };
             spawn_local(async move {
-                let mut parameters = vec![
-                    ("caller", requested.caller.to_string()),
-                    ("function", requested.function.clone()),
-                ];
-                parameters.extend(
-                    requested
-                        .callee
-                        .iter()
-                        .map(|callee| ("callee", callee.to_string())),
-                );
-                let page = api::fetch(&endpoints::STEPS.with_all(&parameters)).await;
+                let page = api::fetch(&endpoints::STEPS.query(&requested)).await;
                 // Another function may have been selected, or the page closed.
                 if query.try_get_untracked().flatten().as_ref() == Some(&requested) {
                     response.set(page.map(|page| page.items).into());

@@ -19,7 +19,7 @@ use super::{TracesState, time_context};
 use crate::app::live::follow;
 use crate::app::navigation::navigation;
 use crate::app::optional::OptionalSignal;
-use crate::app::pages::trace::{Canvas, Colours, colours};
+use crate::app::pages::trace::{Canvas, Colours};
 use crate::app::while_shown;
 use crate::filters::{Filter, with_filter};
 use crate::heatmap::{
@@ -122,7 +122,7 @@ impl HeatmapView {
     fn redraw_on_change(self) {
         let measure = move || {
             if let Some(frame) = self.frame.get_untracked() {
-                self.colours.set(colours(&frame));
+                self.colours.set(Colours::read(&frame));
                 let size = (f64::from(frame.client_width()), f64::from(frame.client_height()));
                 self.size.set(size);
             }

@@ -149,7 +149,7 @@ pub fn paused_notice(traces: TracesState) -> AnyView {
         resume(traces);
     };
     view! {
-        <div class="tail-note" data-note="paused" hidden=move || traces.paused.get().is_none()>
+        <div class="tail-note" class:sorted=move || traces.paused.get() == Some(Pause::Sorted) data-note="paused" hidden=move || traces.paused.get().is_none()>
             <i class="live-dot paused" aria-hidden="true"></i>
             <span>{text}</span>
             <button class="btn small" data-action="resume" on:click=show>

@@ -124,7 +124,7 @@ fn selection_bar(traces: TracesState) -> AnyView {
     };
     let chips = ["A", "B"].into_iter().zip(&chosen).map(one).collect_view();
     let rest = match chosen.as_slice() {
-        [] => view! { <span class="small faint">"Tick two traces to compare them"</span> }.into_any(),
+        [] => view! { <span class="small faint">"Tick two traces, or"</span><a class="btn small" data-action="compare-page" href="/compare">"Compare placements and changes"</a> }.into_any(),
         [a, b] => {
             let href = Route::Compare(a.id.to_string(), b.id.to_string()).path();
             view! { <a class="btn small go" data-action="compare-chosen" href=href>"Compare A and B"</a> }

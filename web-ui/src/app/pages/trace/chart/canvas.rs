@@ -117,13 +117,6 @@ impl Canvas {
         self.context.restore();
     }
 
-    pub fn dot(&self, x: f64, y: f64, radius: f64) {
-        self.context.begin_path();
-        // Fails only for a negative radius.
-        let _ = self.context.arc(x, y, radius, 0.0, std::f64::consts::TAU);
-        self.context.fill();
-    }
-
     /// Draws a dashed line through the points.
     pub fn dashed(&self, points: &[(f64, f64)], colour: &str, width: f64) {
         let Some((first, rest)) = points.split_first() else {

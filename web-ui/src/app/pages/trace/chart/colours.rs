@@ -80,11 +80,6 @@ impl Colours {
         };
         self.hues.get(hue).map_or("", String::as_str)
     }
-
-    /// Clears the cache of handler colours.
-    pub fn clear_handlers(&mut self) {
-        self.by_handler.clear();
-    }
 }
 
 thread_local! {

@@ -1,11 +1,10 @@
 //! Drawing of the waterfall: axis, grid, bars, labels and the critical path.
 
-use protocol::SpanId;
 use protocol::api::rows::RowBar;
 
 use super::canvas::{CHAR_WIDTH, Canvas, TextStyle};
 use super::colours::Colours;
-use super::{Chart, ROW_HEIGHT};
+use super::{AXIS_HEIGHT, Chart, ROW_HEIGHT};
 use crate::format;
 use crate::palette::text_colour_on;
 use crate::waterfall::Zoom;
@@ -37,7 +36,16 @@ pub fn draw_axis(pen: &Canvas, zoom: Zoom, colours: &Colours) {
         let x = (ns - zoom.from) / zoom.span() * pen.width;
         let half = text.chars().count() as f64 * CHAR_WIDTH / 2.0;
         let left = (x - half).clamp(0.0, (pen.width - half * 2.0).max(0.0));
-        pen.text(&text, left, pen.height / 2.0, TextStyle::Small);
+        pen.text(&text, left, AXIS_HEIGHT / 2.0, TextStyle::Small);
+    }
+}
+
+/// Draws a vertical line below each tick.
+pub fn draw_grid(pen: &Canvas, zoom: Zoom, colours: &Colours, top: f64) {
+    pen.fill(&colours.hairline);
+    for ns in axis_ticks(zoom, pen.width) {
+        let x = (ns - zoom.from) / zoom.span() * pen.width;
+        pen.rect(x.round(), top, 1.0, pen.height);
     }
 }
 
@@ -45,11 +53,7 @@ pub fn draw_axis(pen: &Canvas, zoom: Zoom, colours: &Colours) {
 pub fn draw_rows(chart: &mut Chart, pen: &Canvas) {
     let zoom = chart.zoom;
     let offset = chart.offset;
-    pen.fill(&chart.colours.hairline);
-    for ns in axis_ticks(zoom, pen.width) {
-        let x = (ns - zoom.from) / zoom.span() * pen.width;
-        pen.rect(x.round(), 0.0, 1.0, pen.height);
-    }
+    draw_grid(pen, zoom, &chart.colours, 0.0);
     let first = (offset / ROW_HEIGHT).floor().max(0.0) as u64;
     let last = first + (pen.height / ROW_HEIGHT).ceil() as u64 + 1;
     let mut colours = std::mem::take(&mut chart.colours);
@@ -68,7 +72,7 @@ pub fn draw_rows(chart: &mut Chart, pen: &Canvas) {
         };
         row.draw(row_ref, &colours);
         let span = row_ref.row.key.span;
-        if chart.is_match(span) && !row_ref.row.key.repeats {
+        if chart.matches.contains(&span) && !row_ref.row.key.repeats {
             let (x, width) = row.bar_extent(row_ref.row.outer);
             pen.ring(x, y + 9.0, width, 15.0, &colours.focus);
         }
@@ -114,22 +118,21 @@ impl RowPainter<'_> {
             self.draw_offscreen_arrow(outer.0 > 0.0, colours);
             return;
         }
-        if row.bar == RowBar::Queued {
-            self.draw_message(row_ref, outer.0, colours);
-            return;
-        }
         if row.repeats.is_some() {
             self.draw_repeats(row_ref, outer, colours);
             return;
         }
-        if row.bar == RowBar::Remote {
-            pen.alpha(0.58);
-            pen.fill(&colours.travel);
-            pen.bar(outer.0, self.y + 13.0, outer.1.max(5.0), 7.0, 3.5);
-            pen.alpha(1.0);
-        }
+        // The thin bar is the caller's wait. The thick one covers it where the callee works.
+        pen.alpha(0.58);
+        pen.fill(&colours.travel);
+        pen.bar(outer.0, self.y + 13.0, outer.1, 7.0, 3.5);
+        pen.alpha(1.0);
         let inner = row.inner.map_or(outer, |inner| self.bar_extent(inner));
-        let fill = if row.failed { &colours.error } else { &self.hue };
+        let fill = match row.bar {
+            _ if row.failed => &colours.error,
+            RowBar::Queued => &colours.queue,
+            _ => &self.hue,
+        };
         pen.fill(fill);
         pen.bar(inner.0, self.y + 9.0, inner.1, 15.0, 4.0);
         if row.failed && inner.1 > 8.0 {
@@ -137,7 +140,13 @@ impl RowPainter<'_> {
             pen.hatch(inner.0, self.y + 9.0, inner.1, 15.0, &colours.surface);
             pen.alpha(1.0);
         }
-        let text = format::duration(row_ref.duration());
+        let mut text = format::duration(row_ref.duration());
+        if let Some(later) = row.later {
+            text += &format!(" → {}", format::queue_delay(later.wait_ns));
+        }
+        if row.moved_ns.is_some() {
+            text += ", moved";
+        }
         self.draw_label(text, (outer, inner), (colours, fill, 1.0));
     }
 
@@ -162,20 +171,6 @@ impl RowPainter<'_> {
         };
         let text = format!("{} in total{failed}", format::duration(repeats.total_ns));
         self.draw_label(text, (outer, outer), (colours, &self.hue, REPEATS_OPACITY));
-    }
-
-    /// Draws a message as a dot, with the delay until it was handled.
-    fn draw_message(&self, row_ref: RowRef<'_>, x: f64, colours: &Colours) {
-        let y = self.y + ROW_HEIGHT / 2.0;
-        self.pen
-            .fill(if row_ref.row.failed { &colours.error } else { &colours.queue });
-        self.pen.dot(x.max(5.0), y, 5.0);
-        let Some(later) = row_ref.row.later else { return };
-        let text = format!("→ {}", format::queue_delay(later.wait_ns));
-        let width = text.chars().count() as f64 * CHAR_WIDTH;
-        let fits = x + 14.0 + width < self.pen.width;
-        let left = if fits { x + 11.0 } else { (x - 11.0 - width).max(0.0) };
-        self.pen.text(&text, left, y, TextStyle::Plain);
     }
 
     /// Draws the label right of the bar, left of it or on it, wherever there is room.
@@ -224,11 +219,5 @@ impl RowPainter<'_> {
         self.pen.fill(&colours.soft);
         self.pen
             .text(text, x, self.y + ROW_HEIGHT / 2.0, TextStyle::Plain);
-    }
-}
-
-impl Chart {
-    fn is_match(&self, span: SpanId) -> bool {
-        self.matches.contains(&span)
     }
 }
