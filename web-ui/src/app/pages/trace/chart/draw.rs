@@ -188,15 +188,12 @@ impl RowPainter<'_> {
             right + 7.0
         } else if outer.0 - width > 8.0 {
             outer.0 - width - 7.0
-        } else {
-            let left = inner.0.max(0.0) + 7.0;
-            if inner.1.min(pen.width - inner.0.max(0.0)) > width + 14.0 {
-                pen.fill(text_colour_on(fill, opacity, &colours.surface));
-                pen.text(&text, left, y, TextStyle::Bold);
-            } else {
-                self.draw_boxed_label(&text, (left, width), colours);
-            }
+        } else if inner.1.min(pen.width - inner.0.max(0.0)) > width + 14.0 {
+            pen.fill(text_colour_on(fill, opacity, &colours.surface));
+            pen.text(&text, inner.0.max(0.0) + 7.0, y, TextStyle::Bold);
             return;
+        } else {
+            (outer.0 + 7.0).min(pen.width - width).max(0.0)
         };
         self.draw_boxed_label(&text, (x, width), colours);
     }
