@@ -38,7 +38,7 @@ pub fn critical_path(head: &TraceHead) -> Option<String> {
     let top = head.shares.first()?;
     // The queue's share is the time to store the message, not the waiting time in the queue.
     let top_words = match top.handler.as_str() {
-        "queue" => "storing a message in a queue",
+        "queue" => "sending a message to a queue",
         "state" => "reading and writing state",
         name => name,
     };
