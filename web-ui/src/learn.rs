@@ -12,8 +12,6 @@ pub struct TutorialStep {
     pub action: &'static str,
     /// Hint for the result.
     pub hint: &'static str,
-    /// True if the step changes the placement, which can then be restored.
-    pub changes_placement: bool,
     /// Handlers that must be running.
     pub required_handlers: &'static [&'static str],
 }
@@ -36,7 +34,6 @@ pub const STEPS: [TutorialStep; STEPS_MAX as usize] = [
         ],
         action: "Make the call",
         hint: "The steps add up to the caller's wait. Nothing is hidden.",
-        changes_placement: false,
         required_handlers: RECOMMENDATION_HANDLERS,
     },
     TutorialStep {
@@ -49,7 +46,6 @@ pub const STEPS: [TutorialStep; STEPS_MAX as usize] = [
         action: "Call together, then apart",
         hint: "Both calls have the same nine steps. Together, steps 3 and 8 stay in the process; apart, they cross the \
                network.",
-        changes_placement: true,
         required_handlers: RECOMMENDATION_HANDLERS,
     },
     TutorialStep {
@@ -62,7 +58,6 @@ pub const STEPS: [TutorialStep; STEPS_MAX as usize] = [
         ],
         action: "Split the catalog off",
         hint: "One edge now crosses between processes. On the map it is dashed.",
-        changes_placement: true,
         required_handlers: RECOMMENDATION_HANDLERS,
     },
     TutorialStep {
@@ -76,7 +71,6 @@ pub const STEPS: [TutorialStep; STEPS_MAX as usize] = [
         action: "Kill the catalog",
         hint: "The price of the crash is the time during which calls failed. In one process, the whole shop would \
          have gone down.",
-        changes_placement: true,
         required_handlers: &["catalog", "currency"],
     },
     TutorialStep {
@@ -89,7 +83,6 @@ pub const STEPS: [TutorialStep; STEPS_MAX as usize] = [
         ],
         action: "Place twenty orders",
         hint: "The line shows the queue depth. The spike is stored instead of slowing customers down.",
-        changes_placement: true,
         required_handlers: CHECKOUT_HANDLERS,
     },
     TutorialStep {
@@ -103,7 +96,6 @@ pub const STEPS: [TutorialStep; STEPS_MAX as usize] = [
         action: "Send to a bad address",
         hint: "The order went through all the same. The dead message keeps its arguments and its last error, and can \
          be retried.",
-        changes_placement: false,
         required_handlers: CHECKOUT_HANDLERS,
     },
     TutorialStep {
@@ -115,7 +107,6 @@ pub const STEPS: [TutorialStep; STEPS_MAX as usize] = [
         ],
         action: "Place and follow an order",
         hint: "No handler's code accounts for the wait in between. Without the link you would not see it.",
-        changes_placement: false,
         required_handlers: CHECKOUT_HANDLERS,
     },
     TutorialStep {
@@ -127,7 +118,6 @@ pub const STEPS: [TutorialStep; STEPS_MAX as usize] = [
         ],
         action: "Add 20 ms",
         hint: "Steps 3 and 8 have the delay, once in each direction. In a chain of calls the delays add up.",
-        changes_placement: true,
         required_handlers: RECOMMENDATION_HANDLERS,
     },
     TutorialStep {
@@ -140,7 +130,6 @@ pub const STEPS: [TutorialStep; STEPS_MAX as usize] = [
         ],
         action: "Add up the cost",
         hint: "Merge the handlers with the largest share first, or call them less often.",
-        changes_placement: true,
         required_handlers: CHECKOUT_HANDLERS,
     },
     TutorialStep {
@@ -155,7 +144,6 @@ pub const STEPS: [TutorialStep; STEPS_MAX as usize] = [
         action: "Call in three ways",
         hint: "Compare each payload with its size with headers. The times are those of this machine and of Cleave's \
          implementations; they do not rank the protocols.",
-        changes_placement: true,
         required_handlers: &["catalog"],
     },
 ];

@@ -1,6 +1,6 @@
 //! `MessageSearch`: the search for messages of a queue, as in the address and in requests.
 
-use protocol::api::queues::{MessageSelection, MessageState, Queue};
+use protocol::api::queues::{MessageQuery, MessageSelection, MessageState, Queue};
 
 use crate::period::Period;
 
@@ -78,20 +78,17 @@ impl MessageSearch {
     }
 }
 
-/// Returns the parameters of a request for the selected messages.
-pub fn request_parameters(selection: &MessageSelection) -> Vec<(&'static str, String)> {
-    let state = selection.state.map(|state| state.as_str().to_owned());
-    let time = |ms: Option<i64>| ms.map(|ms| ms.to_string());
-    let all = [
-        ("state", state),
-        ("key", selection.key.clone()),
-        ("error", selection.error.clone()),
-        ("since_unix_ms", time(selection.since_unix_ms)),
-        ("until_unix_ms", time(selection.until_unix_ms)),
-    ];
-    all.into_iter()
-        .filter_map(|(name, value)| Some((name, value?)))
-        .collect()
+/// Returns the query for the newest of the selected messages.
+pub fn query(selection: MessageSelection) -> MessageQuery {
+    MessageQuery {
+        state: selection.state,
+        key: selection.key,
+        error: selection.error,
+        since_unix_ms: selection.since_unix_ms,
+        until_unix_ms: selection.until_unix_ms,
+        limit: None,
+        before: None,
+    }
 }
 
 #[cfg(test)]
@@ -125,13 +122,14 @@ mod tests {
             ..MessageSearch::default()
         };
         let selection = search.selection(1_000_000);
+        let path = protocol::api::endpoints::MESSAGES
+            .at("news")
+            .query(&query(selection));
+        let mut parameters = Vec::from_iter(path.url().split(['?', '&']).skip(1));
+        parameters.sort_unstable();
         assert_eq!(
-            request_parameters(&selection),
-            [
-                ("state", "dead".to_owned()),
-                ("error", "timeout".to_owned()),
-                ("since_unix_ms", "700000".to_owned()),
-            ]
+            parameters,
+            ["error=timeout", "since_unix_ms=700000", "state=dead"]
         );
     }
 }

@@ -118,6 +118,18 @@ pub fn copy_button(text: String, what: &'static str) -> AnyView {
     .into_any()
 }
 
+/// Returns the button that pauses and resumes a list that changes by itself.
+pub fn live_button(class: &'static str, is_paused: Signal<bool>, press: impl Fn() + 'static) -> AnyView {
+    view! {
+        <button class=format!("{class} live-button") data-action="pause" title="Pause and resume (p)"
+            aria-pressed=move || is_paused.get().to_string() on:click=move |_| press()>
+            <i class="live-dot" aria-hidden="true"></i>
+            {move || if is_paused.get() { "Paused" } else { "Live" }}
+        </button>
+    }
+    .into_any()
+}
+
 /// Returns an entry of a description list, with a figure as its value.
 pub fn fact(name: impl IntoView, value: impl IntoView) -> AnyView {
     view! { <div><dt>{name}</dt><dd class="num-left">{value}</dd></div> }.into_any()

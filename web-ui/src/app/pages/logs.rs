@@ -8,20 +8,20 @@ use std::time::Duration;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 use protocol::HandlerName;
-use protocol::api::endpoint::Endpoint;
 use protocol::api::endpoints;
-use protocol::api::logs::{LINES_MAX, LogLine, LogPage, LogQuery, Severity};
+use protocol::api::logs::{LogLine, LogPage, LogQuery, Severity};
+use protocol::api::problem::Problem;
 
 use crate::app::components::hold::Hold;
 use crate::app::components::prose::with_code;
 use crate::app::components::{async_state, badges, log_lines};
-use crate::app::live::{FetchState, live, store_result};
+use crate::app::live::{FetchState, fetch_on_connect, follow, live, store_result};
 use crate::app::navigation::navigation;
 use crate::app::optional::{ListSignal, OptionalSignal};
 use crate::app::while_shown;
 use crate::app::{api, shell};
 use crate::format;
-use crate::route::{Route, log_parameters};
+use crate::route::Route;
 
 /// Number of lines that are fetched at once.
 const PAGE_LINES: u32 = 200;
@@ -66,10 +66,8 @@ pub fn page() -> AnyView {
         hold: Hold::new(),
         is_polling: StoredValue::new(false),
     };
-    let live = live();
-    Effect::new(move |_| {
-        live.reconnects.track();
-        state.query.track();
+    fetch_on_connect(move || {
+        follow(query);
         state.fetch();
     });
     while_shown::repeat(POLL_INTERVAL, move || state.poll());
@@ -89,24 +87,20 @@ pub fn page() -> AnyView {
 }
 
 impl LogState {
-    /// Returns the path of a request with the current filters.
-    fn path(self, cursor: Option<(&'static str, String)>) -> Endpoint<LogQuery, (), LogPage> {
-        let mut parameters = self.query.with_untracked(log_parameters);
-        parameters.push(("limit", PAGE_LINES.min(LINES_MAX).to_string()));
-        parameters.extend(cursor);
-        endpoints::LOGS.with_all(&parameters)
+    /// Requests lines with the current filters. Returns `None` if these have changed meanwhile, or the page was closed.
+    async fn request(self, cursor: Option<(&'static str, String)>) -> Option<Result<LogPage, Problem>> {
+        let asked = self.query.try_get_untracked()?;
+        let logs = endpoints::LOGS.query(&asked).with("limit", PAGE_LINES);
+        let response = api::fetch(&logs.with_all(cursor.as_slice())).await;
+        (self.query.try_get_untracked()? == asked).then_some(response)
     }
 
     /// Fetches the newest lines and replaces the list.
     fn fetch(self) {
-        let path = self.path(None);
-        let asked = self.query.get_untracked();
         spawn_local(async move {
-            let response = api::fetch(&path).await;
-            // The filters may have changed, or the page was closed.
-            if self.query.try_get_untracked().as_ref() != Some(&asked) {
+            let Some(response) = self.request(None).await else {
                 return;
-            }
+            };
             if let Ok(page) = &response {
                 self.after.set_value(page.newest);
                 self.older.set(page.next.clone());
@@ -130,19 +124,13 @@ impl LogState {
             return;
         }
         let after = self.after.get_value();
-        let path = self.path(Some(("after", after.to_string())));
-        let asked = self.query.get_untracked();
         self.is_polling.set_value(true);
         spawn_local(async move {
-            let response = api::fetch(&path).await;
-            // The page may have been closed, the filters may have changed, or the user is on the list now.
-            let is_closed = self.is_polling.try_set_value(false).is_some();
-            if is_closed || self.query.get_untracked() != asked || self.is_still() {
-                return;
-            }
-            let Ok(page) = response else { return };
-            if self.after.get_value() != after {
-                // The whole list was fetched meanwhile.
+            let response = self.request(Some(("after", after.to_string()))).await;
+            self.is_polling.try_set_value(false);
+            let Some(Ok(page)) = response else { return };
+            // The user may be on the list now, or the whole list was fetched meanwhile.
+            if self.is_still() || self.after.get_value() != after {
                 return;
             }
             if page.next.is_some() {
@@ -170,16 +158,12 @@ impl LogState {
         let Some(cursor) = self.older.get_untracked() else {
             return;
         };
-        let path = self.path(Some(("before", cursor)));
-        let asked = self.query.get_untracked();
         // The list must not be truncated at its end meanwhile.
         self.is_paused.set(true);
         spawn_local(async move {
-            let response = api::fetch(&path).await;
-            if self.query.try_get_untracked().as_ref() != Some(&asked) {
+            let Some(Ok(page)) = self.request(Some(("before", cursor))).await else {
                 return;
-            }
-            let Ok(page) = response else { return };
+            };
             self.older.set(page.next);
             self.lines.update(|lines| {
                 if let FetchState::Ready(lines) = lines {
@@ -198,24 +182,12 @@ impl LogState {
 }
 
 fn pause_button(state: LogState) -> AnyView {
-    view! {
-        <button
-            class="btn live-button"
-            data-action="pause"
-            title="Pause and resume (p)"
-            aria-pressed=move || state.is_paused.get().to_string()
-            on:click=move |_| {
-                if state.is_paused.get_untracked() {
-                    state.fetch();
-                }
-                state.is_paused.update(|paused| *paused = !*paused);
-            }
-        >
-            <i class="live-dot" aria-hidden="true"></i>
-            {move || if state.is_paused.get() { "Paused" } else { "Live" }}
-        </button>
-    }
-    .into_any()
+    badges::live_button("btn", state.is_paused.into(), move || {
+        if state.is_paused.get_untracked() {
+            state.fetch();
+        }
+        state.is_paused.update(|paused| *paused = !*paused);
+    })
 }
 
 /// Returns the handlers to choose from, with the selected one marked.
@@ -303,14 +275,8 @@ fn empty(state: LogState) -> AnyView {
 }
 
 fn list(state: LogState) -> AnyView {
-    let lines = move || {
-        let lines = state.lines.map(Clone::clone);
-        log_lines::newest_first(lines.unwrap_or_default())
-    };
-    let count = move || {
-        let shown = state.lines.item_count();
-        format::plural(shown as u64, "line", "lines")
-    };
+    let lines = move || log_lines::newest_first(state.lines.map_or_default(Clone::clone));
+    let count = move || format::plural(state.lines.item_count() as u64, "line", "lines");
     let has_older = Memo::new(move |_| state.older.is_some());
     view! {
         <ol class="logs">

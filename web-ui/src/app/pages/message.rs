@@ -165,11 +165,7 @@ fn delete_button(page: MessagePage) -> AnyView {
     let live = live();
     let navigation = navigation();
     let warning = move || {
-        let is_leased = page.detail.with_untracked(|detail| {
-            let message = detail.ready().map(|detail| &detail.shown.message);
-            message.is_some_and(|message| message.state == MessageState::Leased)
-        });
-        if is_leased {
+        if page.message(|message| message.state) == Some(MessageState::Leased) {
             "Its running attempt cannot be stopped. This cannot be undone.".to_owned()
         } else {
             "This cannot be undone.".to_owned()
@@ -200,9 +196,7 @@ impl MessagePage {
     }
 
     fn fetch(self) {
-        let path = self
-            .name
-            .with_value(|name| endpoints::MESSAGE.at(name).at(self.id));
+        let path = endpoints::MESSAGE.at(self.name.get_value()).at(self.id);
         spawn_local(async move {
             let response = api::fetch_with_original(&path).await;
             let is_missing = matches!(&response, Err(problem) if problem.code == "not-found");
@@ -223,7 +217,7 @@ impl MessagePage {
 
     /// Makes the dead message ready again.
     fn retry(self) {
-        let path = self.name.with_value(|name| endpoints::RETRY_MESSAGES.at(name));
+        let path = endpoints::RETRY_MESSAGES.at(self.name.get_value());
         spawn_local(async move {
             self.report(api::send(&path, &self.selection()).await);
         });
@@ -240,7 +234,7 @@ impl MessagePage {
 
     /// Sends changes of the message.
     async fn change(self, edit: &MessageEdit) -> Result<MessageDetail, Problem> {
-        let message = self.name.with_value(|name| endpoints::EDIT_MESSAGE.at(name));
+        let message = endpoints::EDIT_MESSAGE.at(self.name.get_value());
         api::send(&message.at(self.id), edit).await
     }
 }

@@ -94,10 +94,8 @@ fn card(live: Live, name: NodeName) -> AnyView {
     let node = Memo::new(move |_| live.nodes.find_item(|node| node.name == wanted));
     let text = move |cell: fn(&Node) -> String| move || node.map_or_default(cell);
     let state = move || {
-        node.with(|node| {
-            let (class, label) = node
-                .as_ref()
-                .map_or(("state", ""), |node| badges::node_state(node.state));
+        node.map(|node| {
+            let (class, label) = badges::node_state(node.state);
             view! { <span class=class>{label}</span> }
         })
     };

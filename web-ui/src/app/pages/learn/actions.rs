@@ -11,7 +11,7 @@ use protocol::api::endpoint::Endpoint;
 use protocol::api::endpoints;
 use protocol::api::nodes::{Node, NodeState};
 use protocol::api::queues::{Message, Paused};
-use protocol::{CallerStages, TraceId, Transport};
+use protocol::{CallerStages, Span, TraceId, Transport};
 use serde_json::json;
 
 use super::result::StepResult;
@@ -44,18 +44,9 @@ pub async fn run_step(number: u8, report: OnProgress<'_>) -> Result<StepResult, 
         2 => compare_placements(report).await,
         3 => split(report).await,
         4 => kill_node(report).await,
-        5 => {
-            queue_emails(report).await?;
-            load_spike::absorb_spike(report).await
-        }
-        6 => {
-            queue_emails(report).await?;
-            retry_dead_message(report).await
-        }
-        7 => {
-            queue_emails(report).await?;
-            follow_queued_message(report).await
-        }
+        5 => load_spike::absorb_spike(report).await,
+        6 => retry_dead_message(report).await,
+        7 => follow_queued_message(report).await,
         8 => add_network_delay(report).await,
         9 => overhead::show_overhead(report).await,
         _ => protocols::compare(report).await,
@@ -70,45 +61,51 @@ pub(super) async fn get<Q, T: serde::de::DeserializeOwned>(
 
 async fn nine_steps(report: OnProgress<'_>) -> Result<StepResult, String> {
     report("Calling recommendation, which calls the catalog …".to_owned());
-    let reply = shop::recommend().await?;
-    let (_, (span, stages)) = shop::wait_for_trace(reply.trace_id, |detail| {
-        shop::find_client_span(detail, "recommendation")
-    })
-    .await?;
+    let call = MeasuredCall::read(shop::recommend().await?.trace_id).await?;
+    let span = &call.span;
     let finding = format!(
         "{} took {}, in nine steps.",
         span.name,
         format::duration(span.duration_ns)
     );
-    let steps = steps::steps(&stages, span.connect_ns(), "catalog");
+    let steps = call.steps();
     let sum = steps::total(&steps);
     let result = StepResult::new(finding)
         .claim(
             sum.abs_diff(span.duration_ns) <= span.duration_ns / 100,
             "The steps do not add up to the call.",
         )
-        .number("sum of the steps", format::duration(sum))
-        .trace(reply.trace_id, "The trace");
+        .duration("sum of the steps", sum)
+        .trace(span.trace_id, "The trace");
     Ok(StepResult { steps, ..result })
 }
 
 /// A call of the catalog.
 struct MeasuredCall {
-    transport: Transport,
-    duration_ns: u64,
-    connect_ns: u64,
+    span: Span,
     stages: CallerStages,
 }
 
 impl MeasuredCall {
+    /// Waits for the call in the trace of a recommendation.
+    async fn read(trace: TraceId) -> Result<Self, String> {
+        let find = |detail: &_| shop::find_client_span(detail, "recommendation");
+        let (_, (span, stages)) = shop::wait_for_trace(trace, find).await?;
+        Ok(Self { span, stages })
+    }
+
     fn has_left_process(&self) -> bool {
-        matches!(self.transport, Transport::Quic | Transport::Tcp | Transport::Uds)
+        self.span.transport.is_some_and(Transport::is_between_nodes)
+    }
+
+    fn steps(&self) -> Vec<steps::CallStep> {
+        steps::steps(&self.stages, self.span.connect_ns(), "catalog")
     }
 }
 
-/// Makes several calls, and returns the one with the median duration and its trace. Stored calls of earlier steps had
+/// Makes several calls, and returns the one with the median duration. Stored calls of earlier steps had
 /// other placements, so they do not count.
-async fn measure_calls(report: OnProgress<'_>, label: &str) -> Result<(TraceId, MeasuredCall), String> {
+async fn measure_calls(report: OnProgress<'_>, label: &str) -> Result<MeasuredCall, String> {
     let mut traces = Vec::new();
     for number in 1..=SAMPLE_CALLS {
         report(format!("{label}: call {number} of {SAMPLE_CALLS} …"));
@@ -116,28 +113,18 @@ async fn measure_calls(report: OnProgress<'_>, label: &str) -> Result<(TraceId, 
     }
     let mut calls = Vec::new();
     for trace in traces {
-        let (_, (span, stages)) =
-            shop::wait_for_trace(trace, |detail| shop::find_client_span(detail, "recommendation")).await?;
-        let call = MeasuredCall {
-            transport: span.transport.ok_or_else(|| "No call was recorded.".to_owned())?,
-            duration_ns: span.duration_ns,
-            connect_ns: span.connect_ns(),
-            stages,
-        };
-        calls.push((trace, call));
+        calls.push(MeasuredCall::read(trace).await?);
     }
-    calls.sort_by_key(|(_, call)| call.duration_ns);
+    calls.sort_by_key(|call| call.span.duration_ns);
     Ok(calls.swap_remove(SAMPLE_CALLS / 2))
 }
 
 async fn compare_placements(report: OnProgress<'_>) -> Result<StepResult, String> {
-    report("Moving all handlers into one process …".to_owned());
-    change_placement(json!({ "mode": "together" })).await?;
-    let (first, together) = measure_calls(report, "Together").await?;
-    report("Moving each handler into its own process …".to_owned());
-    change_placement(json!({ "mode": "apart" })).await?;
-    let (second, apart) = measure_calls(report, "Apart").await?;
-    let times = apart.duration_ns as f64 / together.duration_ns.max(1) as f64;
+    move_together(report).await?;
+    let together = measure_calls(report, "Together").await?;
+    move_apart(report).await?;
+    let apart = measure_calls(report, "Apart").await?;
+    let times = apart.span.duration_ns as f64 / together.span.duration_ns.max(1) as f64;
     let finding = format!("Apart, the same call takes {}× as long.", format::ratio(times));
     let run = |call: &MeasuredCall| format::duration(call.stages.callee.run);
     let transit = |call: &MeasuredCall| format::duration(call.stages.travel);
@@ -150,16 +137,26 @@ async fn compare_placements(report: OnProgress<'_>) -> Result<StepResult, String
             times > 1.0 && apart.stages.travel > together.stages.travel,
             "The call apart was not slower. Other work on this machine has delayed the calls together.",
         )
-        .number("together, median", format::duration(together.duration_ns))
-        .number("apart, median", format::duration(apart.duration_ns))
+        .duration("together, median", together.span.duration_ns)
+        .duration("apart, median", apart.span.duration_ns)
         .number(
             "steps 3 and 8",
             format!("{} → {}", transit(&together), transit(&apart)),
         )
         .number("function", format!("{} → {}", run(&together), run(&apart)))
-        .trace(first, "A call together")
-        .trace(second, "A call apart")
+        .trace(together.span.trace_id, "A call together")
+        .trace(apart.span.trace_id, "A call apart")
         .link("/", "The map"))
+}
+
+pub(super) async fn move_together(report: OnProgress<'_>) -> Result<(), String> {
+    report("Moving all handlers into one process …".to_owned());
+    change_placement(json!({ "mode": "together" })).await
+}
+
+pub(super) async fn move_apart(report: OnProgress<'_>) -> Result<(), String> {
+    report("Moving each handler into its own process …".to_owned());
+    change_placement(json!({ "mode": "apart" })).await
 }
 
 pub(super) async fn split_catalog(report: OnProgress<'_>) -> Result<(), String> {
@@ -169,8 +166,7 @@ pub(super) async fn split_catalog(report: OnProgress<'_>) -> Result<(), String> 
 
 /// Splits the catalog off while it is called. Returns the number of these calls, and of those that failed.
 async fn split_under_calls(report: OnProgress<'_>) -> Result<(u64, u64), String> {
-    report("Moving all handlers into one process …".to_owned());
-    change_placement(json!({ "mode": "together" })).await?;
+    move_together(report).await?;
     report("Moving the catalog into its own process, while it is called …".to_owned());
     let outcome = Rc::new(RefCell::new(None));
     let slot = Rc::clone(&outcome);
@@ -191,12 +187,12 @@ async fn split_under_calls(report: OnProgress<'_>) -> Result<(u64, u64), String>
 
 async fn split(report: OnProgress<'_>) -> Result<StepResult, String> {
     let (calls, failed) = split_under_calls(report).await?;
-    let (trace, typical) = measure_calls(report, "Split").await?;
+    let typical = measure_calls(report, "Split").await?;
     let nodes = get(&endpoints::NODES).await?;
     let child = nodes.items.iter().find(|node| has_catalog(node));
     let finding = format!(
         "The catalog now has its own process; calls reach it over {}.",
-        typical.transport.as_str()
+        typical.span.transport.ok_or("No call was recorded.")?.as_str()
     );
     Ok(StepResult::new(finding)
         .claim(typical.has_left_process(), MOVED_MEANWHILE)
@@ -209,9 +205,9 @@ async fn split(report: OnProgress<'_>) -> Result<StepResult, String> {
             "process ID",
             child.map_or_else(String::new, |node| node.pid.to_string()),
         )
-        .number("call, median", format::duration(typical.duration_ns))
-        .number("in transit", format::duration(typical.stages.travel))
-        .trace(trace, "A call")
+        .duration("call, median", typical.span.duration_ns)
+        .duration("in transit", typical.stages.travel)
+        .trace(typical.span.trace_id, "A call")
         .link("/", "The map")
         .link("/nodes", "The nodes"))
 }
@@ -284,9 +280,10 @@ async fn kill_node(report: OnProgress<'_>) -> Result<StepResult, String> {
 }
 
 async fn retry_dead_message(report: OnProgress<'_>) -> Result<StepResult, String> {
+    queue_emails(report).await?;
     let product = shop::first_product().await?;
     // The checkout accepts this address, but no email can be sent to it.
-    let reply = shop::buy(&product, &shop::new_customer_id(0), "wren@nowhere").await?;
+    let reply = shop::buy(&product, 0, "wren@nowhere").await?;
     let path = endpoints::MESSAGES.at(EMAIL_QUEUE).with("limit", 20);
     let ours = |message: &Message| message.trace.is_some_and(|link| link.trace_id == reply.trace_id);
     let dead_message = poll_until(
@@ -319,7 +316,7 @@ async fn retry_dead_message(report: OnProgress<'_>) -> Result<StepResult, String
             message.attempt > 1,
             "The message was not tried again. Its edge needs two or more tries.",
         )
-        .number("order", format::duration(reply.duration_ns))
+        .duration("order", reply.duration_ns)
         .number("last error", error)
         .link("/queues/checkout.email", "Open the dead message")
         .trace(reply.trace_id, "Trace of the order");
@@ -330,6 +327,7 @@ async fn retry_dead_message(report: OnProgress<'_>) -> Result<StepResult, String
 }
 
 async fn follow_queued_message(report: OnProgress<'_>) -> Result<StepResult, String> {
+    queue_emails(report).await?;
     report("Placing an order …".to_owned());
     let product = shop::first_product().await?;
     let pause = async |paused| {
@@ -337,7 +335,7 @@ async fn follow_queued_message(report: OnProgress<'_>) -> Result<StepResult, Str
         sent.map_err(problem_text)
     };
     pause(true).await?;
-    let reply = shop::buy(&product, &shop::new_customer_id(0), "wren@harbour.example").await;
+    let reply = shop::buy(&product, 0, "wren@harbour.example").await;
     sleep(PAUSE_MS).await;
     // Also after an order that failed.
     pause(false).await?;
@@ -361,37 +359,37 @@ async fn follow_queued_message(report: OnProgress<'_>) -> Result<StepResult, Str
             linked.wait_ns >= PAUSE_MS * 1_000_000,
             "The email did not wait: the queue was resumed meanwhile.",
         )
-        .number("wait in the queue", format::duration(linked.wait_ns))
+        .duration("wait in the queue", linked.wait_ns)
         .number("spans", format::count(detail.summary.spans.into()))
-        .number("email", format::duration(linked.duration_ns))
+        .duration("email", linked.duration_ns)
         .trace(reply.trace_id, "Trace of the order")
         .trace(linked.trace_id, "Trace of the email"))
 }
 
 async fn add_network_delay(report: OnProgress<'_>) -> Result<StepResult, String> {
     split_catalog(report).await?;
-    let (near_trace, near) = measure_calls(report, "Near").await?;
+    let near = measure_calls(report, "Near").await?;
     report(format!("Moving the catalog {DISTANCE_MS} ms away …"));
     let delay = json!({ CATALOG_EDGE: { "delay": format!("{DISTANCE_MS}ms") } });
     change_placement(json!({ "mode": "groups", "groups": [["catalog"]], "edges": delay })).await?;
-    let (far_trace, far) = measure_calls(report, "Far").await?;
+    let far = measure_calls(report, "Far").await?;
     let finding = format!(
         "The call takes {}, {} of it in transit.",
-        format::duration(far.duration_ns),
+        format::duration(far.span.duration_ns),
         format::duration(far.stages.travel)
     );
     let mut result = StepResult::new(finding)
         .claim(far.stages.travel >= 2 * DISTANCE_MS * 1_000_000, MOVED_MEANWHILE)
         .claim(
-            far.duration_ns > near.duration_ns,
+            far.span.duration_ns > near.span.duration_ns,
             "The near calls were as slow. This machine is busy with other work.",
         )
-        .number("near, median", format::duration(near.duration_ns))
-        .number("far, median", format::duration(far.duration_ns))
-        .number("function", format::duration(far.stages.callee.run))
-        .trace(near_trace, "A call near")
-        .trace(far_trace, "A call far")
+        .duration("near, median", near.span.duration_ns)
+        .duration("far, median", far.span.duration_ns)
+        .duration("function", far.stages.callee.run)
+        .trace(near.span.trace_id, "A call near")
+        .trace(far.span.trace_id, "A call far")
         .link("/edges", "The edges");
-    result.steps = steps::steps(&far.stages, far.connect_ns, "catalog");
+    result.steps = far.steps();
     Ok(result)
 }

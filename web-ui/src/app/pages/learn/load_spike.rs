@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::actions::{EMAIL_QUEUE, OnProgress, get};
 use super::result::StepResult;
-use super::settings::change_placement;
+use super::settings::{change_placement, queue_emails};
 use super::shop;
 use crate::app::waiting::{TIMEOUT_MS, sleep};
 use crate::format;
@@ -34,6 +34,7 @@ struct PurchaseStats {
 /// Runs the step.
 pub async fn absorb_spike(report: OnProgress<'_>) -> Result<StepResult, String> {
     const ALL: usize = BUYERS * PURCHASES_PER_BUYER;
+    queue_emails(report).await?;
     report("Moving the email handler far away …".to_owned());
     // The delay of a queued edge has no effect. This one applies between all nodes, and `email` has the only other one.
     change_placement(json!({ "mode": "groups", "groups": [["email"]], "delay": EMAIL_DELAY })).await?;
@@ -82,10 +83,7 @@ pub async fn absorb_spike(report: OnProgress<'_>) -> Result<StepResult, String> 
             highest > 1,
             "No emails piled up: the orders came too slowly on this busy machine.",
         )
-        .number(
-            "time per order",
-            format::duration(orders.total_ns.get() / ALL as u64),
-        )
+        .duration("time per order", orders.total_ns.get() / ALL as u64)
         .number("all orders", since(began, ended))
         .number("emails still queued then", format::count(left))
         .number(
@@ -100,8 +98,8 @@ pub async fn absorb_spike(report: OnProgress<'_>) -> Result<StepResult, String> 
 
 async fn buy(orders: Rc<PurchaseStats>, product: String, buyer: usize) {
     for number in 0..PURCHASES_PER_BUYER {
-        let customer = shop::new_customer_id(buyer * PURCHASES_PER_BUYER + number);
-        match shop::buy(&product, &customer, "wren@harbour.example").await {
+        let customer = buyer * PURCHASES_PER_BUYER + number;
+        match shop::buy(&product, customer, "wren@harbour.example").await {
             Ok(reply) => orders.total_ns.set(orders.total_ns.get() + reply.duration_ns),
             Err(error) => {
                 orders.error.replace(Some(error));

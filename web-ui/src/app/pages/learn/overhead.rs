@@ -5,11 +5,9 @@ use std::collections::BTreeMap;
 use protocol::SpanKind;
 use protocol::api::traces::TraceDetail;
 use protocol::span::Stages;
-use serde_json::json;
 
-use super::actions::OnProgress;
+use super::actions::{OnProgress, move_apart};
 use super::result::StepResult;
-use super::settings::change_placement;
 use super::shop;
 use crate::app::waiting::sleep;
 use crate::format;
@@ -30,19 +28,18 @@ struct Overhead {
 }
 
 pub async fn show_overhead(report: OnProgress<'_>) -> Result<StepResult, String> {
-    report("Moving each handler into its own process …".to_owned());
-    change_placement(json!({ "mode": "apart" })).await?;
+    move_apart(report).await?;
     let product = shop::first_product().await?;
     for number in 1..=WARMUP_ORDERS {
         report(format!("Warming up: order {number} of {WARMUP_ORDERS} …"));
-        shop::buy(&product, &shop::new_customer_id(number), "wren@harbour.example").await?;
+        shop::buy(&product, number, "wren@harbour.example").await?;
     }
     let mut traces = Vec::new();
     for number in 1..=MEASURED_ORDERS {
         report(format!("Measuring: order {number} of {MEASURED_ORDERS} …"));
-        let customer = shop::new_customer_id(WARMUP_ORDERS + number);
+
         traces.push(
-            shop::buy(&product, &customer, "wren@harbour.example")
+            shop::buy(&product, WARMUP_ORDERS + number, "wren@harbour.example")
                 .await?
                 .trace_id,
         );
@@ -86,7 +83,7 @@ impl Overhead {
                 all > 0 && all < self.orders_ns,
                 "The traces of the orders are incomplete.",
             )
-            .number("order, mean", format::duration(self.orders_ns / orders))
+            .duration("order, mean", self.orders_ns / orders)
             .link("/edges", "Cost of every edge");
         let mut edges: Vec<_> = self.by_edge.into_iter().collect();
         edges.sort_by_key(|(_, (overhead, _))| std::cmp::Reverse(*overhead));

@@ -8,9 +8,8 @@ use protocol::api::calls::{CallProtocol, Measurement, MeasurementRequest};
 use protocol::api::endpoints;
 use serde_json::json;
 
-use super::actions::{OnProgress, split_catalog};
+use super::actions::{OnProgress, move_together, split_catalog};
 use super::result::StepResult;
-use super::settings::change_placement;
 use super::shop;
 use crate::app::api::{self, problem_text};
 use crate::format;
@@ -20,8 +19,7 @@ use crate::format;
 pub struct Comparison([Measurement; 3]);
 
 pub async fn compare(report: OnProgress<'_>) -> Result<StepResult, String> {
-    report("Moving all handlers into one process …".to_owned());
-    change_placement(json!({ "mode": "together" })).await?;
+    move_together(report).await?;
     let product = shop::first_product().await?;
     let measure = async |protocol, name: &str| {
         report(format!("Calling the catalog with {name} …"));

@@ -46,6 +46,10 @@ impl StepResult {
         self
     }
 
+    pub fn duration(self, name: &str, ns: u64) -> Self {
+        self.number(name, crate::format::duration(ns))
+    }
+
     pub fn link(mut self, href: &str, label: &'static str) -> Self {
         self.links.push((href.to_owned(), label));
         self
@@ -64,8 +68,10 @@ impl StepResult {
         let longest = self.steps.iter().map(|step| step.ns).max().unwrap_or(1).max(1);
         let steps: Vec<_> = self.steps.into_iter().map(|step| row(step, longest)).collect();
         let steps = (!steps.is_empty()).then(|| {
+            let heads =
+                ["step", "description", "share", "time"].map(|name| view! { <th scope="col">{name}</th> });
             view! {
-                <table class="steps"><thead class="unseen"><tr><th scope="col">"step"</th><th scope="col">"description"</th><th scope="col">"share"</th><th scope="col">"time"</th></tr></thead>
+                <table class="steps"><thead class="unseen"><tr>{heads}</tr></thead>
                 <tbody>{steps}</tbody></table>
             }
         });

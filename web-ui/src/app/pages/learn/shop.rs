@@ -36,12 +36,12 @@ pub async fn recommend() -> Result<CallReply, String> {
 pub async fn first_product() -> Result<String, String> {
     let reply = call("shop:catalog/catalog", "list-products", json!({})).await?;
     let id = reply.result.pointer("/ok/0/id").and_then(Value::as_str);
-    id.map(str::to_owned)
-        .ok_or_else(|| "The catalog is empty.".to_owned())
+    Ok(id.ok_or("The catalog is empty.")?.to_owned())
 }
 
-/// Orders one item for a customer.
-pub async fn buy(product: &str, customer: &str, email: &str) -> Result<CallReply, String> {
+/// Orders one item for a new customer. Orders that are placed at the same time need different numbers.
+pub async fn buy(product: &str, number: usize, email: &str) -> Result<CallReply, String> {
+    let customer = format!("tour-{}-{number}", js_sys::Date::now() as u64);
     let item = json!({ "product-id": product, "quantity": 1 });
     let args = json!({ "user-id": customer, "item": item });
     call("shop:cart/cart", "add-item", args).await?;
@@ -64,11 +64,6 @@ pub async fn buy(product: &str, customer: &str, email: &str) -> Result<CallReply
         None => Ok(reply),
         Some(error) => Err(format!("Checkout was refused: {error}.")),
     }
-}
-
-/// Returns a customer ID that was not used before.
-pub fn new_customer_id(number: usize) -> String {
-    format!("tour-{}-{number}", js_sys::Date::now() as u64)
 }
 
 /// Waits until `find` returns a value for the trace.

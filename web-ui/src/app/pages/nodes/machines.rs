@@ -4,13 +4,12 @@
 use std::time::Duration;
 
 use leptos::prelude::*;
-use leptos::task::spawn_local;
 use protocol::MachineName;
 use protocol::api::doctor::TestedConnection;
 use protocol::api::endpoints;
 use protocol::api::machines::{Machine, MachineState};
+use protocol::machine::MachineStatus;
 
-use crate::app::api;
 use crate::app::components::{async_state, prose};
 use crate::app::live::{FetchState, fetch_items_into, fetch_repeatedly, live};
 use crate::app::optional::{ListSignal, OptionalSignal};
@@ -19,15 +18,6 @@ use crate::format;
 const REFRESH_INTERVAL: Duration = Duration::from_secs(3);
 
 type Machines = RwSignal<FetchState<Vec<Machine>>>;
-
-/// State of the connection test.
-#[derive(Debug, Clone, PartialEq)]
-enum ConnectionTest {
-    NotStarted,
-    Running,
-    Done(Vec<TestedConnection>),
-    Failed(String),
-}
 
 pub fn card() -> AnyView {
     let live = live();
@@ -39,19 +29,14 @@ fn cluster_card() -> AnyView {
     let machines: Machines = RwSignal::new(FetchState::Loading);
     let read = move || fetch_items_into(machines, endpoints::MACHINES);
     fetch_repeatedly(read, REFRESH_INTERVAL);
-    let test = RwSignal::new(ConnectionTest::NotStarted);
+    let test = RwSignal::new(FetchState::Loading);
+    let has_started = RwSignal::new(false);
     let start = move |_| {
-        test.set(ConnectionTest::Running);
-        spawn_local(async move {
-            let tested = api::fetch(&endpoints::DOCTOR).await;
-            // The page may have been closed in the meantime.
-            let _ = test.try_set(match tested {
-                Ok(page) => ConnectionTest::Done(page.items),
-                Err(problem) => ConnectionTest::Failed(problem.detail),
-            });
-        });
+        has_started.set(true);
+        test.set(FetchState::Loading);
+        fetch_items_into(test, endpoints::DOCTOR);
     };
-    let is_running = move || test.with(|test| *test == ConnectionTest::Running);
+    let is_running = move || has_started.get() && test.with(FetchState::is_loading);
     view! {
         <section class="card flush" aria-label="Machines">
             <h2 class="card-title">"Machines"</h2>
@@ -59,7 +44,7 @@ fn cluster_card() -> AnyView {
             {async_state::list(machines, read, || ().into_any(), move || table(machines))}
             <div class="machine-test small">
                 <button class="btn tiny" data-action="test-connections" disabled=is_running on:click=start>"Test connections"</button>
-                <div role="status">{move || test.with(test_result)}</div>
+                <div role="status">{move || has_started.get().then(|| test.with(test_result))}</div>
             </div>
         </section>
     }
@@ -91,6 +76,9 @@ fn row(machines: Machines, name: MachineName) -> AnyView {
     let wanted = name.clone();
     let machine = Memo::new(move |_| machines.find_item(|machine| machine.name == wanted));
     let text = move |cell: fn(&Machine) -> String| move || machine.map(cell);
+    let reported = move |cell: fn(&MachineStatus) -> String| {
+        move || machine.map(|machine| machine.status.as_ref().map_or_else(|| "–".to_owned(), cell))
+    };
     let state = move || {
         machine.map(|machine| {
             let (class, label) = state_badge(machine.state);
@@ -108,8 +96,8 @@ fn row(machines: Machines, name: MachineName) -> AnyView {
             <td><span class="strong" data-row="" tabindex="0">{name.to_string()}</span>{trouble}</td>
             <td>{state}</td>
             <td class="num">{text(|machine| format::count(machine.nodes.len() as u64))}</td>
-            <td class="num">{text(cpu)}</td>
-            <td class="num wide">{text(free_memory)}</td>
+            <td class="num">{reported(|status| format!("{:.1} of {}", status.cpu, status.cpus))}</td>
+            <td class="num wide">{reported(|status| format::size(status.memory_free_bytes))}</td>
             <td class="num wide">{text(clock)}</td>
             <td class="wide">{text(|machine| machine.address.clone().unwrap_or_else(|| "–".to_owned()))}</td>
         </tr>
@@ -134,19 +122,6 @@ fn problem(machine: &Machine) -> Option<String> {
     reported.or_else(|| error.filter(|_| machine.state != MachineState::Ready))
 }
 
-fn cpu(machine: &Machine) -> String {
-    let status = machine.status.as_ref();
-    status.map_or_else(
-        || "–".to_owned(),
-        |status| format!("{:.1} of {}", status.cpu, status.cpus),
-    )
-}
-
-fn free_memory(machine: &Machine) -> String {
-    let status = machine.status.as_ref();
-    status.map_or_else(|| "–".to_owned(), |status| format::size(status.memory_free_bytes))
-}
-
 fn clock(machine: &Machine) -> String {
     if machine.is_home || machine.status.is_none() {
         return "–".to_owned();
@@ -156,16 +131,15 @@ fn clock(machine: &Machine) -> String {
     format!("{sign}{offset} ±{}", format::duration(machine.clock_error_ns))
 }
 
-fn test_result(test: &ConnectionTest) -> AnyView {
+fn test_result(test: &FetchState<Vec<TestedConnection>>) -> AnyView {
     let tested = match test {
-        ConnectionTest::NotStarted => return ().into_any(),
-        ConnectionTest::Running => {
+        FetchState::Loading => {
             return view! { <p>"Every machine connects to all others …"</p> }.into_any();
         }
-        ConnectionTest::Failed(reason) => {
-            return view! { <p class="trouble">{prose::with_code(reason)}</p> }.into_any();
+        FetchState::Failed(problem) => {
+            return view! { <p class="trouble">{prose::with_code(&problem.detail)}</p> }.into_any();
         }
-        ConnectionTest::Done(tested) => tested,
+        FetchState::Ready(tested) => tested,
     };
     let failed: Vec<String> = tested
         .iter()

@@ -93,12 +93,8 @@ fn pause(name: &QueueName, is_paused: Memo<bool>) -> AnyView {
         };
         api::submit(path.get_value(), request, error, move |_| live.fetch_queues());
     };
-    let (action, label) = (
-        move || {
-            if is_paused.get() { "resume-queue" } else { "pause-queue" }
-        },
-        move || if is_paused.get() { "Resume" } else { "Pause" },
-    );
+    let action = move || if is_paused.get() { "resume-queue" } else { "pause-queue" };
+    let label = move || if is_paused.get() { "Resume" } else { "Pause" };
     view! {
         <button class="btn small" data-action=action on:click=press>{label}</button>
         {prose::alert(error)}

@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 use protocol::QueueName;
-use protocol::api::endpoint::Endpoint;
-use protocol::api::queues::{Message, MessageQuery, MessageSelection, MessageState, Queue};
+use protocol::api::problem::Problem;
+use protocol::api::queues::{Message, MessageSelection, MessageState, Queue};
 use protocol::api::{Page, endpoints};
 
 use super::{counters, row, search, selection};
@@ -21,7 +21,7 @@ use crate::app::navigation::{Navigation, navigation};
 use crate::app::optional::OptionalSignal;
 use crate::app::version::Version;
 use crate::format;
-use crate::message_search::{MessageSearch, STATES, count_in_state, request_parameters};
+use crate::message_search::{MessageSearch, STATES, count_in_state, query};
 use crate::route::Route;
 
 /// State of the list.
@@ -279,9 +279,7 @@ impl MessagesState {
     /// Returns the selected messages, or all that match the search if none are selected.
     pub fn selection(self) -> MessageSelection {
         let matching = self.matching();
-        let ids = self
-            .selected
-            .with_untracked(|selected| selected.iter().copied().collect::<Vec<_>>());
+        let ids = Vec::from_iter(self.selected.get_untracked());
         if ids.is_empty() {
             matching
         } else {
@@ -300,14 +298,8 @@ impl MessagesState {
     }
 
     fn fetch_newest(self, is_automatic: bool) {
-        let path = self.path(None);
-        let version = self.begin_request();
         self.is_outdated.set(false);
-        spawn_local(async move {
-            let page = api::fetch(&path).await;
-            if !self.end_request(version) {
-                return;
-            }
+        self.request(None, move |page| {
             if is_automatic && self.is_still.get_untracked() {
                 // The user began to work with the list during the request.
                 self.is_outdated.set(true);
@@ -324,45 +316,33 @@ impl MessagesState {
     /// Fetches the next page and adds it at the end.
     fn fetch_older(self) {
         self.has_older_pages.set(true);
-        let path = self.path(self.next.get_untracked());
-        let version = self.begin_request();
-        spawn_local(async move {
-            let page = api::fetch(&path).await;
-            if !self.end_request(version) {
-                return;
+        self.request(self.next.get_untracked(), move |page| match page {
+            Ok(page) => {
+                self.next.set(page.next);
+                self.list.update(|list| {
+                    if let FetchState::Ready(list) = list {
+                        list.extend(page.items);
+                    }
+                });
             }
-            match page {
-                Ok(page) => {
-                    self.next.set(page.next);
-                    self.list.update(|list| {
-                        if let FetchState::Ready(list) = list {
-                            list.extend(page.items);
-                        }
-                    });
-                }
-                Err(problem) => self.notice.set(Some(problem.detail)),
-            }
+            Err(problem) => self.notice.set(Some(problem.detail)),
         });
     }
 
-    fn path(self, before: Option<String>) -> Endpoint<MessageQuery, (), Page<Message>> {
-        let mut parameters = request_parameters(&self.matching());
-        parameters.extend(before.map(|before| ("before", before)));
-        let path = self.name.with_value(|name| endpoints::MESSAGES.at(name));
-        path.with_all(&parameters)
-    }
-
-    fn begin_request(self) -> u32 {
+    /// Requests a page. `take` is not called if another request follows, or the page is closed.
+    fn request(self, before: Option<String>, take: impl FnOnce(Result<Page<Message>, Problem>) + 'static) {
+        let newest = endpoints::MESSAGES
+            .at(self.name.get_value())
+            .query(&query(self.matching()));
+        let path = newest.with_all(before.map(|before| ("before", before)).as_slice());
+        let version = self.version.advance();
         self.is_fetching.set(true);
-        self.version.advance()
-    }
-
-    /// Returns false if the response must be ignored, because another request followed or the page was closed.
-    fn end_request(self, version: u32) -> bool {
-        let is_current = self.version.is_current(version);
-        if is_current {
-            self.is_fetching.set(false);
-        }
-        is_current
+        spawn_local(async move {
+            let page = api::fetch(&path).await;
+            if self.version.is_current(version) {
+                self.is_fetching.set(false);
+                take(page);
+            }
+        });
     }
 }

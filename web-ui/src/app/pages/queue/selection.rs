@@ -11,7 +11,7 @@ use protocol::api::queues::{MessageCount, MessageSelection, MessageState};
 use super::messages::MessagesState;
 use crate::app::api;
 use crate::app::components::confirm::{self, Question};
-use crate::app::components::prose;
+use crate::app::components::{badges, prose};
 use crate::app::optional::ListSignal;
 use crate::format;
 use crate::message_search::MessageSearch;
@@ -62,22 +62,14 @@ pub fn bar(messages: MessagesState) -> AnyView {
 
 /// Returns the button that pauses and resumes the list. Resuming also clears the selection.
 fn live_button(messages: MessagesState) -> AnyView {
-    let press = move |_| {
+    badges::live_button("btn small", messages.is_stopped.into(), move || {
         if messages.is_stopped.get_untracked() {
             messages.resume();
             messages.fetch();
         } else {
             messages.pause()
         }
-    };
-    view! {
-        <button class="btn small live-button" data-action="pause" title="Pause and resume the list (p)"
-            aria-pressed=move || messages.is_stopped.get().to_string() on:click=press>
-            <i class="live-dot" aria-hidden="true"></i>
-            {move || if messages.is_stopped.get() { "Paused" } else { "Live" }}
-        </button>
-    }
-    .into_any()
+    })
 }
 
 fn retry_button(messages: MessagesState, scope: Scope) -> AnyView {
@@ -86,19 +78,13 @@ fn retry_button(messages: MessagesState, scope: Scope) -> AnyView {
         Scope::Matching => ("Retry all matches", "retry-all"),
         Scope::All => ("Retry all dead", "retry-all"),
     };
-    let counted = StoredValue::new(MessageSelection::default());
     let warning = |count| {
         format!(
             "Processes {} again.",
             format::plural(count, "dead message", "dead messages")
         )
     };
-    confirm::button_after(
-        label,
-        action,
-        move |question| messages.count(question, counted, warning),
-        move |_| messages.retry(counted.get_value()),
-    )
+    messages.button(label, action, warning, MessagesState::retry)
 }
 
 fn delete_button(messages: MessagesState, scope: Scope) -> AnyView {
@@ -107,51 +93,54 @@ fn delete_button(messages: MessagesState, scope: Scope) -> AnyView {
         Scope::Matching => ("Delete all matches", "delete-all"),
         Scope::All => ("Delete all", "delete-all"),
     };
-    let counted = StoredValue::new(MessageSelection::default());
     let warning = |count| {
         let messages = format::plural(count, "message", "messages");
         format!("Deletes {messages}. This cannot be undone.")
     };
-    confirm::button_after(
-        label,
-        action,
-        move |question| messages.count(question, counted, warning),
-        move |_| {
-            let path = messages
-                .name
-                .with_value(|name| endpoints::DELETE_MESSAGES.at(name));
-            let selection = counted.get_value();
-            spawn_local(async move {
-                let result = api::send(&path, &selection).await;
-                messages.report(result.map(|result| {
-                    let count = format::plural(result.messages, "message was", "messages were");
-                    format!("{count} deleted.")
-                }));
-            });
-        },
-    )
+    messages.button(label, action, warning, MessagesState::delete)
 }
 
 impl MessagesState {
-    /// Asks about the selected messages with their exact number. `counted` keeps the selection for the action.
-    fn count(self, question: Question, counted: StoredValue<MessageSelection>, warning: fn(u64) -> String) {
-        let selection = self.selection();
-        let path = self.name.with_value(|name| endpoints::COUNT_MESSAGES.at(name));
-        spawn_local(async move {
-            match api::send(&path, &selection).await {
-                Ok(MessageCount { messages: 0 }) => question.fail("No such message is left.".to_owned()),
-                Ok(count) => {
-                    counted.set_value(selection);
-                    question.ask(warning(count.messages));
+    /// Returns a button that asks about the selected messages with their exact number, and then acts on that selection.
+    fn button(
+        self,
+        label: &'static str,
+        action: &'static str,
+        warning: fn(u64) -> String,
+        act: fn(Self, MessageSelection),
+    ) -> AnyView {
+        let counted = StoredValue::new(MessageSelection::default());
+        let ask = move |question: Question| {
+            let selection = self.selection();
+            let path = endpoints::COUNT_MESSAGES.at(self.name.get_value());
+            spawn_local(async move {
+                match api::send(&path, &selection).await {
+                    Ok(MessageCount { messages: 0 }) => question.fail("No such message is left.".to_owned()),
+                    Ok(count) => {
+                        counted.set_value(selection);
+                        question.ask(warning(count.messages));
+                    }
+                    Err(problem) => question.fail(problem.detail),
                 }
-                Err(problem) => question.fail(problem.detail),
-            }
+            });
+        };
+        confirm::button_after(label, action, ask, move |_| act(self, counted.get_value()))
+    }
+
+    fn delete(self, selection: MessageSelection) {
+        let path = endpoints::DELETE_MESSAGES.at(self.name.get_value());
+        spawn_local(async move {
+            let result = api::send(&path, &selection).await;
+            self.report(result.map(|result| {
+                let count = format::plural(result.messages, "message was", "messages were");
+                format!("{count} deleted.")
+            }));
         });
     }
 
     /// Makes the selected dead messages ready again.
     pub fn retry(self, selection: MessageSelection) {
-        let path = self.name.with_value(|name| endpoints::RETRY_MESSAGES.at(name));
+        let path = endpoints::RETRY_MESSAGES.at(self.name.get_value());
         spawn_local(async move {
             let result = api::send(&path, &selection).await;
             self.report(result.map(|result| {
