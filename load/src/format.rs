@@ -87,6 +87,12 @@ pub fn ratio(value: f64) -> String {
     }
 }
 
+/// Parses a percentage such as `30%`, and returns it as a share.
+pub fn parse_percent(text: &str) -> Option<f64> {
+    let percent: f64 = text.strip_suffix('%')?.trim().parse().ok()?;
+    Some(percent / 100.0)
+}
+
 /// Formats a share as a percentage: `0 %`, `0.04 %`, `12.3 %`.
 pub fn percent(share: f64) -> String {
     match share * 100.0 {

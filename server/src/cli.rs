@@ -114,7 +114,8 @@ enum Command {
     /// Join a cluster: this machine then runs handlers for another one
     Join(cleave_node::JoinArgs),
     /// Show what a node runs, and what needs attention
-    Status(status::StatusArgs),
+    #[command(after_help = status::NOTES)]
+    Status(Remote),
     /// Create a project for a handler or a web service
     New(new::NewArgs),
     /// Build a project, serve it, and repeat both on each change
@@ -146,29 +147,40 @@ enum Command {
     /// Print the log lines of handlers, or follow them
     Logs(logs::LogsArgs),
     /// List, restart, stop and remove handlers
-    Handler(handler::HandlerArgs),
+    #[command(subcommand)]
+    Handler(handler::HandlerCommand),
     /// List and restart the processes that run handlers
     Node(node::NodeArgs),
     /// List the calls between handlers, with transport and latency
-    Edge(edge::EdgeArgs),
+    #[command(subcommand)]
+    Edge(edge::EdgeCommand),
     /// Inspect queues; send, retry, process and remove messages
-    Queue(queue::QueueArgs),
+    #[command(subcommand)]
+    Queue(queue::QueueCommand),
     /// List topics, publish messages
-    Topic(topic::TopicArgs),
+    #[command(subcommand)]
+    Topic(topic::TopicCommand),
     /// List schedules, which send messages regularly
-    Schedule(schedule::ScheduleArgs),
+    #[command(subcommand)]
+    Schedule(schedule::ScheduleCommand),
     /// Give a new version of a handler a share of its calls
-    Canary(canary::CanaryArgs),
+    #[command(subcommand)]
+    Canary(canary::CanaryCommand),
     /// Set breakers, rate limits, retries and fallbacks
-    Policy(policy::PolicyArgs),
+    #[command(subcommand)]
+    Policy(policy::PolicyCommand),
     /// Kill or freeze a handler; delay, lose or duplicate its calls
-    Fault(fault::FaultArgs),
+    #[command(subcommand)]
+    Fault(fault::FaultCommand),
     /// Drain and remove the machines of a cluster; let others join
-    Machine(machine::MachineArgs),
+    #[command(subcommand)]
+    Machine(machine::MachineCommand),
     /// Create and revoke the access tokens of users on other machines
-    Token(token::TokenArgs),
+    #[command(subcommand)]
+    Token(token::TokenCommand),
     /// Find the problems of a cluster, such as blocked ports
-    Doctor(doctor::DoctorArgs),
+    #[command(after_help = doctor::NOTES)]
+    Doctor(Remote),
     /// Write handlers, state, queues and objects to one archive
     Backup(backup::BackupArgs),
     /// Check a backup, and unpack it into a data directory

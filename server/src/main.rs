@@ -23,11 +23,10 @@ fn main() -> ExitCode {
     let is_quiet = command == "demo" || command == "dev" || command == "record";
     let default = if is_quiet { LOG_DEFAULT_QUIET } else { LOG_DEFAULT };
     let wanted = std::env::var(LOG_VARIABLE).unwrap_or_default();
-    let given = (!wanted.is_empty()).then(|| EnvFilter::try_new(log_filter::translate(&wanted)));
-    let (filter, problem) = match given {
-        Some(Ok(filter)) => (filter, None),
-        Some(Err(error)) => (EnvFilter::new(default), Some(error)),
-        None => (EnvFilter::new(default), None),
+    let (filter, problem) = match EnvFilter::try_new(log_filter::translate(&wanted)) {
+        _ if wanted.is_empty() => (EnvFilter::new(default), None),
+        Ok(filter) => (filter, None),
+        Err(error) => (EnvFilter::new(default), Some(error)),
     };
     tracing_subscriber::fmt()
         .with_env_filter(filter)

@@ -173,14 +173,8 @@ impl Cell {
     }
 }
 
-impl From<String> for Cell {
-    fn from(text: String) -> Self {
-        Self::new(text, Tone::Plain)
-    }
-}
-
-impl From<&str> for Cell {
-    fn from(text: &str) -> Self {
+impl<T: Into<String>> From<T> for Cell {
+    fn from(text: T) -> Self {
         Self::new(text, Tone::Plain)
     }
 }

@@ -4,6 +4,7 @@
 //! without a placement applies to every placement. A metric that was not measured misses its threshold.
 //! Shed requests count as slower than all others.
 
+use std::cmp::Ordering;
 use std::fmt;
 use std::str::FromStr;
 
@@ -20,7 +21,10 @@ pub struct Threshold {
     /// The names before the metric.
     scope: Option<String>,
     metric: Metric,
-    comparison: Comparison,
+    /// Side of the limit on which a value must be.
+    side: Ordering,
+    /// True if the limit itself is allowed too.
+    is_inclusive: bool,
     limit: f64,
 }
 
@@ -35,14 +39,6 @@ enum Metric {
     Cpu,
     Bytes,
     Memory,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Comparison {
-    Below,
-    AtMost,
-    Above,
-    AtLeast,
 }
 
 const NAMES: [(&str, Metric); 12] = [
@@ -67,18 +63,17 @@ impl FromStr for Threshold {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let at = text
-            .find(['<', '>'])
+        let (left, right) = text
+            .split_once(['<', '>'])
             .ok_or_else(|| format!("`{text}` has no `<` or `>`; write as `p99<50ms`"))?;
-        let (left, right) = text.split_at(at);
-        let (comparison, right) = match (right.as_bytes()[0], right[1..].strip_prefix('=')) {
-            (b'<', None) => (Comparison::Below, &right[1..]),
-            (b'<', Some(rest)) => (Comparison::AtMost, rest),
-            (_, None) => (Comparison::Above, &right[1..]),
-            (_, Some(rest)) => (Comparison::AtLeast, rest),
+        let side = if text[left.len()..].starts_with('<') {
+            Ordering::Less
+        } else {
+            Ordering::Greater
         };
+        let is_inclusive = right.starts_with('=');
         let left = left.trim();
-        let right = right.trim();
+        let right = right.strip_prefix('=').unwrap_or(right).trim();
         // `p99.9` contains a dot that does not separate a name.
         let at = left.strip_suffix("p99.9").unwrap_or(left).rfind('.');
         let (scope, name) = match at {
@@ -104,7 +99,8 @@ impl FromStr for Threshold {
             text: text.trim().to_owned(),
             scope,
             metric,
-            comparison,
+            side,
+            is_inclusive,
             limit,
         })
     }
@@ -130,30 +126,14 @@ impl FromStr for Slo {
 
 impl Metric {
     fn limit(self, text: &str) -> Option<f64> {
+        let duration = humantime::parse_duration(text).ok();
         match self {
-            Self::Time(_) => humantime::parse_duration(text)
-                .ok()
-                .map(|duration| duration.as_nanos() as f64),
-            Self::Cpu => humantime::parse_duration(text)
-                .ok()
-                .map(|duration| duration.as_secs_f64()),
-            Self::ErrorShare => text
-                .strip_suffix('%')?
-                .trim()
-                .parse::<f64>()
-                .ok()
-                .map(|percent| percent / 100.0),
+            Self::Time(_) => duration.map(|duration| duration.as_nanos() as f64),
+            Self::Cpu => duration.map(|duration| duration.as_secs_f64()),
+            Self::ErrorShare => format::parse_percent(text),
             Self::Errors | Self::Capacity | Self::Rate | Self::Bytes | Self::Memory => text.parse().ok(),
         }
         .filter(|limit| limit.is_finite() && *limit >= 0.0)
-    }
-
-    /// Returns the quantile of a latency.
-    fn quantile(self) -> Option<f64> {
-        match self {
-            Self::Time(quantile) => Some(quantile),
-            _ => None,
-        }
     }
 
     fn value(self, of: &PlacementResult) -> Option<f64> {
@@ -240,8 +220,10 @@ impl Threshold {
 
     /// Returns quantile and ns if this is an upper limit of a percentile, for every placement.
     pub fn latency_limit(&self) -> Option<(f64, f64)> {
-        let quantile = self.metric.quantile().filter(|quantile| *quantile < 1.0)?;
-        let is_limit = self.scope.is_none() && self.comparison == Comparison::Below && self.limit > 0.0;
+        let Metric::Time(quantile @ ..1.0) = self.metric else {
+            return None;
+        };
+        let is_limit = self.scope.is_none() && self.side.is_lt() && !self.is_inclusive && self.limit > 0.0;
         is_limit.then_some((quantile, self.limit))
     }
 
@@ -275,13 +257,9 @@ impl Threshold {
             .metric
             .value(of)
             .filter(|_| of.requests > of.errors || self.metric.counts_failures());
-        let held = value.is_some_and(|value| match self.comparison {
-            Comparison::Below => value < self.limit,
-            Comparison::AtMost => value <= self.limit,
-            Comparison::Above => value > self.limit,
-            Comparison::AtLeast => value >= self.limit,
-        });
-        let has_shed = of.shed > 0 && self.metric.quantile().is_some();
+        let side = value.and_then(|value| value.partial_cmp(&self.limit));
+        let held = side.is_some_and(|side| side == self.side || (self.is_inclusive && side.is_eq()));
+        let has_shed = of.shed > 0 && matches!(self.metric, Metric::Time(_));
         let found = match (value, has_shed) {
             (Some(value), false) => self.metric.show(value),
             (Some(value), true) => format!("at most {}, counting shed requests", self.metric.show(value)),

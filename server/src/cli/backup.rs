@@ -98,10 +98,7 @@ pub(super) async fn backup(args: &BackupArgs) -> Result<(), Error> {
     if args.remote.json {
         return print_json(&manifest);
     }
-    let summary = describe(
-        &manifest,
-        &format!("not in the backup: cleave.toml{}", servers(&manifest)),
-    );
+    let summary = describe(&manifest, &left_out(&manifest));
     if is_file {
         return print(&format!("wrote {}: {summary}\n", args.file.display()));
     }
@@ -117,9 +114,10 @@ pub(super) async fn restore(args: &RestoreArgs) -> Result<(), Error> {
         Box::new(File::open(&args.file).map_err(|error| failed(error.to_string()))?)
     };
     let data = args.data.clone();
-    let force = args.force;
-    let as_copy = args.as_copy;
-    let options = RestoreOptions { force, as_copy };
+    let options = RestoreOptions {
+        force: args.force,
+        as_copy: args.as_copy,
+    };
     let restore = move |progress: &mut dyn Progress| backup::restore(&mut input, &data, options, progress);
     let restored = run_until_interrupted(args.json, restore).await;
     let restored = restored.map_err(|error| match error {
@@ -132,7 +130,7 @@ pub(super) async fn restore(args: &RestoreArgs) -> Result<(), Error> {
     let note = if restored.is_copy {
         "it is a copy: it has a new key, no machines and no tokens, and uses no other server".to_owned()
     } else {
-        format!("not in the backup: cleave.toml{}", servers(&restored.manifest))
+        left_out(&restored.manifest)
     };
     print(&format!("restored {}\n", describe(&restored.manifest, &note)))?;
     if let Some(replaced) = &restored.replaced {
@@ -283,14 +281,15 @@ fn describe(manifest: &Manifest, note: &str) -> String {
     format!("{} ({bytes} unpacked) as of {created}\n{note}", parts.join(", "))
 }
 
-/// Returns the end of a sentence that names the servers with further data.
-fn servers(manifest: &Manifest) -> String {
-    match manifest.servers.as_deref() {
+/// Says what the backup does not have.
+fn left_out(manifest: &Manifest) -> String {
+    let servers = match manifest.servers.as_deref() {
         Some([]) => String::new(),
         Some(servers) => format!(
             ", and the data in {}, for which their own tools make backups",
             list(servers)
         ),
         None => ", and the data in the servers that it names".to_owned(),
-    }
+    };
+    format!("not in the backup: cleave.toml{servers}")
 }

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use load::format::parse_percent;
 use protocol::api::canaries::{Canary, CanarySettings, CanaryShare, CanaryState, VersionStats, percent};
 use protocol::api::endpoints;
 use protocol::format::count;
@@ -16,8 +17,8 @@ use super::{Remote, deploy};
 /// Time in which all machines must have compiled a component.
 const COMPILE_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Arguments of `cleave canary`.
-#[derive(Debug, Args)]
+/// The verbs of `cleave canary`.
+#[derive(Debug, Subcommand)]
 #[command(after_help = "\
 Both versions have the handler's name, and so its state, queues, databases and grants.
 
@@ -29,13 +30,7 @@ EXAMPLES:
   cleave canary share cart 50%
   cleave canary promote cart
   cleave canary rollback cart")]
-pub(super) struct CanaryArgs {
-    #[command(subcommand)]
-    action: Action,
-}
-
-#[derive(Debug, Subcommand)]
-enum Action {
+pub(super) enum CanaryCommand {
     /// Give a new version a share of a handler's calls
     Start(StartArgs),
     /// List the running or the last canary of each handler
@@ -58,7 +53,7 @@ enum Action {
 }
 
 #[derive(Debug, Args)]
-struct StartArgs {
+pub(super) struct StartArgs {
     #[command(flatten)]
     selection: Selection,
 
@@ -89,31 +84,31 @@ enum Condition {
     P99(f64),
 }
 
-pub(super) async fn run(args: &CanaryArgs) -> Result<(), Error> {
-    let selection = match &args.action {
-        Action::Ls(remote) => return remote.print_list(&endpoints::CANARIES, list).await,
-        Action::Start(StartArgs { selection, .. })
-        | Action::Share { selection, .. }
-        | Action::Show(selection)
-        | Action::Promote(selection)
-        | Action::Rollback(selection) => selection,
+pub(super) async fn run(command: &CanaryCommand) -> Result<(), Error> {
+    let selection = match command {
+        CanaryCommand::Ls(remote) => return remote.print_list(&endpoints::CANARIES, list).await,
+        CanaryCommand::Start(StartArgs { selection, .. })
+        | CanaryCommand::Share { selection, .. }
+        | CanaryCommand::Show(selection)
+        | CanaryCommand::Promote(selection)
+        | CanaryCommand::Rollback(selection) => selection,
     };
     let client = selection.remote.client();
     let name = &selection.name;
     let patient = client.waiting(COMPILE_TIMEOUT);
-    let canary = match &args.action {
-        Action::Start(start) => {
+    let canary = match command {
+        CanaryCommand::Start(start) => {
             let endpoint = endpoints::START_CANARY.at(name).query(&start.settings()?);
             let file = deploy::read(&start.file)?;
             patient.upload(&endpoint, "application/wasm", file.into()).await?
         }
-        Action::Share { share, .. } => {
+        CanaryCommand::Share { share, .. } => {
             let endpoint = endpoints::SET_CANARY_SHARE.at(name);
             patient.send(&endpoint, &CanaryShare { share: *share }).await?
         }
-        Action::Promote(_) => patient.fetch(&endpoints::PROMOTE_CANARY.at(name)).await?,
-        Action::Rollback(_) => patient.fetch(&endpoints::ROLL_BACK_CANARY.at(name)).await?,
-        Action::Show(_) | Action::Ls(_) => client.fetch(&endpoints::CANARY.at(name)).await?,
+        CanaryCommand::Promote(_) => patient.fetch(&endpoints::PROMOTE_CANARY.at(name)).await?,
+        CanaryCommand::Rollback(_) => patient.fetch(&endpoints::ROLL_BACK_CANARY.at(name)).await?,
+        CanaryCommand::Show(_) | CanaryCommand::Ls(_) => client.fetch(&endpoints::CANARY.at(name)).await?,
     };
     selection.remote.print(&canary, &comparison(&canary))
 }
@@ -195,17 +190,12 @@ fn latency(ns: Option<u64>) -> String {
     or_dash(ns.map(duration))
 }
 
-fn share(text: &str) -> Result<f64, String> {
-    let percent = text
-        .strip_suffix('%')
-        .and_then(|number| number.trim().parse::<f64>().ok())
-        .filter(|percent| (0.0..=100.0).contains(percent));
-    percent
-        .map(|percent| percent / 100.0)
-        .ok_or_else(|| "write a percentage from 0% to 100%, e.g. 10%".to_owned())
+fn share(text: &str) -> Result<f64, &'static str> {
+    let share = parse_percent(text).filter(|share| (0.0..=1.0).contains(share));
+    share.ok_or("write a percentage from 0% to 100%, e.g. 10%")
 }
 
-fn condition(text: &str) -> Result<Condition, String> {
+fn condition(text: &str) -> Result<Condition, &'static str> {
     let parsed = match text.split_once('=') {
         Some(("errors", margin)) => share(margin).ok().map(Condition::Errors),
         Some(("p99", factor)) => factor
@@ -214,5 +204,5 @@ fn condition(text: &str) -> Result<Condition, String> {
             .map(Condition::P99),
         _ => None,
     };
-    parsed.ok_or_else(|| "write errors=+5% or p99=2x".to_owned())
+    parsed.ok_or("write errors=+5% or p99=2x")
 }

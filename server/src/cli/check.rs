@@ -85,8 +85,7 @@ struct ValidComponent {
 }
 
 pub(super) async fn run(args: &CheckArgs) -> Result<(), Error> {
-    let config = configuration(args.config.as_deref())?;
-    let config = Arc::new(config);
+    let config = Arc::new(configuration(args.config.as_deref())?);
     let files = args.files.clone();
     let rules = Arc::clone(&config);
     let scratch = DataDirectory::open(None)?;
@@ -175,12 +174,17 @@ fn check(runtime: &Runtime, files: Vec<PathBuf>, config: &Config) -> Vec<Checked
     checked.collect()
 }
 
+/// Returns the limits and grants of a handler.
+fn terms(config: &Config, name: &HandlerName) -> HandlerPolicy {
+    HandlerPolicy {
+        limits: config.limits(name),
+        grants: config.grants(name),
+    }
+}
+
 fn check_file(runtime: &Runtime, file: &Path, config: &Config) -> Result<ValidComponent, Rejection> {
     let name = folder::handler_name(file)?;
-    let terms = HandlerPolicy {
-        limits: config.limits(&name),
-        grants: config.grants(&name),
-    };
+    let terms = terms(config, &name);
     let folders = config.folder_sources(&name);
     let wit = config.wit_folder(&name);
     let component = ComponentFile::read(runtime, file, &folders, wit.as_deref())?;

@@ -26,6 +26,15 @@ pub(super) fn default_server() -> &'static str {
     if GIVEN.is_empty() { LOCAL_SERVER } else { &GIVEN }
 }
 
+/// Returns what a suggested command needs at its end to reach this node.
+pub(super) fn option_for(server: &str) -> String {
+    if server == default_server() {
+        String::new()
+    } else {
+        format!(" --server {server}")
+    }
+}
+
 /// Validates `--server` or its default.
 pub(super) fn server(text: &str) -> Result<String, String> {
     let is_variable = text == default_server();

@@ -2,8 +2,9 @@
 //!
 //! The script describes the running binary, without its hidden commands. No node is needed.
 
-use clap::{Args, Command, ValueEnum};
-use clap_complete::aot;
+use clap::builder::{PossibleValuesParser, TypedValueParser as _};
+use clap::{Args, Command};
+use clap_complete::aot::{Shell, generate};
 
 use super::error::Error;
 use super::help;
@@ -21,15 +22,8 @@ EXAMPLES:
   cleave completions fish > ~/.config/fish/completions/cleave.fish")]
 pub(super) struct CompletionsArgs {
     /// Shell to print the script for
-    #[arg(value_enum)]
+    #[arg(value_parser = PossibleValuesParser::new(["bash", "zsh", "fish"]).try_map(|name| name.parse::<Shell>()))]
     shell: Shell,
-}
-
-#[derive(Debug, Clone, Copy, ValueEnum)]
-enum Shell {
-    Bash,
-    Zsh,
-    Fish,
 }
 
 pub(super) fn run(args: &CompletionsArgs) -> Result<(), Error> {
@@ -37,13 +31,8 @@ pub(super) fn run(args: &CompletionsArgs) -> Result<(), Error> {
 }
 
 fn script(shell: Shell) -> String {
-    let generator = match shell {
-        Shell::Bash => aot::Shell::Bash,
-        Shell::Zsh => aot::Shell::Zsh,
-        Shell::Fish => aot::Shell::Fish,
-    };
     let mut script = Vec::new();
-    aot::generate(generator, &mut visible(help::command()), "cleave", &mut script);
+    generate(shell, &mut visible(help::command()), "cleave", &mut script);
     String::from_utf8_lossy(&script).into_owned()
 }
 
@@ -62,8 +51,8 @@ mod tests {
 
     #[test]
     fn completions_omit_hidden_commands() {
-        for shell in Shell::value_variants() {
-            let script = script(*shell);
+        for shell in [Shell::Bash, Shell::Zsh, Shell::Fish] {
+            let script = script(shell);
             for word in ["place", "status", "deploy", "completions", "ingress", "poisson"] {
                 assert!(script.contains(word), "{shell:?} does not know `{word}`");
             }

@@ -1,6 +1,5 @@
 //! `cleave demo`: the output of the demo shop and of the labs. `node::demo` runs them.
 
-use std::io::Write as _;
 use std::path::Path;
 use std::process::ExitCode;
 
@@ -10,7 +9,7 @@ use cleave_node::quoted;
 use common::error_chain;
 use rustix::process::{Signal, set_parent_process_death_signal};
 
-use super::output::list;
+use super::output::{list, print};
 use super::{client, run_multi_threaded};
 
 /// Text before the address of the shop in the output.
@@ -62,17 +61,12 @@ fn failed(error: &anyhow::Error) -> ExitCode {
 
 /// Prints to standard output. Errors are ignored: the shop keeps running if the reader is gone.
 fn print_line(text: &str) {
-    let mut output = std::io::stdout();
-    let _ = output.write_all(text.as_bytes()).and_then(|()| output.flush());
+    let _ = print(text);
 }
 
 fn started_text(args: &DemoArgs, started: &StartupSummary) -> String {
     let cleave = format!("http://{}", started.ui_url);
-    let server = if cleave == client::default_server() {
-        String::new()
-    } else {
-        format!(" --server {cleave}")
-    };
+    let server = client::option_for(&cleave);
     let mut text = String::new();
     for (wanted, got) in &started.replaced_ports {
         text.push_str(&format!("Port {wanted} is in use; using {got} instead.\n"));

@@ -13,7 +13,6 @@ mod start;
 mod tools;
 mod watcher;
 
-use std::fs;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -24,7 +23,7 @@ use protocol::HandlerName;
 
 use super::client;
 use super::error::Error;
-use super::output::{eprint_line, list, print};
+use super::output::{eprint_line, list, print, write_with_folders};
 use super::project::{CONFIG, Project, wit_deps};
 use session::{Session, Target};
 
@@ -131,9 +130,7 @@ async fn build_once(project: &Project, output: Option<&Path>) -> Result<(), Erro
             Some(file) => file.to_owned(),
             None => build.root.join(name),
         };
-        let created = file.parent().map_or(Ok(()), fs::create_dir_all);
-        let written = created.and_then(|()| fs::write(&file, &component));
-        written.map_err(Error::writing(&file))?;
+        write_with_folders(&file, component)?;
         print(&format!("{}\n", file.display()))?;
     }
     Ok(())

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use clap::Args;
 use protocol::NodeName;
 use protocol::api::doctor::TestedConnection;
 use protocol::api::endpoints;
@@ -20,20 +19,15 @@ const TEST_TIME: Duration = Duration::from_secs(30);
 /// Difference between two clocks from which on it disturbs handlers. Traces are corrected.
 const CLOCK_OFFSET_NS_MAX: u64 = 1_000_000_000;
 
-/// Arguments of `cleave doctor`.
-#[derive(Debug, Args)]
-#[command(after_help = "\
+/// Text below the options of `cleave doctor`.
+pub(super) const NOTES: &str = "\
 Every machine connects to all others, over UDP and TCP. For a blocked connection, the message names
 the port to open. Also reports machines that are lost, disks that are full, clocks that differ,
 other versions of Cleave, and copies of home or of a machine that were refused.
 
 EXAMPLES:
   cleave doctor
-  cleave doctor --json             for monitoring; the exit code is 1 if there is a problem")]
-pub(super) struct DoctorArgs {
-    #[command(flatten)]
-    remote: Remote,
-}
+  cleave doctor --json             for monitoring; the exit code is 1 if there is a problem";
 
 /// The document of `--json`.
 #[derive(Debug, Serialize)]
@@ -43,32 +37,31 @@ struct Diagnosis {
     connections: Vec<TestedConnection>,
 }
 
-pub(super) async fn run(args: &DoctorArgs) -> Result<(), Error> {
-    let client = args.remote.client();
+pub(super) async fn run(remote: &Remote) -> Result<(), Error> {
+    let client = remote.client();
     let machines = client.fetch(&endpoints::MACHINES).await?;
     let tested = client.waiting(TEST_TIME).fetch(&endpoints::DOCTOR).await?;
     let diagnosis = Diagnosis {
         problems: problems(&machines.items, &tested.items),
         connections: tested.items,
     };
-    match args.remote.json {
-        true => print_json(&diagnosis)?,
-        false if machines.items.is_empty() => print(NO_CLUSTER)?,
-        false => print(&table(&diagnosis.connections))?,
+    let problems = &diagnosis.problems;
+    if remote.json {
+        print_json(&diagnosis)?;
+    } else if machines.items.is_empty() {
+        print(NO_CLUSTER)?;
+    } else {
+        print(&table(&diagnosis.connections))?;
+        eprint_line(&match problems.len() as u64 {
+            0 => "no problems found".to_owned(),
+            count => format!(
+                "{}:\n  {}",
+                plural(count, "problem", "problems"),
+                problems.join("\n  ")
+            ),
+        });
     }
-    if diagnosis.problems.is_empty() {
-        if !args.remote.json && !machines.items.is_empty() {
-            eprint_line("no problems found");
-        }
-        return Ok(());
-    }
-    if !args.remote.json {
-        let count = plural(diagnosis.problems.len() as u64, "problem", "problems");
-        eprint_line(&format!("{count}:"));
-        let lines = diagnosis.problems.iter();
-        lines.for_each(|problem| eprint_line(&format!("  {problem}")));
-    }
-    Err(Error::AlreadyReported)
+    if problems.is_empty() { Ok(()) } else { Err(Error::AlreadyReported) }
 }
 
 /// Returns all problems: those of machines first, then the connections that failed.

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use clap::{Args, Subcommand};
+use clap::Subcommand;
 use protocol::api::endpoints;
 use protocol::{EdgeName, HandlerName, InterfaceName, http_call};
 
@@ -12,21 +12,15 @@ use super::error::{Error, failed, usage};
 use super::output::{eprint_line, list, or_dash, size};
 use super::{Remote, ls, show};
 
-/// Arguments of `cleave edge`.
-#[derive(Debug, Args)]
+/// The verbs of `cleave edge`.
+#[derive(Debug, Subcommand)]
 #[command(after_help = "\
 EXAMPLES:
   cleave edge ls                          call counts, transport and latency
   cleave edge ls --json                   all metrics, for scripts
   cleave edge ls --foreign                only services outside Cleave, from their stored traces
   cleave edge show 'frontend -> catalog'  all metrics of these calls")]
-pub(super) struct EdgeArgs {
-    #[command(subcommand)]
-    command: EdgeCommand,
-}
-
-#[derive(Debug, Subcommand)]
-enum EdgeCommand {
+pub(super) enum EdgeCommand {
     /// List the edges that have had calls
     Ls(ls::EdgesArgs),
     /// Show all metrics of the calls from one handler to another
@@ -47,8 +41,8 @@ pub(super) enum Spelling {
     Interface,
 }
 
-pub(super) async fn run(args: &EdgeArgs) -> Result<(), Error> {
-    let (text, remote) = match &args.command {
+pub(super) async fn run(command: &EdgeCommand) -> Result<(), Error> {
+    let (text, remote) = match command {
         EdgeCommand::Ls(args) => return ls::list_edges(args).await,
         EdgeCommand::Show { edge, remote } => (edge, remote),
     };

@@ -5,6 +5,7 @@ mod partition;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use load::format::parse_percent;
 use protocol::HandlerName;
 use protocol::api::endpoints;
 use protocol::api::faults::{Fault, FaultQuery, FaultSelection, HandlerFault};
@@ -12,13 +13,14 @@ use protocol::api::faults::{Fault, FaultQuery, FaultSelection, HandlerFault};
 use super::Remote;
 use super::edge::{self, Spelling};
 use super::error::Error;
+use super::handler::{Selection, check_name};
 use super::output::Table;
 
 /// Additional time for all nodes to apply a change.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Arguments of `cleave fault`.
-#[derive(Debug, Args)]
+/// The verbs of `cleave fault`.
+#[derive(Debug, Subcommand)]
 #[command(after_help = "\
 A fault affects a handler on all nodes, one of its replicas, or its calls from one caller, and ends by itself. Traces
 show it as `cleave.fault`.
@@ -34,13 +36,7 @@ EXAMPLES:
   cleave fault kill cart --for 10s                        cart crashes and starts again after 10 s
   cleave fault partition cart,email payment --for 30s     no calls between the two groups
   cleave fault rm                                         end all faults now")]
-pub(super) struct FaultArgs {
-    #[command(subcommand)]
-    command: FaultCommand,
-}
-
-#[derive(Debug, Subcommand)]
-enum FaultCommand {
+pub(super) enum FaultCommand {
     /// Inject a fault, instead of an earlier one of the handler, the replica or the caller's calls
     Set(SetArgs),
     /// End the instances of a handler, as a crash would; it starts again by itself
@@ -50,13 +46,7 @@ enum FaultCommand {
     /// List the active faults
     Ls(Remote),
     /// Show the faults of a handler and of the calls to it
-    Show {
-        /// Name of the handler
-        handler: HandlerName,
-
-        #[command(flatten)]
-        remote: Remote,
-    },
+    Show(Selection),
     /// End the faults of a handler, or all faults
     #[command(alias = "clear")]
     Rm(ClearArgs),
@@ -67,7 +57,7 @@ enum FaultCommand {
 #[group(id = "effect", required = true, multiple = true, args = [
     "delay", "cpu", "errors", "freeze", "cut", "drop", "drop_replies", "duplicate", "reorder",
 ])]
-struct SetArgs {
+pub(super) struct SetArgs {
     /// Name of the handler, or an edge: 'CALLER -> CALLEE'
     handler: String,
 
@@ -132,7 +122,7 @@ struct SetArgs {
 }
 
 #[derive(Debug, Args)]
-struct KillArgs {
+pub(super) struct KillArgs {
     /// Name of the handler
     handler: HandlerName,
 
@@ -145,7 +135,7 @@ struct KillArgs {
 }
 
 #[derive(Debug, Args)]
-struct ClearArgs {
+pub(super) struct ClearArgs {
     /// Handler or edge whose faults end; without it, all faults end
     handler: Option<String>,
 
@@ -161,22 +151,22 @@ struct ClearArgs {
     remote: Remote,
 }
 
-pub(super) async fn run(args: &FaultArgs) -> Result<(), Error> {
-    match &args.command {
+pub(super) async fn run(command: &FaultCommand) -> Result<(), Error> {
+    match command {
         FaultCommand::Set(args) => set(args).await,
         FaultCommand::Kill(args) => kill(args).await,
         FaultCommand::Partition(args) => partition::run(args).await,
         FaultCommand::Ls(remote) => remote.print_list(&endpoints::FAULTS, table).await,
-        FaultCommand::Show { handler, remote } => show(handler, remote).await,
+        FaultCommand::Show(selection) => show(selection).await,
         FaultCommand::Rm(args) => clear(args).await,
     }
 }
 
-async fn show(handler: &HandlerName, remote: &Remote) -> Result<(), Error> {
+async fn show(Selection { name, remote }: &Selection) -> Result<(), Error> {
     // Otherwise a misspelled name would seem to have no faults.
-    remote.client().fetch(&endpoints::HANDLER.at(handler)).await?;
+    remote.client().fetch(&endpoints::HANDLER.at(name)).await?;
     let mut faults = remote.client().fetch(&endpoints::FAULTS).await?.items;
-    faults.retain(|fault| fault.handler == *handler);
+    faults.retain(|fault| fault.handler == *name);
     remote.print(&faults, &table(&faults).render_list())
 }
 
@@ -268,9 +258,15 @@ async fn clear(args: &ClearArgs) -> Result<(), Error> {
         replica: args.replica.clone(),
         own: false,
     };
-    client
-        .fetch(&endpoints::CLEAR_FAULT.at(handler).query(&selection))
-        .await?;
+    let cleared = client
+        .fetch(&endpoints::CLEAR_FAULT.at(&handler).query(&selection))
+        .await;
+    // Only now, because a fault can outlast its handler.
+    if cleared.is_err() {
+        check_name(&client, Some(&handler)).await?;
+        check_name(&client, selection.from.as_ref()).await?;
+    }
+    cleared?;
     args.remote.print_done(&text)
 }
 
@@ -300,14 +296,9 @@ pub(super) fn milliseconds(text: &str) -> Result<u64, String> {
     }
 }
 
-fn share(text: &str) -> Result<f64, String> {
-    let percent = text
-        .strip_suffix('%')
-        .and_then(|number| number.trim().parse::<f64>().ok());
-    match percent {
-        Some(percent) if percent > 0.0 && percent <= 100.0 => Ok(percent / 100.0),
-        _ => Err("write a percentage above 0 and at most 100, e.g. 30%".to_owned()),
-    }
+fn share(text: &str) -> Result<f64, &'static str> {
+    let share = parse_percent(text).filter(|share| *share > 0.0 && *share <= 1.0);
+    share.ok_or("write a percentage above 0 and at most 100, e.g. 30%")
 }
 
 #[cfg(test)]

@@ -12,8 +12,8 @@ use super::error::{Error, failed};
 use super::output::{list, print, print_json};
 use super::{Remote, ls};
 
-/// Arguments of `cleave handler`.
-#[derive(Debug, Args)]
+/// The verbs of `cleave handler`.
+#[derive(Debug, Subcommand)]
 #[command(after_help = "\
 EXAMPLES:
   cleave handler ls                their state and exports
@@ -22,13 +22,7 @@ EXAMPLES:
   cleave handler stop payment      see what its callers do without it
   cleave handler start payment
   cleave handler rm ad --force     although frontend calls it")]
-pub(super) struct HandlerArgs {
-    #[command(subcommand)]
-    action: Action,
-}
-
-#[derive(Debug, Subcommand)]
-enum Action {
+pub(super) enum HandlerCommand {
     /// List the handlers
     Ls(Remote),
     /// Show a handler with its callers and its WIT
@@ -60,14 +54,14 @@ pub(super) struct Selection {
     pub(super) remote: Remote,
 }
 
-pub(super) async fn run(args: &HandlerArgs) -> Result<(), Error> {
-    let (selection, action, done) = match &args.action {
-        Action::Ls(remote) => return remote.print_list(&endpoints::HANDLERS, ls::handlers).await,
-        Action::Show(selection) => return show(selection).await,
-        Action::Rm { selection, force } => return remove(selection, *force).await,
-        Action::Restart(selection) => (selection, HandlerAction::Restart, "restarted"),
-        Action::Stop(selection) => (selection, HandlerAction::Stop, "stopped"),
-        Action::Start(selection) => (selection, HandlerAction::Start, "started"),
+pub(super) async fn run(command: &HandlerCommand) -> Result<(), Error> {
+    let (selection, action, done) = match command {
+        HandlerCommand::Ls(remote) => return remote.print_list(&endpoints::HANDLERS, ls::handlers).await,
+        HandlerCommand::Show(selection) => return show(selection).await,
+        HandlerCommand::Rm { selection, force } => return remove(selection, *force).await,
+        HandlerCommand::Restart(selection) => (selection, HandlerAction::Restart, "restarted"),
+        HandlerCommand::Stop(selection) => (selection, HandlerAction::Stop, "stopped"),
+        HandlerCommand::Start(selection) => (selection, HandlerAction::Start, "started"),
     };
     let client = selection.remote.client();
     let name = &selection.name;

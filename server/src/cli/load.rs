@@ -59,6 +59,7 @@ use self::saving::SavingArgs;
 pub(super) use self::scenario_file::read_scenario;
 use self::split::SplitArgs;
 pub(super) use self::target::default_target;
+pub(super) use self::write_document::document_text;
 use self::write_document::write_document;
 use super::client;
 use super::error::{Error, failed};
@@ -338,11 +339,7 @@ async fn send(
     let has_traces = report.has_traces() && !args.shop.demo;
     if args.results.details && !args.is_json_shown() && !args.results.progress.is_json() && has_traces {
         let [from, to] = [began, Clock::system().unix_ms()].map(output::time);
-        let server = if args.server == client::default_server() {
-            String::new()
-        } else {
-            format!(" --server {}", args.server)
-        };
+        let server = client::option_for(&args.server);
         eprint_line(&format!(
             "sampled traces of this run: cleave trace ls --since {from} --until {to} -n 100000 --export \
              run.jsonl{server}"

@@ -16,7 +16,7 @@ use super::trace::parse_time;
 use super::{Remote, handler, one_of, show};
 
 /// Time between two requests for new lines.
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Arguments of `cleave logs`.
 #[derive(Debug, Args)]
@@ -79,9 +79,13 @@ pub(super) async fn run(args: &LogsArgs) -> Result<(), Error> {
     }
     args.print_sorted(lines)?;
     if args.follow {
-        let logs = args.endpoint();
+        let tail = Tail {
+            client: &client,
+            logs: args.endpoint(),
+            after: last.to_string(),
+        };
         return tokio::select! {
-            ended = follow(&client, &logs, last, |lines| args.print_sorted(lines)) => ended,
+            ended = tail.follow(|lines| args.print_sorted(lines)) => ended,
             () = stdout_closed() => Ok(()),
         };
     }
@@ -109,26 +113,55 @@ async fn newest(client: &Client, args: &LogsArgs) -> Result<(Vec<LogLine>, u64),
     Ok((lines, last.unwrap_or_default()))
 }
 
-/// Passes the lines after the given one to `take` as they arrive. `logs` has the filters.
-pub(super) async fn follow(
-    client: &Client,
-    logs: &Endpoint<LogQuery, (), LogPage>,
-    last: u64,
-    mut take: impl FnMut(Vec<LogLine>) -> Result<(), Error>,
-) -> Result<(), Error> {
-    let mut after = last.to_string();
-    loop {
-        let page = client
-            .fetch(&logs.with("limit", LINES_MAX).with("after", after))
-            .await?;
-        take(page.items)?;
-        after = match page.next {
-            Some(next) => next,
-            None => {
-                tokio::time::sleep(POLL_INTERVAL).await;
-                page.newest.to_string()
-            }
-        };
+/// The log lines that arrive from some moment on.
+pub(super) struct Tail<'c> {
+    client: &'c Client,
+    /// The list with its filters.
+    logs: Endpoint<LogQuery, (), LogPage>,
+    /// Number of the last known line.
+    after: String,
+}
+
+impl<'c> Tail<'c> {
+    /// Begins after the newest line of the node.
+    pub(super) async fn start(
+        client: &'c Client,
+        logs: Endpoint<LogQuery, (), LogPage>,
+    ) -> Result<Self, Error> {
+        let after = client
+            .fetch(&endpoints::LOGS.with("limit", 1))
+            .await?
+            .newest
+            .to_string();
+        Ok(Self { client, logs, after })
+    }
+
+    /// Passes the lines that have arrived to `take`.
+    pub(super) async fn read(
+        &mut self,
+        mut take: impl FnMut(Vec<LogLine>) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        loop {
+            let logs = self.logs.with("limit", LINES_MAX).with("after", &self.after);
+            let page = self.client.fetch(&logs).await?;
+            take(page.items)?;
+            let Some(next) = page.next else {
+                self.after = page.newest.to_string();
+                return Ok(());
+            };
+            self.after = next;
+        }
+    }
+
+    /// Passes the lines to `take` as they arrive.
+    pub(super) async fn follow(
+        mut self,
+        mut take: impl FnMut(Vec<LogLine>) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        loop {
+            self.read(&mut take).await?;
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
     }
 }
 
@@ -178,14 +211,9 @@ impl LogsArgs {
     /// Prints lines by time, because those of different nodes arrive some tenths of a second out of order.
     fn print_sorted(&self, mut lines: Vec<LogLine>) -> Result<(), Error> {
         lines.sort_by_key(|line| line.record.unix_ns);
-        lines.iter().try_for_each(|line| self.print(line))
-    }
-
-    fn print(&self, line: &LogLine) -> Result<(), Error> {
-        if self.remote.json {
-            return print_json_line(line);
-        }
-        print(&text(line))
+        lines
+            .iter()
+            .try_for_each(|line| if self.remote.json { print_json_line(line) } else { print(&text(line)) })
     }
 }
 

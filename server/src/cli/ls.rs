@@ -73,9 +73,10 @@ pub(super) async fn run(args: &LsArgs) -> Result<(), Error> {
 
 pub(super) async fn list_edges(args: &EdgesArgs) -> Result<(), Error> {
     let remote = &args.remote;
-    let since = args.since;
-    let until = args.until;
-    let query = ForeignEdgesQuery { since, until };
+    let query = ForeignEdgesQuery {
+        since: args.since,
+        until: args.until,
+    };
     let foreign = remote
         .client()
         .fetch(&endpoints::FOREIGN_EDGES.query(&query))

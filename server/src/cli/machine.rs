@@ -20,8 +20,8 @@ pub(super) const NO_CLUSTER: &str = "this node has no cluster; start it with `cl
 /// Interval between requests while a machine is drained.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Arguments of `cleave machine`.
-#[derive(Debug, Args)]
+/// The verbs of `cleave machine`.
+#[derive(Debug, Subcommand)]
 #[command(after_help = "\
 `cleave up --listen IP:7443` starts the home node of a cluster. Other machines join with a token.
 
@@ -30,13 +30,7 @@ EXAMPLES:
   cleave machine token create          prints the command for the next machine
   cleave machine drain b               moves its handlers to other machines, without a failed call
   cleave machine rm b                  drains it, then removes it from the cluster")]
-pub(super) struct MachineArgs {
-    #[command(subcommand)]
-    command: MachineCommand,
-}
-
-#[derive(Debug, Subcommand)]
-enum MachineCommand {
+pub(super) enum MachineCommand {
     /// List the machines of the cluster
     Ls(Remote),
     /// Show a machine
@@ -47,7 +41,8 @@ enum MachineCommand {
     #[command(alias = "remove")]
     Rm(RemoveArgs),
     /// Create, list and revoke the tokens with which machines join
-    Token(token::TokenArgs),
+    #[command(subcommand)]
+    Token(token::TokenCommand),
 }
 
 #[derive(Debug, Args)]
@@ -55,7 +50,7 @@ enum MachineCommand {
 EXAMPLES:
   cleave machine drain b               before its maintenance
   cleave machine drain b --cancel      afterwards")]
-struct DrainArgs {
+pub(super) struct DrainArgs {
     /// Name of the machine
     machine: MachineName,
 
@@ -76,7 +71,7 @@ struct DrainArgs {
 EXAMPLES:
   cleave machine rm b
   cleave machine rm b --force          do not wait for its handlers, for example after it has failed")]
-struct RemoveArgs {
+pub(super) struct RemoveArgs {
     /// Name of the machine
     machine: MachineName,
 
@@ -92,8 +87,8 @@ struct RemoveArgs {
     remote: Remote,
 }
 
-pub(super) async fn run(args: &MachineArgs) -> Result<(), Error> {
-    match &args.command {
+pub(super) async fn run(command: &MachineCommand) -> Result<(), Error> {
+    match command {
         MachineCommand::Ls(remote) => remote.print_list(&endpoints::MACHINES, table).await,
         MachineCommand::Drain(args) => drain(args).await,
         MachineCommand::Show(args) => {

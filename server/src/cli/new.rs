@@ -19,7 +19,7 @@ use serde_json::json;
 
 use super::Remote;
 use super::error::{ApiError, Error, failed};
-use super::output::{Table, print, print_json};
+use super::output::{Table, print, print_json, write_with_folders};
 use super::project::wit_packages::{self, WitPackages};
 use super::project::{CONFIG, Project};
 use addition::Addition;
@@ -209,15 +209,8 @@ fn write(directory: &Path, files: &[(String, String)]) -> Result<(), Error> {
         ));
     }
     for (path, text) in files {
-        let path = directory.join(path);
-        let parent = path.parent().unwrap_or(directory);
-        let written = fs::create_dir_all(parent).and_then(|()| fs::write(&path, text));
-        written.map_err(|error| {
-            failed!(
-                "cannot write `{}`: {error}; run the command in a directory that you can write",
-                path.display()
-            )
-        })?;
+        write_with_folders(&directory.join(path), text)
+            .map_err(|error| failed!("{error}; run the command in a directory that you can write"))?;
     }
     Ok(())
 }

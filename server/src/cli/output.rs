@@ -61,6 +61,14 @@ pub(super) fn write_file(path: &Path, text: &str) -> Result<(), Error> {
     std::fs::write(path, text).map_err(Error::writing(path))
 }
 
+/// Writes a file, and creates its folders if they are missing.
+pub(super) fn write_with_folders(path: &Path, content: impl AsRef<[u8]>) -> Result<(), Error> {
+    let created = path.parent().map_or(Ok(()), std::fs::create_dir_all);
+    created
+        .and_then(|()| std::fs::write(path, content))
+        .map_err(Error::writing(path))
+}
+
 /// Completes when the reader of standard output is gone. Never completes if that is impossible, as with a file.
 #[expect(unsafe_code, reason = "standard output is watched, not owned")]
 pub(super) async fn stdout_closed() {

@@ -18,8 +18,8 @@ use super::output::Table;
 /// Additional time for all nodes to apply a change.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Arguments of `cleave policy`.
-#[derive(Debug, Args)]
+/// The verbs of `cleave policy`.
+#[derive(Debug, Subcommand)]
 #[command(after_help = "\
 A change applies to all nodes and lasts until the home node restarts; cleave.toml has the same settings. `cleave edge ls`
 shows what the policies do, and traces have it as `cleave.policy`.
@@ -33,13 +33,7 @@ EXAMPLES:
   cleave policy show 'frontend -> ad'
   cleave policy rm 'frontend -> ad' breaker                      keep the rest of its policy
   cleave policy off                                                      see how the system behaves without any")]
-pub(super) struct PolicyArgs {
-    #[command(subcommand)]
-    command: PolicyCommand,
-}
-
-#[derive(Debug, Subcommand)]
-enum PolicyCommand {
+pub(super) enum PolicyCommand {
     /// List the policies
     Ls(Remote),
     /// Show the policies that apply to an edge or a route
@@ -70,7 +64,7 @@ enum PolicyCommand {
 
 /// What a policy belongs to.
 #[derive(Debug, Clone)]
-enum Target {
+pub(super) enum Target {
     Edge(String),
     Route(String),
 }
@@ -80,7 +74,7 @@ enum Target {
 #[group(id = "policy", required = true, multiple = true, args = [
     "timeout", "breaker", "failures", "pause", "rate_limit", "idempotent", "retries", "fallback",
 ])]
-struct SetArgs {
+pub(super) struct SetArgs {
     /// 'CALLER -> CALLEE', 'CALLER -> INTERFACE', or a route of the ingress: /api
     #[arg(value_parser = target)]
     target: Target,
@@ -126,7 +120,7 @@ struct SetArgs {
 }
 
 #[derive(Debug, Args)]
-struct RmArgs {
+pub(super) struct RmArgs {
     /// 'CALLER -> CALLEE', 'CALLER -> INTERFACE', or a route of the ingress: /api
     #[arg(value_parser = target)]
     target: Target,
@@ -148,7 +142,7 @@ enum Part {
 }
 
 #[derive(Debug, Args)]
-struct SwitchArgs {
+pub(super) struct SwitchArgs {
     /// Single policies; without any, the switch for all, also those of edges and routes
     policies: Vec<Switch>,
 
@@ -164,9 +158,9 @@ enum Switch {
     Retries,
 }
 
-pub(super) async fn run(args: &PolicyArgs) -> Result<(), Error> {
+pub(super) async fn run(command: &PolicyCommand) -> Result<(), Error> {
     let client = |remote: &Remote| remote.client().waiting(APPLY_TIMEOUT);
-    let (remote, settings) = match &args.command {
+    let (remote, settings) = match command {
         PolicyCommand::Ls(remote) => (remote, remote.client().fetch(&endpoints::POLICIES).await?),
         PolicyCommand::Show { target, remote } => (remote, applying(&remote.client(), target).await?),
         PolicyCommand::Set(args) => (&args.remote, set(&client(&args.remote), args).await?),

@@ -27,7 +27,8 @@ use super::client;
 use super::error::{Error, failed, usage};
 use super::help::short_help_has;
 use super::load::{
-    default_target, interruptible, measured_time, progress_sink, rate, read_scenario, time, url,
+    default_target, document_text, interruptible, measured_time, progress_sink, rate, read_scenario, time,
+    url,
 };
 use super::output::{print, print_json_text, write_file};
 use super::split::{Deployment, is_alone};
@@ -258,10 +259,10 @@ pub(super) fn show(
     if let Some(path) = &args.html {
         write_file(path, &document.to_html())?;
     }
-    match (args.remote.json, args.details) {
-        (true, _) => print_json(),
-        (false, true) => print(&document.to_text()),
-        (false, false) => print(&document.to_screen()),
+    if args.remote.json {
+        print_json()
+    } else {
+        print(&document_text(document, args.details))
     }
 }
 

@@ -19,8 +19,8 @@ use super::{ls, work};
 
 pub(super) use publish::{MessageArgs, send};
 
-/// Arguments of `cleave queue`.
-#[derive(Debug, Args)]
+/// The verbs of `cleave queue`.
+#[derive(Debug, Subcommand)]
 #[command(after_help = "\
 EXAMPLES:
   cleave queue ls                                   queues, what hinders them, and their engine
@@ -34,13 +34,7 @@ EXAMPLES:
   cleave queue purge news --state dead --yes        delete all dead messages
   cleave queue move news --to redis://host          store its messages in another engine
   cleave queue work news                            process messages in the foreground")]
-pub(super) struct QueueArgs {
-    #[command(subcommand)]
-    command: QueueCommand,
-}
-
-#[derive(Debug, Subcommand)]
-enum QueueCommand {
+pub(super) enum QueueCommand {
     /// List queues, and what hinders them
     #[command(after_help = "DONE and FAILED count the attempts of this node since its start.")]
     Ls(Remote),
@@ -81,7 +75,7 @@ enum QueueCommand {
 EXAMPLES:
   cleave queue pause checkout.email     running attempts are finished
   cleave queue resume checkout.email")]
-struct ControlArgs {
+pub(super) struct ControlArgs {
     /// Queue name
     queue: QueueName,
 
@@ -96,7 +90,7 @@ EXAMPLES:
   cleave queue replay newsletter --from 1200                   from the message with this offset
   cleave queue replay newsletter --from 2026-11-22T09:30:00Z   from this time
   cleave queue replay newsletter --from latest                 skip messages that were not received yet")]
-struct ReplayArgs {
+pub(super) struct ReplayArgs {
     /// Queue that receives the messages of a topic
     queue: QueueName,
 
@@ -108,8 +102,8 @@ struct ReplayArgs {
     remote: Remote,
 }
 
-pub(super) async fn run(args: &QueueArgs) -> Result<(), Error> {
-    match &args.command {
+pub(super) async fn run(command: &QueueCommand) -> Result<(), Error> {
+    match command {
         QueueCommand::Ls(remote) => remote.print_list(&endpoints::QUEUES, ls::queues).await,
         QueueCommand::Show(args) => show::show(args).await,
         QueueCommand::Peek(args) => show::peek(args).await,
@@ -130,12 +124,8 @@ async fn set_paused(args: &ControlArgs, paused: bool) -> Result<(), Error> {
     let set = client
         .send(&endpoints::PAUSE_QUEUE.at(&args.queue), &Paused { paused })
         .await?;
-    let text = if set.paused {
-        format!("{}: paused\n", args.queue)
-    } else {
-        format!("{}: resumed\n", args.queue)
-    };
-    args.remote.print(&set, &text)
+    let state = if set.paused { "paused" } else { "resumed" };
+    args.remote.print(&set, &format!("{}: {state}\n", args.queue))
 }
 
 async fn replay(args: &ReplayArgs) -> Result<(), Error> {
@@ -151,21 +141,15 @@ async fn replay(args: &ReplayArgs) -> Result<(), Error> {
     args.remote.print(&count, &text)
 }
 
-fn replay_start(text: &str) -> Result<ReplayRequest, String> {
-    match text {
-        "earliest" => Ok(ReplayRequest::Earliest),
-        "latest" => Ok(ReplayRequest::Latest),
-        _ => match text.parse::<i64>() {
-            Ok(offset) if offset > 0 => Ok(ReplayRequest::Offset(offset)),
-            Ok(_) => Err("offsets count from 1".to_owned()),
-            Err(_) => match parse_time(text) {
-                Ok(ms) => Ok(ReplayRequest::TimeUnixMs(ms.cast_signed())),
-                Err(_) => Err(
-                    "write `earliest`, `latest`, an offset, an age such as `10m`, or a time such as `2026-11-22T09:30:00Z`"
-                        .to_owned(),
-                ),
-            },
-        },
+fn replay_start(text: &str) -> Result<ReplayRequest, &'static str> {
+    match (text, text.parse::<i64>()) {
+        ("earliest", _) => Ok(ReplayRequest::Earliest),
+        ("latest", _) => Ok(ReplayRequest::Latest),
+        (_, Ok(offset @ 1..)) => Ok(ReplayRequest::Offset(offset)),
+        (_, Ok(_)) => Err("offsets count from 1"),
+        _ => parse_time(text).map(|ms| ReplayRequest::TimeUnixMs(ms.cast_signed())).or(Err(
+            "write `earliest`, `latest`, an offset, an age such as `10m`, or a time such as `2026-11-22T09:30:00Z`",
+        )),
     }
 }
 

@@ -2,7 +2,6 @@
 //!
 //! The exit code is that of the program. Its output is stored as log lines, so it is also available later.
 
-use std::future::Future;
 use std::path::PathBuf;
 use std::pin::pin;
 use std::time::Duration;
@@ -12,19 +11,16 @@ use base64::engine::general_purpose::STANDARD;
 use clap::Args;
 use cleave_core::telemetry::new_trace_id;
 use protocol::HandlerName;
-use protocol::api::calls::{CallReply, CallRequest};
-use protocol::api::endpoint::Endpoint;
+use protocol::api::calls::CallRequest;
 use protocol::api::endpoints;
-use protocol::api::logs::{LINES_MAX, LogLine, LogPage, LogQuery};
+use protocol::api::logs::LogLine;
 use serde_json::json;
 
-use super::client::Client;
 use super::error::{ApiError, Error};
+use super::logs::{POLL_INTERVAL, Tail};
 use super::output::{eprint_line, print, print_json};
 use super::{Remote, input, to_ms};
 
-/// Time between two requests for new lines.
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Maximum time until the last lines of another process are stored.
 const LAST_LINES_DELAY: Duration = Duration::from_millis(250);
 /// Maximum size of the standard input. A call can have a little more.
@@ -81,19 +77,32 @@ pub(super) async fn run(args: &RunArgs) -> Result<(), Error> {
     let logs = endpoints::LOGS
         .with("trace", trace_id)
         .with("handler", &args.handler);
-    let newest = client.fetch(&endpoints::LOGS.with("limit", 1)).await?.newest;
-    let mut output = Output {
-        client: &client,
-        logs: logs.with("limit", LINES_MAX),
-        after: newest.to_string(),
-        lines: args.remote.json.then(Vec::new),
+    let mut tail = Tail::start(&client, logs).await?;
+    let mut lines = Vec::new();
+    let mut take = |new: Vec<LogLine>| {
+        if args.remote.json {
+            lines.extend(new);
+            return Ok(());
+        }
+        new.iter().try_for_each(print_line)
     };
-    let reply = output
-        .follow(client.waiting(args.timeout).send(&call, &request))
-        .await?;
+    let patient = client.waiting(args.timeout);
+    let mut call = pin!(patient.send(&call, &request));
+    let reply = loop {
+        tokio::select! {
+            biased;
+            reply = &mut call => break reply,
+            () = tokio::time::sleep(POLL_INTERVAL) => tail.read(&mut take).await?,
+        }
+    };
+    if !matches!(reply, Err(ApiError::NotRunning { .. })) {
+        tokio::time::sleep(LAST_LINES_DELAY).await;
+        tail.read(take).await?;
+    }
+    let reply = reply?;
     let code = reply.result.get("err").and_then(serde_json::Value::as_u64);
     let code = u8::try_from(code.unwrap_or_default()).unwrap_or(u8::MAX);
-    if let Some(lines) = output.lines {
+    if args.remote.json {
         print_json(&json!({
             "exit_code": code,
             "trace_id": reply.trace_id,
@@ -104,54 +113,6 @@ pub(super) async fn run(args: &RunArgs) -> Result<(), Error> {
     match code {
         0 => Ok(()),
         _ => Err(Error::Exited(code)),
-    }
-}
-
-/// What the program has printed.
-struct Output<'c> {
-    client: &'c Client,
-    /// Its log lines.
-    logs: Endpoint<LogQuery, (), LogPage>,
-    /// Number of the last known line.
-    after: String,
-    /// All lines, if they are printed as JSON at the end.
-    lines: Option<Vec<LogLine>>,
-}
-
-impl Output<'_> {
-    /// Prints the lines until the call has ended and its last lines have arrived.
-    async fn follow(
-        &mut self,
-        call: impl Future<Output = Result<CallReply, ApiError>>,
-    ) -> Result<CallReply, Error> {
-        let mut call = pin!(call);
-        let reply = loop {
-            tokio::select! {
-                biased;
-                reply = &mut call => break reply,
-                () = tokio::time::sleep(POLL_INTERVAL) => self.print_new().await?,
-            }
-        };
-        if !matches!(reply, Err(ApiError::NotRunning { .. })) {
-            tokio::time::sleep(LAST_LINES_DELAY).await;
-            self.print_new().await?;
-        }
-        Ok(reply?)
-    }
-
-    async fn print_new(&mut self) -> Result<(), Error> {
-        loop {
-            let page = self.client.fetch(&self.logs.with("after", &self.after)).await?;
-            let is_last = page.next.is_none();
-            self.after = page.next.unwrap_or_else(|| page.newest.to_string());
-            match &mut self.lines {
-                Some(lines) => lines.extend(page.items),
-                None => page.items.iter().try_for_each(print_line)?,
-            }
-            if is_last {
-                return Ok(());
-            }
-        }
     }
 }
 

@@ -37,9 +37,7 @@ pub(super) struct ScaleArgs {
 
 /// Parses a handler with its number of replicas, as in `catalog=2`.
 pub(super) fn parse_replicas(text: &str) -> Result<(HandlerName, u32), String> {
-    let (name, count) = text
-        .split_once('=')
-        .ok_or_else(|| "write HANDLER=N, e.g. catalog=2".to_owned())?;
+    let (name, count) = text.split_once('=').ok_or("write HANDLER=N, e.g. catalog=2")?;
     let name = HandlerName::parse(name).map_err(|error| error.to_string())?;
     let count = count
         .parse()

@@ -1,6 +1,6 @@
 //! `cleave schedule`: lists schedules with their next messages.
 
-use clap::{Args, Subcommand};
+use clap::Subcommand;
 use cleave_core::clock::Clock;
 use protocol::api::endpoints;
 use protocol::api::schedules::Schedule;
@@ -10,21 +10,15 @@ use super::error::Error;
 use super::output::{Table, or_dash, time, time_between};
 use super::show::ShowArgs;
 
-/// Arguments of `cleave schedule`.
-#[derive(Debug, Args)]
+/// The verbs of `cleave schedule`.
+#[derive(Debug, Subcommand)]
 #[command(after_help = "\
 Each section [schedule.NAME] of cleave.toml sends a message regularly.
 
 EXAMPLES:
   cleave schedule ls            when each schedule sends its next message
   cleave schedule ls --json")]
-pub(super) struct ScheduleArgs {
-    #[command(subcommand)]
-    command: ScheduleCommand,
-}
-
-#[derive(Debug, Subcommand)]
-enum ScheduleCommand {
+pub(super) enum ScheduleCommand {
     /// List schedules with the times of their next and last messages
     #[command(after_help = "LAST is the last message that this node has sent since its start.")]
     Ls(Remote),
@@ -32,8 +26,8 @@ enum ScheduleCommand {
     Show(ShowArgs),
 }
 
-pub(super) async fn run(args: &ScheduleArgs) -> Result<(), Error> {
-    match &args.command {
+pub(super) async fn run(command: &ScheduleCommand) -> Result<(), Error> {
+    match command {
         ScheduleCommand::Ls(remote) => remote.print_list(&endpoints::SCHEDULES, table).await,
         ScheduleCommand::Show(args) => {
             args.run(

@@ -11,18 +11,13 @@ use serde::Serialize;
 use super::Remote;
 use super::error::Error;
 
-/// Arguments of `cleave status`.
-#[derive(Debug, clap::Args)]
-#[command(after_help = "\
+/// Text below the options of `cleave status`.
+pub(super) const NOTES: &str = "\
 The exit code is 0 if the node answers, even if something needs attention.
 
 EXAMPLES:
   cleave status
-  cleave status --json    for scripts; `attention` is empty if all is well")]
-pub(super) struct StatusArgs {
-    #[command(flatten)]
-    remote: Remote,
-}
+  cleave status --json    for scripts; `attention` is empty if all is well";
 
 /// Output of `--json`.
 #[derive(Serialize)]
@@ -39,8 +34,8 @@ struct Summary {
     attention: Vec<String>,
 }
 
-pub(super) async fn run(args: &StatusArgs) -> Result<(), Error> {
-    let client = args.remote.client();
+pub(super) async fn run(remote: &Remote) -> Result<(), Error> {
+    let client = remote.client();
     let status = client.fetch(&endpoints::STATUS).await?;
     let placement = client.fetch(&endpoints::PLACEMENT).await?;
     let handlers = client.fetch(&endpoints::HANDLERS).await?.items;
@@ -64,7 +59,7 @@ pub(super) async fn run(args: &StatusArgs) -> Result<(), Error> {
         placement,
         attention,
     };
-    args.remote.print(&summary, &text(&summary, client.server()))
+    remote.print(&summary, &text(&summary, client.server()))
 }
 
 fn text(summary: &Summary, server: &str) -> String {

@@ -13,8 +13,8 @@ use super::fault::milliseconds;
 use super::output::{Table, enum_name, eprint_line, print, print_json};
 use super::show::ShowArgs;
 
-/// Arguments of `cleave token`.
-#[derive(Debug, Args)]
+/// The verbs of `cleave token`.
+#[derive(Debug, Subcommand)]
 #[command(after_help = "\
 A program on the machine of the node needs no token. Others use it as CLEAVE_TOKEN, as `Authorization: Bearer TOKEN`, or on
 the login page. To let other machines in, set `listen` in [ui], or start the node with --ui.
@@ -25,13 +25,7 @@ EXAMPLES:
   cleave token create collector --role ingest              for OpenTelemetry's exporters on other machines
   cleave token rm 3f2a9c0d51e8b746                         ends its sessions, too
   export CLEAVE_SERVER=https://10.0.0.1:7070 CLEAVE_TOKEN=cleave1-…")]
-pub(super) struct TokenArgs {
-    #[command(subcommand)]
-    command: TokenCommand,
-}
-
-#[derive(Debug, Subcommand)]
-enum TokenCommand {
+pub(super) enum TokenCommand {
     /// Create a token for a user or program, and print it
     Create(CreateArgs),
     /// List the valid tokens
@@ -53,7 +47,7 @@ pub(super) struct RevokeArgs {
 }
 
 #[derive(Debug, Args)]
-struct CreateArgs {
+pub(super) struct CreateArgs {
     /// Name of the user or program that gets the token, for lists and the audit log
     name: String,
 
@@ -93,8 +87,8 @@ impl From<Role> for UserRole {
     }
 }
 
-pub(super) async fn run(args: &TokenArgs) -> Result<(), Error> {
-    match &args.command {
+pub(super) async fn run(command: &TokenCommand) -> Result<(), Error> {
+    match command {
         TokenCommand::Create(args) => create(args).await,
         TokenCommand::Ls(remote) => remote.print_list(&endpoints::TOKENS, table).await,
         TokenCommand::Show(args) => {

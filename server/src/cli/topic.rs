@@ -2,18 +2,18 @@
 
 use clap::{Args, Subcommand};
 use cleave_core::clock::Clock;
-use protocol::QueueName;
 use protocol::api::endpoints;
 use protocol::api::queues::Topic;
+use protocol::{QueueName, suggest};
 
 use super::Remote;
-use super::error::Error;
+use super::error::{Error, failed};
 use super::output::{Table, list, or_dash, time_between};
 use super::queue::{MessageArgs, send};
 use super::show::ShowArgs;
 
-/// Arguments of `cleave topic`.
-#[derive(Debug, Args)]
+/// The verbs of `cleave topic`.
+#[derive(Debug, Subcommand)]
 #[command(after_help = "\
 Every queue with `topic = \"NAME\"` in its section of cleave.toml receives all messages of that topic.
 
@@ -22,13 +22,7 @@ EXAMPLES:
   cleave topic publish news 'Hello'
   cleave topic publish news --lines news.jsonl
   cleave queue replay newsletter --from earliest")]
-pub(super) struct TopicArgs {
-    #[command(subcommand)]
-    command: TopicCommand,
-}
-
-#[derive(Debug, Subcommand)]
-enum TopicCommand {
+pub(super) enum TopicCommand {
     /// List topics with the queues that receive their messages
     Ls(Remote),
     /// Show a topic
@@ -42,7 +36,7 @@ enum TopicCommand {
 EXAMPLES:
   cleave topic publish news 'Hello'
   cleave topic publish news --file a.html --header content-type:text/html")]
-struct PublishArgs {
+pub(super) struct PublishArgs {
     /// Topic name
     topic: QueueName,
 
@@ -53,23 +47,36 @@ struct PublishArgs {
     remote: Remote,
 }
 
-pub(super) async fn run(args: &TopicArgs) -> Result<(), Error> {
-    match &args.command {
+pub(super) async fn run(command: &TopicCommand) -> Result<(), Error> {
+    match command {
         TopicCommand::Ls(remote) => remote.print_list(&endpoints::TOPICS, table).await,
         TopicCommand::Show(args) => {
             args.run("topic", &endpoints::TOPICS, |topic| topic.name.as_str(), table)
                 .await
         }
-        TopicCommand::Publish(args) => {
-            send(
-                &endpoints::PUBLISH_MESSAGE,
-                &args.topic,
-                &args.message,
-                &args.remote,
-            )
-            .await
-        }
+        TopicCommand::Publish(args) => publish(args).await,
     }
+}
+
+async fn publish(
+    PublishArgs {
+        topic,
+        message,
+        remote,
+    }: &PublishArgs,
+) -> Result<(), Error> {
+    let sent = send(&endpoints::PUBLISH_MESSAGE, topic, message, remote).await;
+    if let Err(error @ Error::Api(_)) = &sent
+        && let Ok(known) = remote.client().fetch(&endpoints::TOPICS).await
+        && let Some(meant) = suggest(
+            topic.as_str(),
+            known.items.iter().map(|known| known.name.as_str()),
+        )
+        && meant != topic.as_str()
+    {
+        return Err(failed!("{error}; did you mean `{meant}`?"));
+    }
+    sent
 }
 
 fn table(topics: &[Topic]) -> Table<'_, Topic> {

@@ -16,9 +16,10 @@ use protocol::api::endpoints;
 use protocol::api::events::Event;
 use protocol::api::logs::LINES_MAX;
 use protocol::api::traces::{TracePage, TraceQuery, TraceSort, TraceSummary};
-use protocol::format::{noun, plural};
+use protocol::format::noun;
 use protocol::{HandlerName, TraceId};
 
+use export::export;
 pub(super) use import::import_for_map;
 pub(super) use pagination::parse_time;
 
@@ -194,16 +195,6 @@ async fn show(remote: &Remote, id: TraceId, file: Option<&Path>) -> Result<(), E
     let lines = client.fetch(&first_lines.with("limit", LINES_MAX)).await?;
     let lines = log_lines::render(&detail.summary, lines);
     print(&format!("{}{lines}", tree::render(&detail)))
-}
-
-async fn export(remote: &Remote, traces: &[TraceId], file: &Path) -> Result<(), Error> {
-    let bytes = export::export(&remote.client(), traces, file).await?;
-    eprint_line(&format!(
-        "wrote {}, {bytes} bytes, to `{}`",
-        plural(traces.len() as u64, "trace", "traces"),
-        file.display()
-    ));
-    Ok(())
 }
 
 async fn recent(args: &ListArgs) -> Result<(), Error> {

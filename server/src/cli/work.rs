@@ -89,6 +89,10 @@ pub(super) async fn run(args: &WorkArgs) -> Result<(), Error> {
 
 pub(super) async fn work(queue: &QueueName, args: &Options) -> Result<(), Error> {
     let client = args.remote.client();
+    // This is no error, because the first message can come later.
+    if let Err(error @ ApiError::Refused(_)) = client.fetch(&endpoints::QUEUE.at(queue)).await {
+        eprint_line(&format!("warning: {error}"));
+    }
     let consumers = endpoints::START_CONSUMER.at(queue);
     let events = client.stream(&consumers, &args.request()).await?;
     if !args.remote.json {
@@ -120,7 +124,7 @@ async fn process(
 ) -> Result<(), Error> {
     let signals = ShutdownSignals::listen().and_then(ShutdownSignals::with_hangup);
     let mut signals = signals.map_err(|error| failed!("cannot wait for signals: {error}"))?;
-    let mut printer = EventPrinter::new(args.remote.json);
+    let mut printer = EventPrinter::default();
     let mut is_stopping = false;
     loop {
         tokio::select! {
@@ -135,6 +139,8 @@ async fn process(
                 signals.skip_duplicates().await;
             }
             event = events.next_line::<WorkEvent>() => match event {
+                Ok(Some(WorkEvent::Idle)) => {}
+                Ok(Some(event)) if args.remote.json => print_json_line(&event)?,
                 Ok(Some(event)) => printer.print(&event)?,
                 // The stream of a token that has ended breaks off. Only another request is told the reason.
                 Err(error) => return Err(match client.fetch(&endpoints::STATUS).await {
@@ -163,8 +169,8 @@ async fn stop(client: &Client, queue: &QueueName, events: &ResponseStream) -> Re
 }
 
 /// Prints the results of attempts, and why there are none.
+#[derive(Default)]
 struct EventPrinter {
-    is_json: bool,
     /// Maximum number of attempts of each running message.
     tries: HashMap<i64, u32>,
     /// Reason that was printed last, until an attempt ends.
@@ -172,21 +178,7 @@ struct EventPrinter {
 }
 
 impl EventPrinter {
-    fn new(is_json: bool) -> Self {
-        Self {
-            is_json,
-            tries: HashMap::new(),
-            reason: None,
-        }
-    }
-
     fn print(&mut self, event: &WorkEvent) -> Result<(), Error> {
-        if self.is_json {
-            if *event == WorkEvent::Idle {
-                return Ok(());
-            }
-            return print_json_line(event);
-        }
         match event {
             WorkEvent::Started { id, tries, .. } => {
                 self.tries.insert(*id, *tries);

@@ -148,6 +148,8 @@ fn check_unknown_names(home: &Home) {
         (&["fault", "kill", "chekout"], "checkout"),
         (&["call", "chekout", "place-order"], "checkout"),
         (&["node", "show", "hom"], "home"),
+        (&["fault", "rm", "crat"], "cart"),
+        (&["fault", "rm", "cart", "--from", "chekout"], "checkout"),
         (&["queue", "show", "checkout.emial"], "checkout.email"),
         (&["queue", "pause", "checkout.emial"], "checkout.email"),
         (&["edge", "show", "checkout -> crat"], "checkout -> cart"),
@@ -170,6 +172,9 @@ fn check_unknown_names(home: &Home) {
             "{arguments:?}: {error}"
         );
     }
+    // A consumer can start before the first message creates its queue.
+    let warning = run_against(home, &["queue", "work", "checkout.emial", "--stop-when-empty"]).stderr;
+    assert!(warning.contains("did you mean `checkout.email`?"), "{warning}");
     // These exist, although nothing matches.
     run_against(home, &["logs", "ad", "--level", "critical"]).ok();
     run_against(home, &["trace", "ls", "--handler", "ad", "--status", "error"]).ok();

@@ -164,6 +164,10 @@ fn drained_machines_fail_no_call() {
     home.wait_serving("catalog");
     home.wait_placed(1);
     let server = home.url();
+    for verb in ["drain", "rm"] {
+        let error = cleave(&["machine", verb, "hom", "--server", &server]).failed(1);
+        assert!(error.stderr.contains("did you mean `home`?"), "{}", error.stderr);
+    }
     std::thread::scope(|scope| {
         let drained = scope.spawn(|| {
             for name in ["b", "c", "b"] {

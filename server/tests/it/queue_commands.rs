@@ -22,7 +22,8 @@ fn as_powershell(text: &str) -> Vec<u8> {
 
 #[test]
 fn sends_shows_and_deletes_messages() {
-    let home = Home::with(&["currency"]).rules(SCHEDULE).start();
+    let rules = format!("{SCHEDULE}\n[topic.news]\n");
+    let home = Home::with(&["currency"]).rules(&rules).start();
     let run = |arguments: &[&str]| cleave(&[arguments, &["--server", &home.url()]].concat());
     let directory = tempfile::tempdir().unwrap();
     let lines = directory.path().join("orders.jsonl");
@@ -95,6 +96,8 @@ fn sends_shows_and_deletes_messages() {
     assert!(ran.stderr.contains("topic"), "{}", ran.stderr);
     let ran = run(&["topic", "publish", "nowhere", "Hello"]).failed(1);
     assert!(ran.stderr.contains("[topic."), "{}", ran.stderr);
+    let ran = run(&["topic", "publish", "nwes", "Hello"]).failed(1);
+    assert!(ran.stderr.contains("did you mean `news`?"), "{}", ran.stderr);
 }
 
 fn lists_schedule(url: &str) {

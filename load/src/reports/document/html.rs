@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use html_escape::encode_quoted_attribute as escape;
 
-use super::{Cell, Document, Section, Table, Tone, bars};
+use super::{Document, Section, Table, Tone, bars};
 
 const STYLE: &str = include_str!("style.css");
 const LOGO: &str = "<svg width=\"26\" height=\"26\" viewBox=\"0 0 22 22\" aria-hidden=\"true\">\
@@ -96,21 +96,17 @@ fn table_html(table: &Table, out: &mut String) {
     for cells in &table.rows {
         out.push_str("<tr>");
         for (cell, column) in cells.iter().zip(&table.columns) {
-            cell_html(cell, column.is_number, out);
+            let alignment = if column.is_number { "num " } else { "" };
+            let _ = write!(
+                out,
+                "<td class=\"{alignment}{}\">{}</td>",
+                class(cell.tone),
+                with_code(&cell.text)
+            );
         }
         out.push_str("</tr>\n");
     }
     out.push_str("</tbody></table></div>\n");
-}
-
-fn cell_html(cell: &Cell, is_number: bool, out: &mut String) {
-    let alignment = if is_number { "num " } else { "" };
-    let _ = write!(
-        out,
-        "<td class=\"{alignment}{}\">{}</td>",
-        class(cell.tone),
-        with_code(&cell.text)
-    );
 }
 
 fn class(tone: Tone) -> &'static str {

@@ -29,15 +29,13 @@ impl Cores {
             load_generator: totals.cores(totals.generator_cpu_seconds),
         }
     }
-
-    fn sum(self) -> Option<f64> {
-        Some(self.server? + self.load_generator.unwrap_or_default())
-    }
 }
 
 /// Returns true if the machine had hardly a free core.
 pub(super) fn is_saturated(report: &Report, cores: Cores) -> bool {
     let available = report.machine.cores as f64;
-    let sum = cores.sum().filter(|_| report.machine.same_host);
-    sum.is_some_and(|sum| sum >= NEAR_SATURATION * available)
+    let used = cores
+        .server
+        .map(|server| server + cores.load_generator.unwrap_or_default());
+    report.machine.same_host && used.is_some_and(|used| used >= NEAR_SATURATION * available)
 }

@@ -59,12 +59,10 @@ pub struct LevelResult {
 
 /// Returns the loads for the smallest capacity, in ascending order. Rates have two digits.
 pub fn for_capacity(per_s: f64) -> Vec<Load> {
-    let mut loads = SHARES.map(|share| Load {
+    let mut loads = Vec::from(SHARES.map(|share| Load {
         rate_per_s: two_digits(per_s * share).max(RATE_MIN),
         share_of_capacity: Some(share),
-    });
-    loads.sort_by(|a, b| a.rate_per_s.total_cmp(&b.rate_per_s));
-    let mut loads = loads.to_vec();
+    }));
     loads.dedup_by_key(|load| load.rate_per_s);
     loads
 }

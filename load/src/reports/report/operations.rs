@@ -12,19 +12,19 @@ pub(super) fn section(report: &Report, placement: &PlacementResult) -> Section {
         table.row(counts.into_iter().chain(Latency::cells(latency)));
     };
     for operation in &placement.operations {
-        let requests = operation.requests;
-        let errors = operation.errors;
-        row(&operation.name, requests, errors, operation.duration_ns);
+        row(
+            &operation.name,
+            operation.requests,
+            operation.errors,
+            operation.duration_ns,
+        );
     }
-    let requests = placement.requests;
-    let errors = placement.errors;
-    row("single requests", requests, errors, placement.latency_ns);
-    row(
-        "the same, from actual send",
-        requests,
-        errors,
-        placement.service_ns,
-    );
+    for (name, latency) in [
+        ("single requests", placement.latency_ns),
+        ("the same, from actual send", placement.service_ns),
+    ] {
+        row(name, placement.requests, placement.errors, latency);
+    }
     Section {
         paragraphs: Vec::from_iter(placement.statuses_text()),
         ..Section::with_table(

@@ -30,7 +30,7 @@ pub(super) async fn set_draining(
     if machines.set_draining(name.clone(), request.draining).await? {
         Ok(Json(request))
     } else {
-        Err(machine_not_found(&name))
+        Err(machine_not_found(&name, &machines.list()))
     }
 }
 
@@ -43,7 +43,7 @@ pub(super) async fn remove(
     if machines.remove(name.clone()).await? {
         Ok(StatusCode::NO_CONTENT)
     } else {
-        Err(machine_not_found(&name))
+        Err(machine_not_found(&name, &machines.list()))
     }
 }
 
@@ -89,6 +89,9 @@ fn require_remote(name: &MachineName, reason: &str) -> Result<(), Failure> {
     Ok(())
 }
 
-fn machine_not_found(name: &MachineName) -> Failure {
-    Failure::not_found(format!("there is no machine `{name}`; see `cleave machine ls`"))
+fn machine_not_found(name: &MachineName, known: &[Machine]) -> Failure {
+    let hint = protocol::did_you_mean(name.as_str(), known.iter().map(|machine| machine.name.as_str()));
+    Failure::not_found(format!(
+        "there is no machine `{name}`; see `cleave machine ls`{hint}"
+    ))
 }

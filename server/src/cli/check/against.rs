@@ -14,7 +14,7 @@ use protocol::HandlerName;
 use protocol::api::endpoints;
 use serde_json::json;
 
-use super::CheckArgs;
+use super::{CheckArgs, terms};
 use crate::cli::client;
 use crate::cli::error::{Error, failed, usage};
 use crate::cli::output::{list, print, print_json};
@@ -52,32 +52,19 @@ pub(super) async fn run(
         }
         _ => from_file(runtime, Path::new(against), file, config)?,
     };
-    let new = load(runtime, file, &old.name, &old.terms, config);
-    let (changes, warnings) = match new {
+    let mut changes = Changes::default();
+    let mut warnings = Vec::new();
+    let rejection = match load(runtime, file, &old.name, &old.terms, config) {
         Ok(new) => {
-            let mut changes = Changes::between(&old.contract, &Contract::of(&new.artifact));
-            let started = runtime
-                .try_start(&old.name, &new.artifact, old.terms.clone())
-                .await;
-            changes
-                .breaking
-                .extend(started.err().map(|rejection| rejection.to_string()));
-            (
-                changes,
-                grants::import_warnings(&new.artifact, &old.name, &old.terms.grants),
-            )
+            changes = Changes::between(&old.contract, &Contract::of(&new.artifact));
+            warnings = grants::import_warnings(&new.artifact, &old.name, &old.terms.grants);
+            runtime.try_start(&old.name, &new.artifact, old.terms).await.err()
         }
-        Err(rejection) => {
-            let breaking = vec![rejection.to_string()];
-            (
-                Changes {
-                    breaking,
-                    ..Changes::default()
-                },
-                Vec::new(),
-            )
-        }
+        Err(rejection) => Some(rejection),
     };
+    changes
+        .breaking
+        .extend(rejection.as_ref().map(ToString::to_string));
     let is_compatible = changes.breaking.is_empty();
     if args.json {
         print_json(&json!({
@@ -129,18 +116,14 @@ async fn from_node(server: &str, name: HandlerName) -> Result<Old, Error> {
 /// configuration has limits or grants.
 fn from_file(runtime: &Runtime, old: &Path, new: &Path, config: &Config) -> Result<Old, Error> {
     let failed = |rejection: Rejection| failed!("`{}`: {rejection}", old.display());
-    let terms = |name: &HandlerName| HandlerPolicy {
-        limits: config.limits(name),
-        grants: config.grants(name),
-    };
     let names = [old, new]
         .into_iter()
         .filter_map(|file| folder::handler_name(file).ok());
     let name = names
-        .min_by_key(|name| terms(name) == HandlerPolicy::default())
+        .min_by_key(|name| terms(config, name) == HandlerPolicy::default())
         .map_or_else(|| folder::handler_name(old), Ok)
         .map_err(failed)?;
-    let terms = terms(&name);
+    let terms = terms(config, &name);
     let loaded = load(runtime, old, &name, &terms, config).map_err(failed)?;
     Ok(Old {
         name,

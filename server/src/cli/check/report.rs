@@ -72,7 +72,7 @@ impl<'a> Report<'a> {
 
     /// Returns the handlers that miss something of each interface.
     fn affected(self) -> BTreeMap<InterfaceName, BTreeSet<HandlerName>> {
-        let mut affected: BTreeMap<InterfaceName, BTreeSet<HandlerName>> = BTreeMap::new();
+        let mut affected = BTreeMap::<_, BTreeSet<_>>::new();
         for (name, missing) in &self.resolution.missing {
             for missing in missing {
                 let names = affected.entry(missing.interface.clone()).or_default();
@@ -140,10 +140,8 @@ impl<'a> Report<'a> {
         if let Some(unsupported) = describe_unsupported(&good.imports(resolution)) {
             text.push_str(&format!("  note      {unsupported}\n"));
         }
-        let pairs = |pairs: &[(&str, String)]| {
-            let pairs = pairs.iter().map(|(key, value)| format!("{key} {value}"));
-            pairs.collect::<Vec<_>>().join(", ")
-        };
+        let pairs =
+            |pairs: &[(&str, String)]| list(pairs.iter().map(|(key, value)| format!("{key} {value}")));
         let HandlerPolicy { limits, grants } = &good.terms;
         text.push_str(&format!("  limits    {}\n", pairs(&limits.to_config_values())));
         text.push_str(&format!("  granted   {}\n", pairs(&grants.to_config_values())));

@@ -7,7 +7,7 @@ use protocol::api::traces::TraceSummary;
 
 use crate::cli::client::Client;
 use crate::cli::error::{Error, failed};
-use crate::cli::logs;
+use crate::cli::logs::Tail;
 use crate::cli::output::{duration, log_text, print};
 
 /// Maximum number of traces that are printed at once. Under load, the newest ones are sufficient.
@@ -31,19 +31,20 @@ impl Activity<'_> {
             [handler] => endpoints::LOGS.with("handler", handler),
             _ => endpoints::LOGS,
         };
-        let newest = self.client.fetch(&logs.with("limit", 1)).await?.newest;
-        logs::follow(self.client, &logs, newest, |lines| {
-            let records = lines.iter().map(|line| &line.record);
-            let text: String = records
-                .filter(|record| self.handlers.contains(&record.handler))
-                .map(|record| match self.handlers {
-                    [_] => format!("  | {}\n", log_text(&record.message)),
-                    _ => format!("  {} | {}\n", record.handler, log_text(&record.message)),
-                })
-                .collect();
-            print(&text)
-        })
-        .await
+        Tail::start(self.client, logs)
+            .await?
+            .follow(|lines| {
+                let records = lines.iter().map(|line| &line.record);
+                let text: String = records
+                    .filter(|record| self.handlers.contains(&record.handler))
+                    .map(|record| match self.handlers {
+                        [_] => format!("  | {}\n", log_text(&record.message)),
+                        _ => format!("  {} | {}\n", record.handler, log_text(&record.message)),
+                    })
+                    .collect();
+                print(&text)
+            })
+            .await
     }
 
     async fn print_traces(&self) -> Result<(), Error> {

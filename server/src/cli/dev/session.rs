@@ -17,8 +17,7 @@ use super::activity::Activity;
 use super::sources::Sources;
 use super::watcher::{Change, Watcher};
 use super::{DevArgs, batch, build, load, start};
-use crate::cli::client::Client;
-use crate::cli::client::default_server;
+use crate::cli::client::{Client, default_server, for_server};
 use crate::cli::deploy;
 use crate::cli::error::{ApiError, Error};
 use crate::cli::output::{eprint_line, list, log_text, print};
@@ -78,7 +77,7 @@ impl<'p> Session<'p> {
             args,
             project,
             server: server.to_owned(),
-            client: crate::cli::client::for_server(server),
+            client: for_server(server),
             target,
         }
     }

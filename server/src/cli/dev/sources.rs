@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use walkdir::WalkDir;
 
 use crate::cli::error::{Error, failed};
+use crate::cli::output::write_with_folders;
 use crate::cli::project::{Build, Project};
 
 /// Folders that tools write.
@@ -41,8 +42,8 @@ impl Sources {
 
     /// Records that the output was built from these sources.
     pub(super) fn set_built(&self) {
-        if let (Some(text), Some(folder)) = (self.text(), self.record.parent()) {
-            let _ = fs::create_dir_all(folder).and_then(|()| fs::write(&self.record, text));
+        if let Some(text) = self.text() {
+            let _ = write_with_folders(&self.record, text);
         }
     }
 

@@ -12,62 +12,33 @@ use crate::cli::error::{Error, failed};
 /// Maximum time until a program has printed its version.
 const VERSION_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// How to install a program.
-struct Installation {
-    program: &'static str,
-    remedy: &'static str,
-    /// Environment variable that names another installation, which the build then uses.
-    alternative: Option<&'static str>,
-}
-
-const fn installation(program: &'static str, remedy: &'static str) -> Installation {
-    Installation {
-        program,
-        remedy,
-        alternative: None,
+/// Returns how to install a program.
+fn remedy(program: &str) -> &'static str {
+    match program {
+        "cargo" => "install Rust from https://rustup.rs",
+        "node" | "npm" => "install Node.js from https://nodejs.org",
+        "python3" => "install Python from https://python.org",
+        "componentize-py" => "run `python3 -m venv .venv && .venv/bin/pip install -r requirements.txt`",
+        "make" => "on Debian run `apt-get install make`",
+        "wit-bindgen" => "run `cargo install --locked wit-bindgen-cli@0.61.1`",
+        "go" => "install Go from https://go.dev/dl, or run `conda install -c conda-forge go`",
+        "clang" => {
+            "on Debian run `apt-get install clang lld wasi-libc libclang-rt-dev-wasm32`, or set WASI_SDK to the \
+             directory of the WASI SDK"
+        }
+        _ => "install it, or remove it from `tools` in cleave.toml",
     }
 }
-
-const INSTALLATIONS: [Installation; 9] = [
-    installation("cargo", "install Rust from https://rustup.rs"),
-    installation("node", "install Node.js from https://nodejs.org"),
-    installation("npm", "install Node.js from https://nodejs.org"),
-    installation("python3", "install Python from https://python.org"),
-    installation(
-        "componentize-py",
-        "run `python3 -m venv .venv && .venv/bin/pip install -r requirements.txt`",
-    ),
-    installation("make", "on Debian run `apt-get install make`"),
-    installation(
-        "wit-bindgen",
-        "run `cargo install --locked wit-bindgen-cli@0.61.1`",
-    ),
-    installation(
-        "go",
-        "install Go from https://go.dev/dl, or run `conda install -c conda-forge go`",
-    ),
-    Installation {
-        program: "clang",
-        remedy: "on Debian run `apt-get install clang lld wasi-libc libclang-rt-dev-wasm32`, or set WASI_SDK to the \
-                 directory of the WASI SDK",
-        alternative: Some("WASI_SDK"),
-    },
-];
 
 /// Reports the first program that is missing or too old, with the command that installs it.
 pub(super) async fn check(tools: &[Tool], root: &Path) -> Result<(), Error> {
     for tool in tools {
         let name = Path::new(&tool.program).file_name().unwrap_or_default();
-        let known = INSTALLATIONS
-            .iter()
-            .find(|known| OsStr::new(known.program) == name);
-        let alternative = known.and_then(|known| known.alternative);
-        if alternative.is_some_and(|variable| std::env::var_os(variable).is_some()) {
+        // The build then uses the compiler of that SDK.
+        if name == "clang" && std::env::var_os("WASI_SDK").is_some() {
             continue;
         }
-        let remedy = known.map_or("install it, or remove it from `tools` in cleave.toml", |known| {
-            known.remedy
-        });
+        let remedy = remedy(&name.to_string_lossy());
         let Some(program) = find(&tool.program, root) else {
             return Err(failed!("`{}` is not installed; {remedy}", tool.program));
         };

@@ -1,7 +1,6 @@
 //! `cleave fault partition`: cuts all calls between groups of handlers, as a network partition does.
 
 use std::collections::BTreeSet;
-use std::fmt;
 
 use clap::Args;
 use protocol::HandlerName;
@@ -11,7 +10,7 @@ use protocol::api::{Page, endpoints};
 use super::{APPLY_TIMEOUT, lifetime, milliseconds};
 use crate::cli::Remote;
 use crate::cli::error::{Error, usage};
-use crate::cli::output::{print, print_json};
+use crate::cli::output::{list, print, print_json};
 
 /// Arguments of `cleave fault partition`.
 #[derive(Debug, Args)]
@@ -21,7 +20,7 @@ Calls within a group, and those from `ingress`, `cli` and `queue`, are not affec
 EXAMPLES:
   cleave fault partition cart,email payment,checkout     no calls between the two groups
   cleave fault partition payment --for 10s               payment is cut off from all other handlers")]
-pub(super) struct PartitionArgs {
+pub(crate) struct PartitionArgs {
     /// Handlers of each group; a single group is separated from all other handlers
     #[arg(value_name = "HANDLER,…", required = true, value_parser = parse_group)]
     groups: Vec<Group>,
@@ -41,13 +40,6 @@ pub(super) struct PartitionArgs {
 /// Handlers that can still call each other.
 #[derive(Debug, Clone, PartialEq)]
 struct Group(Vec<HandlerName>);
-
-impl fmt::Display for Group {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let names: Vec<&str> = self.0.iter().map(HandlerName::as_str).collect();
-        f.write_str(&names.join(", "))
-    }
-}
 
 fn parse_group(text: &str) -> Result<Group, String> {
     let names: Result<Vec<_>, _> = text.split(',').map(HandlerName::parse).collect();
@@ -83,7 +75,7 @@ pub(super) async fn run(args: &PartitionArgs) -> Result<(), Error> {
     let Some(first) = set.items.first() else {
         return print("no handlers to separate\n");
     };
-    let groups: Vec<String> = groups.iter().map(Group::to_string).collect();
+    let groups: Vec<String> = groups.iter().map(|group| list(&group.0)).collect();
     print(&format!(
         "{}: {} for {}\n",
         groups.join(" | "),

@@ -41,23 +41,15 @@ pub(in crate::cli) fn time(text: &str) -> Result<Duration, String> {
 
 /// Parses a time to measure, which is above 0.
 pub(in crate::cli) fn measured_time(text: &str) -> Result<Duration, String> {
-    time(text).and_then(
-        |time| {
-            if time.is_zero() { Err("must be above 0".to_owned()) } else { Ok(time) }
-        },
-    )
+    let time = time(text)?;
+    if time.is_zero() { Err("must be above 0".to_owned()) } else { Ok(time) }
 }
 
 /// Parses a placement with transport options, such as `apart+2ms`.
 pub(super) fn side(text: &str) -> Result<Side, String> {
-    let (base, suffix) = match text.split_once('+') {
-        Some((base, suffix)) if !Path::new(text).exists() => (base, Some(suffix)),
-        _ => (text, None),
-    };
-    let side = base_side(base)?;
-    match suffix {
-        None => Ok(side),
-        Some(suffix) => side.with_suffix(suffix),
+    match text.split_once('+') {
+        Some((base, suffix)) if !Path::new(text).exists() => base_side(base)?.with_suffix(suffix),
+        _ => base_side(text),
     }
 }
 

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 use load::experiments::runs::diff::{Baseline, TOLERANCE};
 use load::experiments::runs::{Store, junit};
+use load::format::parse_percent;
 use load::node::side_name;
 use load::reports::plan::Measurement;
 use load::reports::report::Report;
@@ -46,12 +47,9 @@ pub(super) struct ToleranceArgs {
     tolerance: Option<f64>,
 }
 
-fn tolerance(text: &str) -> Result<f64, String> {
-    let percent = text
-        .strip_suffix('%')
-        .and_then(|number| number.trim().parse::<f64>().ok())
-        .filter(|percent| (0.0..=1_000.0).contains(percent));
-    Ok(percent.ok_or("must be a percentage from 0% to 1000%, such as `5%`")? / 100.0)
+fn tolerance(text: &str) -> Result<f64, &'static str> {
+    let share = parse_percent(text).filter(|share| (0.0..=10.0).contains(share));
+    share.ok_or("must be a percentage from 0% to 1000%, such as `5%`")
 }
 
 impl CheckArgs {

@@ -85,8 +85,7 @@ impl DemoShop {
 
     /// Stops the shop as Ctrl-C would, so that it deletes its data.
     pub(super) async fn stop(mut self) {
-        let pid = self.process.id().and_then(|pid| i32::try_from(pid).ok());
-        if let Some(pid) = pid.and_then(Pid::from_raw) {
+        if let Some(pid) = self.process.id().and_then(|id| Pid::from_raw(id.cast_signed())) {
             // An error means that the process has already ended.
             let _ = kill_process(pid, Signal::INT);
         }

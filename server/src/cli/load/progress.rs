@@ -29,13 +29,12 @@ enum ProgressFormat {
 impl ProgressArgs {
     /// Returns the receiver of progress events. `is_quiet` is true if the report goes to a script.
     pub(super) fn sink(self, is_quiet: bool) -> Sink {
+        let is_watched = !is_quiet && std::io::stderr().is_terminal();
         match self.progress {
+            ProgressFormat::None => Arc::new(|_| {}),
+            ProgressFormat::Auto if !is_watched => Arc::new(|_| {}),
+            ProgressFormat::Auto | ProgressFormat::Text => Arc::new(|event| eprint_line(&event.to_string())),
             ProgressFormat::Json => Arc::new(|event| print(&to_api(event))),
-            ProgressFormat::Text => Arc::new(|event| eprint_line(&event.to_string())),
-            ProgressFormat::Auto if !is_quiet && std::io::stderr().is_terminal() => {
-                Arc::new(|event| eprint_line(&event.to_string()))
-            }
-            ProgressFormat::Auto | ProgressFormat::None => Arc::new(|_| {}),
         }
     }
 

@@ -9,8 +9,8 @@ use protocol::api::load_runs::{LoadRun, LoadRunPlacement};
 use protocol::format::{age, count, duration, significant};
 
 use super::checks::{ToleranceArgs, find_baseline};
+use super::document_text;
 use super::saving::FolderArgs;
-use super::write_document;
 use crate::cli::error::{Error, failed};
 use crate::cli::output::{Table, eprint_line, list, or_dash, print, print_json, print_json_text, write_file};
 
@@ -191,7 +191,7 @@ fn show(args: &ShowArgs) -> Result<(), Error> {
     if let Some(path) = &args.html {
         return write_file(path, &report.to_document().to_html());
     }
-    let mut text = write_document::text(&report.to_document(), args.details);
+    let mut text = document_text(&report.to_document(), args.details);
     if let Some(run) = &report.run {
         let name = run
             .name
@@ -226,7 +226,7 @@ fn diff(args: &DiffArgs) -> Result<(), Error> {
     print(&if args.markdown {
         document.to_markdown()
     } else {
-        write_document::text(&document, args.details)
+        document_text(&document, args.details)
     })
 }
 

@@ -14,7 +14,7 @@ pub(super) fn write_document(args: &LoadArgs, document: &Document, json: &str) -
     if let Some(path) = &args.results.checks.markdown {
         write_file(path, &document.to_markdown())?;
     }
-    write_report(args, &text(document, args.results.details), json)
+    write_report(args, &document_text(document, args.results.details), json)
 }
 
 /// Prints a report as text, or as JSON if `--json` names no file.
@@ -29,6 +29,6 @@ pub(super) fn write_report(args: &LoadArgs, text: &str, json: &str) -> Result<()
 }
 
 /// Returns the whole document, or one screen of it.
-pub(super) fn text(document: &Document, has_details: bool) -> String {
+pub(crate) fn document_text(document: &Document, has_details: bool) -> String {
     if has_details { document.to_text() } else { document.to_screen() }
 }

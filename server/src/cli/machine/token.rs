@@ -10,20 +10,14 @@ use crate::cli::output::{Table, eprint_line, print, print_json};
 use crate::cli::show::ShowArgs;
 use crate::cli::token::{RevokeArgs, lifetime_ms, revoke, time_left};
 
-/// Arguments of `cleave machine token`.
-#[derive(Debug, Args)]
+/// The verbs of `cleave machine token`.
+#[derive(Debug, Subcommand)]
 #[command(after_help = "\
 EXAMPLES:
   cleave machine token create                              for one machine, within an hour
   cleave machine token create --uses any --expires never   for machines that are created automatically
   cleave machine token rm 3f2a9c0d51e8b746")]
-pub(super) struct TokenArgs {
-    #[command(subcommand)]
-    command: TokenCommand,
-}
-
-#[derive(Debug, Subcommand)]
-enum TokenCommand {
+pub(in crate::cli) enum TokenCommand {
     /// Create a token, and print the command with which a machine joins
     Create(CreateArgs),
     /// List the tokens with which machines can still join
@@ -36,7 +30,7 @@ enum TokenCommand {
 }
 
 #[derive(Debug, Args)]
-struct CreateArgs {
+pub(in crate::cli) struct CreateArgs {
     /// Number of machines that can join with it, or `any`
     #[arg(long, value_name = "N", default_value = "1", value_parser = uses)]
     uses: u32,
@@ -53,8 +47,8 @@ struct CreateArgs {
     remote: Remote,
 }
 
-pub(super) async fn run(args: &TokenArgs) -> Result<(), Error> {
-    match &args.command {
+pub(super) async fn run(command: &TokenCommand) -> Result<(), Error> {
+    match command {
         TokenCommand::Create(args) => create(args).await,
         TokenCommand::Ls(remote) => remote.print_list(&endpoints::MACHINE_TOKENS, table).await,
         TokenCommand::Show(args) => {

@@ -97,7 +97,6 @@ impl Language {
         let imports: String = interfaces
             .iter()
             .map(|interface| self.import(project, interface))
-            .filter(|line| !line.is_empty())
             .collect();
         let calls: String = interfaces
             .iter()
@@ -119,26 +118,20 @@ impl Language {
 
     /// Returns the line that imports an interface, or nothing if the language needs none.
     fn import(self, project: &str, interface: &Interface) -> String {
-        let Interface {
-            id,
-            namespace,
-            package,
-            name,
-            ..
-        } = interface;
-        let path = [namespace, package, name].map(|part| snake_case(part));
         match self {
-            Self::Rust => format!("use {}::{}::{};\n", path[0], path[1], path[2]),
-            Self::Js | Self::Ts => format!("import * as {} from \"{id}\";\n", js_module(interface)),
+            Self::Rust => format!("use {};\n", path(interface, "::")),
+            Self::Js | Self::Ts => format!(
+                "import * as {} from \"{}\";\n",
+                js_module(interface),
+                interface.id
+            ),
             Self::Python => format!("from wit_world.imports import {}\n", python_module(interface)),
             Self::C => String::new(),
-            Self::Go => {
-                let path = path.join("_");
-                format!(
-                    "import {} \"example.com/{project}/bindings/{path}\"\n",
-                    snake_case(name)
-                )
-            }
+            Self::Go => format!(
+                "import {} \"example.com/{project}/bindings/{}\"\n",
+                snake_case(&interface.name),
+                path(interface, "_")
+            ),
         }
     }
 
@@ -149,11 +142,7 @@ impl Language {
             Self::Rust => format!("{module}::{}", snake_case(function)),
             Self::Js | Self::Ts => format!("{}.{}", js_module(interface), camel_case(function)),
             Self::Python => format!("{}.{}", python_module(interface), snake_case(function)),
-            Self::C => {
-                let parts =
-                    [&interface.namespace, &interface.package, &interface.name].map(|part| snake_case(part));
-                format!("{}_{}", parts.join("_"), snake_case(function))
-            }
+            Self::C => format!("{}_{}", path(interface, "_"), snake_case(function)),
             Self::Go => format!("{module}.{}", pascal_case(function)),
         }
     }
@@ -178,14 +167,16 @@ fn js_module(interface: &Interface) -> String {
 /// Returns the module that `componentize-py` creates for an imported interface. It is named after the interface alone,
 /// unless another one has the same name.
 fn python_module(interface: &Interface) -> String {
-    let name = snake_case(&interface.name);
     if interface.is_ambiguous {
-        format!(
-            "{}_{}_{name}",
-            snake_case(&interface.namespace),
-            snake_case(&interface.package)
-        )
+        path(interface, "_")
     } else {
-        name
+        snake_case(&interface.name)
     }
+}
+
+/// Joins namespace, package and name of an interface.
+fn path(interface: &Interface, separator: &str) -> String {
+    [&interface.namespace, &interface.package, &interface.name]
+        .map(|part| snake_case(part))
+        .join(separator)
 }

@@ -1,5 +1,7 @@
 //! Names of WIT in the spelling of programming languages, and words that are no valid names.
 
+use load::format::capitalized;
+
 /// Keywords of WIT and Rust that are valid names of handlers.
 const KEYWORDS: &str = "abstract as async await become bool borrow box break char const constructor continue crate \
     do dyn else enum error-context export extern f32 f64 false final flags fn for from func future gen if impl \
@@ -19,19 +21,11 @@ pub(super) fn snake_case(name: &str) -> String {
 
 /// Converts `get-product` to `GetProduct`.
 pub(super) fn pascal_case(name: &str) -> String {
-    let words = name.split('-').map(|word| {
-        let word = word.to_lowercase();
-        let mut letters = word.chars();
-        let first = letters.next().map(|letter| letter.to_ascii_uppercase());
-        first.into_iter().chain(letters).collect::<String>()
-    });
-    words.collect()
+    name.to_lowercase().split('-').map(capitalized).collect()
 }
 
 /// Converts `get-product` to `getProduct`.
 pub(super) fn camel_case(name: &str) -> String {
-    let name = pascal_case(name);
-    let mut letters = name.chars();
-    let first = letters.next().map(|letter| letter.to_ascii_lowercase());
-    first.into_iter().chain(letters).collect()
+    let (first, rest) = name.split_once('-').unwrap_or((name, ""));
+    first.to_lowercase() + &pascal_case(rest)
 }

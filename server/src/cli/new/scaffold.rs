@@ -11,10 +11,13 @@ use protocol::{HandlerName, InterfaceName};
 
 use super::language::Language;
 use super::names::snake_case;
-use crate::cli::project::wit_packages::{Interface, WitPackages, is_wasi_0_3};
+use crate::cli::project::wit_packages::{HTTP_HANDLER, Interface, WitPackages, is_wasi_0_3};
 
 /// Address of the ingress of `cleave dev`, if its port is free.
 const INGRESS: &str = "http://127.0.0.1:8080";
+
+/// Interface with the error of a failed call.
+const CALL_TYPES: &str = "cleave:call/types";
 
 /// The template of a handler.
 #[derive(Clone, Copy)]
@@ -90,7 +93,7 @@ impl Scaffold {
             }
         }
         let imported = roots.len();
-        roots.push(if kind.is_http { packages.http_handler() } else { packages.call_types() });
+        roots.push(packages.builtin(if kind.is_http { HTTP_HANDLER } else { CALL_TYPES }));
         let interfaces: Vec<_> = roots[..imported]
             .iter()
             .map(|id| packages.describe(*id, &roots))
@@ -204,8 +207,7 @@ fn values(
     let Kind {
         language, is_http, ..
     } = kind;
-    let lacks = |section: &str| !place.sections.iter().any(|other| other == section);
-    let is_root = is_http && lacks("[ingress]");
+    let is_root = is_http && place.sections.iter().all(|section| section != "[ingress]");
     let snake = snake_case(name.as_str());
     let imports: String = interfaces
         .iter()
@@ -226,10 +228,11 @@ fn values(
             format!("In another terminal, call it:\n`cleave call local:{name}/greeter greet '[\"Ada\"]'`.")
         }
     };
-    let mut settings = String::new();
-    if is_root {
-        settings.push_str(&format!("\n[ingress]\nroot = \"{name}\"\n"));
-    }
+    let settings = if is_root {
+        format!("\n[ingress]\nroot = \"{name}\"\n")
+    } else {
+        String::new()
+    };
     let (dev_section, to_project, config) = if place.is_added {
         (format!("[dev.{name}]"), "cd .. && ", "../cleave.toml")
     } else {

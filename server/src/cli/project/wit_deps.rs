@@ -13,7 +13,7 @@ use wit_parser::{PackageName, Resolve, UnresolvedPackageGroup};
 use super::wit_packages::{COPY_NOTE, PACKAGE_FILE, WASI_NOTE, WitPackages};
 use super::{Build, Project};
 use crate::cli::error::Error;
-use crate::cli::output::eprint_line;
+use crate::cli::output::{eprint_line, write_with_folders};
 
 /// The package in the WIT folder of a handler.
 struct OwnPackage<'p> {
@@ -79,9 +79,7 @@ impl<'p> OwnPackage<'p> {
                 Err(_) => !file.exists() && needs_more(),
             };
             if is_due {
-                let created = file.parent().map_or(Ok(()), fs::create_dir_all);
-                let written = created.and_then(|()| fs::write(&file, text));
-                written.map_err(Error::writing(&file))?;
+                write_with_folders(&file, text)?;
                 let shown = file.strip_prefix(&self.build.root).unwrap_or(&file);
                 eprint_line(&format!(
                     "wrote {}",

@@ -14,9 +14,7 @@ use wit_parser::{InterfaceId, PackageId, PackageName, Resolve, SourceMap, WorldI
 use super::Build;
 
 /// Interface of web services.
-const HTTP_HANDLER: &str = "wasi:http/incoming-handler";
-/// Interface with the error of a failed call.
-const CALL_TYPES: &str = "cleave:call/types";
+pub(in crate::cli) const HTTP_HANDLER: &str = "wasi:http/incoming-handler";
 /// Name of the file in each folder of `wit/deps`.
 pub(super) const PACKAGE_FILE: &str = "package.wit";
 /// Beginning of the comment above the interfaces of the WebAssembly System Interface.
@@ -113,22 +111,16 @@ impl WitPackages {
 
     /// Returns the version of `wasi:http`, which most packages of WASI share.
     pub(in crate::cli) fn wasi_version(&self) -> String {
-        let http = self.resolve.interfaces[self.http_handler()]
+        let http = self.resolve.interfaces[self.builtin(HTTP_HANDLER)]
             .package
             .and_then(|package| self.resolve.packages[package].name.version.as_ref());
         http.map_or_else(String::new, ToString::to_string)
     }
 
-    /// Returns the interface of web services.
-    pub(in crate::cli) fn http_handler(&self) -> InterfaceId {
-        let name = InterfaceName::parse(HTTP_HANDLER).expect("this is an interface name");
-        self.find(&name).expect("`wasi:http` is embedded")
-    }
-
-    /// Returns the interface with the error of a failed call.
-    pub(in crate::cli) fn call_types(&self) -> InterfaceId {
-        let name = InterfaceName::parse(CALL_TYPES).expect("this is an interface name");
-        self.find(&name).expect("`cleave:call` is embedded")
+    /// Returns one of the interfaces that are always there.
+    pub(in crate::cli) fn builtin(&self, name: &str) -> InterfaceId {
+        let name = InterfaceName::parse(name).expect("this is an interface name");
+        self.find(&name).expect("the interface is embedded")
     }
 
     /// Returns an interface that can be used where `name` is asked for. WASI 0.3 comes last, because few tools support

@@ -17,7 +17,7 @@ use super::publish::with_content;
 use crate::cli::client::Client;
 use crate::cli::error::{ApiError, Error, failed};
 use crate::cli::input::open;
-use crate::cli::output::eprint_line;
+use crate::cli::output::{eprint_line, list};
 
 /// Size of the lines from which on they are sent.
 const BATCH_BYTES: usize = 1 << 20;
@@ -135,23 +135,14 @@ impl LineSender<'_> {
 
 /// Names lines by their numbers: `line 7`, or `lines 7, 9-12`.
 fn name_lines(numbers: &[u64]) -> String {
-    let mut ranges: Vec<(u64, u64)> = Vec::new();
-    for &number in numbers {
-        match ranges.last_mut() {
-            Some((_, end)) if *end + 1 == number => *end = number,
-            _ => ranges.push((number, number)),
-        }
-    }
-    let ranges: Vec<String> = ranges
-        .iter()
-        .map(
-            |(start, end)| {
-                if start == end { start.to_string() } else { format!("{start}-{end}") }
-            },
-        )
-        .collect();
+    let ranges = numbers
+        .chunk_by(|line, next| line + 1 == *next)
+        .map(|range| match range {
+            [first, .., last] => format!("{first}-{last}"),
+            _ => range[0].to_string(),
+        });
     let noun = noun(numbers.len() as u64, "line", "lines");
-    format!("{noun} {}", ranges.join(", "))
+    format!("{noun} {}", list(ranges))
 }
 
 /// Returns the reason why a line cannot be read, without its number.

@@ -29,7 +29,7 @@ EXAMPLES:
   cleave queue move emails --to env:QUEUE_URL     the node reads the URL from its environment
   cleave queue move emails --to sqlite            back to the data directory
   cleave queue move emails                        progress of the last move")]
-pub(super) struct MoveArgs {
+pub(crate) struct MoveArgs {
     /// Queue name
     queue: QueueName,
 

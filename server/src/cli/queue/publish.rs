@@ -27,7 +27,7 @@ EXAMPLES:
   date | cleave queue publish news -
   cleave queue publish news 'Hi' --delay 8h --priority 5 --dedupe-key morning
   cleave queue publish orders --lines orders.jsonl --key-field customer   one message per line, ordered per customer")]
-pub(super) struct PublishArgs {
+pub(crate) struct PublishArgs {
     /// Queue name; the queue is created with its first message
     queue: QueueName,
 

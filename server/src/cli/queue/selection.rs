@@ -88,7 +88,7 @@ EXAMPLES:
   cleave queue retry checkout.email                      all dead messages
   cleave queue retry checkout.email 17 18                only these
   cleave queue retry checkout.email --error 'no route'   only with this error")]
-pub(super) struct RetryArgs {
+pub(crate) struct RetryArgs {
     /// Queue name
     queue: QueueName,
 
@@ -111,7 +111,7 @@ pub(super) struct RetryArgs {
 EXAMPLES:
   cleave queue rm news 17 18                         these messages
   cleave queue rm news --state dead --until 7d       those older than a week")]
-pub(super) struct DeleteArgs {
+pub(crate) struct DeleteArgs {
     /// Queue name
     queue: QueueName,
 
@@ -138,7 +138,7 @@ the maximum number of queues.
 EXAMPLES:
   cleave queue purge checkout.email                      all messages
   cleave queue purge checkout.email --state done --yes   processed ones")]
-pub(super) struct PurgeArgs {
+pub(crate) struct PurgeArgs {
     /// Queue name
     queue: QueueName,
 
@@ -246,16 +246,9 @@ fn ask(count: u64, change: &str) -> Result<(), Error> {
     if count == 0 {
         return Ok(());
     }
-    let question = format!(
-        "{} {change}. Continue? [y/N] ",
-        plural(count, "message", "messages")
-    );
+    let messages = plural(count, "message", "messages");
     let failed = |error: std::io::Error| failed!("cannot ask for consent: {error}");
-    let mut stderr = std::io::stderr();
-    stderr
-        .write_all(question.as_bytes())
-        .and_then(|()| stderr.flush())
-        .map_err(failed)?;
+    write!(std::io::stderr(), "{messages} {change}. Continue? [y/N] ").map_err(failed)?;
     let mut answer = String::new();
     std::io::stdin().read_line(&mut answer).map_err(failed)?;
     match answer.trim().to_ascii_lowercase().as_str() {

@@ -23,7 +23,7 @@ EXAMPLES:
   cleave queue show checkout.email --state dead --error timeout --since 1h
   cleave queue show checkout.email --since 2026-11-22T09:30:00Z --key order-12
   cleave queue show checkout.email 17      its content, headers and attempts")]
-pub(super) struct ShowArgs {
+pub(crate) struct ShowArgs {
     /// Queue name
     queue: QueueName,
 
@@ -51,7 +51,7 @@ pub(super) struct ShowArgs {
 EXAMPLES:
   cleave queue peek news
   cleave queue peek checkout.email --state dead     the newest dead message")]
-pub(super) struct PeekArgs {
+pub(crate) struct PeekArgs {
     /// Queue name
     queue: QueueName,
 

@@ -15,6 +15,7 @@ use super::folder::LOG;
 use super::modules::{Project, SKIPPED};
 use super::say;
 use crate::cli::error::{Error, failed};
+use crate::cli::output::write_with_folders;
 
 /// Maximum number of different failures that are printed.
 const FAILURES_MAX: usize = 10;
@@ -44,11 +45,7 @@ pub(super) fn install(
         ("node", cleave_embedded::node_tracer()),
     ] {
         for file in files {
-            let path = folder.join(name).join(file.path);
-            let created = fs::create_dir_all(path.parent().expect("the file is in a folder"));
-            created
-                .and_then(|()| fs::write(&path, file.stored()))
-                .map_err(Error::writing(&path))?;
+            write_with_folders(&folder.join(name).join(file.path), file.stored())?;
         }
     }
     let text = |path: &Path| {
@@ -65,7 +62,7 @@ pub(super) fn install(
         "skip": SKIPPED,
     });
     let path = folder.join("settings.json");
-    fs::write(&path, settings.to_string()).map_err(Error::writing(&path))?;
+    write_with_folders(&path, settings.to_string())?;
     let before_own = |name, first: String, separator| {
         let own = env::var_os(name).filter(|own| !own.is_empty());
         (
