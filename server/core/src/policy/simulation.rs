@@ -42,6 +42,7 @@ impl Edge {
     fn new(seed: u64, healthy_at: Instant) -> Self {
         let mut random = StdRng::seed_from_u64(seed);
         let policy = EdgePolicy {
+            timeout_ms: None,
             breaker: random.random_bool(0.7).then(|| BreakerPolicy {
                 failures: random.random_range(1..8),
                 pause_ms: random.random_range(1..1_500),

@@ -186,7 +186,9 @@ async fn heatmap_and_facets_reject_pagination_and_bad_sizes() {
         .await
         .unwrap_err();
     assert!(
-        fault.to_string().starts_with("read `q`: at character 14"),
+        fault
+            .to_string()
+            .starts_with("the query is not valid: at character 14"),
         "{fault}"
     );
 }
