@@ -152,7 +152,7 @@ pub enum EstimateSource {
     Edge,
     /// Calls of other edges on this transport: the median of their medians.
     Edges,
-    /// Built-in benchmark results (`docs/performance.md`), because no stored call used this transport.
+    /// Built-in benchmark results (`cargo xtask bench ladder`), because no stored call used this transport.
     #[serde(rename = "ladder")]
     Benchmark,
 }
