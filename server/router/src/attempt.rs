@@ -19,6 +19,8 @@ pub(super) struct History {
     pub(super) refused_by: (u32, u64),
     /// What a policy has decided, for the span.
     pub(super) decision: Option<Arc<str>>,
+    /// The id of their span, which the next one takes over. A replica that has refused the call has a span below it.
+    pub(super) span_id: Option<protocol::SpanId>,
 }
 
 /// One attempt to serve a call.
@@ -100,8 +102,9 @@ impl Attempt<'_> {
     }
 
     /// Forgets an attempt that did not run.
-    pub(super) fn discard(self) -> History {
+    pub(super) fn discard(mut self) -> History {
         if let Some(span) = self.span {
+            self.history.span_id = Some(span.context().span_id);
             span.discard();
         }
         self.open.discard();

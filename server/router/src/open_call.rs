@@ -47,7 +47,7 @@ impl OpenCall<'_> {
 
     /// Ends without counting.
     pub(super) fn discard(self) {
-        std::mem::forget(self);
+        _ = ManuallyDrop::new(self);
     }
 }
 

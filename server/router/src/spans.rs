@@ -43,6 +43,7 @@ impl Router {
             began,
         );
         let record = span.span_mut();
+        record.span_id = attempt.history.span_id.unwrap_or(record.span_id);
         let route = attempt.route;
         record.peer = Some(route.callee.clone());
         record.transport = Some(attempt.target.transport);

@@ -93,6 +93,25 @@ impl Harness {
 }
 
 #[tokio::test]
+async fn replica_that_refuses_a_call_has_a_recorded_span_as_its_parent() {
+    let parents = Arc::new(Mutex::new(Vec::new()));
+    let seen = Arc::clone(&parents);
+    let refusing: Dispatcher = fake_dispatch(move |call| {
+        seen.lock().push(call.trace.span_id);
+        async { Err(call_error(ErrorCode::Overloaded)) }
+    });
+    let targets = [("email-1", refusing), ("email-2", answering(Ok(b"")))];
+    let mut harness = Harness::with_policy(EdgePolicy::default(), &targets);
+    for _ in 0..20 {
+        harness.value(call(true)).await.unwrap();
+    }
+    let recorded =
+        Vec::from_iter(std::iter::from_fn(|| harness.spans.try_recv().ok()).map(|span| span.span_id));
+    let parents = parents.lock();
+    assert!(!parents.is_empty() && parents.iter().all(|parent| recorded.contains(parent)));
+}
+
+#[tokio::test]
 async fn refused_calls_go_to_another_replica_unless_that_is_turned_off() {
     let targets = [
         ("email-1", answering(Err(ErrorCode::Overloaded))),
