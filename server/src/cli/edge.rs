@@ -67,7 +67,7 @@ pub(super) async fn run(command: &EdgeCommand) -> Result<(), Error> {
 
 /// Parses an edge in any spelling, and returns it with the usual arrow.
 pub(super) fn parse(text: &str) -> Result<String, &'static str> {
-    let ends = text.split_once("->").or_else(|| text.split_once('→'));
+    let ends = ["->", "→", ".."].iter().find_map(|arrow| text.split_once(arrow));
     let (from, to) = ends.ok_or("write 'CALLER -> CALLEE' or 'CALLER -> INTERFACE', with the quotes")?;
     Ok(format!("{} -> {}", from.trim(), to.trim()))
 }

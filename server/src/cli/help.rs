@@ -90,7 +90,7 @@ pub(super) fn with_suggestion(mut error: clap::Error) -> clap::Error {
     let known = OTHER_WORDS.into_iter().find(|(word, _)| *word == given);
     match known
         .map(|(_, command)| command)
-        .or(suggest(&given, similar.split(", ")))
+        .or_else(|| suggest(&given, similar.split(", ")))
     {
         Some(meant) => error.insert(
             ContextKind::SuggestedSubcommand,

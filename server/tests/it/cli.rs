@@ -189,8 +189,15 @@ fn check_lists_in_a_terminal(home: &Home) {
             .ok()
             .stdout
     };
-    let headings =
-        |list: &str| Vec::from_iter(list.lines().next().unwrap().split_whitespace().map(str::to_owned));
+    let headings = |list: &str| {
+        Vec::from_iter(
+            list.lines()
+                .next()
+                .expect("a heading")
+                .split_whitespace()
+                .map(str::to_owned),
+        )
+    };
     for noun in ["handler", "node", "edge", "trace", "policy"] {
         let narrow = in_terminal(&format!("{noun} ls"));
         assert!(narrow.lines().all(|line| line.chars().count() <= 80), "{narrow}");

@@ -66,10 +66,7 @@ pub(super) fn clause(subject: &str, metric: &ComparedMetric) -> String {
         (Verdict::Longer, _) => format!("{subject} takes longer, by an uncertain amount ({measured})"),
         (Verdict::Shorter, _) => format!("{subject} takes less time, by an uncertain amount ({measured})"),
         (Verdict::Same, within) => format!("the time of {subject} is {}", Verdict::Same.describe(within)),
-        (open, detectable) => format!(
-            "the change of {subject} is {} ({measured})",
-            open.describe(detectable)
-        ),
+        _ => format!("it is not decided whether {subject} takes longer ({measured})"),
     }
 }
 

@@ -70,7 +70,8 @@ fn tree(rows: &[SpanRow]) -> String {
             row.span.transport.as_ref().map(enum_name).unwrap_or_default()
         })
         .left("", annotation)
-        .render()
+        .optional(&["VIA", "KIND", "SELF", "NODE"])
+        .render_list()
 }
 
 /// Indents by two spaces per level. Levels beyond the maximum are shown as a number.

@@ -221,7 +221,7 @@ fn subtitle(head: &TraceHead) -> String {
         format::plural(u64::from(summary.spans), "span", "spans"),
         format::plural(u64::from(summary.nodes), "node", "nodes"),
         summary.placement.clone(),
-        shell::time_of_day(summary.start_unix_ns / 1_000_000),
+        shell::moment(summary.start_unix_ns / 1_000_000),
     ];
     if head.orphans > 0 {
         parts.push(format!(

@@ -72,7 +72,7 @@ fn each_verdict_has_its_words() {
     );
     let mut open = with_index(compared_metric("p50", 2e6, 1.3, "inconclusive"));
     open.comparisons[0].differences.clear();
-    let words = "is not decided, could detect 40 % (+600 µs, 95 % interval 0 ns to 900 µs).";
+    let words = "it is not decided whether \"index\" takes longer (+600 µs, 95 % interval 0 ns to 900 µs).";
     assert!(open.summary().title.ends_with(words), "{}", open.summary().title);
     assert!(open.to_document().to_screen().contains("a longer --duration"));
     open.comparisons[0].operations.clear();

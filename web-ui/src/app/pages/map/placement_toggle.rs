@@ -155,5 +155,5 @@ fn progress(live: Live, settled: bool, requested: Option<Mode>) -> AnyView {
         let width = format!("{:.1}%", part * 100.0);
         view! { <span class="progress" aria-hidden="true"><i style:width=move || width.clone()></i></span> }
     });
-    view! { {bar}<span class="small soft">{text}</span> }.into_any()
+    view! { {bar}<span class="small soft">{prose::with_code(&text)}</span> }.into_any()
 }
