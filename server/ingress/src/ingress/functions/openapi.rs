@@ -1,6 +1,7 @@
 //! The OpenAPI 3.1 document of the public functions. Pure.
 //!
 //! The schemas describe the strict style of `cleave_core::json` exactly: what they allow is accepted, and nothing else.
+//! The exception is a number in place of a 64-bit string, which generated clients must not send.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -278,10 +279,9 @@ impl Schemas {
             let format = if max > i32::MAX.into() { "int64" } else { "int32" };
             json!({ "type": "integer", "format": format, "minimum": min, "maximum": max })
         };
-        let mut wide = |name: &str, pattern: String, min: i64, max: u64| {
-            let description =
-                "A 64-bit integer. Responses have a string, because many parsers would round a number.";
-            let schema = json!({ "type": ["string", "integer"], "pattern": pattern, "minimum": min, "maximum": max, "description": description, "examples": ["12"] });
+        let mut wide = |name: &str, pattern: String| {
+            let description = "A 64-bit integer. It is a string, because many parsers would round a number.";
+            let schema = json!({ "type": "string", "pattern": pattern, "description": description, "examples": ["12"] });
             self.named.insert(name.to_owned(), schema);
             reference(name)
         };
@@ -293,12 +293,10 @@ impl Schemas {
             WitType::S8 => integer(i8::MIN.into(), i8::MAX.into()),
             WitType::S16 => integer(i16::MIN.into(), i16::MAX.into()),
             WitType::S32 => integer(i32::MIN.into(), i32::MAX.into()),
-            WitType::U64 => wide("U64", format!("^(0|{})$", positive_up_to(u64::MAX)), 0, u64::MAX),
+            WitType::U64 => wide("U64", format!("^(0|{})$", positive_up_to(u64::MAX))),
             WitType::S64 => wide(
                 "S64",
                 format!("^(0|-?({})|{})$", positive_up_to(i64::MAX as u64), i64::MIN),
-                i64::MIN,
-                i64::MAX as u64,
             ),
             WitType::F32 | WitType::F64 => {
                 let max = if *ty == WitType::F32 { f32::MAX.into() } else { f64::MAX };
