@@ -168,12 +168,15 @@ impl<'a, T> Table<'a, T> {
         for (number, column) in (1..).zip(&self.columns) {
             let width = column.widths().filter(|width| *width <= CELL_CHARS_MAX).max();
             for (line, cell) in lines.iter_mut().zip(&column.cells) {
-                // Only the last column can continue in further lines.
-                let parts = if number == self.columns.len() && cell.width() > column.width_max {
-                    wrap(cell, column.width_max)
-                } else {
-                    vec![cell.clone()]
-                };
+                // Only the last column can continue in further lines. If it is narrow, they use the whole width.
+                let is_wrapped = number == self.columns.len() && cell.width() > column.width_max;
+                if is_wrapped && column.width_max < 2 * TEXT_WIDTH_MIN {
+                    let below = wrap(cell, room.saturating_sub(TEXT_WIDTH_MIN).max(TEXT_WIDTH_MIN));
+                    line.truncate(line.trim_end().len());
+                    line.extend(below.iter().map(|part| format!("\n{:TEXT_WIDTH_MIN$}{part}", "")));
+                    continue;
+                }
+                let parts = if is_wrapped { wrap(cell, column.width_max) } else { vec![cell.clone()] };
                 let parts = Vec::from_iter(parts.iter().map(|part| truncated(part, column.width_max)));
                 let cell = parts.join(&format!("\n{:1$}", "", line.width()));
                 let pad = " ".repeat(width.unwrap_or(0).saturating_sub(cell.width()));
@@ -297,10 +300,21 @@ mod tests {
             render(52),
             "cart  GET /茶壶/harbour-mug  one two three four five\n+"
         );
-        let indent = " ".repeat(20);
+        let indent = " ".repeat(TEXT_WIDTH_MIN);
         assert_eq!(
             render(32),
-            format!("cart  GET /茶壶/h…  one two\n{indent}three four\n{indent}five\n+")
+            format!("cart  GET /茶壶/h…\n{indent}one two three four\n{indent}five\n+")
+        );
+    }
+
+    #[test]
+    fn wide_last_column_continues_below_itself() {
+        let table = Table::new(&["a"])
+            .left("ID", |id| *id)
+            .left("NOTE", |_| "word ".repeat(7));
+        assert_eq!(
+            table.render_within(30),
+            "ID  NOTE\na   word word word word word\n    word word\n"
         );
     }
 
