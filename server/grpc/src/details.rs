@@ -10,8 +10,8 @@ use prost_reflect::{DescriptorPool, DynamicMessage};
 use serde_json::{Value, json};
 use tonic::Status;
 
+use crate::decode_limits::is_within_limits;
 use crate::proto_file;
-use crate::reflection_client::is_within_limits;
 
 /// Servers send these details without importing their file.
 static STANDARD_DETAILS: LazyLock<DescriptorPool> = LazyLock::new(|| {
@@ -52,12 +52,12 @@ pub(crate) fn full_text(status: &Status, descriptors: &DescriptorPool) -> String
     format!("{}\n{}", status.message(), Value::from_iter(described))
 }
 
+/// [`read`] has checked the nesting of the value too.
 fn to_json(Any { type_url, value }: &Any, descriptors: &DescriptorPool) -> Option<Value> {
     let name = type_url.rsplit('/').next()?;
     let ty = descriptors
         .get_message_by_name(name)
         .or_else(|| STANDARD_DETAILS.get_message_by_name(name));
-
     serde_json::to_value(DynamicMessage::decode(ty?, &value[..]).ok()?).ok()
 }
 

@@ -12,6 +12,7 @@ pub mod access;
 pub mod binding;
 pub mod channel;
 mod compatibility;
+mod decode_limits;
 mod details;
 pub mod errors;
 pub mod frame;

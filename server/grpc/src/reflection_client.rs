@@ -1,14 +1,12 @@
 //! Loads the descriptors of a server's services by gRPC reflection: `v1`, or `v1alpha` for servers without it.
 //!
-//! Each request has a stream of its own. Size and nesting are checked before anything is decoded, because prost has no
-//! recursion limit in this workspace.
+//! Each request has a stream of its own. Size and nesting are checked before anything is decoded.
 
 use std::collections::{BTreeMap, HashSet};
 use std::time::Instant;
 
 use http::HeaderMap;
 use prost::Message as _;
-use prost::encoding::{WireType, decode_key, decode_varint};
 use prost_reflect::DescriptorPool;
 use prost_reflect::prost_types::{FileDescriptorProto, FileDescriptorSet};
 use tonic::Code;
@@ -17,6 +15,7 @@ use tonic_reflection::pb::v1::server_reflection_response::MessageResponse;
 use tonic_reflection::pb::v1::{ServerReflectionRequest, ServerReflectionResponse};
 
 use crate::channel::{Channel, Failure, Stage};
+use crate::decode_limits::is_within_limits;
 use crate::frame;
 use crate::transcode::occurrences;
 
@@ -25,9 +24,6 @@ const V1: &str = "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo";
 const V1_ALPHA: &str = "/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo";
 /// Maximum size of all responses together in bytes.
 const BUDGET: usize = 16 << 20;
-/// Bytes that each field counts in addition. One of two bytes can take hundreds in memory.
-const FIELD_BYTES: usize = 32;
-const DEPTH_MAX: usize = 64;
 
 /// Returns the descriptors of the service with this full name. If the server lists no such service, returns those of
 /// all that it lists, except gRPC's own.
@@ -147,41 +143,6 @@ fn invalid(reason: impl ToString) -> Failure {
     Stage::Unanswered.failure(Code::Internal, reason)
 }
 
-/// Treats every field with a length as a message, up to its first malformed byte. A decoder stops there too.
-pub(crate) fn is_within_limits(mut bytes: &[u8], mut depth: usize, budget: &mut usize) -> bool {
-    let outer_depth = depth;
-    while let Ok((_, wire_type)) = decode_key(&mut bytes) {
-        if depth > DEPTH_MAX || *budget < FIELD_BYTES {
-            return false;
-        }
-        *budget -= FIELD_BYTES;
-        let length = match wire_type {
-            WireType::Varint => decode_varint(&mut bytes).map(|_| 0),
-            WireType::SixtyFourBit => Ok(8),
-            WireType::ThirtyTwoBit => Ok(4),
-            WireType::LengthDelimited => decode_varint(&mut bytes),
-            WireType::StartGroup => {
-                depth += 1;
-                continue;
-            }
-            WireType::EndGroup if depth == outer_depth => break,
-            WireType::EndGroup => {
-                depth -= 1;
-                continue;
-            }
-        };
-        let parts = length
-            .ok()
-            .and_then(|length| bytes.split_at_checked(length as usize));
-        let Some((content, rest)) = parts else { break };
-        if wire_type == WireType::LengthDelimited && !is_within_limits(content, depth + 1, budget) {
-            return false;
-        }
-        bytes = rest;
-    }
-    true
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -205,22 +166,5 @@ mod tests {
                     .contains("DELIMITED")
             );
         }
-    }
-
-    #[test]
-    fn deep_and_numerous_fields_are_found_before_decoding() {
-        let check = |bytes: &[u8]| is_within_limits(bytes, 0, &mut { BUDGET });
-        let nested = |levels| {
-            (0..levels).fold(Vec::new(), |inner: Vec<u8>, _| {
-                let mut outer = Vec::new();
-                prost::encoding::bytes::encode(3, &inner, &mut outer);
-                outer
-            })
-        };
-        assert!(check(tonic_reflection::pb::v1::FILE_DESCRIPTOR_SET));
-        assert!(check(&nested(DEPTH_MAX)));
-        assert!(!check(&nested(DEPTH_MAX + 2)));
-        assert!(!check(&[0x0b; DEPTH_MAX + 2]), "groups count as levels");
-        assert!(!check(&[0x0a, 0].repeat(BUDGET / FIELD_BYTES + 1)));
     }
 }
