@@ -49,7 +49,7 @@ pub struct Guard {
 }
 
 impl Guard {
-    /// Checks the function that `name` stands for, which is `None` if no handler exports it.
+    /// Checks the type of a guard. `found` is `None` if no handler exports it.
     pub fn new(
         name: &GuardName,
         found: Option<(HandlerName, Arc<FunctionPath>, FunctionType)>,
@@ -80,7 +80,7 @@ impl Guard {
     }
 }
 
-/// What happens before one function is called.
+/// The guard of one function, and the source of each of its parameters.
 #[derive(Debug)]
 pub struct Gate {
     pub guard: Option<Guard>,

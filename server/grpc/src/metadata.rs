@@ -86,7 +86,7 @@ enum Parameter {
 }
 
 impl Parameters {
-    /// Removes the parameters that are metadata from a type. `names` has the name of the metadata by that of the parameter.
+    /// Removes the parameters that are metadata from a type. `names` maps parameters to metadata keys.
     pub(crate) fn split(
         ty: &mut FunctionType,
         names: &BTreeMap<String, String>,

@@ -209,6 +209,7 @@ impl PublicInterface {
     fn new(listed: &Listed, service: Result<ServiceDescriptor, String>) -> Self {
         let Listed { rules, access, .. } = listed;
         let wit = access.client_view(&listed.wit);
+        let names = access.check_names(&listed.wit);
         let mut functions = Vec::new();
         let mut notes = Vec::new();
         notes.extend(
@@ -233,8 +234,8 @@ impl PublicInterface {
             });
             let lost = binding.iter().flat_map(|binding| &binding.notes);
             notes.extend(lost.map(|note| format!("gRPC calls of `{path}` can lose a value: {note}")));
-            let gate = access
-                .check_names(&listed.wit)
+            let gate = names
+                .clone()
                 .and_then(|()| access.gate(&function.name, &own, listed.guard.as_ref()));
             notes.extend(
                 gate.as_ref()
