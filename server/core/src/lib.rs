@@ -21,6 +21,7 @@ pub mod connector;
 pub mod console;
 pub mod dispatch;
 pub mod faults;
+pub mod histogram;
 pub mod json;
 pub mod open_files;
 pub mod policy;

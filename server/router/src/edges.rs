@@ -13,7 +13,6 @@ mod active_routes;
 mod aggregate;
 pub mod costs;
 mod counters;
-mod histogram;
 mod history;
 mod rate;
 #[cfg(test)]

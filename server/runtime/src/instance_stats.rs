@@ -4,6 +4,8 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use cleave_core::histogram::Histogram;
+use parking_lot::Mutex;
 use protocol::control::{InstanceEnds, InstanceMetrics};
 use protocol::{CallError, ErrorCode};
 
@@ -55,17 +57,12 @@ impl TerminationReason {
 /// The number of reasons.
 const REASONS: usize = TerminationReason::Undeployed as usize + 1;
 
-/// The number of histogram buckets: half octaves of nanoseconds up to more than a minute. That is precise enough for
-/// the median start time.
-const START_BUCKETS: usize = 80;
-
 /// The counters of a handler's instances.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct InstanceStats {
     created: AtomicU64,
     cold_starts: AtomicU64,
-    /// The histogram of start times.
-    start_times: [AtomicU64; START_BUCKETS],
+    start_times: Mutex<Histogram>,
     ended: [AtomicU64; REASONS],
     /// The linear memory of all current instances.
     memory_bytes: AtomicU64,
@@ -76,22 +73,6 @@ pub(super) struct InstanceStats {
     pub(super) has_outgrown: AtomicBool,
     /// The limits for files and sockets without a grant, and with one. Each is created with its first use.
     pub(super) open_files: [OnceLock<OpenFiles>; 2],
-}
-
-impl Default for InstanceStats {
-    fn default() -> Self {
-        Self {
-            created: AtomicU64::default(),
-            cold_starts: AtomicU64::default(),
-            start_times: std::array::from_fn(|_| AtomicU64::default()),
-            ended: std::array::from_fn(|_| AtomicU64::default()),
-            memory_bytes: AtomicU64::default(),
-            run_ns: AtomicU64::default(),
-            run_calls: AtomicU64::default(),
-            has_outgrown: AtomicBool::default(),
-            open_files: Default::default(),
-        }
-    }
 }
 
 impl InstanceStats {
@@ -108,21 +89,11 @@ impl InstanceStats {
 
     /// Records the duration of an instance's start.
     pub(super) fn record_start_time(&self, duration: Duration) {
-        self.start_times[bucket(duration.as_nanos() as u64)].fetch_add(1, Ordering::Relaxed);
+        self.start_times.lock().add(duration.as_nanos() as u64, 1);
     }
 
     fn start_p50_us(&self) -> u64 {
-        let counts = self
-            .start_times
-            .each_ref()
-            .map(|count| count.load(Ordering::Relaxed));
-        let half = counts.iter().sum::<u64>().div_ceil(2);
-        let mut before = 0;
-        let median = counts.iter().position(|count| {
-            before += count;
-            half > 0 && before >= half
-        });
-        median.map_or(0, |bucket| bucket_midpoint_ns(bucket).div_ceil(1_000))
+        self.start_times.lock().to_latency().p50.div_ceil(1_000)
     }
 
     pub(super) fn count_ended(&self, end: TerminationReason, instances: u64) {
@@ -179,19 +150,6 @@ impl InstanceStats {
     }
 }
 
-/// Returns the bucket of a duration. Each power of two has two buckets.
-fn bucket(ns: u64) -> usize {
-    let ns = ns.max(2);
-    let octave = ns.ilog2();
-    let upper_half = (ns >> (octave - 1)) & 1;
-    (2 * octave as usize + upper_half as usize).min(START_BUCKETS - 1)
-}
-
-fn bucket_midpoint_ns(bucket: usize) -> u64 {
-    let octave = 1_u64 << (bucket / 2);
-    octave + octave / 4 + (bucket as u64 % 2) * (octave / 2)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -203,13 +161,6 @@ mod tests {
         for us in [10, 20, 30, 400, 50_000] {
             stats.record_start_time(Duration::from_micros(us));
         }
-        assert!(
-            (24..=36).contains(&stats.start_p50_us()),
-            "{}",
-            stats.start_p50_us()
-        );
-        for ns in [0, 1, 2, 3, 1_000, u64::MAX] {
-            assert!(bucket(ns) < START_BUCKETS);
-        }
+        assert_eq!(stats.start_p50_us(), 30);
     }
 }

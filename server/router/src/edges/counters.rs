@@ -7,13 +7,13 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU8, AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+use cleave_core::histogram::{BUCKETS, Histogram, bucket, upper};
 use cleave_core::policy::{EdgeState, RateLimiter};
 use parking_lot::{Mutex, MutexGuard};
 use protocol::Transport;
 use protocol::control::EdgeMetrics;
 use protocol::policy::RateLimit;
 
-use super::histogram::{BUCKETS, Histogram, bucket, upper};
 use super::{CallStatus, CompletedCall};
 
 /// Number of stripes. Each takes 10 KiB and is allocated when its first thread records a call.

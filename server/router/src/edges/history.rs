@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use cleave_core::histogram::{Histogram, middle};
 use protocol::api::history::{
     EdgeHistory, History as HistoryResponse, NodeChange, NodeEvent, PlacementSnapshot,
 };
@@ -15,7 +16,6 @@ use protocol::{HandlerName, NodeName, Transport};
 
 use super::EdgeKey;
 use super::counters::CounterTotals;
-use super::histogram::{Histogram, middle};
 
 /// Length of a bucket.
 const BUCKET_MS: u64 = 10_000;

@@ -10,10 +10,11 @@ const OCTAVE_BITS: u32 = 5;
 /// Largest latency with a bucket of its own, 2^42 - 1 ns. It is longer than any deadline.
 const NS_MAX: u64 = (1 << 42) - 1;
 /// Number of buckets.
-pub(super) const BUCKETS: usize = bucket(NS_MAX) + 1;
+pub const BUCKETS: usize = bucket(NS_MAX) + 1;
 
 /// Returns the bucket of a value.
-pub(super) const fn bucket(ns: u64) -> usize {
+#[inline]
+pub const fn bucket(ns: u64) -> usize {
     let ns = if ns > NS_MAX { NS_MAX } else { ns };
     if ns < 2 << OCTAVE_BITS {
         return ns as usize;
@@ -33,21 +34,23 @@ const fn bounds(bucket: usize) -> (u64, u64) {
 }
 
 /// Returns the middle of a bucket, which represents its values.
-pub(super) fn middle(bucket: usize) -> u64 {
+pub fn middle(bucket: usize) -> u64 {
     let (low, high) = bounds(bucket);
     low + (high - low) / 2
 }
 
 /// Returns the largest value of a bucket.
-pub(super) fn upper(bucket: usize) -> u64 {
+pub fn upper(bucket: usize) -> u64 {
     bounds(bucket).1
 }
 
 /// Number of values per bucket, and the maximum.
 #[derive(Debug, Clone)]
-pub(super) struct Histogram {
-    pub(super) buckets: Vec<u64>,
-    pub(super) max: u64,
+pub struct Histogram {
+    /// The number of values in each [`bucket`].
+    pub buckets: Vec<u64>,
+    /// The largest value.
+    pub max: u64,
 }
 
 impl Default for Histogram {
@@ -60,21 +63,26 @@ impl Default for Histogram {
 }
 
 impl Histogram {
+    /// Adds a value `count` times.
+    pub fn add(&mut self, ns: u64, count: u64) {
+        self.combine(ns, count, u64::saturating_add);
+    }
+
     /// Adds a value `count` times, or subtracts it. The maximum never decreases.
-    pub(super) fn combine(&mut self, ns: u64, count: u64, operation: fn(u64, u64) -> u64) {
+    pub fn combine(&mut self, ns: u64, count: u64, operation: fn(u64, u64) -> u64) {
         let sum = &mut self.buckets[bucket(ns)];
         *sum = operation(*sum, count);
         self.max = self.max.max(ns);
     }
 
     /// Returns the number of values.
-    pub(super) fn total(&self) -> u64 {
+    pub fn total(&self) -> u64 {
         self.buckets.iter().sum()
     }
 
     /// Returns (value, count) of the non-empty buckets, ascending. The value of a bucket is constant, so the cumulative
     /// count up to any bound never decreases.
-    pub(super) fn middles(&self) -> Vec<(u64, u64)> {
+    pub fn middles(&self) -> Vec<(u64, u64)> {
         let buckets = self.buckets.iter().enumerate();
         buckets
             .filter(|(_, count)| **count > 0)
@@ -84,7 +92,7 @@ impl Histogram {
 
     /// Returns the same with the exact maximum as the last value, which is in the same bucket. A histogram built from
     /// the result equals this one.
-    pub(super) fn non_empty(&self) -> Vec<(u64, u64)> {
+    pub fn non_empty(&self) -> Vec<(u64, u64)> {
         let mut pairs = self.middles();
         if let Some((value, _)) = pairs.last_mut()
             && bucket(*value) == bucket(self.max)
@@ -96,7 +104,7 @@ impl Histogram {
 
     /// Returns the bucket of a percentile, given in thousandths, by the nearest-rank method. `None` if the histogram is
     /// empty.
-    pub(super) fn bucket_at(&self, permille: u64) -> Option<usize> {
+    pub fn bucket_at(&self, permille: u64) -> Option<usize> {
         let total = self.total();
         let rank = (u128::from(total) * u128::from(permille)).div_ceil(1_000).max(1) as u64;
         let mut below = 0;
@@ -107,7 +115,7 @@ impl Histogram {
     }
 
     /// Returns the percentiles for the API.
-    pub(super) fn to_latency(&self) -> Latency {
+    pub fn to_latency(&self) -> Latency {
         let at = |permille| {
             self.bucket_at(permille)
                 .map_or(0, |bucket| middle(bucket).min(self.max))
@@ -127,12 +135,6 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-
-    impl Histogram {
-        pub(in crate::edges) fn add(&mut self, ns: u64, count: u64) {
-            self.combine(ns, count, u64::saturating_add);
-        }
-    }
 
     #[test]
     fn buckets_cover_every_value_without_gap_or_overlap() {
