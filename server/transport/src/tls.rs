@@ -66,7 +66,7 @@ impl Tls {
         // Replaced for each peer by one that expects its name. This one rejects every certificate.
         let reject_all = NodeVerifier {
             node: None,
-            roots: Arc::clone(&roots),
+            authority: Authority::Known(Arc::clone(&roots)),
             algorithms,
         };
         let mut client = ClientConfig::builder_with_provider(provider)
@@ -142,7 +142,7 @@ impl Tls {
             .dangerous()
             .set_certificate_verifier(Arc::new(NodeVerifier {
                 node: Some(node.clone()),
-                roots: Arc::clone(&self.roots),
+                authority: Authority::Known(Arc::clone(&self.roots)),
                 algorithms: self.algorithms,
             }));
         config
@@ -183,8 +183,34 @@ fn server_config_with(
 #[derive(Debug)]
 struct NodeVerifier {
     node: Option<NodeName>,
-    roots: Arc<RootCertStore>,
+    authority: Authority,
     algorithms: WebPkiSupportedAlgorithms,
+}
+
+/// The CA of the cluster.
+#[derive(Debug)]
+enum Authority {
+    Known(Arc<RootCertStore>),
+    /// The BLAKE3 hash of its certificate, which the server must send.
+    Pinned([u8; 32]),
+}
+
+impl Authority {
+    /// Returns the roots and the intermediate certificates for a server that has `sent` these besides its own.
+    fn chain<'c>(
+        &self,
+        sent: &'c [CertificateDer<'c>],
+    ) -> Result<(Arc<RootCertStore>, &'c [CertificateDer<'c>]), rustls::Error> {
+        match self {
+            Self::Known(roots) => Ok((Arc::clone(roots), sent)),
+            Self::Pinned(hash) => {
+                let authority = sent.iter().find(|certificate| blake3::hash(certificate) == *hash);
+                let mut roots = RootCertStore::empty();
+                roots.add(authority.ok_or(CertificateError::UnknownIssuer)?.clone())?;
+                Ok((Arc::new(roots), &[]))
+            }
+        }
+    }
 }
 
 impl ServerCertVerifier for NodeVerifier {
@@ -196,10 +222,11 @@ impl ServerCertVerifier for NodeVerifier {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
+        let (roots, intermediates) = self.authority.chain(intermediates)?;
         let certificate = ParsedCertificate::try_from(end_entity)?;
         verify_server_cert_signed_by_trust_anchor(
             &certificate,
-            &self.roots,
+            &roots,
             intermediates,
             now,
             self.algorithms.all,

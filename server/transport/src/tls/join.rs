@@ -8,15 +8,11 @@ use std::sync::Arc;
 use protocol::NodeName;
 use protocol::frame::JOIN_ALPN;
 use rustls::client::Resumption;
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::CryptoProvider;
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::WebPkiClientVerifier;
-use rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore, ServerConfig, SignatureScheme,
-};
+use rustls::{ClientConfig, RootCertStore, ServerConfig};
 
-use super::{NodeVerifier, server_config_with};
+use super::{Authority, NodeVerifier, server_config_with};
 use crate::{Error, Identity};
 
 /// Returns home's configuration. Clients may have no certificate.
@@ -39,13 +35,10 @@ pub(super) fn server_config(
 /// the certificate of `identity`, if it has one.
 pub(crate) fn client_config(authority: [u8; 32], identity: Option<&Identity>) -> Result<ClientConfig, Error> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let verifier = HomeVerifier {
-        authority,
-        node: NodeVerifier {
-            node: Some(NodeName::home()),
-            roots: Arc::new(RootCertStore::empty()),
-            algorithms: provider.signature_verification_algorithms,
-        },
+    let verifier = NodeVerifier {
+        node: Some(NodeName::home()),
+        authority: Authority::Pinned(authority),
+        algorithms: provider.signature_verification_algorithms,
     };
     let builder = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])
@@ -61,58 +54,4 @@ pub(crate) fn client_config(authority: [u8; 32], identity: Option<&Identity>) ->
     config.alpn_protocols = vec![JOIN_ALPN.to_vec()];
     config.resumption = Resumption::disabled();
     Ok(config)
-}
-
-/// Accepts the home node of the cluster whose CA has a known hash.
-#[derive(Debug)]
-struct HomeVerifier {
-    authority: [u8; 32],
-    /// Verifies the node once the CA is known.
-    node: NodeVerifier,
-}
-
-impl ServerCertVerifier for HomeVerifier {
-    fn verify_server_cert(
-        &self,
-        end_entity: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        server_name: &ServerName<'_>,
-        ocsp_response: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        let authority = intermediates
-            .iter()
-            .find(|certificate| blake3::hash(certificate) == self.authority)
-            .ok_or(CertificateError::UnknownIssuer)?;
-        let mut roots = RootCertStore::empty();
-        roots.add(authority.clone())?;
-        let verifier = NodeVerifier {
-            node: self.node.node.clone(),
-            roots: Arc::new(roots),
-            algorithms: self.node.algorithms,
-        };
-        verifier.verify_server_cert(end_entity, &[], server_name, ocsp_response, now)
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.node.verify_tls12_signature(message, cert, dss)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.node.verify_tls13_signature(message, cert, dss)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.node.supported_verify_schemes()
-    }
 }
