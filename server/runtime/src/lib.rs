@@ -231,14 +231,14 @@ impl Runtime {
     /// Compiles a component or loads it from the cache. The returned flag is true if it was compiled. Blocks until the
     /// compilation ends, so do not call it on async threads.
     pub fn compile(&self, wasm: &[u8]) -> Result<(Arc<Artifact>, bool), Error> {
-        if let Some(artifact) = self.cached(wasm) {
+        let hash = self.register_component(wasm);
+        if let Some(artifact) = self.usable_artifact(&hash, wasm) {
             return Ok((artifact, false));
         }
-        let hash = blake3::hash(wasm).to_hex().to_string();
         if let Some(sections) = Sections::parse(wasm).map_err(Error::Folders)? {
             let unpacked = sections.unpack(&self.cache, &hash);
             unpacked.map_err(|error| Error::Folders(error.into()))?;
-            if let Some(artifact) = self.cached(wasm) {
+            if let Some(artifact) = self.usable_artifact(&hash, wasm) {
                 return Ok((artifact, false));
             }
         }
@@ -260,7 +260,12 @@ impl Runtime {
 
     /// Returns a component that is already compiled. Blocks.
     pub fn cached(&self, wasm: &[u8]) -> Option<Arc<Artifact>> {
-        let hash = blake3::hash(wasm).to_hex();
+        self.usable_artifact(&self.register_component(wasm), wasm)
+    }
+
+    /// Stores a component and the marker of its toolchain. Returns its hash.
+    fn register_component(&self, wasm: &[u8]) -> String {
+        let hash = blake3::hash(wasm).to_hex().to_string();
         if let Some(marker) = inspect::toolchain::marker(wasm) {
             self.markers.set(&hash, marker);
         }
@@ -268,10 +273,15 @@ impl Runtime {
         if let Some(store) = &self.component_store {
             store.insert(&hash, wasm);
         }
-        if Sections::parse(wasm).ok()?.is_some() && !is_unpacked(&self.cache, &hash) {
+        hash
+    }
+
+    /// Returns the compiled code of a component, if its folders are unpacked too.
+    fn usable_artifact(&self, hash: &str, wasm: &[u8]) -> Option<Arc<Artifact>> {
+        if Sections::parse(wasm).ok()?.is_some() && !is_unpacked(&self.cache, hash) {
             return None;
         }
-        let cached = self.cached_artifact(&hash);
+        let cached = self.cached_artifact(hash);
         // An older version of Cleave may have compiled it for the other engine.
         cached.filter(|artifact| artifact.engine == inspect::required_engine(wasm))
     }
