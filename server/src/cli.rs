@@ -348,8 +348,10 @@ fn run_multi_threaded(command: impl Future<Output = ExitCode>) -> ExitCode {
 
 /// Runs a command that only sends requests and prints the responses. One thread is enough for it.
 fn run_single_threaded<T>(command: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|error| failed!("cannot start the async runtime: {error}"))?;
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .map_err(|error| failed!("cannot start the async runtime: {error}"))?;
     runtime.block_on(command)
 }
 

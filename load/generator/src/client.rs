@@ -57,8 +57,8 @@ impl Target {
         let (authority, is_https) = Self::parse(url)?;
         let port = authority.port_u16().unwrap_or(if is_https { 443 } else { 80 });
         let name = authority.host().trim_start_matches('[').trim_end_matches(']');
-        let addresses = tokio::net::lookup_host((name, port)).await;
-        let addresses: Arc<[SocketAddr]> = addresses
+        let addresses: Arc<[SocketAddr]> = tokio::net::lookup_host((name, port))
+            .await
             .with_context(|| format!("resolve the host of `{url}`"))?
             .collect();
         if addresses.is_empty() {

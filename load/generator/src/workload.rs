@@ -173,8 +173,11 @@ impl Workload {
             needs_body,
         );
         // Dropping a request closes its connection.
-        let response = session.timeout.apply(self.scenario.timeout, sending).await;
-        let response = response.ok_or(Failure::Timeout)??;
+        let response = session
+            .timeout
+            .apply(self.scenario.timeout, sending)
+            .await
+            .ok_or(Failure::Timeout)??;
         session.has_ignored_cookie =
             self.target
                 .store_cookies(&request, &response, &mut session.state.cookies);

@@ -23,6 +23,7 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use common::toml_document::Problem;
+use common::{InvalidInput, invalid};
 use grpc::GrpcCall;
 use http::HeaderName;
 use protocol::suggest;
@@ -231,7 +232,7 @@ impl Scenario {
     }
 
     /// Returns the scenario with only one of its operations. The error names similar ones.
-    pub fn with_operation(&self, name: &str) -> Result<Self, String> {
+    pub fn with_operation(&self, name: &str) -> Result<Self, InvalidInput> {
         let names: Vec<&str> = self
             .operations
             .iter()
@@ -239,7 +240,7 @@ impl Scenario {
             .collect();
         let Some(index) = names.iter().position(|known| *known == name) else {
             let hint = suggestion_text(name, &names);
-            return Err(format!(
+            return Err(invalid!(
                 "the scenario `{}` has no operation `{name}`; {hint}",
                 self.name
             ));

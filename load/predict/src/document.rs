@@ -286,8 +286,7 @@ fn edges(prediction: &Prediction) -> Option<Section> {
 }
 
 fn findings(prediction: &Prediction) -> Option<Section> {
-    let rows = prediction.findings.iter();
-    let rows = rows.map(|finding| {
+    let rows = prediction.findings.iter().map(|finding| {
         vec![
             finding.text.as_str().into(),
             known(finding.example, |trace| trace.to_string()),

@@ -187,13 +187,13 @@ impl Report {
         }
         prediction.shared_tables = self.shared_tables.iter().map(common_table).collect();
         prediction.findings = boundaries::ties(&prediction, false);
-        let result = headline::of_change(&prediction, &format!("The placement {}", self.to));
-        let result = result.unwrap_or_else(|| {
-            format!(
-                "No prediction: too few stored requests would change in {}.",
-                self.to
-            )
-        });
+        let result =
+            headline::of_change(&prediction, &format!("The placement {}", self.to)).unwrap_or_else(|| {
+                format!(
+                    "No prediction: too few stored requests would change in {}.",
+                    self.to
+                )
+            });
         let mut document = document::describe(&prediction);
         document.title = warnings::headline(result, &self.warnings);
         document.warnings = warnings::texts(&self.warnings);

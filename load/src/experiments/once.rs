@@ -129,7 +129,8 @@ fn show(sent: &SentStep, scenario: &Scenario, secrets: &Secrets) -> ShownStep {
         ..ShownStep::default()
     };
     if let Some(request) = &sent.request {
-        let (headers, body) = (request.headers(), request.body());
+        let headers = request.headers();
+        let body = request.body();
         shown
             .request
             .push(format!("{} {}", request.method(), request.uri()));

@@ -34,7 +34,7 @@ const READ_INTERVAL_MIN: Duration = Duration::from_millis(50);
 
 /// Measures all sides one after the other. `stop` ends the run early; the report then covers the part that ran.
 pub async fn run(options: &Options, plan: &PeakPlan, stop: &Stop, sink: &Sink) -> anyhow::Result<Report> {
-    let scenarios = plan.scenarios(&options.scenario).map_err(anyhow::Error::msg)?;
+    let scenarios = plan.scenarios(&options.scenario)?;
     let mut driver = Driver::new(options, stop, sink).await?;
     let placement = driver.identify_target().await;
     ensure!(

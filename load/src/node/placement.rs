@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
+use common::InvalidInput;
 use load_generator::progress::{Event, Sink};
 use load_generator::stop;
 use load_generator::stop::Stop;
@@ -29,7 +30,7 @@ pub struct Side {
 
 impl Side {
     /// Parses a side from TOML: a `[placement]` section as in `cleave.toml`, or only its keys.
-    pub fn parse(name: &str, toml: &str) -> Result<Self, String> {
+    pub fn parse(name: &str, toml: &str) -> Result<Self, InvalidInput> {
         #[derive(Deserialize)]
         struct File {
             placement: Placement,
@@ -56,7 +57,7 @@ impl Side {
     }
 
     /// Applies a transport suffix as in `apart+uds+2ms`.
-    pub fn with_suffix(self, suffix: &str) -> Result<Self, String> {
+    pub fn with_suffix(self, suffix: &str) -> Result<Self, InvalidInput> {
         let transport = suffix
             .split('+')
             .try_fold(TransportOptions::default(), TransportOptions::with_suffix_part)?
@@ -159,8 +160,10 @@ impl PlacementSwitch {
         stop: &Stop,
     ) -> anyhow::Result<bool> {
         let began = Instant::now();
-        let is_placed = api.place(placement, SWITCH_MAX, stop).await;
-        let is_placed = is_placed.with_context(|| format!("apply the placement `{name}`"))?;
+        let is_placed = api
+            .place(placement, SWITCH_MAX, stop)
+            .await
+            .with_context(|| format!("apply the placement `{name}`"))?;
         if is_placed {
             self.has_children = has_children(placement);
             self.switches = (self.switches.0 + began.elapsed(), self.switches.1 + 1);
@@ -265,6 +268,7 @@ mod tests {
         assert!(
             Side::parse("x", "mode = \"sideways\"")
                 .unwrap_err()
+                .reason
                 .contains("`x` is not a placement")
         );
     }

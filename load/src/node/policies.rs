@@ -93,8 +93,13 @@ impl<'c> FallbackCounter<'c> {
 }
 
 async fn total(api: &Api, callees: &[HandlerName]) -> Option<u64> {
-    let edges = api.fetch(&endpoints::EDGES).await.ok()?.items.into_iter();
-    let edges = edges.filter(|edge| callees.is_empty() || callees.contains(&edge.callee));
+    let edges = api
+        .fetch(&endpoints::EDGES)
+        .await
+        .ok()?
+        .items
+        .into_iter()
+        .filter(|edge| callees.is_empty() || callees.contains(&edge.callee));
     let counts = edges.filter_map(|edge| Some(edge.policy_status?.decisions.fallback));
     Some(counts.sum())
 }

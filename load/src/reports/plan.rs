@@ -3,6 +3,7 @@
 //! Part of the report's JSON. Secret values of the scenario are replaced, so a report can be published. The schedule
 //! itself is not stored: it follows from the seed, and its hash shows if another version creates a different one.
 
+use common::InvalidInput;
 use common::splitmix64::mix;
 use load_model::scenario::Scenario;
 use load_model::schedule::{Arrivals, Peak, Schedule};
@@ -145,7 +146,7 @@ impl PeakPlan {
     }
 
     /// Returns the scenario of each side. Fails if an operation does not exist.
-    pub(crate) fn scenarios(&self, scenario: &Scenario) -> Result<Vec<Scenario>, String> {
+    pub(crate) fn scenarios(&self, scenario: &Scenario) -> Result<Vec<Scenario>, InvalidInput> {
         match self.operations.as_slice() {
             [] => Ok(vec![scenario.clone()]),
             operations => operations

@@ -24,6 +24,7 @@ pub mod warnings;
 
 use std::collections::BTreeMap;
 
+use common::{InvalidInput, invalid};
 use hdrhistogram::Histogram;
 use load_generator::recorder::OperationRecord;
 use load_model::schedule::Arrivals;
@@ -479,7 +480,7 @@ impl Report {
     }
 
     /// Reads a report that any version with the same schema wrote.
-    pub fn from_json(json: &[u8]) -> Result<Self, String> {
+    pub fn from_json(json: &[u8]) -> Result<Self, InvalidInput> {
         let mut report: Self =
             serde_json::from_slice(json).map_err(|error| format!("not a report: {error}"))?;
         let of_levels = report.levels.iter_mut().flat_map(|level| &mut level.comparisons);
@@ -488,8 +489,8 @@ impl Report {
             .for_each(Comparison::read_verdicts);
         match report.schema {
             SCHEMA if !report.placements.is_empty() => Ok(report),
-            0 | SCHEMA => Err("not a report of `cleave load`".to_owned()),
-            newer => Err(format!(
+            0 | SCHEMA => Err(invalid!("not a report of `cleave load`")),
+            newer => Err(invalid!(
                 "it has schema {newer}, which only a later version of Cleave can read"
             )),
         }

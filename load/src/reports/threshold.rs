@@ -8,6 +8,7 @@ use std::cmp::Ordering;
 use std::fmt;
 use std::str::FromStr;
 
+use common::{InvalidInput, invalid};
 use protocol::suggest;
 
 use crate::format;
@@ -60,9 +61,9 @@ const METRICS: &str = "p50, p90, p95, p99, p99.9, max (as `50ms`), cpu (CPU time
                        errors (a count, or a share as `1%`), capacity, rate (requests per second), bytes, memory (bytes)";
 
 impl FromStr for Threshold {
-    type Err = String;
+    type Err = InvalidInput;
 
-    fn from_str(text: &str) -> Result<Self, String> {
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
         let (left, right) = text
             .split_once(['<', '>'])
             .ok_or_else(|| format!("`{text}` has no `<` or `>`; write as `p99<50ms`"))?;
@@ -86,7 +87,7 @@ impl FromStr for Threshold {
             None => {
                 let meant = suggest(name, NAMES.map(|(known, _)| known));
                 let hint = meant.map(|meant| format!("did you mean `{meant}`? "));
-                return Err(format!(
+                return Err(invalid!(
                     "unknown metric `{name}` in `{text}`; {}use one of {METRICS}",
                     hint.unwrap_or_default()
                 ));
@@ -107,9 +108,9 @@ impl FromStr for Threshold {
 }
 
 impl FromStr for Slo {
-    type Err = String;
+    type Err = InvalidInput;
 
-    fn from_str(text: &str) -> Result<Self, String> {
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
         let threshold: Threshold = text.parse()?;
         let (quantile, limit_ns) = threshold.latency_limit().ok_or_else(|| {
             format!(
@@ -172,7 +173,7 @@ impl Metric {
 
 impl Threshold {
     /// Fails if the threshold names none of these placements and operations, or a metric that no operation has.
-    pub fn check_names(&self, placements: &[String], operations: &[String]) -> Result<(), String> {
+    pub fn check_names(&self, placements: &[String], operations: &[String]) -> Result<(), InvalidInput> {
         let Some(scope) = self.scope.as_ref().filter(|scope| !placements.contains(scope)) else {
             return Ok(());
         };
@@ -187,13 +188,13 @@ impl Threshold {
                 },
                 |meant| format!("did you mean `{meant}`?"),
             );
-            return Err(format!(
+            return Err(invalid!(
                 "--threshold refers to `{name}`, which is no operation and no placement of this run; {hint}"
             ));
         }
         match self.metric {
             Metric::Time(_) | Metric::Errors | Metric::ErrorShare => Ok(()),
-            _ => Err(format!(
+            _ => Err(invalid!(
                 "an operation has only response times and errors; remove `{name}` from --threshold '{self}'"
             )),
         }
@@ -392,7 +393,7 @@ mod tests {
             ("check out.cpu<1s", "only response times and errors"),
             ("p(95)<1s", "did you mean `p95`?"),
         ] {
-            let error = check(text).unwrap_err();
+            let error = check(text).unwrap_err().reason;
             assert!(error.contains(part), "{error}");
         }
     }
@@ -417,7 +418,7 @@ mod tests {
     #[test]
     fn errors_list_known_metrics() {
         for text in ["p99", "p98<1ms", "p99<fast", "errors<-1", "capacity>1ms"] {
-            let error = text.parse::<Threshold>().unwrap_err();
+            let error = text.parse::<Threshold>().unwrap_err().reason;
             assert!(error.contains('`') && error.contains("p99"), "{error}");
         }
     }

@@ -59,6 +59,7 @@ use cleave_router::edges::Edges;
 use cleave_storage::queue::{Consumers, Queues};
 use cleave_traces::Traces;
 use cleave_traces::logs::Logs;
+use common::InvalidInput;
 use futures_util::future::BoxFuture;
 use hyper_util::service::TowerToHyperService;
 use protocol::api::Page;
@@ -199,13 +200,13 @@ pub trait PolicyApi: Send + Sync + 'static {
     fn settings(&self) -> PolicySettings;
 
     /// Turns policies on or off.
-    fn change(&self, change: PolicyChange) -> Result<(), String>;
+    fn change(&self, change: PolicyChange) -> Result<(), InvalidInput>;
 
     /// Replaces the policy of an edge.
-    fn set_edge(&self, change: &EdgePolicyChange) -> Result<(), String>;
+    fn set_edge(&self, change: &EdgePolicyChange) -> Result<(), InvalidInput>;
 
     /// Replaces the rate limit of a route.
-    fn set_route(&self, change: &RouteLimit) -> Result<(), String>;
+    fn set_route(&self, change: &RouteLimit) -> Result<(), InvalidInput>;
 
     /// Waits until all running nodes apply the current policies. Returns false if that takes too long.
     fn wait_until_applied(&self) -> BoxFuture<'_, bool>;

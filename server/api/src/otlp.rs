@@ -83,12 +83,13 @@ impl OtlpReceiver {
 
     /// Waits for a permit to read a body.
     async fn acquire_decode_permit(&self) -> Result<SemaphorePermit<'_>, Failure> {
-        let permit = tokio::time::timeout(PERMIT_TIMEOUT, self.decode_permits.acquire()).await;
-        let permit = permit.map_err(|_| {
-            Failure::too_many_requests(format!(
-                "{BODIES_MAX} bodies are being processed, which is the maximum; retry later"
-            ))
-        })?;
+        let permit = tokio::time::timeout(PERMIT_TIMEOUT, self.decode_permits.acquire())
+            .await
+            .map_err(|_| {
+                Failure::too_many_requests(format!(
+                    "{BODIES_MAX} bodies are being processed, which is the maximum; retry later"
+                ))
+            })?;
         Ok(permit.expect("the semaphore is never closed"))
     }
 

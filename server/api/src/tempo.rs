@@ -281,14 +281,18 @@ async fn scopes(
 }
 
 async fn values(app: AppState, Path(tag): Path<String>) -> TempoResult {
-    let values = tag_values(&app, &tag).await?.into_iter();
-    let values: BTreeSet<String> = values.map(|(_, value)| value).collect();
+    let values: BTreeSet<String> = tag_values(&app, &tag)
+        .await?
+        .into_iter()
+        .map(|(_, value)| value)
+        .collect();
     Ok(Json(json!({ "tagValues": values, "metrics": {} })))
 }
 
 async fn values_v2(app: AppState, Path(tag): Path<String>) -> TempoResult {
-    let values = tag_values(&app, &tag).await?.into_iter();
-    let values: Vec<Value> = values
+    let values: Vec<Value> = tag_values(&app, &tag)
+        .await?
+        .into_iter()
         .map(|(kind, value)| json!({ "type": kind, "value": value }))
         .collect();
     Ok(Json(json!({ "tagValues": values, "metrics": {} })))

@@ -18,6 +18,7 @@ use cleave_storage::queue::{ConsumerConfig, ConsumerSettings, QueueSettings};
 use cleave_traces::Retention;
 use cleave_traces::logs::{self, Logs};
 use cleave_traces::otlp::SpanConverter;
+use common::InvalidInput;
 use http::{HeaderMap, Request, StatusCode};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
@@ -183,15 +184,15 @@ impl PolicyApi for NoPolicies {
         PolicySettings::default()
     }
 
-    fn change(&self, _: PolicyChange) -> Result<(), String> {
+    fn change(&self, _: PolicyChange) -> Result<(), InvalidInput> {
         Ok(())
     }
 
-    fn set_edge(&self, _: &EdgePolicyChange) -> Result<(), String> {
+    fn set_edge(&self, _: &EdgePolicyChange) -> Result<(), InvalidInput> {
         Ok(())
     }
 
-    fn set_route(&self, _: &RouteLimit) -> Result<(), String> {
+    fn set_route(&self, _: &RouteLimit) -> Result<(), InvalidInput> {
         Ok(())
     }
 

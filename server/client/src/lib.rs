@@ -182,8 +182,11 @@ impl Client {
 
     /// Returns a successful response. Others become errors.
     async fn respond(&self, request: Request<Bytes>) -> Result<Response<Incoming>, Error> {
-        let response = self.http.request(request.map(Full::new)).await;
-        let response = response.map_err(|error| Error::from_connection(&self.server, &error))?;
+        let response = self
+            .http
+            .request(request.map(Full::new))
+            .await
+            .map_err(|error| Error::from_connection(&self.server, &error))?;
         let status = response.status();
         let location = response.headers().get(LOCATION);
         if status.is_success() {

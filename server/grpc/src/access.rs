@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use cleave_core::wit_interface::{Function, Interface};
 use cleave_core::wit_type::{FunctionType, WitType};
+use common::{InvalidInput, invalid};
 use protocol::encoding_layout::EncodingLayout;
 use protocol::http_call::Headers;
 use protocol::value::{Reader, put_str};
@@ -53,12 +54,12 @@ impl Guard {
     pub fn new(
         name: &GuardName,
         found: Option<(HandlerName, Arc<FunctionPath>, FunctionType)>,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, InvalidInput> {
         let name = &name.function;
         let (handler, path, ty) = found.ok_or_else(|| format!("no handler exports the guard `{name}`"))?;
         // Its `ok(false)` would let a request in.
         if ty.outcomes().0 == Some(&WitType::Bool) {
-            return Err(format!(
+            return Err(invalid!(
                 "the guard `{name}` returns a `bool`; refuse requests with an error"
             ));
         }
@@ -74,7 +75,7 @@ impl Guard {
                 ty,
             });
         }
-        Err(format!(
+        Err(invalid!(
             "the guard `{name}` must be `func(headers: {headers}) -> result<IDENTITY, ERROR>`"
         ))
     }
@@ -143,7 +144,7 @@ impl Access {
         &self,
         function: &str,
         ty: &FunctionType,
-        guard: Option<&Result<Guard, String>>,
+        guard: Option<&Result<Guard, InvalidInput>>,
     ) -> Result<Option<Gate>, String> {
         let guard = guard.filter(|_| self.is_guarded(function)).cloned().transpose()?;
         let identity = guard.as_ref().and_then(|guard| guard.ty.outcomes().0);
@@ -173,7 +174,7 @@ impl Access {
 
 impl Gate {
     /// Returns all arguments, from those that the client has sent. The error names a header that is missing.
-    pub fn fill(&self, sent: &[u8], identity: &[u8], headers: &Headers) -> Result<Vec<u8>, String> {
+    pub fn fill(&self, sent: &[u8], identity: &[u8], headers: &Headers) -> Result<Vec<u8>, InvalidInput> {
         let mut reader = Reader::new(sent);
         let mut args = Vec::new();
         for parameter in &self.parameters {
@@ -189,7 +190,7 @@ impl Gate {
                     if !values.is_empty() {
                         put_str(&mut args, &values.join(", "));
                     } else if !is_optional {
-                        return Err(format!("the header `{name}` is missing"));
+                        return Err(invalid!("the header `{name}` is missing"));
                     }
                 }
             }

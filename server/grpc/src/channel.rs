@@ -199,8 +199,9 @@ impl Channel {
 
     /// Connects, unless there is a connection. The first call then does not wait.
     pub async fn open(&self) -> Result<Sender, Failure> {
-        let opened = tokio::time::timeout(CONNECT_TIMEOUT, self.connect()).await;
-        let opened = opened.unwrap_or_else(|_| Err(format!("no answer in {CONNECT_TIMEOUT:?}").into()));
+        let opened = tokio::time::timeout(CONNECT_TIMEOUT, self.connect())
+            .await
+            .unwrap_or_else(|_| Err(format!("no answer in {CONNECT_TIMEOUT:?}").into()));
         opened.map_err(|error| {
             let message = format!("cannot connect to {}: {error}", self.address.url);
             Stage::Unsent.failure(Code::Unavailable, message)
@@ -280,8 +281,8 @@ async fn read_response(response: http::Response<Incoming>) -> Result<Response, F
         let stage = Stage::Answered;
         return Err(Failure { status, stage });
     }
-    let message = frame::decode(body.to_bytes(), metadata.get(frame::ENCODING));
-    let message = message.map_err(|invalid| Stage::Unanswered.failure(Code::Internal, invalid.message()))?;
+    let message = frame::decode(body.to_bytes(), metadata.get(frame::ENCODING))
+        .map_err(|invalid| Stage::Unanswered.failure(Code::Internal, invalid.message()))?;
     Ok(Response { message, metadata })
 }
 

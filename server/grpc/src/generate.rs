@@ -148,7 +148,8 @@ pub fn proto(
     declarations
         .iter()
         .for_each(|declaration| declaration.print(&mut text));
-    proto_file::compile(&file_name(first), &text).map(|_| text)
+    proto_file::compile(&file_name(first), &text)?;
+    Ok(text)
 }
 
 /// Returns the same text for types that are compatible on the wire.

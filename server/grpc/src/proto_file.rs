@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use cleave_core::text;
+use common::{InvalidInput, invalid};
 use prost_reflect::DescriptorPool;
 use protox::file::{File, FileResolver, GoogleFileResolver};
 use protox::{Compiler, Error};
@@ -13,14 +14,17 @@ pub const FILE_BYTES_MAX: u64 = 4 << 20;
 const DEPTH_MAX: usize = 32;
 
 /// Reads a file. Its imports are searched in its folder and in the folders above, so that any of them can be the root.
-pub fn read(path: &Path) -> Result<DescriptorPool, String> {
+pub fn read(path: &Path) -> Result<DescriptorPool, InvalidInput> {
     Ok(read_all(&[path.to_owned()], &[])?.0)
 }
 
 /// Reads several files, and searches imports in the folders `includes` first. Also returns their names in the pool.
-pub fn read_all(paths: &[PathBuf], includes: &[PathBuf]) -> Result<(DescriptorPool, Vec<String>), String> {
+pub fn read_all(
+    paths: &[PathBuf],
+    includes: &[PathBuf],
+) -> Result<(DescriptorPool, Vec<String>), InvalidInput> {
     if let Some(absent) = includes.iter().find(|folder| !folder.is_dir()) {
-        return Err(format!("`{}` is no folder", absent.display()));
+        return Err(invalid!("`{}` is no folder", absent.display()));
     }
     let mut resolver = Resolver {
         given: Vec::new(),
@@ -50,7 +54,7 @@ pub fn read_all(paths: &[PathBuf], includes: &[PathBuf]) -> Result<(DescriptorPo
 }
 
 /// Returns the text of a file.
-pub fn read_text(path: &Path) -> Result<String, String> {
+pub fn read_text(path: &Path) -> Result<String, InvalidInput> {
     let read = || {
         // Opening a named pipe would block.
         if !path.metadata().map_err(text::Error::Read)?.is_file() {
@@ -61,11 +65,11 @@ pub fn read_text(path: &Path) -> Result<String, String> {
             FILE_BYTES_MAX,
         )
     };
-    read().map_err(|error| format!("cannot read `{}`: {error}", path.display()))
+    read().map_err(|error| invalid!("cannot read `{}`: {error}", path.display()))
 }
 
 /// Compiles a text that imports at most the standard files of protobuf.
-pub fn compile(name: &str, source: &str) -> Result<DescriptorPool, String> {
+pub fn compile(name: &str, source: &str) -> Result<DescriptorPool, InvalidInput> {
     let given = vec![Given {
         name: name.to_owned(),
         source: source.to_owned(),
@@ -92,7 +96,7 @@ struct Resolver {
 }
 
 impl Resolver {
-    fn compile(self) -> Result<(DescriptorPool, Vec<String>), String> {
+    fn compile(self) -> Result<(DescriptorPool, Vec<String>), InvalidInput> {
         let names = Vec::from_iter(self.given.iter().map(|file| file.name.clone()));
         match Compiler::with_file_resolver(self)
             .include_source_info(true)
@@ -100,11 +104,11 @@ impl Resolver {
         {
             Ok(compiler) => Ok((compiler.descriptor_pool(), names)),
             // Only this format has the file, the line and the column.
-            Err(error) if error.is_file_not_found() => Err(format!(
+            Err(error) if error.is_file_not_found() => Err(invalid!(
                 "{error:?}; name the folder below which it is, with -I of `cleave wit` or `include` in cleave.toml"
             )),
-            Err(error) if error.file().is_some() => Err(format!("{error:?}")),
-            Err(error) => Err(error.to_string()),
+            Err(error) if error.file().is_some() => Err(invalid!("{error:?}")),
+            Err(error) => Err(invalid!("{error}")),
         }
     }
 }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use cleave_core::wit_interface::Interface;
 use cleave_core::wit_type::FunctionType;
+use common::{InvalidInput, invalid};
 use prost_reflect::{DescriptorPool, ServiceDescriptor};
 use protocol::{FunctionPath, HandlerName, InterfaceName, TypeHash};
 
@@ -36,7 +37,7 @@ pub struct Listed {
     pub rules: Rules,
     pub access: Access,
     /// The guard of `access`, or the reason why it cannot be called.
-    pub guard: Option<Result<Guard, String>>,
+    pub guard: Option<Result<Guard, InvalidInput>>,
 }
 
 /// All public interfaces.
@@ -191,15 +192,15 @@ impl PublicApi {
     }
 
     /// Returns the function of a gRPC path, or the reason why there is none.
-    pub fn method(&self, path: &str) -> Result<&Arc<PublicFunction>, String> {
+    pub fn method(&self, path: &str) -> Result<&Arc<PublicFunction>, InvalidInput> {
         self.by_method.get(path).ok_or_else(|| {
             let (service, method) = path.trim_start_matches('/').split_once('/').unwrap_or_default();
             let interfaces = self.services().filter(|(_, known)| known.full_name() == service);
             let mut functions = interfaces.flat_map(|(interface, _)| &interface.functions);
             let function = functions.find(|function| key(&function.path.function) == key(method));
             match function.and_then(|function| function.binding.as_ref().err()) {
-                Some(reason) => format!("`{path}` does not match the function of its handler: {reason}"),
-                None => format!("`{path}` is not a public method"),
+                Some(reason) => invalid!("`{path}` does not match the function of its handler: {reason}"),
+                None => invalid!("`{path}` is not a public method"),
             }
         })
     }

@@ -34,7 +34,8 @@ pub async fn descriptors(
     deadline: Instant,
 ) -> Result<DescriptorPool, Failure> {
     let mut budget = BUDGET;
-    let (mut path, list) = (V1, || MessageRequest::ListServices(String::new()));
+    let mut path = V1;
+    let list = || MessageRequest::ListServices(String::new());
     let mut listed = ask(channel, metadata, path, list(), deadline, &mut budget).await;
     if listed
         .as_ref()

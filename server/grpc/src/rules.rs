@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use common::{InvalidInput, invalid};
 use prost_reflect::DescriptorPool;
 use protocol::suggest;
 use serde::{Deserialize, Serialize};
@@ -20,7 +21,7 @@ pub struct Rules {
 
 impl Rules {
     /// Fails if `rename` has a name that the descriptors do not have.
-    pub fn check(&self, descriptors: &DescriptorPool) -> Result<(), String> {
+    pub fn check(&self, descriptors: &DescriptorPool) -> Result<(), InvalidInput> {
         let mut known = BTreeSet::new();
         let mut add = |parent: &str, name: &str| known.extend([name.to_owned(), format!("{parent}.{name}")]);
         for service in descriptors.services() {
@@ -46,7 +47,7 @@ impl Rules {
             Some(near) => format!("did you mean `{near}`?"),
             None => "write the name in protobuf on the left, and that in WIT on the right".to_owned(),
         };
-        Err(format!(
+        Err(invalid!(
             "`rename` has `{unknown}`, which is no method, field or enum value; {remedy}"
         ))
     }

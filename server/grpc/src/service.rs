@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use cleave_core::dispatch::{Call, Dispatch, Dispatcher, Reply, ReplyFuture, load_settings};
 use cleave_core::telemetry::fields;
 use cleave_core::wit_type::FunctionType;
+use common::InvalidInput;
 use http::{HeaderMap, HeaderValue};
 use parking_lot::RwLock;
 use prost::Message as _;
@@ -141,7 +142,7 @@ impl Service {
     }
 
     /// Returns the values that calls of a function lose. The error says why it cannot be called.
-    pub fn check_function(&self, function: &str, ty: &FunctionType) -> Result<Vec<String>, String> {
+    pub fn check_function(&self, function: &str, ty: &FunctionType) -> Result<Vec<String>, InvalidInput> {
         Ok(self.bind_function(function, ty)?.binding.notes)
     }
 

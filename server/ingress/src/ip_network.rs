@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 use std::str::FromStr;
 
+use common::{InvalidInput, invalid};
 use ipnet::IpNet;
 
 /// Addresses with the same first bits.
@@ -22,9 +23,9 @@ pub fn any_contains(networks: &[IpNetwork], address: IpAddr) -> bool {
 }
 
 impl FromStr for IpNetwork {
-    type Err = String;
+    type Err = InvalidInput;
 
-    fn from_str(text: &str) -> Result<Self, String> {
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
         // The parser of `ipnet` accepts other addresses than that of std, such as `010.0.0.0`.
         let network = match text.split_once('/') {
             Some((address, bits)) => {
@@ -35,7 +36,7 @@ impl FromStr for IpNetwork {
         };
         network
             .map(Self)
-            .ok_or_else(|| "not an address or a network; write it as `10.0.0.5` or `10.0.0.0/8`".to_owned())
+            .ok_or_else(|| invalid!("not an address or a network; write it as `10.0.0.5` or `10.0.0.0/8`"))
     }
 }
 

@@ -10,8 +10,10 @@ pub const SESSION_COOKIE: &str = "__Host-cleave";
 /// Returns the secret of the session in a request.
 pub fn session(headers: &HeaderMap) -> Option<&str> {
     // Cookies of other services can have any bytes.
-    let cookies = headers.get_all(COOKIE).iter();
-    let mut cookies = cookies.flat_map(|cookies| cookies.as_bytes().split(|byte| *byte == b';'));
+    let mut cookies = headers
+        .get_all(COOKIE)
+        .iter()
+        .flat_map(|cookies| cookies.as_bytes().split(|byte| *byte == b';'));
     std::str::from_utf8(cookies.find_map(session_value)?).ok()
 }
 

@@ -131,7 +131,8 @@ impl WebsocketService {
         let target = args.str()?;
         match function {
             "send" => {
-                let (payload, own) = (self.read_payload(args)?, self.lock(handler));
+                let payload = self.read_payload(args)?;
+                let own = self.lock(handler);
                 let is_sent = own.by_id.get(target).is_some_and(|it| it.outbox.push(&payload));
                 return Ok(Some(is_sent.into()));
             }

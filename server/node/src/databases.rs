@@ -193,7 +193,7 @@ impl Database {
         let read = spawn_blocking(move || {
             folder.map_or_else(|| Ok(Migrations::default()), |folder| Migrations::read(&folder))
         });
-        let read = read.await.unwrap_or_else(|error| Err(error.to_string()));
+        let read = read.await.unwrap_or_else(|error| Err(error.to_string().into()));
         let migrations =
             read.map_err(|reason| Error::Misconfigured(format!("[database.{name}]: {reason}")))?;
         let applied = timeout(MIGRATION_TIMEOUT, Box::pin(migrations.apply(&self.settings))).await;

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use cleave_api::PolicyApi;
 use cleave_ingress::RouteLimits;
+use common::{InvalidInput, invalid};
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
@@ -127,7 +128,7 @@ impl PolicyApi for HomePolicies {
         }
     }
 
-    fn change(&self, change: PolicyChange) -> Result<(), String> {
+    fn change(&self, change: PolicyChange) -> Result<(), InvalidInput> {
         let wait_ms_max = change.wait_ms_max;
         (wait_ms_max.map(|ms| check_range("wait_ms_max", ms, DURATIONS_MS))).transpose()?;
         let mut switches = self.switches.lock();
@@ -158,7 +159,7 @@ impl PolicyApi for HomePolicies {
         Ok(())
     }
 
-    fn set_edge(&self, change: &EdgePolicyChange) -> Result<(), String> {
+    fn set_edge(&self, change: &EdgePolicyChange) -> Result<(), InvalidInput> {
         let policy = change
             .to_policy()
             .map_err(|reason| format!("`{}`: {reason}", change.edge))?;
@@ -200,10 +201,10 @@ impl PolicyApi for HomePolicies {
             }
             Ok(())
         });
-        changed.map_err(|reason| format!("`{}`: {reason}", change.edge))
+        changed.map_err(|reason| invalid!("`{}`: {reason}", change.edge))
     }
 
-    fn set_route(&self, change: &RouteLimit) -> Result<(), String> {
+    fn set_route(&self, change: &RouteLimit) -> Result<(), InvalidInput> {
         if self.route_limits.set(change)? {
             let limit = change.rate_limit.map(|limit| format!("the rate limit {limit}"));
             let limit = limit.as_deref().unwrap_or("no rate limit");

@@ -275,7 +275,8 @@ impl PlacementController {
 
     /// Returns true if every deployed handler is routed, or the reason why it is not is known.
     pub fn is_placed(&self) -> bool {
-        let (status, desired) = (self.status.borrow(), self.desired.borrow());
+        let status = self.status.borrow();
+        let desired = self.desired.borrow();
         let is_placed = |handler: &DeployedHandler| {
             let place = status.handlers.get(&handler.name);
             place.is_some_and(|place| place.state != "starting")

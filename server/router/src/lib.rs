@@ -134,8 +134,9 @@ impl Router {
     ) -> Result<Reply, CallError> {
         let entered = Instant::now();
         validate(&call, entered).map_err(|error| self.unrouted(&call, entered, error))?;
-        let resolved = self.cached_or_resolve(&call, bound_route);
-        let resolved = resolved.map_err(|error| self.unrouted(&call, entered, error));
+        let resolved = self
+            .cached_or_resolve(&call, bound_route)
+            .map_err(|error| self.unrouted(&call, entered, error));
         let (route, decision) = match (resolved, stage) {
             (Ok(route), PolicyStage::Pending) if route.policy.is_some() => {
                 return self.dispatch_with_policy(call, route, bound_route).await;

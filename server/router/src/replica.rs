@@ -133,7 +133,8 @@ impl Replicas {
     /// Takes over the in-flight counters of an older table, and the health of the replicas that are the same.
     pub(super) fn inherit(&mut self, older: &Self) {
         self.inherit_in_flight(older);
-        let (mut balancer, older_balancer) = (self.balancer.lock(), older.balancer.lock());
+        let mut balancer = self.balancer.lock();
+        let older_balancer = older.balancer.lock();
         for replica in &self.replicas {
             let is_same =
                 |before: &&Replica| before.node == replica.node && before.process == replica.process;

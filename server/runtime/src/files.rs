@@ -13,6 +13,7 @@ pub(crate) mod unpacked;
 use std::collections::BTreeMap;
 use std::error::Error;
 
+use common::{InvalidInput, invalid};
 use protocol::value::Reader;
 use wasmparser::BinaryReader;
 
@@ -95,14 +96,13 @@ fn parse_folder(section: &[u8]) -> Result<(&str, Entries<'_>), Box<dyn Error + S
 }
 
 /// Checks the path at which a guest sees a folder.
-pub fn check_guest_path(path: &str) -> Result<(), String> {
+pub fn check_guest_path(path: &str) -> Result<(), InvalidInput> {
     if path == "/" || path.strip_prefix('/').is_some_and(is_relative_path) {
         return Ok(());
     }
-    Err(
+    Err(invalid!(
         "not a path for a folder; write one like \"/app\", with `/` at the start and not at the end"
-            .to_owned(),
-    )
+    ))
 }
 
 /// Returns true for a path that stays in its folder and can be printed.

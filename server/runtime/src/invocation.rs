@@ -36,8 +36,8 @@ impl Invocation {
             if !deployed.artifact.http {
                 return Err(failure::no_http(&deployed.name));
             }
-            let request = http_call::Request::decode(&call.args);
-            let request = request.map_err(|error| invalid_arguments_error("HTTP request", error))?;
+            let request = http_call::Request::decode(&call.args)
+                .map_err(|error| invalid_arguments_error("HTTP request", error))?;
             if let Some(span) = span {
                 name_request_span(span, &request);
             }
@@ -52,13 +52,13 @@ impl Invocation {
         match function.call_obstacle {
             None => Ok(Self::Function(index)),
             Some(_) if function.path.interface.as_str() == INCOMING_HANDLER => {
-                let message = Message::decode(&call.args);
-                let message = message.map_err(|error| invalid_arguments_error("message", error))?;
+                let message =
+                    Message::decode(&call.args).map_err(|error| invalid_arguments_error("message", error))?;
                 Ok(Self::Message(index, message))
             }
             Some(_) if is_run(&function.path.interface) => {
-                let input = ProgramInput::decode(&call.args);
-                let input = input.map_err(|error| invalid_arguments_error("input of a program", error))?;
+                let input = ProgramInput::decode(&call.args)
+                    .map_err(|error| invalid_arguments_error("input of a program", error))?;
                 Ok(Self::Program(ProgramCall {
                     function: index,
                     input: Arc::new(input),

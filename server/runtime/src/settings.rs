@@ -148,8 +148,9 @@ impl SettingsSource {
     }
 
     async fn ask_home(&self, deadline: Instant) -> Result<Arc<Settings>, CallError> {
-        let loaded = load_settings(&self.router, &self.handler, deadline).await;
-        let loaded = loaded.map_err(|error| self.load_error(error.code, &error.message))?;
+        let loaded = load_settings(&self.router, &self.handler, deadline)
+            .await
+            .map_err(|error| self.load_error(error.code, &error.message))?;
         let databases = loaded.databases.iter();
         let mut settings = Settings {
             databases: databases

@@ -11,6 +11,7 @@ use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::Path;
 use std::time::Duration;
 
+use common::{InvalidInput, invalid};
 use protocol::builtin::settings::DatabaseSettings;
 use sqlx::migrate::{Migration, MigrationType};
 use sqlx::sqlite::SqliteConnectOptions;
@@ -55,7 +56,7 @@ impl MigrationFile {
 
 impl Migrations {
     /// Reads the files that end with `.sql`, except those for reverting. The error is a sentence. Blocks.
-    pub fn read(folder: &Path) -> Result<Self, String> {
+    pub fn read(folder: &Path) -> Result<Self, InvalidInput> {
         let unreadable = |error| format!("the folder `{}` cannot be read: {error}", folder.display());
         let mut migrations = BTreeMap::new();
         for entry in fs::read_dir(folder).map_err(unreadable)? {
@@ -76,7 +77,7 @@ impl Migrations {
                 migration,
             };
             if let Some(other) = migrations.insert(file.migration.version, file) {
-                return Err(format!(
+                return Err(invalid!(
                     "the migrations `{name}` and `{}` have the same number",
                     other.name
                 ));

@@ -119,11 +119,12 @@ pub(super) async fn restore(args: &RestoreArgs) -> Result<(), Error> {
         as_copy: args.as_copy,
     };
     let restore = move |progress: &mut dyn Progress| backup::restore(&mut input, &data, options, progress);
-    let restored = run_until_interrupted(args.json, restore).await;
-    let restored = restored.map_err(|error| match error {
-        Error::Failed(reason) => failed(reason),
-        error => error,
-    })?;
+    let restored = run_until_interrupted(args.json, restore)
+        .await
+        .map_err(|error| match error {
+            Error::Failed(reason) => failed(reason),
+            error => error,
+        })?;
     if args.json {
         return print_json(&restored);
     }
@@ -165,8 +166,10 @@ fn destination(args: &BackupArgs) -> Result<Destination, Error> {
 /// Returns the data directory of a node, which must be on this machine.
 async fn data_directory(remote: &Remote) -> Result<PathBuf, Error> {
     let client = remote.client();
-    let status = client.fetch(&endpoints::STATUS).await;
-    let status = status.map_err(|error| failed!("{error}; or name its directory with --data"))?;
+    let status = client
+        .fetch(&endpoints::STATUS)
+        .await
+        .map_err(|error| failed!("{error}; or name its directory with --data"))?;
     let nodes = client.fetch(&endpoints::NODES).await?.items;
     let pid = nodes
         .iter()

@@ -76,7 +76,7 @@ fn previous(path: &Path) -> Result<Option<String>, Error> {
         .exists()
         .then(|| read_text(path))
         .transpose()
-        .map_err(Error::Failed)?
+        .map_err(Error::failed)?
     {
         Some(text) if !generate::is_generated(&text) => Err(failed!(
             "`{}` was not written by `cleave proto`; choose another folder with --output",

@@ -44,7 +44,7 @@ fn package(text: &str) -> Result<String, &'static str> {
 }
 
 pub(super) fn run(args: &WitArgs) -> Result<(), Error> {
-    let (descriptors, files) = proto_file::read_all(&args.files, &args.include).map_err(Error::Failed)?;
+    let (descriptors, files) = proto_file::read_all(&args.files, &args.include).map_err(Error::failed)?;
     let options = wit::Options {
         files: &files,
         package: args.package.as_deref(),

@@ -122,8 +122,9 @@ async fn process(
     client: &Client,
     mut events: ResponseStream,
 ) -> Result<(), Error> {
-    let signals = ShutdownSignals::listen().and_then(ShutdownSignals::with_hangup);
-    let mut signals = signals.map_err(|error| failed!("cannot wait for signals: {error}"))?;
+    let mut signals = ShutdownSignals::listen()
+        .and_then(ShutdownSignals::with_hangup)
+        .map_err(|error| failed!("cannot wait for signals: {error}"))?;
     let mut printer = EventPrinter::default();
     let mut is_stopping = false;
     loop {

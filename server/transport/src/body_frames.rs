@@ -245,19 +245,24 @@ impl BodyFrames {
         }
         match self.read_frame().await {
             Ok(BodyFrame::Failed(len)) => {
-                let reason = read_exact(&mut self.recv, &mut self.rest, len).await;
-                let reason = reason.map_err(|error| self.origin.body_error(error))?;
+                let reason = read_exact(&mut self.recv, &mut self.rest, len)
+                    .await
+                    .map_err(|error| self.origin.body_error(error))?;
                 Err(BodyError::Incomplete(String::from_utf8_lossy(&reason).into()))
             }
             Ok(BodyFrame::Trailers(len)) => {
-                let trailers = self.read_trailers(len).await;
-                let trailers = trailers.map_err(|error| self.origin.body_error(error))?;
+                let trailers = self
+                    .read_trailers(len)
+                    .await
+                    .map_err(|error| self.origin.body_error(error))?;
                 self.is_complete = true;
                 Ok(Some(Frame::trailers(trailers)))
             }
             Ok(BodyFrame::Data(_)) => {
-                let data = self.read_data().await;
-                let data = data.map_err(|error| self.origin.body_error(error))?;
+                let data = self
+                    .read_data()
+                    .await
+                    .map_err(|error| self.origin.body_error(error))?;
                 Ok(Some(Frame::data(data)))
             }
             Ok(BodyFrame::End) => Ok(None),

@@ -102,8 +102,10 @@ impl Mux {
 
     /// Opens a stream. Waits while the peer's stream limit is reached.
     pub async fn open(self: &Arc<Self>) -> Result<(Sender, Receiver), ConnectionLost> {
-        let permit = Arc::clone(&self.stream_permits).acquire_owned().await;
-        let permit = permit.expect("the semaphore is never closed");
+        let permit = Arc::clone(&self.stream_permits)
+            .acquire_owned()
+            .await
+            .expect("the semaphore is never closed");
         let id = {
             let mut streams = self.streams();
             if let Some(reason) = streams.close_reason() {

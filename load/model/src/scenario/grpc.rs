@@ -10,6 +10,7 @@ use cleave_grpc::prost_reflect::{
     DescriptorPool, DynamicMessage, FieldDescriptor, Kind, MessageDescriptor, MethodDescriptor,
     SerializeOptions,
 };
+use common::InvalidInput;
 use common::toml_document::Problem;
 use serde_json::{Value as Json, json};
 
@@ -52,13 +53,16 @@ impl GrpcCall {
     }
 
     /// Converts the rendered JSON of the step into the request. The error names the field that does not fit.
-    pub fn encode(&self, json: &[u8]) -> Result<Vec<u8>, String> {
+    pub fn encode(&self, json: &[u8]) -> Result<Vec<u8>, InvalidInput> {
         let input = self.method.get().expect("it is bound before the run").input();
         let mut json = serde_json::from_slice(json).map_err(|_| "it is nested too deeply")?;
         adapt(&input, &mut json, &|_| false)?;
         match DynamicMessage::deserialize(input.clone(), &json) {
             Ok(message) => Ok(message.encode_to_vec()),
-            Err(_) => Err(adapt(&input, &mut json, &|_| true).err().unwrap_or_default()),
+            Err(_) => Err(adapt(&input, &mut json, &|_| true)
+                .err()
+                .unwrap_or_default()
+                .into()),
         }
     }
 

@@ -161,7 +161,7 @@ fn unknown_operation_has_a_suggestion() {
     assert_eq!(sides[1].operations[0].name, "cart");
     let whole = plan(&[]).scenarios(&scenario).unwrap();
     assert_eq!((whole.len(), whole[0].weights()), (1, scenario.weights()));
-    let error = plan(&["home", "card"]).scenarios(&scenario).unwrap_err();
+    let error = plan(&["home", "card"]).scenarios(&scenario).unwrap_err().reason;
     assert!(
         error.contains("`card`") && error.contains("did you mean `cart`?"),
         "{error}"

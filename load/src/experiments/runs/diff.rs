@@ -7,6 +7,7 @@
 use common::statistics::{
     Difference, Estimate, OBSERVATIONS_MIN, Series, Test, Verdict, mean, standard_deviation,
 };
+use common::{InvalidInput, invalid};
 use load_generator::open_loop::PARTS;
 use protocol::HandlerName;
 
@@ -84,17 +85,18 @@ impl Metric {
 
 impl Baseline {
     /// Fails if a run of this scenario and load cannot be compared.
-    pub fn check(&self, scenario: &str, rate_per_s: f64) -> Result<(), String> {
+    pub fn check(&self, scenario: &str, rate_per_s: f64) -> Result<(), InvalidInput> {
         let newest = self.newest();
         if newest.scenario != scenario {
-            return Err(format!(
+            return Err(invalid!(
                 "{} has the scenario `{}`, not `{scenario}`",
-                self.name, newest.scenario
+                self.name,
+                newest.scenario
             ));
         }
         let ratio = rate_per_s / newest.rate_per_s;
         if !(1.0 / SAME_RATE..=SAME_RATE).contains(&ratio) {
-            return Err(format!(
+            return Err(invalid!(
                 "{} has {} requests/s, not {}",
                 self.name,
                 format::significant(newest.rate_per_s),
@@ -112,14 +114,14 @@ impl Baseline {
 
 impl RunDiff {
     /// Compares a run with a baseline. Fails if they have no placement in common.
-    pub fn new(baseline: &Baseline, run: &Report) -> Result<Self, String> {
+    pub fn new(baseline: &Baseline, run: &Report) -> Result<Self, InvalidInput> {
         let pairs = pairs(baseline, run);
         if pairs.is_empty() {
             let names = |run: &Report| {
                 let names = run.placements.iter().map(|placement| placement.name.as_str());
                 names.collect::<Vec<_>>().join(", ")
             };
-            return Err(format!(
+            return Err(invalid!(
                 "{} measured {}, and this run {}",
                 baseline.name,
                 names(baseline.newest()),
@@ -299,6 +301,7 @@ fn notes(baseline: &Baseline, run: &Report) -> Vec<String> {
     let mut notes: Vec<String> = baseline
         .check(&run.scenario, run.rate_per_s)
         .err()
+        .map(String::from)
         .into_iter()
         .collect();
     let machine = |run: &Report| format!("{}, {}", run.machine.cores_text(), run.machine.model);

@@ -122,12 +122,11 @@ impl RunPlan {
 impl ComparisonPlan {
     /// Returns the comparison with these loads and blocks. Fails if the latency limit is not valid.
     pub fn to_compare(&self, options: Options) -> anyhow::Result<Compare> {
-        let slo = self.slo.as_deref().map(str::parse::<Slo>).transpose();
         Ok(Compare {
             options,
             sides: self.sides.clone(),
             rates_per_s: Vec::new(),
-            slo: slo.map_err(anyhow::Error::msg)?,
+            slo: self.slo.as_deref().map(str::parse::<Slo>).transpose()?,
             budget: Duration::ZERO,
             timing: ComparisonTiming {
                 switch_warmup: Duration::from_nanos(self.switch_warmup_ns),

@@ -9,6 +9,7 @@ use std::io::{self, ErrorKind, Read, Seek, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
+use common::{InvalidInput, invalid};
 use protocol::api::load_runs::{LoadRun, LoadRunPlacement};
 
 use crate::reports::report::{PlacementResult, Report, RunInfo};
@@ -79,14 +80,14 @@ impl Store {
     }
 
     /// Checks a name for a run. Numbers and `last` already select other runs.
-    pub fn check_name(name: &str) -> Result<(), String> {
+    pub fn check_name(name: &str) -> Result<(), InvalidInput> {
         if name.is_empty() || name.len() > NAME_BYTES_MAX || name.chars().any(common::characters::is_unsafe) {
-            return Err(format!(
+            return Err(invalid!(
                 "must have 1 to {NAME_BYTES_MAX} bytes, without control characters"
             ));
         }
         if name == LAST || is_number(name) {
-            return Err(format!(
+            return Err(invalid!(
                 "`{name}` cannot be a name, because it selects another run"
             ));
         }
@@ -137,7 +138,8 @@ impl Store {
                 reason: error.to_string(),
             },
         })?;
-        let mut report = Report::from_json(&json).map_err(|reason| Error::Damaged { id, reason })?;
+        let mut report =
+            Report::from_json(&json).map_err(|InvalidInput { reason }| Error::Damaged { id, reason })?;
         // A copied file has the number of its name.
         report.run.get_or_insert_default().id = id;
         Ok(report)

@@ -33,8 +33,9 @@ fn title(report: &ScaleReport) -> String {
         [Variant::OneHandler, Variant::Everything].map(|variant| report.variant(variant));
     let find = |comparison: &&ScaleComparison| comparison.with == everything.name;
     let throughput = report.comparisons.iter().find(find).map(throughput_text);
-    let memory = scaled.memory_bytes.zip(everything.memory_bytes);
-    let memory = memory
+    let memory = scaled
+        .memory_bytes
+        .zip(everything.memory_bytes)
         .map(|(scaled, everything)| format!("{} instead of {} of memory", size(scaled), size(everything)));
     let facts: Vec<String> = throughput.into_iter().chain(memory).collect();
     format!(

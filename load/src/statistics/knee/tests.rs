@@ -211,7 +211,7 @@ fn slo_is_an_upper_limit_of_a_percentile() {
         "p99<0s",
         "p99",
     ] {
-        let error = text.parse::<Slo>().unwrap_err();
+        let error = text.parse::<Slo>().unwrap_err().reason;
         assert!(error.contains("p99"), "{error}");
     }
 }

@@ -46,8 +46,8 @@ pub(super) async fn measure(
 ) -> JsonResult<Measurement> {
     let function = find_remotable(&app, &request.interface, &request.function)?;
     let named = if request.args.is_null() { serde_json::json!({}) } else { request.args };
-    let args = json::encode_named_arguments(&function.ty, &named);
-    let args = args.map_err(|error| Failure::from_json_error(&error, "/args"))?;
+    let args = json::encode_named_arguments(&function.ty, &named)
+        .map_err(|error| Failure::from_json_error(&error, "/args"))?;
     let is_busy = |_| Failure::too_many_requests("another measurement is running; wait for its end");
     let running = Arc::clone(&app.measuring).try_lock_owned().map_err(is_busy)?;
     let deadline = Instant::now() + TIMEOUT;

@@ -42,8 +42,8 @@ pub(super) async fn call(
     let request: CallRequest<Option<Box<RawValue>>> = parse_json(read_json(request).await?.as_bytes())?;
     let function = find_remotable(&app, &interface, &function)?;
     let timeout = timeout(&request)?;
-    let args = json::encode_arguments(&function.ty, &request.args);
-    let args = args.map_err(|error| Failure::from_json_error(&error, "/args"))?;
+    let args = json::encode_arguments(&function.ty, &request.args)
+        .map_err(|error| Failure::from_json_error(&error, "/args"))?;
     let mut head = app.sampler.sample_manual();
     head.sampled &= request.sampled.unwrap_or(true);
     // A call with the trace of a queue's attempt would write in the transaction of that attempt.

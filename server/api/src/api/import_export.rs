@@ -24,8 +24,11 @@ const FILE_BYTES_MAX: usize = 128 << 20;
 
 /// Exports a complete trace.
 pub(super) async fn export(app: AppState, PathParam(id): PathParam<TraceId>) -> Result<Response, Failure> {
-    let trace = app.traces.full_trace(id).await?;
-    let trace = trace.ok_or_else(|| Failure::not_found(format!("there is no trace {id}")))?;
+    let trace = app
+        .traces
+        .full_trace(id)
+        .await?
+        .ok_or_else(|| Failure::not_found(format!("there is no trace {id}")))?;
     let encoded = run_blocking(move || {
         let mut file = otlp::encode(&otlp::traces_data(&trace.spans), Encoding::Json);
         file.push(b'\n');

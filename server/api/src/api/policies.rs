@@ -15,7 +15,7 @@ pub(super) async fn put(
     app: AppState,
     JsonBody(change): JsonBody<PolicyChange>,
 ) -> JsonResult<PolicySettings> {
-    app.policies.change(change).map_err(Failure::invalid)?;
+    app.policies.change(change)?;
     applied(&app).await
 }
 
@@ -23,7 +23,7 @@ pub(super) async fn put_edge(
     app: AppState,
     JsonBody(change): JsonBody<EdgePolicyChange>,
 ) -> JsonResult<PolicySettings> {
-    app.policies.set_edge(&change).map_err(Failure::invalid)?;
+    app.policies.set_edge(&change)?;
     applied(&app).await
 }
 
@@ -32,7 +32,7 @@ pub(super) async fn put_route(
     JsonBody(change): JsonBody<RouteLimit>,
 ) -> JsonResult<PolicySettings> {
     let policies = &app.policies;
-    policies.set_route(&change).map_err(Failure::invalid)?;
+    policies.set_route(&change)?;
     Ok(Json(policies.settings()))
 }
 

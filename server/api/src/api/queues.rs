@@ -62,8 +62,7 @@ pub(super) async fn replay(
         ReplayRequest::Offset(offset) => ReplayFrom::Offset(offset),
         ReplayRequest::TimeUnixMs(time) => ReplayFrom::Time(time),
     };
-    let messages = app.queues.replay(&queue, from).await?;
-    let messages = messages.ok_or_else(|| {
+    let messages = app.queues.replay(&queue, from).await?.ok_or_else(|| {
         Failure::invalid(format!(
             "`{queue}` does not receive the messages of a topic; set `topic` in its section of cleave.toml"
         ))

@@ -6,6 +6,7 @@ use std::str::FromStr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
+use common::{InvalidInput, invalid};
 use protocol::TraceContext;
 
 use super::{new_span_id, new_trace_id};
@@ -38,8 +39,8 @@ impl fmt::Display for Sampling {
 }
 
 impl FromStr for Sampling {
-    type Err = String;
-    fn from_str(text: &str) -> Result<Self, String> {
+    type Err = InvalidInput;
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
         match text {
             "all" => Ok(Self::All),
             "off" => Ok(Self::Off),
@@ -49,7 +50,7 @@ impl FromStr for Sampling {
                 .filter(|rate| *rate > 0)
                 .map(Self::PerSecond)
                 .ok_or_else(|| {
-                    format!("`{text}` is not a sampling mode: write `all`, `off` or a rate such as `100/s`")
+                    invalid!("`{text}` is not a sampling mode: write `all`, `off` or a rate such as `100/s`")
                 }),
         }
     }

@@ -263,7 +263,12 @@ fn several_files_share_their_imports_and_name_the_package() {
             "package acme.stock; import 'jobs.proto'; message Item { string id = 1; } service Stock { rpc Count(Item) returns (jobs.Job); }",
         ),
     ];
-    assert!(proto_file::read_all(&paths, &[]).unwrap_err().contains("-I"));
+    assert!(
+        proto_file::read_all(&paths, &[])
+            .unwrap_err()
+            .reason
+            .contains("-I")
+    );
     let (descriptors, files) = proto_file::read_all(&paths, &[root.path().join("vendor")]).unwrap();
     let parameters = ["token".to_owned()];
     for (package, first) in [

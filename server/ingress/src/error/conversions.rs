@@ -6,8 +6,15 @@ use cleave_placement::cluster::{self, access};
 use cleave_storage::queue;
 use cleave_traces as traces;
 use cleave_traces::logs;
+use common::InvalidInput;
 
 use super::Failure;
+
+impl From<InvalidInput> for Failure {
+    fn from(error: InvalidInput) -> Self {
+        Self::invalid(error)
+    }
+}
 
 impl From<Rejection> for Failure {
     fn from(rejection: Rejection) -> Self {

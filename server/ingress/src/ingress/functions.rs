@@ -141,8 +141,10 @@ impl Exchange<'_> {
             admission, router, ..
         } = &**self.context;
         admission.check(router, self.request, &call, self.began)?;
-        let reply = router.dispatch(call).await;
-        let mut reply = reply.map_err(|error| redact_error(self.context.recorder.secrets(), error))?;
+        let mut reply = router
+            .dispatch(call)
+            .await
+            .map_err(|error| redact_error(self.context.recorder.secrets(), error))?;
         // The span of the call must end before that of the request.
         drop(reply.span.take());
         Ok(reply)
@@ -159,9 +161,7 @@ fn fill(admitted: Option<Admitted<'_>>, sent: Bytes) -> Result<Bytes, Failure> {
     else {
         return Ok(sent);
     };
-    gate.fill(&sent, &identity, &headers)
-        .map(Bytes::from)
-        .map_err(Failure::invalid)
+    Ok(gate.fill(&sent, &identity, &headers)?.into())
 }
 
 /// Runs the conversion of so many bytes: at once if they are few, otherwise on another thread.

@@ -56,8 +56,9 @@ pub(super) async fn identify(
         return Ok(reply.value.slice(1..));
     }
     let errors = ErrorCases::new(&guard.ty, &Default::default());
-    let error = errors.describe(&reply.value, exchange.context.recorder.secrets());
-    let error = error.map_err(|error| Failure::internal(&error))?;
+    let error = errors
+        .describe(&reply.value, exchange.context.recorder.secrets())
+        .map_err(|error| Failure::internal(&error))?;
     let detail = format!(
         "the guard has refused the request with `{}`",
         error.case.unwrap_or("err")

@@ -1,5 +1,6 @@
 //! `Origins`: the sites whose pages may call public functions and open WebSockets, besides the ingress's own.
 
+use common::{InvalidInput, invalid};
 use http::header::ORIGIN;
 use http::uri::{Authority, Scheme};
 use http::{HeaderValue, Request};
@@ -14,7 +15,7 @@ pub struct Origins(pub Vec<String>);
 
 impl Origins {
     /// Returns an origin as browsers send it, or `*`.
-    pub fn parse(text: &str) -> Result<String, String> {
+    pub fn parse(text: &str) -> Result<String, InvalidInput> {
         let origin = text.to_ascii_lowercase();
         let origin = origin.strip_suffix('/').unwrap_or(&origin);
         let is_host = |host: &str| host.parse::<Authority>().is_ok() && !host.contains(['@', '*']);
@@ -26,9 +27,9 @@ impl Origins {
                 Ok(origin.to_owned())
             }
             None if origin == "*" => Ok(origin.to_owned()),
-            _ => Err(
-                "not an origin; write it as `https://app.example`, without a path, or `*` for all".to_owned(),
-            ),
+            _ => Err(invalid!(
+                "not an origin; write it as `https://app.example`, without a path, or `*` for all"
+            )),
         }
     }
 

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use cleave_core::policy::RateLimiter;
+use common::{InvalidInput, invalid};
 use http::Uri;
 use parking_lot::Mutex;
 use protocol::api::policies::{ROOT_ROUTE, RouteLimit};
@@ -78,7 +79,7 @@ impl RouteLimits {
     }
 
     /// Replaces the limit of a route. Returns true if it has changed.
-    pub fn set(&self, change: &RouteLimit) -> Result<bool, String> {
+    pub fn set(&self, change: &RouteLimit) -> Result<bool, InvalidInput> {
         change.rate_limit.map(RateLimit::check).transpose()?;
         let pattern = match change.route.as_str() {
             ROOT_ROUTE => Some(RoutePattern::default()),
@@ -92,7 +93,7 @@ impl RouteLimits {
                 let known: Vec<_> = routes.iter().map(|route| route.pattern.to_string()).collect();
                 let route = &change.route;
                 let known = known.join("`, `");
-                return Err(format!(
+                return Err(invalid!(
                     "the ingress has no route `{route}`; its routes are `{known}`"
                 ));
             };

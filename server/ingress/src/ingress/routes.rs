@@ -12,6 +12,7 @@ use std::fmt;
 use std::path::PathBuf;
 use std::str::FromStr;
 
+use common::{InvalidInput, invalid};
 use http::uri::Authority;
 use http::{HeaderMap, Uri};
 use protocol::api::policies::ROOT_ROUTE;
@@ -32,28 +33,34 @@ pub struct RoutePattern {
 }
 
 impl FromStr for RoutePattern {
-    type Err = String;
+    type Err = InvalidInput;
 
-    fn from_str(text: &str) -> Result<Self, String> {
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
         let (host, path) = text.split_at(text.find('/').unwrap_or(text.len()));
         let path = normalize(path.trim_end_matches('/'));
         if host.is_empty() && path.is_empty() {
-            return Err("a route needs a host or a path; `root` serves all other requests".to_owned());
+            return Err(invalid!(
+                "a route needs a host or a path; `root` serves all other requests"
+            ));
         }
         if path.starts_with("/~") {
-            return Err("paths that begin with `/~` lead to the handler with that name".to_owned());
+            return Err(invalid!(
+                "paths that begin with `/~` lead to the handler with that name"
+            ));
         }
         let is_plain = |c: char| c.is_ascii_graphic() && !matches!(c, '?' | '#' | '\\');
         let is_segment = |segment: &str| !matches!(segment, "" | "." | "..");
         if !path.chars().all(is_plain) || !path.split('/').skip(1).all(is_segment) {
-            return Err("not a path; write it as `/api` or `/shop/admin`".to_owned());
+            return Err(invalid!("not a path; write it as `/api` or `/shop/admin`"));
         }
         let is_host = |host: &str| {
             let authority = host.parse::<Authority>();
             authority.is_ok_and(|authority| authority.host() == host)
         };
         if !host.is_empty() && !is_host(host) {
-            return Err("not a host name; write it without scheme and port, as `blog.localhost`".to_owned());
+            return Err(invalid!(
+                "not a host name; write it without scheme and port, as `blog.localhost`"
+            ));
         }
         Ok(Self {
             host: (!host.is_empty()).then(|| host.to_ascii_lowercase()),

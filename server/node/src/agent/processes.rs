@@ -225,9 +225,9 @@ impl Processes {
         let tasks = &self.settings.tasks;
         let running = tasks.token().run_until_cancelled_owned(run(process, commands));
         tasks.spawn("node process", async move {
-            let reason = running.await;
-            let reason =
-                reason.unwrap_or_else(|| "killed, because the agent of its machine has ended".to_owned());
+            let reason = running
+                .await
+                .unwrap_or_else(|| "killed, because the agent of its machine has ended".to_owned());
             let mut table = table.lock();
             table.running.remove(&key);
             table.add_ended(key, reason.clone());

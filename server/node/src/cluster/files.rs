@@ -134,7 +134,7 @@ impl ClusterFiles {
         let is_of_user = |token: &TokenRecord| token.role != Role::Machine;
         if !own.machines.is_empty()
             || own.tokens.iter().any(is_of_user)
-            || has_data(&self.data.join("queue.db")).await?
+            || has_data(&self.data.join("queue.db"))?
         {
             return Err(OtherCluster(self.data.clone()).into());
         }
@@ -176,8 +176,10 @@ impl ClusterFiles {
         let mut logged = String::new();
         loop {
             tokio::time::sleep(CHECK_INTERVAL).await;
-            let problem = self.store(lease).await.err();
-            let problem = problem
+            let problem = self
+                .store(lease)
+                .await
+                .err()
                 .map(|error| error_chain::describe(&*error))
                 .unwrap_or_default();
             if !problem.is_empty() && problem != logged {

@@ -272,8 +272,9 @@ impl ProcessStarter for MachineRegistry {
             let failed = |reason| children::Error::Remote { reason };
             let machine = bootstrap.node.machine().unwrap_or_else(MachineName::home);
             let link = self.link(&machine).map_err(|error| failed(error.to_string()))?;
-            let process = RemoteProcess::start(&link, bootstrap).await;
-            let process = process.map_err(|reason| failed(format!("machine `{machine}`: {reason}")))?;
+            let process = RemoteProcess::start(&link, bootstrap)
+                .await
+                .map_err(|reason| failed(format!("machine `{machine}`: {reason}")))?;
             Ok(Box::new(process) as Box<dyn NodeProcess>)
         }
         .boxed()

@@ -10,6 +10,7 @@ use cleave_grpc::binding::find_service;
 use cleave_grpc::prost_reflect::DescriptorPool;
 use cleave_grpc::public::Listed;
 use cleave_grpc::{Code, Rules, proto_file, status};
+use common::InvalidInput;
 use common::toml_document::values::{Reader, path, string, text};
 use common::toml_document::{Located, Section};
 use protocol::{FunctionPath, HandlerName, InterfaceName, suggest};
@@ -262,7 +263,7 @@ impl PublicSections {
     }
 }
 
-fn find_guard(name: &GuardName, exported: &[(&HandlerName, &Arc<Interface>)]) -> Result<Guard, String> {
+fn find_guard(name: &GuardName, exported: &[(&HandlerName, &Arc<Interface>)]) -> Result<Guard, InvalidInput> {
     let found = exported.iter().find_map(|(handler, wit)| {
         let is_named =
             name.function.interface.covers(&wit.name) && name.handler.iter().all(|only| only == *handler);

@@ -188,7 +188,7 @@ fn route_target(item: &Item<'_, '_>) -> Option<(Located<HandlerName>, Option<Rat
 fn read_folders(section: &mut Section<'_, '_>, ingress: &mut Ingress) {
     for (key, folder) in section.entries("static", path) {
         let pattern = match key.value.as_str() {
-            "/" if section.has("root") => Err("`root` gets these requests; remove one of the two".to_owned()),
+            "/" if section.has("root") => Err("`root` gets these requests; remove one of the two".into()),
             "/" => Ok(RoutePattern::default()),
             pattern => pattern.parse(),
         };

@@ -57,8 +57,10 @@ pub fn resolve_policies(
             .filter(|called| edge.is_applied(rules, called.interface))
         {
             let results = called.check_fallback(config, &edge.caller, policy, artifacts);
-            let problem = called.check_idempotent(policy).err();
-            let problem = problem.or_else(|| results.as_ref().err().cloned());
+            let problem = called
+                .check_idempotent(policy)
+                .err()
+                .or_else(|| results.as_ref().err().cloned());
             resolved
                 .problems
                 .extend(problem.map(|reason| (edge.clone(), reason)));

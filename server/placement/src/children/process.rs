@@ -92,8 +92,10 @@ impl Process {
             }
             // Stdout was closed, so the process is about to end.
             Ok(Err(Error::EndedEarly { .. })) => {
-                let status = tokio::time::timeout(LAST_LINES_TIMEOUT, child.wait()).await;
-                let status = status.ok().and_then(Result::ok);
+                let status = tokio::time::timeout(LAST_LINES_TIMEOUT, child.wait())
+                    .await
+                    .ok()
+                    .and_then(Result::ok);
                 Err(Error::EndedEarly {
                     reason: output.exit_reason(status).await,
                 })

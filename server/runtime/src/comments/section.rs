@@ -28,7 +28,8 @@ pub fn add_comments(component: &mut Vec<u8>, folder: &Path) -> Result<()> {
         }
     });
     if text != HEADER {
-        let (name, data) = (SECTION.into(), text.as_bytes().into());
+        let name = SECTION.into();
+        let data = text.as_bytes().into();
         CustomSection { name, data }.append_to_component(component);
     }
     Ok(())

@@ -26,7 +26,8 @@ impl Denials {
     /// that many problems of one kind hide no other.
     #[track_caller]
     pub(crate) fn insert(&self, problem: &str) -> bool {
-        let (mut kinds, now) = (self.0.lock(), Instant::now());
+        let mut kinds = self.0.lock();
+        let now = Instant::now();
         let (logged, last) = kinds
             .entry(Location::caller())
             .or_insert_with(|| (HashSet::new(), now));

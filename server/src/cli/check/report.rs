@@ -207,8 +207,12 @@ impl<'a> Report<'a> {
         let missing = self.missing(good);
         let missing = missing.iter().map(describe::describe_missing);
         let denied = grants::import_warnings(&good.accepted.artifact, &good.name, &good.terms.grants);
-        let queues = self.config.queue.consumers.iter();
-        let queues = queues.filter(|(_, consumer)| consumer.handler.as_ref() == Some(&good.name));
+        let queues = self
+            .config
+            .queue
+            .consumers
+            .iter()
+            .filter(|(_, consumer)| consumer.handler.as_ref() == Some(&good.name));
         let unprocessed = queues.filter_map(|(queue, _)| {
             let problem = consumer_problem(&good.name, Some(&good.accepted.artifact))?;
             Some(format!("messages in `{queue}` cannot be processed: {problem}"))

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use cleave_core::text;
 use cleave_node::config::CONFIG_BYTES_MAX;
+use common::InvalidInput;
 use load::node::placement::Side;
 use load_generator::client::Target;
 
@@ -46,14 +47,14 @@ pub(in crate::cli) fn measured_time(text: &str) -> Result<Duration, String> {
 }
 
 /// Parses a placement with transport options, such as `apart+2ms`.
-pub(super) fn side(text: &str) -> Result<Side, String> {
+pub(super) fn side(text: &str) -> Result<Side, InvalidInput> {
     match text.split_once('+') {
         Some((base, suffix)) if !Path::new(text).exists() => base_side(base)?.with_suffix(suffix),
         _ => base_side(text),
     }
 }
 
-fn base_side(text: &str) -> Result<Side, String> {
+fn base_side(text: &str) -> Result<Side, InvalidInput> {
     match text {
         "together" | "apart" => Side::parse(text, &format!("mode = \"{text}\"")),
         file => {

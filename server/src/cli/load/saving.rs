@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use cleave_core::clock::Clock;
+use common::{InvalidInput, invalid};
 use load::experiments::runs::{REPORT_BYTES_MAX, Store, earlier};
 use load::reports::report::Report;
 
@@ -48,7 +49,7 @@ impl FolderArgs {
     pub(super) fn find(&self, selector: &str) -> Result<Report, Error> {
         if is_file(selector) {
             return read_text(selector, REPORT_BYTES_MAX)
-                .map_err(|error| error.to_string())
+                .map_err(|error| invalid!("{error}"))
                 .and_then(|json| Report::from_json(json.as_bytes()))
                 .map_err(|reason| failed!("cannot read `{selector}`: {reason}"));
         }
@@ -85,6 +86,6 @@ impl SavingArgs {
     }
 }
 
-fn name(text: &str) -> Result<String, String> {
+fn name(text: &str) -> Result<String, InvalidInput> {
     Store::check_name(text).map(|()| text.to_owned())
 }

@@ -45,8 +45,8 @@ impl ScenarioArgs {
     pub(super) fn run(&self) -> Result<(), Error> {
         let file = self.from.display();
         let is_piped = self.from == Path::new("-");
-        let text = text::read(input::open(&self.from)?, RECORDING_BYTES_MAX);
-        let text = text.map_err(|error| usage!("cannot read the recording `{file}`: {error}"))?;
+        let text = text::read(input::open(&self.from)?, RECORDING_BYTES_MAX)
+            .map_err(|error| usage!("cannot read the recording `{file}`: {error}"))?;
         let name = self
             .from
             .file_stem()

@@ -28,8 +28,8 @@ pub(in crate::cli) fn read_scenario(path: Option<&Path>) -> Result<Scenario, Str
 
 /// Reads a scenario from standard input. It is from another person, so it gets no files and no environment.
 pub(super) fn read_untrusted() -> Result<Scenario, String> {
-    let text = text::read(std::io::stdin().lock(), CONFIG_BYTES_MAX);
-    let text = text.map_err(|error| format!("cannot read the scenario: {error}"))?;
+    let text = text::read(std::io::stdin().lock(), CONFIG_BYTES_MAX)
+        .map_err(|error| format!("cannot read the scenario: {error}"))?;
     Scenario::parse(&text).map_err(|problems| describe("the scenario", &text, problems))
 }
 

@@ -19,6 +19,7 @@ use cleave_core::clock::Clock;
 use cleave_core::connector::{Connector, TlsClient, TlsError};
 use common::address::Address;
 use common::backoff::Backoff;
+use common::{InvalidInput, invalid};
 use http::header::{CONTENT_TYPE, RETRY_AFTER, USER_AGENT};
 use http::{HeaderValue, Method, Request, Uri};
 use http_body_util::{BodyExt, Full, Limited};
@@ -83,21 +84,21 @@ enum ExportError {
 }
 
 /// Checks the address of a collector and returns the URL for its traces.
-pub fn parse_endpoint(text: &str) -> Result<Uri, String> {
+pub fn parse_endpoint(text: &str) -> Result<Uri, InvalidInput> {
     Address::refuse_credentials(text)?;
     let uri: Uri = text
         .parse()
-        .map_err(|_| "not a URL; write http://HOST:PORT, such as http://127.0.0.1:4318".to_owned())?;
+        .map_err(|_| invalid!("not a URL; write http://HOST:PORT, such as http://127.0.0.1:4318"))?;
     let (Some(scheme @ ("http" | "https")), Some(authority)) = (uri.scheme_str(), uri.authority()) else {
-        return Err(
-            "spans are exported over HTTP; write http://HOST:PORT, or https://HOST:PORT for TLS".to_owned(),
-        );
+        return Err(invalid!(
+            "spans are exported over HTTP; write http://HOST:PORT, or https://HOST:PORT for TLS"
+        ));
     };
     let path = uri.path().trim_end_matches('/');
     let prefix = path.strip_suffix("/v1/traces").unwrap_or(path);
     format!("{scheme}://{authority}{prefix}/v1/traces")
         .parse()
-        .map_err(|_| "not a URL".to_owned())
+        .map_err(|_| invalid!("not a URL"))
 }
 
 impl ExportStats {

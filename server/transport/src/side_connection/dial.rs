@@ -88,14 +88,17 @@ impl PeerTransport {
                 if address.port() == 0 {
                     return Err("it does not accept TCP connections".to_owned());
                 }
-                let stream = TcpStream::connect(address).await;
-                let stream = stream.map_err(|error| format!("connect to {address}: {error}"))?;
+                let stream = TcpStream::connect(address)
+                    .await
+                    .map_err(|error| format!("connect to {address}: {error}"))?;
                 let socket = SideSocket::tcp(stream, &self.side_connection_bytes)
                     .with_emulation(emulation, self.emulation_seed());
                 let connector = TlsConnector::from(self.tls.load().tcp_client(&peer_connection.peer.node));
                 let name = ServerName::try_from(SERVER_NAME).map_err(|error| error.to_string())?;
-                let stream = connector.connect(name, socket).await;
-                let stream = stream.map_err(|error| format!("TLS with {address}: {error}"))?;
+                let stream = connector
+                    .connect(name, socket)
+                    .await
+                    .map_err(|error| format!("TLS with {address}: {error}"))?;
                 self.connect_stream(peer_connection, key.transport, stream).await
             }
             TransportChoice::Quic => self.dial_quic(peer_connection, key).await,
@@ -128,9 +131,9 @@ impl PeerTransport {
         key: &SideConnectionKey,
     ) -> Result<Arc<SideConnection>, String> {
         let any_port = SocketAddr::new(self.local_addr().ip(), 0);
-        let socket = UdpSocket::bind(any_port).and_then(udp::UdpSocket::register);
-        let socket =
-            socket.map_err(|error| format!("cannot open a socket for the network emulation: {error}"))?;
+        let socket = UdpSocket::bind(any_port)
+            .and_then(udp::UdpSocket::register)
+            .map_err(|error| format!("cannot open a socket for the network emulation: {error}"))?;
         let socket = EmulatedUdpSocket::new(socket, key.emulation, self.emulation_seed());
         let endpoint = EndpointConfig::default();
         let endpoint = Endpoint::new_with_abstract_socket(endpoint, None, socket, DriverRuntime::current())

@@ -121,8 +121,8 @@ impl CertificateAuthority {
 
     /// Returns the BLAKE3 hash of the CA's certificate, by which joining machines recognize the cluster.
     pub fn fingerprint(&self) -> [u8; 32] {
-        let certificate = CertificateDer::from_pem_slice(self.certificate_pem.as_bytes());
-        let certificate = certificate.expect("the certificate was parsed when the CA was opened");
+        let certificate = CertificateDer::from_pem_slice(self.certificate_pem.as_bytes())
+            .expect("the certificate was parsed when the CA was opened");
         blake3::hash(&certificate).into()
     }
 

@@ -159,10 +159,12 @@ impl Writer<'_> {
 
     /// Builds a step of the operation with these requests, and notes what the user must know about it.
     fn build(&mut self, index: usize, indexes: &[usize]) -> StepText {
-        let (requests, links) = (self.requests, &self.links[index]);
+        let requests = self.requests;
+        let links = &self.links[index];
         let request = &requests[index];
         let mut notes = Vec::new();
-        let (mut has_new_id, mut has_old_id) = (false, false);
+        let mut has_new_id = false;
+        let mut has_old_id = false;
         let mut step = step::build(request, &mut |usage| {
             let is_known =
                 |origin: &&Origin| self.setup.contains(&origin.request) || indexes.contains(&origin.request);

@@ -20,8 +20,9 @@ impl Recording {
     /// Also numbers the requests of each operation.
     pub(super) fn replace_partial_requests(&mut self) {
         let callees = |request: &Request, is_unserved: bool| {
-            let crossings = self.crossings[request.crossings.clone()].iter();
-            let crossings = crossings.filter(move |crossing| crossing.is_unserved == is_unserved);
+            let crossings = self.crossings[request.crossings.clone()]
+                .iter()
+                .filter(move |crossing| crossing.is_unserved == is_unserved);
             BTreeSet::from_iter(
                 crossings.map(|crossing| self.boundaries[crossing.boundary as usize].ends.callee),
             )

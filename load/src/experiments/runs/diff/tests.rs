@@ -216,9 +216,10 @@ fn runs_with_other_conditions_are_questioned() {
         before
             .check("shop", 200.0)
             .unwrap_err()
+            .reason
             .contains("100 requests/s, not 200")
     );
-    assert!(before.check("cart", 100.0).unwrap_err().contains("`shop`"));
+    assert!(before.check("cart", 100.0).unwrap_err().reason.contains("`shop`"));
     let mut now = run(1.0);
     now.machine.cores = 64;
     now.placements[0].name = "apart".to_owned();
@@ -247,6 +248,6 @@ fn placements_are_compared_by_name() {
     let diff = compare(&before, &both(["apart", "groups"]));
     assert_eq!(diff.placements.len(), 1);
     assert_eq!(diff.placements[0].name, "apart");
-    let error = RunDiff::new(&before, &both(["x", "y"])).unwrap_err();
+    let error = RunDiff::new(&before, &both(["x", "y"])).unwrap_err().reason;
     assert!(error.contains("measured together, apart"), "{error}");
 }

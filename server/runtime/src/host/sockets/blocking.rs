@@ -137,8 +137,8 @@ impl Pollable for Addresses {
 }
 
 async fn resolve(guest: &mut StoreState, name: &str) -> SocketResult<Resource<Addresses>> {
-    let found = before(blocking_deadline(guest), super::begin_lookup(guest, name)).await;
-    let found = found
+    let found = before(blocking_deadline(guest), super::begin_lookup(guest, name))
+        .await
         .map_err(SocketError::trap)?
         .and_then(|found| super::finish_lookup(guest, name, found))
         .map_err(|error| match error {
