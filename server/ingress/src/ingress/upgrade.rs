@@ -8,6 +8,7 @@ use cleave_grpc::access::{Guard, GuardName};
 use http::header::{SEC_WEBSOCKET_PROTOCOL, SEC_WEBSOCKET_VERSION, UPGRADE};
 use http::{HeaderMap, HeaderValue, Request, Response};
 use hyper::upgrade::OnUpgrade;
+use protocol::api::handlers::{Handler, HandlerState};
 use protocol::{CallError, ErrorCode, HandlerName};
 use tokio_tungstenite::tungstenite::handshake::server::create_response;
 
@@ -112,6 +113,8 @@ impl Upgrade {
                 Ok(identity) => open.headers.push((IDENTITY.to_owned(), identity)),
                 Err(Refused(failure, error)) => return RequestOutcome::Failed(failure, error),
             }
+        } else if let Err(Refused(failure, error)) = check_guarded_names(context) {
+            return RequestOutcome::Failed(failure, error);
         }
         match session::open(context, tasks, self.handler, open, self.connection, trace).await {
             Ok(protocol) => {
@@ -123,6 +126,22 @@ impl Upgrade {
             Err((failure, error)) => RequestOutcome::Failed(failure, error),
         }
     }
+}
+
+/// Fails if `guards` has a name that is not that of a handler of WebSockets. It may be meant for any handler without a guard.
+fn check_guarded_names(context: &Context) -> Result<(), Refused> {
+    for name in context.websocket_guards.keys() {
+        // The exports of a handler that is loading or stopped are not known.
+        let is_out_of_service =
+            |handler: &Handler| handler.name == *name && handler.state != HandlerState::Serving;
+        if !events::are_exported_by(context, name) && !context.home.handlers().iter().any(is_out_of_service) {
+            let reason = format!(
+                "`guards` in [websocket] has `{name}`, which is no handler that accepts WebSockets; correct or remove the entry"
+            );
+            return Err(guard::unavailable(CallError::new(ErrorCode::Rejected, reason)));
+        }
+    }
+    Ok(())
 }
 
 /// Asks a guard. Returns an identity that is a string as it is, and others as JSON.
@@ -139,8 +158,8 @@ async fn identify(exchange: &Exchange<'_>, name: &GuardName, open: &OpenRequest)
             &name.function.function,
         )
         .map(|found| (found.handler, found.path, found.ty));
-    let guard = Guard::new(name, found);
-    let guard = guard.map_err(|reason| guard::unavailable(CallError::new(ErrorCode::Rejected, reason)))?;
+    let guard = Guard::new(name, found)
+        .map_err(|reason| guard::unavailable(CallError::new(ErrorCode::Rejected, reason)))?;
     let deadline = exchange.began + *ingress_timeout;
     let identity = guard::identify(
         exchange,

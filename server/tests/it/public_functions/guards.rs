@@ -159,6 +159,21 @@ fn wrong_configuration_lets_nobody_in() {
 }
 
 #[test]
+fn wrong_name_in_the_guards_of_websockets_leaves_no_handler_open() {
+    // The guard of a stopped handler is not a mistake.
+    for (guarded, refusal) in [("absent", Some(503)), ("trap", Some(503)), ("two", None)] {
+        let home = Home::with(&[])
+            .copies("guests/websocket-async", &["one", "two"])
+            .copies("guests/hostile-trap", &["trap"])
+            .rules(&format!("[websocket]\nguards = {{ {guarded} = '{GUARD}' }}"))
+            .start();
+        cleave(&["handler", "stop", "two", "--server", &home.url()]).ok();
+        let refused = websocket::Client::try_open(&home, "/~one/", &[]).err();
+        assert_eq!(refused.map(|(status, _)| status), refusal, "{guarded}");
+    }
+}
+
+#[test]
 fn no_other_handler_takes_the_place_of_a_configured_guard() {
     let rules = "[interface.'test:websocket-async/guard']\nhandler = 'two'";
     let home = builder(GUARD, rules)
