@@ -45,6 +45,21 @@ pub enum Error {
     Closed,
 }
 
+impl Error {
+    pub(crate) fn failed(engine: EngineKind, source: impl Into<Box<dyn StdError + Send + Sync>>) -> Self {
+        let source = source.into();
+        Self::Failed { engine, source }
+    }
+
+    /// Returns the text without the name of the engine.
+    pub(crate) fn reason(&self) -> String {
+        match self {
+            Self::Failed { source, .. } => source.to_string(),
+            other => other.to_string(),
+        }
+    }
+}
+
 /// Reason why a queue or topic rejects a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum RejectReason {

@@ -7,7 +7,9 @@
 //! Public functions that connect to a server, or that are rarely called, return boxed futures. The body of an `async fn`
 //! would be compiled again in each crate that awaits it, together with the client of the server.
 
+mod address;
 mod backoff;
+mod batcher;
 mod commit;
 #[cfg(feature = "conformance")]
 pub mod conformance;
@@ -15,14 +17,18 @@ mod engine;
 mod envelope;
 mod error;
 mod guarantee;
+mod health;
 mod message;
 pub mod nats;
 mod options;
 pub mod postgres;
+mod rate;
+mod records;
 pub mod redis;
 mod selection;
+mod tasks;
 mod topic;
-mod url_settings;
+pub mod zookeeper;
 
 pub use backoff::{BACKOFF_MAX, Backoff, Growth, RetryDecision, after_failure};
 pub use commit::{CommitOutcome, OUTBOX_LENGTH_MAX};
@@ -35,6 +41,7 @@ pub use message::{
     Lease, MessageId, NewMessage, PAGE_BODY_BYTES_MAX, PAGE_MAX, Settled, StoredMessage, TIMEOUT_MAX,
     TRIES_MAX, id_floor, lease_expired, link_to_span,
 };
-pub use options::{EngineOptions, QueueOptions, RatePerSecond, TopicOptions};
+pub use options::{EngineOptions, QueueOptions, TopicOptions};
+pub use rate::RatePerSecond;
 pub use selection::{Edit, Selection};
 pub use topic::{ReplayFrom, Subscription, TOPIC_HEADER, TopicStatus};

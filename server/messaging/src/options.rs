@@ -5,18 +5,7 @@ use std::time::Duration;
 
 use protocol::QueueName;
 
-use crate::{Backoff, Subscription};
-
-/// Maximum number of events per second, above 0. Fractions are possible: 0.5 is one event every two seconds.
-#[derive(Debug, Clone, Copy, PartialEq)]
-pub struct RatePerSecond(pub f64);
-
-impl RatePerSecond {
-    /// Returns the time between two events.
-    pub fn interval(self) -> Duration {
-        Duration::try_from_secs_f64(self.0.recip()).unwrap_or(Duration::MAX)
-    }
-}
+use crate::{Backoff, RatePerSecond, Subscription};
 
 /// Settings of one queue.
 #[derive(Debug, Clone, PartialEq)]

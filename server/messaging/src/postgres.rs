@@ -31,20 +31,21 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use protocol::QueueName;
+use sqlx::postgres::PgConnection;
 use tokio::sync::watch;
-use tokio::task::JoinSet;
 
+use crate::batcher::Batcher;
+use crate::tasks::Tasks;
 use crate::{
-    Durability, Edit, Engine, EngineOptions, Error, Fence, Guarantee, Lease, MessageId, NewMessage,
-    QueueStatus, RejectReason, ReplayFrom, Result, Selection, Settled, Settlement, StoredMessage,
-    TopicStatus, WatchedQueues,
+    Durability, Edit, Engine, EngineKind, EngineOptions, Error, Fence, Guarantee, Lease, MessageId,
+    NewMessage, PAGE_MAX, QueueStatus, RejectReason, ReplayFrom, Result, Selection, Settled, Settlement,
+    StoredMessage, TopicStatus, WatchedQueues,
 };
 
-use batcher::Batcher;
+use batcher::BatcherOf;
 use batches::{Enqueues, Extensions, Publications, Settlements};
 use catalog::Catalog;
 use connections::Connections;
-use failure::Failure;
 use operations::{CachedStatus, Change};
 use wakeups::Wakeups;
 
@@ -64,16 +65,11 @@ struct Shared {
 /// Engine that stores queues and topics in Postgres.
 struct PostgresEngine {
     shared: Arc<Shared>,
-    enqueues: Batcher<Enqueues>,
-    publications: Batcher<Publications>,
-    settlements: Batcher<Settlements>,
-    extensions: Batcher<Extensions>,
-    /// Changes when the engine is closed.
-    closing: watch::Sender<bool>,
-    /// Tasks of the batchers, which end by themselves.
-    batchers: Mutex<JoinSet<()>>,
-    /// Tasks that run until they are cancelled.
-    background: Mutex<JoinSet<()>>,
+    enqueues: BatcherOf<Enqueues>,
+    publications: BatcherOf<Publications>,
+    settlements: BatcherOf<Settlements>,
+    extensions: BatcherOf<Extensions>,
+    tasks: Tasks,
 }
 
 /// Connects to the database of a URL such as `postgres://user:password@host/database`, and creates or updates the
@@ -89,30 +85,6 @@ pub fn open(
     Box::pin(async move {
         let engine = PostgresEngine::open(Connections::new(url, required)?, options).await?;
         Ok(engine as Arc<dyn Engine>)
-    })
-}
-
-impl Shared {
-    /// Updates the schema, and stores the settings of queues and topics.
-    async fn prepare_database(&self) -> std::result::Result<(), Failure> {
-        let mut session = self.connections.acquire().await?;
-        let stored = self.catalog.store(session.connection()).await;
-        session.finish(stored)
-    }
-}
-
-/// Runs an operation to its end, even if the caller stops waiting for it.
-fn run<T: Send + 'static>(
-    operation: impl Future<Output = std::result::Result<T, Failure>> + Send + 'static,
-) -> BoxFuture<'static, Result<T>> {
-    Box::pin(async move {
-        #[expect(
-            clippy::disallowed_methods,
-            reason = "the caller can drop its future, and the operation must not end with it"
-        )]
-        let running = tokio::spawn(operation);
-        // The task ends without a result only if the runtime stops.
-        running.await.map_err(|_| Error::Closed)?.map_err(Error::from)
     })
 }
 
@@ -141,49 +113,56 @@ impl PostgresEngine {
             wakeups: Arc::default(),
             cached_status: Mutex::default(),
         });
-        connections.limited(shared.prepare_database()).await?;
+        // This also updates the schema.
+        connections
+            .query(async |connection| shared.catalog.store(connection).await)
+            .await?;
         connections.maintain(&shared.catalog);
-        let closing = watch::Sender::new(false);
-        let mut batchers = JoinSet::new();
-        let tasks = &mut batchers;
-        let engine = Self {
-            enqueues: Batcher::start(Enqueues(Arc::clone(&shared)), &connections, &closing, tasks),
-            publications: Batcher::start(Publications(Arc::clone(&shared)), &connections, &closing, tasks),
-            settlements: Batcher::start(Settlements(Arc::clone(&shared)), &connections, &closing, tasks),
-            extensions: Batcher::start(Extensions, &connections, &closing, tasks),
-            closing,
-            batchers: Mutex::new(batchers),
-            background: Mutex::default(),
+        let tasks = Tasks::new(EngineKind::Postgres, OPERATION_TIMEOUT);
+        tasks.spawn(Arc::clone(&shared.wakeups).run(Arc::clone(&connections)));
+        tasks.spawn(monitor::run(Arc::clone(&shared)));
+        upkeep::start(&shared, &tasks);
+        Ok(Arc::new(Self {
+            enqueues: batcher::start(Enqueues(Arc::clone(&shared)), &connections, &tasks),
+            publications: batcher::start(Publications(Arc::clone(&shared)), &connections, &tasks),
+            settlements: batcher::start(Settlements(Arc::clone(&shared)), &connections, &tasks),
+            extensions: batcher::start(Extensions, &connections, &tasks),
+            tasks,
             shared,
-        };
-        let shared = &engine.shared;
-        let mut background = JoinSet::new();
-        background.spawn(Arc::clone(&shared.wakeups).run(connections));
-        background.spawn(upkeep::run(Arc::clone(shared)));
-        background.spawn(monitor::run(Arc::clone(shared)));
-        *engine.background.lock() = background;
-        Ok(Arc::new(engine))
+        }))
     }
 
-    /// Changes all selected messages, step by step.
-    fn change(&self, change: Change, selection: Option<Selection>) -> BoxFuture<'static, Result<u64>> {
+    /// Returns an operation for [`Tasks::run`]. Also reads need a task, because dropping them would close their connection.
+    fn query<T, W>(&self, work: W) -> impl Future<Output = Result<T>> + use<T, W>
+    where
+        W: AsyncFnOnce(&mut PgConnection, &Shared) -> sqlx::Result<T>,
+    {
         let shared = Arc::clone(&self.shared);
-        run(async move {
-            let mut total = 0;
-            let mut before = None;
-            let Some(selection) = selection else {
-                return Ok(total);
-            };
-            loop {
-                let (count, next) = shared
-                    .connections
-                    .limited(shared.change(change, &selection, before))
-                    .await?;
-                total += count;
-                if next.is_none() {
-                    return Ok(total);
-                }
-                before = next;
+        async move {
+            shared
+                .connections
+                .query(async |connection| work(connection, &shared).await)
+                .await
+        }
+    }
+
+    /// Stores a message for a queue or a topic.
+    async fn send(
+        &self,
+        batcher: &Batcher<NewMessage, std::result::Result<i64, RejectReason>>,
+        message: NewMessage,
+    ) -> Result<i64> {
+        let queue = message.queue.clone();
+        let outcome = self.shared.connections.durably(batcher.submit(message)).await?;
+        outcome.map_err(|reason| Error::Refused { queue, reason })
+    }
+
+    fn change(&self, change: Change, selection: Option<Selection>) -> BoxFuture<'_, Result<u64>> {
+        let shared = Arc::clone(&self.shared);
+        self.tasks.run(async move {
+            match selection {
+                Some(selection) => shared.change(change, &selection).await,
+                None => Ok(0),
             }
         })
     }
@@ -203,21 +182,16 @@ impl Engine for PostgresEngine {
     }
 
     fn enqueue(&self, message: NewMessage) -> BoxFuture<'_, Result<MessageId>> {
-        Box::pin(async move {
+        self.tasks.limited(async move {
             check(&message)?;
-            let queue = message.queue.clone();
-            let outcome = self
-                .shared
-                .connections
-                .durably(self.enqueues.submit(message))
-                .await?;
-            outcome.map_err(|reason| Error::Refused { queue, reason })
+            self.send(&self.enqueues, message).await
         })
     }
 
     fn raise_ids(&self, id: MessageId) -> BoxFuture<'_, Result<()>> {
-        let shared = Arc::clone(&self.shared);
-        run(async move { shared.connections.limited(shared.raise_ids(id)).await })
+        self.tasks.run(self.query(async move |connection, shared| {
+            store::raise_ids(connection, &shared.catalog.highest_id, id).await
+        }))
     }
 
     fn lease<'a>(
@@ -228,12 +202,8 @@ impl Engine for PostgresEngine {
     ) -> BoxFuture<'a, Result<Vec<Lease>>> {
         let shared = Arc::clone(&self.shared);
         let queue = queue.clone();
-        run(async move {
-            shared
-                .connections
-                .limited(shared.lease(&queue, count, length))
-                .await
-        })
+        self.tasks
+            .run(async move { shared.lease(&queue, count, length).await })
     }
 
     fn ready<'a>(&'a self, queue: &'a QueueName) -> BoxFuture<'a, ()> {
@@ -241,16 +211,16 @@ impl Engine for PostgresEngine {
     }
 
     fn extend(&self, fence: Fence, length: Duration) -> BoxFuture<'_, Result<bool>> {
-        Box::pin(self.extensions.submit((fence, length)))
+        self.tasks.limited(self.extensions.submit((fence, length)))
     }
 
     fn settle(&self, fence: Fence, settlement: Settlement) -> BoxFuture<'_, Result<Settled>> {
-        Box::pin(self.settlements.submit((fence, settlement)))
+        self.tasks.limited(self.settlements.submit((fence, settlement)))
     }
 
     fn status(&self) -> BoxFuture<'_, Result<HashMap<QueueName, QueueStatus>>> {
         let shared = Arc::clone(&self.shared);
-        run(async move { shared.connections.limited(shared.status()).await })
+        self.tasks.run(async move { shared.status().await })
     }
 
     fn messages<'a>(
@@ -259,14 +229,10 @@ impl Engine for PostgresEngine {
         before: Option<MessageId>,
         limit: u32,
     ) -> BoxFuture<'a, Result<Vec<StoredMessage>>> {
-        let shared = Arc::clone(&self.shared);
         let selection = selection.clone();
-        run(async move {
-            shared
-                .connections
-                .limited(shared.messages(&selection, before, limit))
-                .await
-        })
+        self.tasks.run(self.query(async move |connection, _| {
+            store::page(connection, &selection, before, limit.min(PAGE_MAX)).await
+        }))
     }
 
     fn message<'a>(
@@ -274,9 +240,9 @@ impl Engine for PostgresEngine {
         queue: &'a QueueName,
         id: MessageId,
     ) -> BoxFuture<'a, Result<Option<StoredMessage>>> {
-        let shared = Arc::clone(&self.shared);
         let queue = queue.clone();
-        run(async move { shared.connections.limited(shared.message(&queue, id)).await })
+        self.tasks
+            .run(self.query(async move |connection, _| store::message(connection, &queue, id).await))
     }
 
     fn ids_after<'a>(
@@ -285,20 +251,16 @@ impl Engine for PostgresEngine {
         after: MessageId,
         limit: u32,
     ) -> BoxFuture<'a, Result<Vec<MessageId>>> {
-        let shared = Arc::clone(&self.shared);
         let queue = queue.clone();
-        run(async move {
-            shared
-                .connections
-                .limited(shared.ids_after(&queue, after, limit))
-                .await
-        })
+        self.tasks.run(
+            self.query(async move |connection, _| store::ids_after(connection, &queue, after, limit).await),
+        )
     }
 
     fn count<'a>(&'a self, selection: &'a Selection) -> BoxFuture<'a, Result<u64>> {
-        let shared = Arc::clone(&self.shared);
         let selection = selection.clone();
-        run(async move { shared.connections.limited(shared.count(&selection)).await })
+        self.tasks
+            .run(self.query(async move |connection, _| store::count(connection, &selection).await))
     }
 
     fn retry<'a>(&'a self, selection: &'a Selection) -> BoxFuture<'a, Result<u64>> {
@@ -313,60 +275,64 @@ impl Engine for PostgresEngine {
         if let Err(error) = edit.check(queue) {
             return Box::pin(std::future::ready(Err(error)));
         }
-        let shared = Arc::clone(&self.shared);
         let queue = queue.clone();
-        run(async move { shared.connections.limited(shared.edit(&queue, id, &edit)).await })
+        self.tasks.run(self.query(async move |connection, shared| {
+            let is_changed = store::edit(connection, &queue, id, &edit).await?;
+            shared.wakeups.arrived(&queue);
+            Ok(is_changed)
+        }))
     }
 
     fn create(&self, first: NewMessage) -> BoxFuture<'_, Result<()>> {
-        let shared = Arc::clone(&self.shared);
         let queue = first.queue.clone();
-        Box::pin(async move {
-            let reason = run(async move { shared.connections.limited(shared.create(&first)).await }).await?;
+        let admit =
+            self.query(async move |connection, shared| shared.catalog.admit(connection, &[&first]).await);
+        self.tasks.run(async move {
+            let reason = admit.await?.pop().flatten();
             reason.map_or(Ok(()), |reason| Err(Error::Refused { queue, reason }))
         })
     }
 
     fn pause<'a>(&'a self, queue: &'a QueueName, paused: bool) -> BoxFuture<'a, Result<bool>> {
-        let shared = Arc::clone(&self.shared);
         let queue = queue.clone();
-        run(async move { shared.connections.limited(shared.pause(&queue, paused)).await })
+        self.tasks.run(self.query(async move |connection, shared| {
+            let exists = store::set_paused(connection, &queue, paused).await?;
+            shared.catalog.update(store::all_queues(connection).await?);
+            shared.wakeups.arrived(&queue);
+            Ok(exists)
+        }))
     }
 
     fn publish(&self, message: NewMessage) -> BoxFuture<'_, Result<i64>> {
-        Box::pin(async move {
+        self.tasks.limited(async move {
             check(&message)?;
-            let queue = message.queue.clone();
-            if !self.shared.catalog.options.topics.contains_key(&queue) {
-                let reason = RejectReason::NoSuchTopic;
-                return Err(Error::Refused { queue, reason });
+            if !self.shared.catalog.options.topics.contains_key(&message.queue) {
+                return Err(Error::Refused {
+                    queue: message.queue,
+                    reason: RejectReason::NoSuchTopic,
+                });
             }
-            let outcome = self
-                .shared
-                .connections
-                .durably(self.publications.submit(message))
-                .await?;
-            outcome.map_err(|reason| Error::Refused { queue, reason })
+            self.send(&self.publications, message).await
         })
     }
 
     fn topics(&self) -> BoxFuture<'_, Result<Vec<TopicStatus>>> {
-        let shared = Arc::clone(&self.shared);
-        run(async move { shared.connections.limited(shared.topics()).await })
+        self.tasks
+            .run(self.query(async move |connection, _| store::topics(connection).await))
     }
 
     fn replay<'a>(&'a self, queue: &'a QueueName, from: ReplayFrom) -> BoxFuture<'a, Result<Option<u64>>> {
-        let shared = Arc::clone(&self.shared);
         let queue = queue.clone();
-        run(async move { shared.connections.limited(shared.replay(&queue, from)).await })
+        self.tasks.run(self.query(async move |connection, shared| {
+            let count = store::replay(connection, &queue, from).await?;
+            shared.wakeups.arrived(&queue);
+            Ok(count)
+        }))
     }
 
     fn close(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            self.background.lock().abort_all();
-            self.closing.send_replace(true);
-            let mut batchers = std::mem::take(&mut *self.batchers.lock());
-            while batchers.join_next().await.is_some() {}
+            self.tasks.close().await;
             self.shared.connections.close().await;
             self.shared.wakeups.close();
         })

@@ -40,20 +40,19 @@ use std::time::Duration;
 use ::redis::Value;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use parking_lot::Mutex;
 use protocol::QueueName;
-use tokio::sync::{oneshot, watch};
-use tokio::task::JoinSet;
-use tokio::time::timeout;
+use tokio::sync::watch;
 
+use crate::batcher::Batcher;
+use crate::tasks::Tasks;
 use crate::{
-    Durability, Edit, Engine, EngineOptions, Error, Fence, Guarantee, Lease, MessageId, NewMessage,
-    QueueStatus, RejectReason, ReplayFrom, Result, Selection, Settled, Settlement, StoredMessage,
+    Durability, Edit, Engine, EngineKind, EngineOptions, Error, Fence, Guarantee, Lease, MessageId,
+    NewMessage, QueueStatus, RejectReason, ReplayFrom, Result, Selection, Settled, Settlement, StoredMessage,
     TopicStatus, WatchedQueues,
 };
-use batch::{Batches, Kind};
+use batch::{Kind, Operation};
 use events::Events;
-use failure::{Failure, SILENT, decode, failed};
+use failure::decode;
 use link::ServerLink;
 use script::Call;
 use shared::Shared;
@@ -62,8 +61,6 @@ use topics::Subscribing;
 
 /// Maximum duration of an operation on single messages.
 const OPERATION_TIMEOUT: Duration = Duration::from_secs(20);
-/// Time that accepted operations get to end when the engine is closed.
-const CLOSE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Connects to the server at `url`, such as `redis://user:password@host:6379/0`. `rediss://` uses TLS, and
 /// `redis://one:26379,two:26379?sentinel=NAME` asks Sentinels for the master with this name.
@@ -87,20 +84,17 @@ pub fn open(
                 .collect(),
         ));
         let link = Arc::new(ServerLink::open(target, Arc::clone(&events)).await?);
-        let mut background = JoinSet::new();
-        background.spawn(Arc::clone(&link).maintain());
+        let tasks = Tasks::new(EngineKind::Redis, OPERATION_TIMEOUT);
+        tasks.spawn(Arc::clone(&link).maintain());
         let shared = Arc::new(Shared::new(link, events, options));
         shared.subscribe_all(Subscribing::First).await?;
         shared.refresh().await?;
-        let (batches, waiting) = Batches::new();
-        let mut operations = JoinSet::new();
-        operations.spawn(batch::run(Arc::clone(&shared), waiting));
-        background.spawn(upkeep::run(Arc::clone(&shared)));
+        upkeep::start(&shared, &tasks);
+        let batcher = batch::start(&shared, &tasks);
         Ok(Arc::new(RedisEngine {
             shared,
-            batches: Mutex::new(Some(batches)),
-            operations: Mutex::new(operations),
-            background: Mutex::new(background),
+            batcher,
+            tasks,
         }) as Arc<dyn Engine>)
     })
 }
@@ -109,46 +103,19 @@ pub fn open(
 #[derive(Debug)]
 struct RedisEngine {
     shared: Arc<Shared>,
-    /// `None` after [`Engine::close`].
-    batches: Mutex<Option<Batches>>,
-    /// Operations, which end also if their callers no longer wait.
-    operations: Mutex<JoinSet<()>>,
-    /// Tasks that never end by themselves.
-    background: Mutex<JoinSet<()>>,
+    batcher: Batcher<Operation, Value>,
+    tasks: Tasks,
 }
 
 impl RedisEngine {
-    /// Executes an operation together with others. Dropping the future does not cancel it.
-    async fn execute(&self, kind: Kind, queue: QueueName, arguments: Vec<Bytes>) -> Result<Value> {
-        let batches = self.batches.lock().clone().ok_or(Error::Closed)?;
-        Ok(batches.execute(kind, queue, arguments).await?)
-    }
-
-    /// Executes an operation to its end, even if the returned future is dropped.
-    async fn finish<T: Send + 'static>(
-        &self,
-        operation: impl Future<Output = std::result::Result<T, Failure>> + Send + 'static,
-    ) -> Result<T> {
-        if self.batches.lock().is_none() {
-            return Err(Error::Closed);
-        }
-        let (answer_to, answer) = oneshot::channel();
-        {
-            let mut operations = self.operations.lock();
-            while operations.try_join_next().is_some() {}
-            operations.spawn(async move {
-                // The caller may no longer wait.
-                let _ = answer_to.send(operation.await);
-            });
-        }
-        Ok(answer.await.map_err(|_| Error::Closed)??)
-    }
-
     async fn store(&self, message: NewMessage) -> Result<MessageId> {
         message.check()?;
         let queue = message.queue.clone();
         let arguments = message::to_enqueue(message);
-        let answer = self.execute(Kind::Enqueue, queue.clone(), arguments).await?;
+        let answer = self
+            .batcher
+            .submit(((Kind::Enqueue, queue.clone()), arguments))
+            .await?;
         let id = accepted(&queue, answer, self.shared.options.queue(&queue).messages_max)?;
         self.shared.link.ids.lock().see(id);
         if !self.shared.registry.queues().contains_key(&queue) {
@@ -162,7 +129,10 @@ impl RedisEngine {
         message.check()?;
         let topic = message.queue.clone();
         let arguments = message::to_publish(message);
-        let answer = self.execute(Kind::Publish, topic.clone(), arguments).await?;
+        let answer = self
+            .batcher
+            .submit(((Kind::Publish, topic.clone()), arguments))
+            .await?;
         let options = self.shared.options.topics.get(&topic);
         accepted(&topic, answer, options.cloned().unwrap_or_default().messages_max)
     }
@@ -172,16 +142,9 @@ impl RedisEngine {
         let Some(queue) = self.shared.queue_of(fence).await? else {
             return Ok(Settled::Stale);
         };
-        let answer = self.execute(Kind::Settle, queue, arguments).await?;
+        let answer = self.batcher.submit(((Kind::Settle, queue), arguments)).await?;
         Ok(shared::to_settled(decode(answer)?))
     }
-}
-
-/// Waits for an operation, but not longer than [`OPERATION_TIMEOUT`]. It can still take effect later.
-async fn limited<T>(operation: impl Future<Output = Result<T>>) -> Result<T> {
-    timeout(OPERATION_TIMEOUT, operation)
-        .await
-        .unwrap_or_else(|_| Err(failed(SILENT)))
 }
 
 /// Returns the id of a stored message, or the reason why it was rejected.
@@ -213,14 +176,14 @@ impl Engine for RedisEngine {
     }
 
     fn enqueue(&self, message: NewMessage) -> BoxFuture<'_, Result<MessageId>> {
-        Box::pin(limited(self.store(message)))
+        self.tasks.limited(self.store(message))
     }
 
     fn raise_ids(&self, id: MessageId) -> BoxFuture<'_, Result<()>> {
         let link = Arc::clone(&self.shared.link);
         link.ids.lock().see(id);
         let call = Call::new(&script::RAISE, &[link.keys().floor()]).arg(keys::split_id(id).0);
-        Box::pin(self.finish(async move { link.commit(call).await.map(drop) }))
+        self.tasks.run(async move { link.commit(call).await.map(drop) })
     }
 
     fn lease<'a>(
@@ -231,7 +194,8 @@ impl Engine for RedisEngine {
     ) -> BoxFuture<'a, Result<Vec<Lease>>> {
         let shared = Arc::clone(&self.shared);
         let queue = queue.clone();
-        Box::pin(self.finish(async move { shared.lease(&queue, count, length).await }))
+        self.tasks
+            .run(async move { shared.lease(&queue, count, length).await })
     }
 
     fn ready<'a>(&'a self, queue: &'a QueueName) -> BoxFuture<'a, ()> {
@@ -240,19 +204,20 @@ impl Engine for RedisEngine {
 
     fn extend(&self, fence: Fence, length: Duration) -> BoxFuture<'_, Result<bool>> {
         Box::pin(async move {
-            let extended = limited(self.end_or_extend(fence, shared::to_extend(fence, length)));
+            let extended = self
+                .tasks
+                .limited(self.end_or_extend(fence, shared::to_extend(fence, length)));
             Ok(extended.await? != Settled::Stale)
         })
     }
 
     fn settle(&self, fence: Fence, settlement: Settlement) -> BoxFuture<'_, Result<Settled>> {
-        Box::pin(limited(
-            self.end_or_extend(fence, shared::to_settle(fence, settlement)),
-        ))
+        self.tasks
+            .limited(self.end_or_extend(fence, shared::to_settle(fence, settlement)))
     }
 
     fn status(&self) -> BoxFuture<'_, Result<HashMap<QueueName, QueueStatus>>> {
-        Box::pin(async move { Ok(self.shared.status().await?) })
+        Box::pin(self.shared.status())
     }
 
     fn messages<'a>(
@@ -261,7 +226,7 @@ impl Engine for RedisEngine {
         before: Option<MessageId>,
         limit: u32,
     ) -> BoxFuture<'a, Result<Vec<StoredMessage>>> {
-        Box::pin(async move { Ok(self.shared.messages(selection, before, limit).await?) })
+        Box::pin(self.shared.messages(selection, before, limit))
     }
 
     fn message<'a>(
@@ -269,7 +234,7 @@ impl Engine for RedisEngine {
         queue: &'a QueueName,
         id: MessageId,
     ) -> BoxFuture<'a, Result<Option<StoredMessage>>> {
-        Box::pin(async move { Ok(self.shared.message(queue, id).await?) })
+        Box::pin(self.shared.message(queue, id))
     }
 
     fn ids_after<'a>(
@@ -278,23 +243,23 @@ impl Engine for RedisEngine {
         after: MessageId,
         limit: u32,
     ) -> BoxFuture<'a, Result<Vec<MessageId>>> {
-        Box::pin(async move { Ok(self.shared.ids_after(queue, after, limit).await?) })
+        Box::pin(self.shared.ids_after(queue, after, limit))
     }
 
     fn count<'a>(&'a self, selection: &'a Selection) -> BoxFuture<'a, Result<u64>> {
-        Box::pin(async move { Ok(self.shared.count(selection).await?) })
+        Box::pin(self.shared.count(selection))
     }
 
     fn retry<'a>(&'a self, selection: &'a Selection) -> BoxFuture<'a, Result<u64>> {
         let shared = Arc::clone(&self.shared);
         let selection = selection.clone();
-        Box::pin(self.finish(async move { shared.retry(&selection).await }))
+        self.tasks.run(async move { shared.retry(&selection).await })
     }
 
     fn delete<'a>(&'a self, selection: &'a Selection) -> BoxFuture<'a, Result<u64>> {
         let shared = Arc::clone(&self.shared);
         let selection = selection.clone();
-        Box::pin(self.finish(async move { shared.delete(&selection).await }))
+        self.tasks.run(async move { shared.delete(&selection).await })
     }
 
     fn edit<'a>(&'a self, queue: &'a QueueName, id: MessageId, edit: Edit) -> BoxFuture<'a, Result<bool>> {
@@ -302,7 +267,8 @@ impl Engine for RedisEngine {
         let queue = queue.clone();
         Box::pin(async move {
             edit.check(&queue)?;
-            self.finish(async move { shared.edit(&queue, id, edit).await })
+            self.tasks
+                .run(async move { shared.edit(&queue, id, edit).await })
                 .await
         })
     }
@@ -311,7 +277,7 @@ impl Engine for RedisEngine {
         let shared = Arc::clone(&self.shared);
         let queue = first.queue.clone();
         Box::pin(async move {
-            let answer = self.finish(async move { shared.create(&first).await }).await?;
+            let answer = self.tasks.run(async move { shared.create(&first).await }).await?;
             accepted(&queue, answer, self.shared.options.queue(&queue).messages_max).map(drop)
         })
     }
@@ -319,32 +285,26 @@ impl Engine for RedisEngine {
     fn pause<'a>(&'a self, queue: &'a QueueName, paused: bool) -> BoxFuture<'a, Result<bool>> {
         let shared = Arc::clone(&self.shared);
         let queue = queue.clone();
-        Box::pin(self.finish(async move { shared.pause(&queue, paused).await }))
+        self.tasks.run(async move { shared.pause(&queue, paused).await })
     }
 
     fn publish(&self, message: NewMessage) -> BoxFuture<'_, Result<i64>> {
-        Box::pin(limited(self.append(message)))
+        self.tasks.limited(self.append(message))
     }
 
     fn topics(&self) -> BoxFuture<'_, Result<Vec<TopicStatus>>> {
-        Box::pin(async move { Ok(self.shared.topics().await?) })
+        Box::pin(self.shared.topics())
     }
 
     fn replay<'a>(&'a self, queue: &'a QueueName, from: ReplayFrom) -> BoxFuture<'a, Result<Option<u64>>> {
         let shared = Arc::clone(&self.shared);
         let queue = queue.clone();
-        Box::pin(self.finish(async move { shared.replay(&queue, from).await }))
+        self.tasks.run(async move { shared.replay(&queue, from).await })
     }
 
     fn close(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            // Without a sender, the task that sends the batches ends after the last one.
-            *self.batches.lock() = None;
-            let mut operations = std::mem::take(&mut *self.operations.lock());
-            let remaining = async { while operations.join_next().await.is_some() {} };
-            let _ = timeout(CLOSE_TIMEOUT, remaining).await;
-            let mut background = std::mem::take(&mut *self.background.lock());
-            background.shutdown().await;
+            self.tasks.close().await;
             self.shared.link.close();
             // Waiting consumers learn that they can stop.
             self.shared.events.check_all();

@@ -5,37 +5,19 @@
 
 use std::path::PathBuf;
 
-use protocol::url::decode_literal;
-
 use crate::Durability;
-use crate::url_settings::{UrlSettings, is_word};
+pub(super) use crate::address::Credentials;
+use crate::address::InvalidAddress::{self, Rule};
+use crate::address::{Host, Syntax, is_word};
 
-/// Names of the settings in the query.
-const SETTINGS: [&str; 9] = [
-    "name",
-    "replicas",
-    "max_bytes",
-    "domain",
-    "durability",
-    "monitor",
-    "ca",
-    "certificate",
-    "key",
-];
+const SYNTAX: Syntax = Syntax {
+    schemes: &[["nats", "tls"]],
+    default_port: 4222,
+    has_path: false,
+    settings: &["name", "replicas", "max_bytes", "domain", "monitor"],
+};
 /// Settings of other clients for credentials files and NKeys.
 const UNSUPPORTED: [&str; 4] = ["creds", "credentials", "nkey", "jwt"];
-/// Advice for a URL that was split at the wrong place.
-const ESCAPES: &str = "in a password, write `?` as %3F and `@` as %40";
-/// Smallest `max_bytes` that has space for messages next to the reserve.
-const BYTES_MAX_MIN: i64 = 1 << 20;
-
-/// How the client proves its identity.
-#[derive(Clone, PartialEq, Eq)]
-pub(super) enum Credentials {
-    None,
-    Token(String),
-    Password { user: String, password: String },
-}
 
 /// A parsed URL.
 #[derive(Clone, PartialEq, Eq)]
@@ -62,41 +44,52 @@ pub(super) struct Address {
 }
 
 impl Address {
-    /// Parses a URL. The error never contains secrets.
-    pub(super) fn parse(text: &str) -> Result<Self, String> {
-        let (address, query) = text.split_once('?').unwrap_or((text, ""));
-        let (servers, credentials) = parse_servers(address)?;
-        let mut names = query.split('&').filter_map(|pair| pair.split('=').next());
-        if let Some(name) = names.find(|name| UNSUPPORTED.contains(name)) {
-            return Err(format!(
-                "`{name}` is not supported: use a password, a token or a client certificate instead of a credentials \
-                 file or an NKey"
-            ));
+    pub(super) fn parse(text: &str) -> Result<Self, InvalidAddress> {
+        let (list, query) = text.split_once('?').unwrap_or((text, ""));
+        let mut servers = Vec::new();
+        let mut credentials = Credentials::None;
+        let mut parse = |url: &str| {
+            let address =
+                crate::address::Address::parse(&format!("{url}?{query}"), &SYNTAX).map_err(explain)?;
+            let hosts = address.written_hosts.split(',');
+            servers.extend(hosts.map(|host| format!("{}://{host}", address.scheme())));
+            if credentials == Credentials::None {
+                credentials = address.credentials.clone();
+            } else if address.credentials != Credentials::None && address.credentials != credentials {
+                return Err(Rule(
+                    "the servers in the URL have different users or passwords; all need the same",
+                ));
+            }
+            Ok(address)
+        };
+        let mut start = 0;
+        for (comma, _) in list.match_indices(',') {
+            let next = &list[comma + 1..];
+            if next.starts_with("nats://") || next.starts_with("tls://") {
+                parse(&list[start..comma])?;
+                start = comma + 1;
+            }
         }
-        let settings = UrlSettings::parse(query, &SETTINGS)?;
-        let domain = settings.get("domain");
+        let address = parse(&list[start..])?;
+        let domain = address.setting("domain");
         if domain.is_some_and(|domain| !is_word(domain, "-_")) {
-            return Err("`domain` must have 1 to 32 letters, digits, `-` and `_`".to_owned());
+            return Err(Rule("`domain` must have 1 to 32 letters, digits, `-` and `_`"));
         }
-        let monitors: Vec<&str> = settings
-            .get("monitor")
+        let monitors = address
+            .setting("monitor")
             .into_iter()
-            .flat_map(|hosts| hosts.split(','))
-            .collect();
-        if !monitors.iter().all(|host| is_host(host) && host.contains(':')) {
-            return Err("`monitor` must be HOST:PORT; separate several with commas".to_owned());
-        }
+            .flat_map(|hosts| hosts.split(','));
         Ok(Self {
             servers,
             credentials,
-            name: settings.name()?,
-            replicas: settings.get("replicas").map(parse_replicas).transpose()?,
-            bytes_max: settings.get("max_bytes").map(parse_bytes).transpose()?,
+            name: address.name()?,
+            replicas: address.setting("replicas").map(parse_replicas).transpose()?,
+            bytes_max: address.size("max_bytes")?,
             domain: domain.map(str::to_owned),
-            stated: settings.durability()?,
-            monitors: monitors.into_iter().map(str::to_owned).collect(),
-            ca: settings.get("ca").map(PathBuf::from),
-            identity: settings.identity()?,
+            monitors: monitors.map(parse_monitor).collect::<Result<_, _>>()?,
+            stated: address.stated,
+            ca: address.ca,
+            identity: address.identity,
         })
     }
 
@@ -106,71 +99,24 @@ impl Address {
     }
 }
 
-/// Returns the URLs of the servers, and their common credentials.
-fn parse_servers(text: &str) -> Result<(Vec<String>, Credentials), String> {
-    let mut starts: Vec<usize> = (text
-        .match_indices(",nats://")
-        .chain(text.match_indices(",tls://")))
-    .map(|(comma, _)| comma)
-    .collect();
-    starts.sort_unstable();
-    let ranges = [0].into_iter().chain(starts.iter().map(|comma| comma + 1));
-    let mut servers = Vec::new();
-    let mut users = Vec::new();
-    for (start, end) in ranges.zip(starts.iter().copied().chain([text.len()])) {
-        let (scheme, rest) = text[start..end].split_once("://").unwrap_or_default();
-        if !matches!(scheme, "nats" | "tls") {
-            return Err("the URL must begin with nats:// or tls://".to_owned());
-        }
-        // The last `@`, because a password can contain an unescaped one.
-        let (user, hosts) = rest.rsplit_once('@').unwrap_or(("", rest));
-        users.extend((!user.is_empty()).then_some(user));
-        for host in hosts.trim_end_matches('/').split(',') {
-            if !is_host(host) {
-                return Err(format!(
-                    "the URL needs a host, with a port up to 65535 and without a path or `#`; separate several with commas, \
-                     such as nats://one,two:4223; {ESCAPES}"
-                ));
-            }
-            servers.push(format!("{scheme}://{host}"));
-        }
-    }
-    users.dedup();
-    match users[..] {
-        [] => Ok((servers, Credentials::None)),
-        [user] => Ok((servers, parse_credentials(user))),
-        _ => Err("the servers in the URL have different users or passwords; all need the same".to_owned()),
+fn explain(error: InvalidAddress) -> InvalidAddress {
+    match error {
+        InvalidAddress::Unknown { name, .. } if UNSUPPORTED.contains(&name.as_str()) => Rule(
+            "a credentials file or an NKey is not supported; use a password, a token or a client certificate",
+        ),
+        other => other,
     }
 }
 
-/// Returns true for `HOST` and `HOST:PORT`.
-fn is_host(text: &str) -> bool {
-    let server = format!("nats://{text}").parse::<async_nats::ServerAddr>();
-    !text.contains(['/', '#', '@']) && server.is_ok_and(|server| !server.host().is_empty())
+fn parse_monitor(text: &str) -> Result<String, InvalidAddress> {
+    // There is no default port, and 0 is refused.
+    let host = Host::parse(text, 0).map(|host| host.to_string());
+    host.map_err(|_| Rule("`monitor` must be HOST:PORT; separate several with commas"))
 }
 
-fn parse_replicas(text: &str) -> Result<usize, &'static str> {
+fn parse_replicas(text: &str) -> Result<usize, InvalidAddress> {
     let replicas = text.parse().ok().filter(|replicas| matches!(replicas, 1 | 3 | 5));
-    replicas.ok_or("`replicas` must be 1, 3 or 5")
-}
-
-fn parse_bytes(text: &str) -> Result<i64, &'static str> {
-    let in_unit = |(name, unit): (&str, i64)| text.strip_suffix(name)?.parse::<i64>().ok()?.checked_mul(unit);
-    let bytes = [("MiB", 1 << 20), ("GiB", 1 << 30), ("", 1)]
-        .into_iter()
-        .find_map(in_unit)
-        .filter(|bytes| *bytes >= BYTES_MAX_MIN);
-    bytes.ok_or("`max_bytes` must be a size from 1MiB, such as 500MiB or 2GiB")
-}
-
-fn parse_credentials(text: &str) -> Credentials {
-    match text.split_once(':') {
-        Some((user, password)) => Credentials::Password {
-            user: decode_literal(user),
-            password: decode_literal(password),
-        },
-        None => Credentials::Token(decode_literal(text)),
-    }
+    replicas.ok_or(Rule("`replicas` must be 1, 3 or 5"))
 }
 
 #[cfg(test)]
@@ -200,7 +146,9 @@ mod tests {
         let url = "nats://me:pw@one,tls://me:pw@[::1]:4223,three?max_bytes=2GiB&domain=my_hub";
         let list = Address::parse(url).unwrap();
         assert_eq!(list.servers, ["nats://one", "tls://[::1]:4223", "tls://three"]);
-        assert!(list.credentials == parse_credentials("me:pw"));
+        assert!(
+            matches!(&list.credentials, Credentials::Password { user, password } if user == "me" && password == "pw")
+        );
         assert_eq!(
             (list.bytes_max, list.domain.as_deref()),
             (Some(2 << 30), Some("my_hub"))
@@ -234,6 +182,7 @@ mod tests {
             let Err(reason) = Address::parse(text) else {
                 panic!("{text} is accepted");
             };
+            let reason = reason.to_string();
             assert!(
                 reason.contains(part) && !reason.contains("secret"),
                 "{text}: {reason}"

@@ -1,6 +1,5 @@
-//! `Batcher`: collects operations of one kind and executes those that wait at the same time in one transaction.
+//! `Batch`: a kind of operations, of which those that wait at the same time share one transaction.
 //!
-//! - The next batch forms while the server writes the current one, so no timer is needed.
 //! - A batch that was rolled back because of its content is halved until only the operation at fault fails.
 //! - After a lost connection it is unknown whether the batch took effect. All its operations fail, and none is
 //!   repeated.
@@ -8,21 +7,19 @@
 use std::sync::Arc;
 
 use sqlx::postgres::PgConnection;
-use tokio::sync::{mpsc, oneshot, watch};
-use tokio::task::JoinSet;
-use tokio::time::timeout;
 
+use super::ANSWER_TIMEOUT;
 use super::connections::Connections;
 use super::failure::{Failure, FailureKind};
-use super::{ANSWER_TIMEOUT, OPERATION_TIMEOUT};
-use crate::{Error, Result};
+use crate::Result;
+use crate::batcher::{Batcher, Limits};
+use crate::tasks::Tasks;
 
-/// Maximum number of operations in a batch.
-const BATCH_OPS_MAX: usize = 512;
-/// Maximum size of a batch in bytes. A single operation can be larger.
-const BATCH_BYTES_MAX: usize = 4 << 20;
-/// Maximum number of waiting operations. Further callers wait for a free place.
-const OPS_QUEUED_MAX: usize = 4_096;
+const LIMITS: Limits = Limits {
+    operations_max: 512,
+    bytes_max: 4 << 20,
+    is_pipelined: false,
+};
 /// Maximum number of attempts of a batch that other transactions roll back.
 const ATTEMPTS_MAX: u32 = 5;
 
@@ -42,122 +39,36 @@ pub(super) trait Batch: Send + Sync + 'static {
     ) -> impl Future<Output = sqlx::Result<Vec<Self::Output>>> + Send + 'a;
 }
 
-/// An operation that waits for its result.
-struct Request<B: Batch> {
-    input: B::Input,
-    reply_to: oneshot::Sender<Result<B::Output>>,
+/// Handle to the task that executes the batches of a kind.
+pub(super) type BatcherOf<B> = Batcher<<B as Batch>::Input, <B as Batch>::Output>;
+
+pub(super) fn start<B: Batch>(batch: B, connections: &Arc<Connections>, tasks: &Tasks) -> BatcherOf<B> {
+    let shared = Arc::new((batch, Arc::clone(connections)));
+    let describe = |input: &B::Input| ((), B::bytes(input));
+    Batcher::start(tasks, LIMITS, describe, move |inputs| {
+        let shared = Arc::clone(&shared);
+        async move { execute(&shared.0, &shared.1, &inputs).await }
+    })
 }
 
-/// Operations of one transaction.
-struct Requests<B: Batch> {
-    inputs: Vec<B::Input>,
-    replies_to: Vec<oneshot::Sender<Result<B::Output>>>,
-}
-
-/// Handle to the task that executes the batches.
-pub(super) struct Batcher<B: Batch> {
-    requests: mpsc::Sender<Request<B>>,
-}
-
-impl<B: Batch> Batcher<B> {
-    /// Starts the task. When `closing` changes, it finishes the accepted operations and ends.
-    pub fn start(
-        batch: B,
-        connections: &Arc<Connections>,
-        closing: &watch::Sender<bool>,
-        tasks: &mut JoinSet<()>,
-    ) -> Self {
-        let (requests, waiting) = mpsc::channel(OPS_QUEUED_MAX);
-        tasks.spawn(run(batch, Arc::clone(connections), waiting, closing.subscribe()));
-        Self { requests }
-    }
-
-    /// Executes an operation. Dropping the future does not cancel it.
-    pub async fn submit(&self, input: B::Input) -> Result<B::Output> {
-        let (reply_to, reply) = oneshot::channel();
-        let answer = async {
-            let request = Request { input, reply_to };
-            self.requests.send(request).await.map_err(|_| Error::Closed)?;
-            reply.await.map_err(|_| Error::Closed)?
-        };
-        timeout(OPERATION_TIMEOUT, answer)
-            .await
-            .unwrap_or_else(|_| Err(Failure::timed_out(OPERATION_TIMEOUT).into()))
-    }
-}
-
-async fn run<B: Batch>(
-    batch: B,
-    connections: Arc<Connections>,
-    mut waiting: mpsc::Receiver<Request<B>>,
-    mut closing: watch::Receiver<bool>,
-) {
-    let mut carried = None;
-    loop {
-        let first = match carried.take() {
-            Some(request) => Some(request),
-            None => tokio::select! {
-                biased;
-                request = waiting.recv() => request,
-                _ = closing.changed(), if !waiting.is_closed() => {
-                    waiting.close();
-                    continue;
-                }
-            },
-        };
-        let Some(first) = first else { return };
-        let (requests, next) = Requests::collect(first, &mut waiting);
-        carried = next;
-        requests.execute(&batch, &connections).await;
-    }
-}
-
-impl<B: Batch> Requests<B> {
-    /// Takes waiting operations up to the limits of a batch. Also returns the one that did not fit.
-    fn collect(first: Request<B>, waiting: &mut mpsc::Receiver<Request<B>>) -> (Self, Option<Request<B>>) {
-        let mut bytes = B::bytes(&first.input);
-        let mut requests = Self {
-            inputs: vec![first.input],
-            replies_to: vec![first.reply_to],
-        };
-        while requests.inputs.len() < BATCH_OPS_MAX {
-            let Ok(request) = waiting.try_recv() else { break };
-            bytes += B::bytes(&request.input);
-            if bytes > BATCH_BYTES_MAX {
-                return (requests, Some(request));
+async fn execute<B: Batch>(
+    batch: &B,
+    connections: &Arc<Connections>,
+    inputs: &[B::Input],
+) -> Vec<Result<B::Output>> {
+    let mut results = Vec::new();
+    let mut remaining = vec![inputs];
+    while let Some(inputs) = remaining.pop() {
+        match attempt(batch, connections, inputs).await {
+            Ok(outputs) => results.extend(outputs.into_iter().map(Ok)),
+            Err(failure) if failure.kind == FailureKind::Operation && inputs.len() > 1 => {
+                let (first, second) = inputs.split_at(inputs.len() / 2);
+                remaining.extend([second, first]);
             }
-            requests.inputs.push(request.input);
-            requests.replies_to.push(request.reply_to);
-        }
-        (requests, None)
-    }
-
-    async fn execute(self, batch: &B, connections: &Arc<Connections>) {
-        let mut remaining = vec![self];
-        while let Some(mut requests) = remaining.pop() {
-            match attempt(batch, connections, &requests.inputs).await {
-                Ok(outputs) => {
-                    for (reply_to, output) in requests.replies_to.into_iter().zip(outputs) {
-                        // The caller may no longer wait.
-                        let _ = reply_to.send(Ok(output));
-                    }
-                }
-                Err(failure) if failure.kind == FailureKind::Operation && requests.inputs.len() > 1 => {
-                    let half = requests.inputs.len() / 2;
-                    remaining.push(Self {
-                        inputs: requests.inputs.split_off(half),
-                        replies_to: requests.replies_to.split_off(half),
-                    });
-                    remaining.push(requests);
-                }
-                Err(failure) => {
-                    for reply_to in requests.replies_to {
-                        let _ = reply_to.send(Err(failure.clone().into()));
-                    }
-                }
-            }
+            Err(failure) => results.extend(inputs.iter().map(|_| Err(failure.clone().into()))),
         }
     }
+    results
 }
 
 /// Executes a batch. Repeats it while other transactions roll it back.

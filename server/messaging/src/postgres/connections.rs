@@ -12,27 +12,23 @@ use std::time::Duration;
 
 use cleave_postgres::preflight::{COMMIT, Settings};
 use cleave_postgres::{Address, Connector, Obstacle, Purpose};
-use common::backoff::Backoff;
 use parking_lot::Mutex;
 use sqlx::Connection;
 use sqlx::postgres::PgConnection;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
-use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::catalog::Catalog;
 use super::failure::{Failure, FailureKind};
 use super::guarantee::{commit, guarantee};
 use super::{OPERATION_TIMEOUT, store};
-use crate::{Durability, Guarantee};
+use crate::health::{self, Health, OPEN_TIMEOUT, SILENT};
+use crate::{Durability, EngineKind, Guarantee};
 
 /// Maximum number of connections for operations. The monitor has another one.
 const CONNECTIONS_MAX: u32 = 7;
-/// Time that the start waits for the server.
-const START_TIMEOUT: Duration = Duration::from_secs(15);
-/// Time that operations wait for a lost server.
+/// Time that operations wait for a new connection.
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Pauses between attempts to connect.
-pub(super) const PAUSES: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
 /// Interval at which an operation that waits for a new connection looks for one that has become free.
 const FREE_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// Time after which an unused connection is tested before it is used again.
@@ -41,7 +37,6 @@ const PING_TIMEOUT: Duration = Duration::from_secs(4);
 /// Time that a fault is reported after it last occurred.
 const FAULT_REPORT_TIME: Duration = Duration::from_secs(10);
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
-const SILENT: &str = "the server does not answer";
 
 /// Connections to one server.
 pub(super) struct Connections {
@@ -54,18 +49,18 @@ pub(super) struct Connections {
     permits: Arc<Semaphore>,
     /// Unused connections with the time since which they are unused.
     idle: Mutex<Vec<(PgConnection, Instant)>>,
-    health: Mutex<Health>,
+    pub health: Health,
+    server: Mutex<ServerState>,
     /// Shared by all connections of a home node.
     cutoff: watch::Sender<Option<Cutoff>>,
 }
 
+/// What is known about the server while it answers.
 #[derive(Debug, Default)]
-struct Health {
+struct ServerState {
     settings: Settings,
     /// Why the settings promise less than required.
     weakness: Option<String>,
-    /// Time of the first failed attempt to connect, and the reason of the last one.
-    lost: Option<(Instant, String)>,
     /// Last fault of a connected server.
     fault: Option<(Instant, String)>,
 }
@@ -97,13 +92,14 @@ impl Connections {
 
     fn with_connector(connector: Arc<Connector>, required: Durability) -> Self {
         Self {
+            health: Health::new(EngineKind::Postgres, connector.shown().to_owned()),
             connector,
             required,
             epoch: None,
             catalog: OnceLock::new(),
             permits: Arc::new(Semaphore::new(CONNECTIONS_MAX as usize)),
             idle: Mutex::default(),
-            health: Mutex::default(),
+            server: Mutex::default(),
             cutoff: watch::Sender::new(None),
         }
     }
@@ -115,13 +111,12 @@ impl Connections {
 
     /// Returns the promise of the server, as last read.
     pub fn guarantee(&self) -> Guarantee {
-        guarantee(self.address(), &self.health.lock().settings)
+        guarantee(self.address(), &self.server.lock().settings)
     }
 
     /// Makes the first connection. Fails if the server promises less than required.
     pub async fn open(&self) -> crate::Result<()> {
-        let connected = self.connect_until(Instant::now() + START_TIMEOUT).await;
-        self.keep(connected.map_err(|reason| Failure::new(FailureKind::Connection, reason))?);
+        self.keep(self.connect_until(Instant::now() + OPEN_TIMEOUT).await?);
         self.guarantee().require(self.required).map(drop)
     }
 
@@ -155,7 +150,7 @@ impl Connections {
             biased;
             result = timeout(limit, operation) => result.unwrap_or_else(|_| {
                 let failure = Failure::timed_out(limit);
-                self.health.lock().fault = Some((Instant::now(), failure.reason.clone()));
+                self.server.lock().fault = Some((Instant::now(), failure.reason.clone()));
                 self.idle.lock().clear();
                 self.connector.skip_host(begun);
                 Err(failure)
@@ -166,7 +161,7 @@ impl Connections {
 
     /// Confirms a change only while the server promises what is required.
     pub async fn durably<T>(&self, change: impl Future<Output = crate::Result<T>>) -> crate::Result<T> {
-        let check = || match &self.health.lock().weakness {
+        let check = || match &self.server.lock().weakness {
             Some(reason) => Err(Failure::new(FailureKind::Server, reason)),
             None => Ok(()),
         };
@@ -175,6 +170,24 @@ impl Connections {
         // The change can have made the first connection to another server.
         check()?;
         Ok(outcome)
+    }
+
+    /// Lends a connection to some work, within the limits of [`Connections::limited`].
+    pub async fn query<T>(
+        self: &Arc<Self>,
+        work: impl AsyncFnOnce(&mut PgConnection) -> sqlx::Result<T>,
+    ) -> crate::Result<T> {
+        Ok(self.limited(self.lend(work)).await?)
+    }
+
+    /// Lends a connection to some work. The caller must limit the time.
+    pub async fn lend<T>(
+        self: &Arc<Self>,
+        work: impl AsyncFnOnce(&mut PgConnection) -> sqlx::Result<T>,
+    ) -> Result<T, Failure> {
+        let mut session = self.acquire().await?;
+        let result = work(session.connection()).await;
+        session.finish(result)
     }
 
     /// Waits for a free connection, or makes a new one.
@@ -218,10 +231,10 @@ impl Connections {
     /// Connects, but fails at once if a monitor has been trying for [`RECONNECT_TIMEOUT`].
     async fn connect_unless_lost(&self) -> Result<PgConnection, String> {
         let begun = Instant::now();
-        let lost = self.catalog.get().and_then(|_| self.health.lock().lost.clone());
+        let lost = self.catalog.get().and_then(|_| self.health.loss());
         let since = match lost {
-            Some((since, reason)) if since.elapsed() >= RECONNECT_TIMEOUT => return Err(reason),
-            Some((since, _)) => since,
+            Some(loss) if loss.since.elapsed() >= RECONNECT_TIMEOUT => return Err(loss.reason),
+            Some(loss) => loss.since,
             None => begun,
         };
         // The server or a pooler can allow fewer connections than the engine would use.
@@ -235,27 +248,26 @@ impl Connections {
         };
         tokio::select! {
             connected = self.connect_until(since + RECONNECT_TIMEOUT) => {
-                connected.inspect_err(|reason| self.report_loss(begun, reason))
+                connected.map_err(|error| error.reason()).inspect_err(|reason| self.health.set_lost_since(begun, reason))
             }
             connection = freed => Ok(connection),
         }
     }
 
     /// Connects. Repeats failed attempts until the deadline, unless waiting cannot help.
-    async fn connect_until(&self, deadline: Instant) -> Result<PgConnection, String> {
-        let mut pauses = PAUSES;
-        let mut reason = SILENT.to_owned();
-        while Instant::now() < deadline {
-            let begun = Instant::now();
-            match timeout_at(deadline, self.connect()).await {
-                Ok(Ok(connection)) => return Ok(connection),
-                Ok(Err(Obstacle::Permanent(reason))) => return Err(reason),
-                Ok(Err(Obstacle::Temporary(last))) => reason = last,
-                Err(_) => self.connector.skip_host(begun),
-            }
-            sleep_until(deadline.min(Instant::now() + pauses.next_pause())).await;
+    async fn connect_until(&self, deadline: Instant) -> crate::Result<PgConnection> {
+        let unfinished = Mutex::new(None);
+        let connect = || async {
+            *unfinished.lock() = Some(Instant::now());
+            let connected = self.connect().await;
+            *unfinished.lock() = None;
+            connected.map_err(health::Obstacle::from)
+        };
+        let connected = health::connect_until(EngineKind::Postgres, deadline, connect).await;
+        if let Some(begun) = unfinished.into_inner() {
+            self.connector.skip_host(begun);
         }
-        Err(reason)
+        connected
     }
 
     async fn connect(&self) -> Result<PgConnection, Obstacle> {
@@ -274,48 +286,36 @@ impl Connections {
         };
         let prepared = timeout(OPERATION_TIMEOUT, Box::pin(preparing)).await;
         prepared.map_err(|_| Obstacle::Temporary(SILENT.to_owned()))??;
-        self.update_health(settings);
+        self.note_settings(settings);
         Ok(connection)
     }
 
     /// Notes the settings that a connection has read again.
     pub fn report_answer(&self, mut settings: Settings) {
         // The engine has replaced this one, so only a new connection shows the value of the server.
-        let commit = self.health.lock().settings.get(COMMIT).cloned();
+        let commit = self.server.lock().settings.get(COMMIT).cloned();
         settings.extend(commit.map(|commit| (COMMIT.to_owned(), commit)));
-        self.update_health(settings);
+        self.note_settings(settings);
     }
 
-    fn update_health(&self, settings: Settings) {
+    fn note_settings(&self, settings: Settings) {
         let required = guarantee(self.address(), &settings).require(self.required);
         let weakness = required.err().map(|error| error.to_string());
-        let mut health = self.health.lock();
-        if health.lost.take().is_some() {
-            tracing::info!(server.address = %self.address(), "connected to Postgres again");
-        }
+        self.health.set_connected();
+        let mut server = self.server.lock();
         if let Some(reason) = &weakness
-            && health.weakness.is_none()
+            && server.weakness.is_none()
             && self.catalog.get().is_some()
         {
             tracing::warn!("sending fails: {reason}");
         }
-        health.weakness = weakness;
-        health.settings = settings;
-    }
-
-    /// Notes that no connection could be made since `begun`.
-    pub fn report_loss(&self, begun: Instant, reason: &str) {
-        let mut health = self.health.lock();
-        if health.lost.is_none() {
-            tracing::warn!(server.address = %self.address(), %reason, "cannot connect to Postgres; trying again");
-        }
-        let since = health.lost.as_ref().map_or(begun, |(since, _)| *since);
-        health.lost = Some((since, reason.to_owned()));
+        server.weakness = weakness;
+        server.settings = settings;
     }
 
     /// Notes that the server has not answered since `begun`, and ends all running operations.
     pub fn report_silence(&self, begun: Instant) {
-        self.report_loss(begun, SILENT);
+        self.health.set_lost_since(begun, SILENT);
         self.connector.skip_host(begun);
         self.cut_off(Duration::ZERO);
     }
@@ -342,13 +342,13 @@ impl Connections {
 
     /// Returns the reason why sending fails at the moment, if it does.
     pub fn problem(&self) -> Option<String> {
-        let health = self.health.lock();
-        let fault = health
+        let server = self.server.lock();
+        let fault = server
             .fault
             .as_ref()
             .filter(|(at, _)| at.elapsed() < FAULT_REPORT_TIME);
-        let reason = health.lost.as_ref().or(fault).map(|(_, reason)| reason);
-        reason.or(health.weakness.as_ref()).cloned()
+        let reason = fault.map(|(_, reason)| reason).or(server.weakness.as_ref());
+        self.health.problem().or_else(|| reason.cloned())
     }
 
     fn keep(&self, connection: PgConnection) {
@@ -403,7 +403,7 @@ impl Session {
                 connections.discard_idle();
             }
             Err(failure) if failure.kind == FailureKind::Server => {
-                connections.health.lock().fault = Some((Instant::now(), failure.reason.clone()));
+                connections.server.lock().fault = Some((Instant::now(), failure.reason.clone()));
             }
             _ => connections.keep(connection),
         }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::health::Obstacle;
 use crate::{EngineKind, Error};
 
 /// Kind of an error.
@@ -102,10 +103,17 @@ impl From<Failure> for Error {
     fn from(failure: Failure) -> Self {
         match failure.kind {
             FailureKind::Closed => Self::Closed,
-            _ => Self::Failed {
-                engine: EngineKind::Postgres,
-                source: failure.reason.into(),
-            },
+            _ => Self::failed(EngineKind::Postgres, failure.reason),
+        }
+    }
+}
+
+impl From<cleave_postgres::Obstacle> for Obstacle {
+    fn from(obstacle: cleave_postgres::Obstacle) -> Self {
+        let error = Error::failed(EngineKind::Postgres, obstacle.reason());
+        match obstacle {
+            cleave_postgres::Obstacle::Temporary(_) => Self::Temporary(error),
+            cleave_postgres::Obstacle::Permanent(_) => Self::Permanent(error),
         }
     }
 }

@@ -132,13 +132,10 @@ impl HomeStore {
         Box::pin(async move {
             let connections = Arc::new(Connections::new(url, required)?);
             connections.open().await?;
-            let prepared = connections.limited(async {
-                check_permission(&connections).await?;
-                let mut session = connections.acquire().await?;
-                let migrated = store::migrate(session.connection()).await;
-                session.finish(migrated)
-            });
-            prepared.await?;
+            connections.limited(check_permission(&connections)).await?;
+            connections
+                .query(async |connection| store::migrate(connection).await)
+                .await?;
             Ok(Self {
                 connections,
                 takeover_after,
@@ -200,10 +197,10 @@ impl HomeStore {
         address: &str,
         watched: &mut Option<(CurrentHome, Instant)>,
     ) -> std::result::Result<Option<HomeLease>, Failure> {
-        let current = self
+        let reading = self
             .connections
-            .within(self.takeover_after, self.current_home())
-            .await?;
+            .lend(async |connection| store::home::current_home(connection).await);
+        let current = self.connections.within(self.takeover_after, reading).await?;
         if let Some(home) = current.filter(|home| home.confirmed_at != RELEASED) {
             let since = match watched {
                 Some((known, since)) if *known == home => *since,
@@ -219,20 +216,13 @@ impl HomeStore {
         self.connections.limited(self.take_over(address)).await
     }
 
-    async fn current_home(&self) -> std::result::Result<Option<CurrentHome>, Failure> {
-        let mut session = self.connections.acquire().await?;
-        let current = store::home::current_home(session.connection()).await;
-        session.finish(current)
-    }
-
     /// Begins a new epoch, and ends the connections of all former home nodes. Returns `None` if another node was faster.
     async fn take_over(&self, address: &str) -> std::result::Result<Option<HomeLease>, Failure> {
         check_permission(&self.connections).await?;
-        let mut session = self.connections.acquire().await?;
-        let connection = session.connection();
-        let former = self.former_epoch;
-        let epoch = store::home::become_home(connection, address, self.takeover_after, former).await;
-        let Some(epoch) = session.finish(epoch)? else {
+        let becoming = self.connections.lend(async |connection| {
+            store::home::become_home(connection, address, self.takeover_after, self.former_epoch).await
+        });
+        let Some(epoch) = becoming.await? else {
             return Ok(None);
         };
         let lease = HomeLease::start(self, epoch);
@@ -244,9 +234,9 @@ impl HomeStore {
 
     /// Ends the connections of all former home nodes. Returns the number of those that are still open.
     async fn end_former_homes(&self, epoch: u32) -> std::result::Result<i64, Failure> {
-        let mut session = self.connections.acquire().await?;
-        let remaining = store::home::end_former_homes(session.connection(), epoch).await;
-        session.finish(remaining)
+        self.connections
+            .lend(async |connection| store::home::end_former_homes(connection, epoch).await)
+            .await
     }
 }
 
@@ -257,34 +247,25 @@ pub struct HomeFiles(Arc<Connections>);
 impl HomeFiles {
     /// Returns all files, sorted by name.
     pub fn list(&self) -> BoxFuture<'_, Result<Vec<StoredFile>>> {
-        Box::pin(async move {
-            let read = self.0.limited(async {
-                let mut session = self.0.acquire().await?;
-                let files = store::home::files(session.connection()).await;
-                session.finish(files)
-            });
-            Ok(read.await?)
-        })
+        Box::pin(
+            self.0
+                .query(async move |connection| store::home::files(connection).await),
+        )
     }
 
     /// Returns the content of a file, or `None` if there is no such file.
     pub fn read<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Option<Vec<u8>>>> {
-        Box::pin(async move {
-            let read = self.0.limited(async {
-                let mut session = self.0.acquire().await?;
-                let content = store::home::file(session.connection(), name).await;
-                session.finish(content)
-            });
-            Ok(read.await?)
-        })
+        Box::pin(
+            self.0
+                .query(async move |connection| store::home::file(connection, name).await),
+        )
     }
 }
 
 /// Fails if this node cannot end the connections of the home node, and so could not replace one that hangs.
 async fn check_permission(connections: &Arc<Connections>) -> std::result::Result<(), Failure> {
-    let mut session = connections.acquire().await?;
-    let user = store::home::protected_home_user(session.connection()).await;
-    let Some(user) = session.finish(user)? else {
+    let user = connections.lend(async |connection| store::home::protected_home_user(connection).await);
+    let Some(user) = user.await? else {
         return Ok(());
     };
     let reason = format!(

@@ -11,7 +11,8 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::Shared;
 use super::catalog::Catalog;
-use super::connections::{Connections, PAUSES};
+use super::connections::Connections;
+use crate::health::Obstacle;
 
 /// Pause between two questions. Together with [`SILENCE`] it stays below 10 s.
 const INTERVAL: Duration = Duration::from_secs(2);
@@ -21,29 +22,21 @@ const SILENCE: Duration = Duration::from_secs(6);
 /// Works until the task is cancelled.
 pub(super) async fn run(shared: Arc<Shared>) {
     let connections = &shared.connections;
-    let mut pauses = PAUSES;
     loop {
-        let begun = Instant::now();
-        let mut connecting = pin!(connections.take());
-        let connected = match timeout(SILENCE, &mut connecting).await {
-            Ok(connected) => connected,
-            // Other hosts can still answer.
-            Err(_) => {
-                connections.report_silence(begun);
-                connecting.await
-            }
-        };
-        match connected {
-            Ok(connection) => {
-                pauses.reset();
-                watch(connection, connections, &shared.catalog).await;
-            }
-            Err(obstacle) => {
-                connections.report_loss(begun, obstacle.reason());
-                sleep(pauses.next_pause()).await;
-            }
-        }
+        let connection = connections.health.reconnect(|| connect(connections)).await;
+        watch(connection, connections, &shared.catalog).await;
     }
+}
+
+async fn connect(connections: &Connections) -> Result<PgConnection, Obstacle> {
+    let begun = Instant::now();
+    let mut connecting = pin!(connections.take());
+    if let Ok(connected) = timeout(SILENCE, &mut connecting).await {
+        return Ok(connected?);
+    }
+    connections.report_silence(begun);
+    // Other hosts can still answer.
+    Ok(connecting.await?)
 }
 
 /// Returns when new connections are needed. These find out what is wrong, and repair a database that has lost data.

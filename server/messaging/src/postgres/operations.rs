@@ -1,4 +1,4 @@
-//! Operations of the engine that have their own transactions, as methods of [`Shared`].
+//! Operations of the engine that need several statements, as methods of [`Shared`].
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -7,12 +7,8 @@ use protocol::QueueName;
 use sqlx::postgres::PgConnection;
 
 use super::Shared;
-use super::failure::Failure;
 use super::store;
-use crate::{
-    Edit, Lease, MessageId, NewMessage, PAGE_MAX, QueueStatus, RejectReason, ReplayFrom, Selection,
-    StoredMessage, TopicStatus,
-};
+use crate::{Lease, MessageId, QueueStatus, Result, Selection};
 
 /// Maximum number of messages that are leased at once.
 const LEASES_MAX: u32 = 128;
@@ -35,24 +31,14 @@ pub(super) enum Change {
 
 impl Shared {
     /// Leases messages. If an error comes after some were leased, these are returned.
-    pub async fn lease(
-        &self,
-        queue: &QueueName,
-        count: u32,
-        length: Duration,
-    ) -> Result<Vec<Lease>, Failure> {
+    pub async fn lease(&self, queue: &QueueName, count: u32, length: Duration) -> Result<Vec<Lease>> {
         let count = count.min(LEASES_MAX);
         let arrivals = self.wakeups.arrivals(queue);
         let mut leases = Vec::new();
-        let outcome = match self.connections.acquire().await {
-            Ok(mut session) => {
-                let result = self
-                    .fill(session.connection(), queue, count, length, &mut leases)
-                    .await;
-                session.finish(result)
-            }
-            Err(failure) => Err(failure),
+        let fill = async |connection: &mut PgConnection| {
+            self.fill(connection, queue, count, length, &mut leases).await
         };
+        let outcome = self.connections.query(fill).await;
         if leases.len() < count as usize {
             // Also after an error, so that consumers wait until the server answers again.
             self.wakeups.exhausted(queue, arrivals);
@@ -101,115 +87,43 @@ impl Shared {
         Ok(())
     }
 
-    pub async fn raise_ids(&self, id: MessageId) -> Result<(), Failure> {
-        let mut session = self.connections.acquire().await?;
-        let result = store::raise_ids(session.connection(), &self.catalog.highest_id, id).await;
-        session.finish(result)
-    }
-
-    pub async fn status(&self) -> Result<HashMap<QueueName, QueueStatus>, Failure> {
+    pub async fn status(&self) -> Result<HashMap<QueueName, QueueStatus>> {
         if let Some((until, status)) = &*self.cached_status.lock()
             && Instant::now() < *until
         {
             return Ok(status.clone());
         }
-        let mut session = self.connections.acquire().await?;
-        let begun = Instant::now();
-        let result = store::status(session.connection()).await;
-        let status = session.finish(result)?;
-        let took = begun.elapsed();
+        let count = async |connection: &mut PgConnection| {
+            let begun = Instant::now();
+            Ok((store::status(connection).await?, begun.elapsed()))
+        };
+        let (status, took) = self.connections.query(count).await?;
         let is_slow = took >= SLOW_STATUS;
         *self.cached_status.lock() = is_slow.then(|| (Instant::now() + took * STATUS_REUSE, status.clone()));
         Ok(status)
     }
 
-    pub async fn messages(
-        &self,
-        selection: &Selection,
-        before: Option<MessageId>,
-        limit: u32,
-    ) -> Result<Vec<StoredMessage>, Failure> {
-        let mut session = self.connections.acquire().await?;
-        let result = store::page(session.connection(), selection, before, limit.min(PAGE_MAX)).await;
-        session.finish(result)
-    }
-
-    pub async fn message(&self, queue: &QueueName, id: MessageId) -> Result<Option<StoredMessage>, Failure> {
-        let mut session = self.connections.acquire().await?;
-        let result = store::message(session.connection(), queue, id).await;
-        session.finish(result)
-    }
-
-    pub async fn ids_after(
-        &self,
-        queue: &QueueName,
-        after: MessageId,
-        limit: u32,
-    ) -> Result<Vec<MessageId>, Failure> {
-        let mut session = self.connections.acquire().await?;
-        let result = store::ids_after(session.connection(), queue, after, limit).await;
-        session.finish(result)
-    }
-
-    pub async fn count(&self, selection: &Selection) -> Result<u64, Failure> {
-        let mut session = self.connections.acquire().await?;
-        let result = store::count(session.connection(), selection).await;
-        session.finish(result)
-    }
-
-    /// Changes selected messages with ids below `before`, at most [`store::ROWS_MAX`]. Returns their number and the
-    /// value of `before` for the next ones, if there are any.
-    pub async fn change(
-        &self,
-        change: Change,
-        selection: &Selection,
-        before: Option<MessageId>,
-    ) -> Result<(u64, Option<MessageId>), Failure> {
-        let mut session = self.connections.acquire().await?;
-        let result = change_page(session.connection(), change, selection, before).await;
-        let changed = session.finish(result)?;
-        self.wakeups.arrived(&selection.queue);
-        Ok(changed)
-    }
-
-    pub async fn edit(&self, queue: &QueueName, id: MessageId, edit: &Edit) -> Result<bool, Failure> {
-        let mut session = self.connections.acquire().await?;
-        let result = store::edit(session.connection(), queue, id, edit).await;
-        let is_changed = session.finish(result)?;
-        self.wakeups.arrived(queue);
-        Ok(is_changed)
-    }
-
-    /// Creates the queue of a message. Returns the reason if it would be rejected.
-    pub async fn create(&self, first: &NewMessage) -> Result<Option<RejectReason>, Failure> {
-        let mut session = self.connections.acquire().await?;
-        let result = self.catalog.admit(session.connection(), &[first]).await;
-        Ok(session.finish(result)?.pop().flatten())
-    }
-
-    pub async fn pause(&self, queue: &QueueName, paused: bool) -> Result<bool, Failure> {
-        let mut session = self.connections.acquire().await?;
-        let result = pause_queue(session.connection(), self, queue, paused).await;
-        let exists = session.finish(result)?;
-        self.wakeups.arrived(queue);
-        Ok(exists)
-    }
-
-    pub async fn topics(&self) -> Result<Vec<TopicStatus>, Failure> {
-        let mut session = self.connections.acquire().await?;
-        let result = store::topics(session.connection()).await;
-        session.finish(result)
-    }
-
-    pub async fn replay(&self, queue: &QueueName, from: ReplayFrom) -> Result<Option<u64>, Failure> {
-        let mut session = self.connections.acquire().await?;
-        let result = store::replay(session.connection(), queue, from).await;
-        let count = session.finish(result)?;
-        self.wakeups.arrived(queue);
-        Ok(count)
+    /// Changes all selected messages, step by step. Returns their number.
+    pub async fn change(&self, change: Change, selection: &Selection) -> Result<u64> {
+        let mut total = 0;
+        let mut before = None;
+        loop {
+            let step = async |connection: &mut PgConnection| {
+                change_page(connection, change, selection, before).await
+            };
+            let (count, next) = self.connections.query(step).await?;
+            self.wakeups.arrived(&selection.queue);
+            total += count;
+            if next.is_none() {
+                return Ok(total);
+            }
+            before = next;
+        }
     }
 }
 
+/// Changes selected messages with ids below `before`, at most [`store::ROWS_MAX`]. Returns their number and the value of
+/// `before` for the next ones, if there are any.
 async fn change_page(
     connection: &mut PgConnection,
     change: Change,
@@ -224,15 +138,4 @@ async fn change_page(
     };
     let is_last = ids.len() < store::ROWS_MAX as usize;
     Ok((count, ids.last().copied().filter(|_| !is_last)))
-}
-
-async fn pause_queue(
-    connection: &mut PgConnection,
-    shared: &Shared,
-    queue: &QueueName,
-    paused: bool,
-) -> sqlx::Result<bool> {
-    let exists = store::set_paused(connection, queue, paused).await?;
-    shared.catalog.update(store::all_queues(connection).await?);
-    Ok(exists)
 }

@@ -7,47 +7,39 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use rand::Rng;
 use sqlx::postgres::PgConnection;
-use tokio::time::{Instant, sleep};
 
 use super::Shared;
-use super::failure::Failure;
 use super::store;
+use crate::tasks::Tasks;
 
-/// Interval of the work. It varies by a quarter, so that the machines do not meet each time.
+/// Interval of the work.
 const INTERVAL: Duration = Duration::from_secs(2);
 /// Interval at which old data is deleted.
 const PURGE_INTERVAL: Duration = Duration::from_secs(10);
 /// Maximum number of purges without a pause.
 const PURGES_MAX: usize = 100;
 
-/// Works until the task is cancelled.
-pub(super) async fn run(shared: Arc<Shared>) {
-    let mut purged: Option<Instant> = None;
-    loop {
-        let factor = rand::rng().random_range(0.75..1.25);
-        sleep(INTERVAL.mul_f64(factor)).await;
-        let is_purge_due = purged.is_none_or(|at| at.elapsed() >= PURGE_INTERVAL);
-        // If the time ends, the finished steps stay, and the next work continues.
-        match shared.connections.limited(work(&shared, is_purge_due)).await {
-            Ok(true) => purged = Some(Instant::now()),
-            Ok(false) => {}
-            Err(failure) => {
-                tracing::debug!(reason = %failure.reason, "upkeep of the queues in Postgres failed")
-            }
-        }
-    }
+/// Starts the work. If its time ends, the finished steps stay, and the next work continues.
+pub(super) fn start(shared: &Arc<Shared>, tasks: &Tasks) {
+    tasks.repeat(INTERVAL, shared, |shared| async move {
+        shared
+            .connections
+            .query(async |connection| work(connection, &shared).await)
+            .await
+    });
+    tasks.repeat(PURGE_INTERVAL, shared, |shared| async move {
+        // Until nothing is left, so that busy queues do not outgrow it.
+        while shared
+            .connections
+            .query(async |connection| purge(connection, &shared).await)
+            .await?
+        {}
+        Ok(())
+    });
 }
 
-/// Does everything that is due. Returns true if no old data is left.
-async fn work(shared: &Arc<Shared>, is_purge_due: bool) -> Result<bool, Failure> {
-    let mut session = shared.connections.acquire().await?;
-    let result = work_on(session.connection(), shared, is_purge_due).await;
-    session.finish(result)
-}
-
-async fn work_on(connection: &mut PgConnection, shared: &Shared, is_purge_due: bool) -> sqlx::Result<bool> {
+async fn work(connection: &mut PgConnection, shared: &Shared) -> sqlx::Result<()> {
     shared.catalog.update(store::all_queues(connection).await?);
     for queue in store::overdue_queues(connection).await? {
         loop {
@@ -60,10 +52,10 @@ async fn work_on(connection: &mut PgConnection, shared: &Shared, is_purge_due: b
             }
         }
     }
-    Ok(is_purge_due && purge(connection, shared).await?)
+    Ok(())
 }
 
-/// Deletes old data. Returns false if there is more. The next work continues, so that busy queues do not outgrow it.
+/// Deletes old data. Returns true if there is more.
 async fn purge(connection: &mut PgConnection, shared: &Shared) -> sqlx::Result<bool> {
     for (queue, options) in &shared.catalog.options.queues {
         if options.subscription.is_some() {
@@ -84,5 +76,5 @@ async fn purge(connection: &mut PgConnection, shared: &Shared) -> sqlx::Result<b
             }
         }
     }
-    Ok(!has_more)
+    Ok(has_more)
 }

@@ -3,69 +3,21 @@
 //! `redis://USER:PASSWORD@HOST:PORT/DATABASE?NAME=VALUE&…`. As for `redis-cli`, a text without `:` before the `@` is the
 //! password. With `rediss://`, connections are encrypted. Errors never contain a value of the URL.
 
-use std::fmt;
 use std::path::PathBuf;
 
 use ::redis::RedisConnectionInfo;
 use protocol::url;
 
-use protocol::url::decode_literal;
-
 use crate::Durability;
-use crate::url_settings::{DEFAULT_NAME, UrlSettings};
+use crate::address::InvalidAddress::{self, Rule};
+use crate::address::{Credentials, DEFAULT_NAME, Host, Syntax};
 
-/// Names of the settings in the query.
-const SETTINGS: [&str; 8] = [
-    "name",
-    "durability",
-    "ca",
-    "certificate",
-    "key",
-    "sentinel",
-    "sentinel_user",
-    "sentinel_password",
-];
-const DEFAULT_PORT: u16 = 6379;
-
-/// A server or a Sentinel.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Host {
-    pub name: String,
-    pub port: u16,
-}
-
-impl Host {
-    fn parse(text: &str) -> Result<Self, String> {
-        let (name, port) = match text.strip_prefix('[').and_then(|text| text.split_once(']')) {
-            Some(parts) => parts,
-            None => text.split_at(text.find(':').unwrap_or(text.len())),
-        };
-        let is_valid = |c: char| c.is_ascii_alphanumeric() || ".-_:".contains(c);
-        if name.is_empty() || !name.chars().all(is_valid) {
-            return Err("a host is missing or invalid; write `HOST:PORT`, or `[::1]:PORT` for IPv6".into());
-        }
-        let port = match port {
-            "" | ":" => Some(DEFAULT_PORT),
-            port => port.strip_prefix(':').and_then(|port| port.parse().ok()),
-        };
-        Ok(Self {
-            name: name.to_owned(),
-            port: port.filter(|port| *port > 0).ok_or(
-                "a port is not a number from 1 to 65535; a password needs `@HOST` after it, and IPv6 needs brackets",
-            )?,
-        })
-    }
-}
-
-impl fmt::Display for Host {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.name.contains(':') {
-            write!(f, "[{}]:{}", self.name, self.port)
-        } else {
-            write!(f, "{}:{}", self.name, self.port)
-        }
-    }
-}
+const SYNTAX: Syntax = Syntax {
+    schemes: &[["redis", "rediss"], ["valkey", "valkeys"]],
+    default_port: 6379,
+    has_path: true,
+    settings: &["name", "sentinel", "sentinel_user", "sentinel_password"],
+};
 
 /// A parsed URL. `Debug` shows no password.
 #[derive(Debug)]
@@ -89,59 +41,49 @@ pub(super) struct Address {
 }
 
 impl Address {
-    pub(super) fn parse(text: &str) -> Result<Self, String> {
-        let (is_encrypted, rest) = match text.split_once("://") {
-            Some(("redis" | "valkey", rest)) => (false, rest),
-            Some(("rediss" | "valkeys", rest)) => (true, rest),
-            _ => return Err("it must begin with redis://, or with rediss:// for TLS".into()),
-        };
-        let (authority, rest) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
-        if rest.contains(['@', '#']) {
-            return Err(
-                "in passwords and settings, write `@` as %40, `#` as %23, `/` as %2F and `?` as %3F; \
-                 a fragment such as `#insecure` is not supported, but `ca=FILE` is"
-                    .into(),
-            );
-        }
-        // The last `@`, because a password can contain an unescaped one.
-        let (credentials, hosts) = authority.rsplit_once('@').unwrap_or(("", authority));
-        let (user, password) = credentials.split_once(':').unwrap_or(("", credentials));
-        let (path, query) = rest.split_once('?').unwrap_or((rest, ""));
-        let database = match path.trim_matches('/') {
+    pub(super) fn parse(text: &str) -> Result<Self, InvalidAddress> {
+        let address = crate::address::Address::parse(text, &SYNTAX)?;
+        address.check_tls()?;
+        let database = match address.path.as_str() {
             "" => Ok(0),
             path => path.parse::<u32>(),
         };
-        let database = database.map_err(|_| "the path must be the number of a database, such as `/1`")?;
-        let settings = UrlSettings::parse(query, &SETTINGS)?;
-        let address = Self {
-            hosts: hosts.split(',').map(Host::parse).collect::<Result<_, _>>()?,
-            login: login(&decode_literal(user), &decode_literal(password)).set_db(database.into()),
-            name: settings.name()?,
-            stated: settings.durability()?,
-            master: settings.get("sentinel").map(str::to_owned),
-            sentinel_login: match (settings.get("sentinel_user"), settings.get("sentinel_password")) {
-                (None, None) => None,
-                (user, password) => Some(login(user.unwrap_or_default(), password.unwrap_or_default())),
-            },
-            is_encrypted,
-            ca: settings.get("ca").map(PathBuf::from),
-            identity: settings.identity()?,
+        let database =
+            database.map_err(|_| Rule("the path must be the number of a database, such as `/1`"))?;
+        let server_login = match &address.credentials {
+            Credentials::None => login("", ""),
+            Credentials::Token(password) => login("", password),
+            Credentials::Password { user, password } => login(user, password),
         };
-        address.check()?;
-        Ok(address)
-    }
-
-    /// Refuses settings that would have no effect.
-    fn check(&self) -> Result<(), &'static str> {
-        if self.master.is_none() && self.hosts.len() > 1 {
-            Err("several hosts must be Sentinels, with `?sentinel=NAME`; Redis Cluster is not supported")
-        } else if self.master.is_none() && self.sentinel_login.is_some() {
-            Err("`sentinel_user` and `sentinel_password` need `sentinel=NAME`")
-        } else if !self.is_encrypted && (self.ca.is_some() || self.identity.is_some()) {
-            Err("`ca`, `certificate` and `key` need TLS; write rediss://")
-        } else {
-            Ok(())
+        let master = address.setting("sentinel").map(str::to_owned);
+        let sentinel_login = match (
+            address.setting("sentinel_user"),
+            address.setting("sentinel_password"),
+        ) {
+            (None, None) => None,
+            _ if master.is_none() => {
+                return Err(Rule(
+                    "`sentinel_user` and `sentinel_password` need `sentinel=NAME`",
+                ));
+            }
+            (user, password) => Some(login(user.unwrap_or_default(), password.unwrap_or_default())),
+        };
+        if master.is_none() && address.hosts.len() > 1 {
+            return Err(Rule(
+                "several hosts must be Sentinels, with `?sentinel=NAME`; Redis Cluster is not supported",
+            ));
         }
+        Ok(Self {
+            login: server_login.set_db(database.into()),
+            name: address.name()?,
+            master,
+            sentinel_login,
+            hosts: address.hosts,
+            stated: address.stated,
+            is_encrypted: address.is_encrypted,
+            ca: address.ca,
+            identity: address.identity,
+        })
     }
 
     /// Returns what tells the data of this address from others, without user name and password.
@@ -229,7 +171,7 @@ mod tests {
             ("redis://host?ca=file", "rediss://"),
             ("rediss://host?key=file", "together"),
         ] {
-            let reason = Address::parse(url).unwrap_err();
+            let reason = Address::parse(url).unwrap_err().to_string();
             assert!(
                 reason.contains(cause) && !reason.contains("secret"),
                 "{url}: {reason}"

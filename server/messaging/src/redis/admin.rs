@@ -9,13 +9,13 @@ use protocol::QueueName;
 use protocol::api::queues::MessageState;
 use serde::Serialize;
 
-use super::failure::{Failure, decode};
+use super::failure::decode;
 use super::keys;
 use super::message::{AttemptAnswer, MessageAnswer, to_attempt, to_stored};
 use super::script::{self, Call};
 use super::settings::{to_json, to_ms};
 use super::shared::Shared;
-use crate::{Edit, History, MessageId, NewMessage, PAGE_MAX, QueueStatus, Selection, StoredMessage};
+use crate::{Edit, History, MessageId, NewMessage, PAGE_MAX, QueueStatus, Result, Selection, StoredMessage};
 
 /// Number of given ids that a script treats at once.
 const IDS_MAX: usize = 200;
@@ -108,7 +108,7 @@ type ScanAnswer = (i64, u64, Vec<MessageAnswer>);
 
 impl Shared {
     /// Returns the number of a queue, or `None` if there is no such queue.
-    async fn number_of(&self, queue: &QueueName) -> Result<Option<i64>, Failure> {
+    async fn number_of(&self, queue: &QueueName) -> Result<Option<i64>> {
         if let Some(number) = self.registry.number_of(queue) {
             return Ok(Some(number));
         }
@@ -116,19 +116,19 @@ impl Shared {
         Ok(self.registry.number_of(queue))
     }
 
-    async fn counts(&self, queue: &QueueName) -> Result<StatusAnswer, Failure> {
+    async fn counts(&self, queue: &QueueName) -> Result<StatusAnswer> {
         decode(self.link.call(self.queue_call(&script::STATUS, queue)).await?)
     }
 
     /// Returns the numbers of messages of all queues.
-    pub(super) async fn status(&self) -> Result<HashMap<QueueName, QueueStatus>, Failure> {
+    pub(super) async fn status(&self) -> Result<HashMap<QueueName, QueueStatus>> {
         self.refresh().await?;
         let queues = self.registry.queues();
         let statuses: Vec<_> = queues.keys().map(|queue| self.status_of(queue)).collect();
         Ok(try_join_all(statuses).await?.into_iter().collect())
     }
 
-    async fn status_of(&self, queue: &QueueName) -> Result<(QueueName, QueueStatus), Failure> {
+    async fn status_of(&self, queue: &QueueName) -> Result<(QueueName, QueueStatus)> {
         let (ready, waiting, leased, dead, _, oldest_ready_ms) = self.counts(queue).await?;
         let status = QueueStatus {
             ready,
@@ -146,7 +146,7 @@ impl Shared {
         selection: &Selection,
         before: Option<MessageId>,
         limit: u32,
-    ) -> Result<Vec<StoredMessage>, Failure> {
+    ) -> Result<Vec<StoredMessage>> {
         let Some(queue) = self.number_of(&selection.queue).await? else {
             return Ok(Vec::new());
         };
@@ -170,7 +170,7 @@ impl Shared {
         queue: &QueueName,
         after: MessageId,
         limit: u32,
-    ) -> Result<Vec<MessageId>, Failure> {
+    ) -> Result<Vec<MessageId>> {
         let Some(queue_number) = self.number_of(queue).await? else {
             return Ok(Vec::new());
         };
@@ -198,7 +198,7 @@ impl Shared {
     }
 
     /// Returns the number of selected messages.
-    pub(super) async fn count(&self, selection: &Selection) -> Result<u64, Failure> {
+    pub(super) async fn count(&self, selection: &Selection) -> Result<u64> {
         let Some(queue) = self.number_of(&selection.queue).await? else {
             return Ok(0);
         };
@@ -224,7 +224,7 @@ impl Shared {
     }
 
     /// Deletes selected messages and returns their number.
-    pub(super) async fn delete(&self, selection: &Selection) -> Result<u64, Failure> {
+    pub(super) async fn delete(&self, selection: &Selection) -> Result<u64> {
         let Some(queue) = self.number_of(&selection.queue).await? else {
             return Ok(0);
         };
@@ -242,7 +242,7 @@ impl Shared {
         action: Action,
         mut top: i64,
         limit: u64,
-    ) -> Result<(u64, Vec<MessageAnswer>), Failure> {
+    ) -> Result<(u64, Vec<MessageAnswer>)> {
         let mut numbers = given_numbers(selection, queue);
         numbers.retain(|number| *number <= top);
         numbers.reverse();
@@ -278,7 +278,7 @@ impl Shared {
     }
 
     /// Makes selected dead messages ready again and returns their number.
-    pub(super) async fn retry(&self, selection: &Selection) -> Result<u64, Failure> {
+    pub(super) async fn retry(&self, selection: &Selection) -> Result<u64> {
         let Some(queue) = self.number_of(&selection.queue).await? else {
             return Ok(0);
         };
@@ -308,11 +308,7 @@ impl Shared {
     }
 
     /// Returns a message with its complete body and all its failed attempts.
-    pub(super) async fn message(
-        &self,
-        queue: &QueueName,
-        id: MessageId,
-    ) -> Result<Option<StoredMessage>, Failure> {
+    pub(super) async fn message(&self, queue: &QueueName, id: MessageId) -> Result<Option<StoredMessage>> {
         let (number, queue_number) = keys::split_id(id);
         if self.number_of(queue).await? != Some(queue_number) {
             return Ok(None);
@@ -328,7 +324,7 @@ impl Shared {
     }
 
     /// Changes a message that is neither leased nor done. Returns false if there is no such message.
-    pub(super) async fn edit(&self, queue: &QueueName, id: MessageId, edit: Edit) -> Result<bool, Failure> {
+    pub(super) async fn edit(&self, queue: &QueueName, id: MessageId, edit: Edit) -> Result<bool> {
         let (number, queue_number) = keys::split_id(id);
         if self.number_of(queue).await? != Some(queue_number) {
             return Ok(false);
@@ -348,7 +344,7 @@ impl Shared {
     }
 
     /// Creates the queue of a message. Returns the answer of the script.
-    pub(super) async fn create(&self, first: &NewMessage) -> Result<::redis::Value, Failure> {
+    pub(super) async fn create(&self, first: &NewMessage) -> Result<::redis::Value> {
         let call = self.queue_call(&script::CREATE, &first.queue);
         let answer = self
             .link
@@ -359,7 +355,7 @@ impl Shared {
     }
 
     /// Pauses or resumes a queue. Returns false if it does not exist.
-    pub(super) async fn pause(&self, queue: &QueueName, paused: bool) -> Result<bool, Failure> {
+    pub(super) async fn pause(&self, queue: &QueueName, paused: bool) -> Result<bool> {
         let call = self.queue_call(&script::PAUSE, queue).arg(paused);
         let exists = decode(self.link.commit(call).await?)?;
         self.refresh().await?;

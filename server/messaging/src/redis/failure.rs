@@ -1,69 +1,30 @@
-//! `Failure`: why the server did not do what was asked, in words for users, and what follows for the connection.
-
-use std::sync::Arc;
+//! Why the server did not do what was asked, in words for users, and what follows for the connection.
 
 use ::redis::{ErrorKind, FromRedisValue, RedisError, Value};
 
-use crate::{EngineKind, Error};
+use crate::health::{Obstacle, SILENT};
+use crate::{EngineKind, Error, Result};
 
-pub(super) const SILENT: &str = "it does not answer";
-
-/// Reason why an operation failed. It is cheap to clone, because a call of a script can have many operations.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(super) enum Failure {
-    /// The server refused the operation or did not answer.
-    #[error("{0}")]
-    Server(Arc<str>),
-    #[error("the connection is closed")]
-    Closed,
+/// Returns an error of the engine.
+pub(super) fn failed(reason: &str) -> Error {
+    Error::failed(EngineKind::Redis, reason)
 }
 
-impl Failure {
-    pub(super) fn new(reason: impl Into<Arc<str>>) -> Self {
-        Self::Server(reason.into())
-    }
+pub(super) fn temporary(reason: &str) -> Obstacle {
+    Obstacle::Temporary(failed(reason))
 }
 
-impl From<Failure> for Error {
-    fn from(failure: Failure) -> Self {
-        match failure {
-            Failure::Closed => Self::Closed,
-            Failure::Server(reason) => failed(&reason),
-        }
-    }
+pub(super) fn permanent(reason: &str) -> Obstacle {
+    Obstacle::Permanent(failed(reason))
 }
 
-/// Reason why there is no connection.
-#[derive(Debug)]
-pub(super) enum Obstacle {
-    /// It can pass without help.
-    Temporary(String),
-    /// A setting must be changed.
-    Permanent(Error),
-}
-
-impl Obstacle {
-    pub(super) fn permanent(reason: &str) -> Self {
-        Self::Permanent(failed(reason))
-    }
-
-    /// Returns the reason without the name of the engine.
-    pub(super) fn reason(&self) -> String {
-        match self {
-            Self::Temporary(reason) => reason.clone(),
-            Self::Permanent(Error::Failed { source, .. }) => source.to_string(),
-            Self::Permanent(error) => error.to_string(),
-        }
-    }
-
-    /// Names the object that the reason is about.
-    pub(super) fn at(self, object: &str) -> Self {
-        let reason = format!("{object}: {}", self.reason());
-        match self {
-            Self::Temporary(_) => Self::Temporary(reason),
-            Self::Permanent(Error::Failed { .. }) => Self::permanent(&reason),
-            Self::Permanent(_) => self,
-        }
+/// Names the object that the reason of an obstacle is about.
+pub(super) fn about(object: &str, obstacle: Obstacle) -> Obstacle {
+    let reason = format!("{object}: {}", obstacle.reason());
+    match obstacle {
+        Obstacle::Temporary(_) => temporary(&reason),
+        Obstacle::Permanent(Error::Failed { .. }) => permanent(&reason),
+        Obstacle::Permanent(_) => obstacle,
     }
 }
 
@@ -103,31 +64,23 @@ impl From<RedisError> for Obstacle {
     fn from(error: RedisError) -> Self {
         let (_, reason) = explain(&error);
         if error.kind() == ErrorKind::AuthenticationFailed || error.code() == Some("NOAUTH") {
-            return Self::permanent(&format!(
+            return permanent(&format!(
                 "it does not accept the user or the password; write `USER:PASSWORD@` before the host, and \
                  `sentinel_password=` for Sentinels with their own: {error}"
             ));
         }
         match REMEDIES.iter().find(|(part, _)| reason.contains(part)) {
-            Some((_, remedy)) => Self::permanent(&format!("{reason}; {remedy}")),
-            None if error.kind() == ErrorKind::InvalidClientConfig => Self::permanent(&reason),
-            None => Self::Temporary(reason),
+            Some((_, remedy)) => permanent(&format!("{reason}; {remedy}")),
+            None if error.kind() == ErrorKind::InvalidClientConfig => permanent(&reason),
+            None => temporary(&reason),
         }
     }
 }
 
-/// Returns an error of the engine.
-pub(super) fn failed(reason: &str) -> Error {
-    Error::Failed {
-        engine: EngineKind::Redis,
-        source: reason.into(),
-    }
-}
-
 /// Converts the answer of a script.
-pub(super) fn decode<T: FromRedisValue>(answer: Value) -> Result<T, Failure> {
+pub(super) fn decode<T: FromRedisValue>(answer: Value) -> Result<T> {
     ::redis::from_redis_value(answer)
-        .map_err(|error| Failure::new(format!("its answer is not understood: {error}")))
+        .map_err(|error| failed(&format!("its answer is not understood: {error}")))
 }
 
 /// What follows from an error for other operations.

@@ -1,7 +1,7 @@
 //! `ServerLink`: the connection to the server, which is replaced after errors.
 //!
-//! - A call ends within [`CALL_TIMEOUT`]. While there is no connection, it waits for a new one, but only in the first
-//!   [`GRACE`] of an interruption, so that short ones stay unnoticed. It is never sent twice.
+//! - A call ends within [`CALL_TIMEOUT`]. While there is no connection, it waits for a new one as long as [`Health`]
+//!   allows. It is never sent twice.
 //! - A connection is replaced if it is silent for [`SILENCE_MAX`], if its server became a replica, or if the Sentinels
 //!   change the master. Its calls then end at once.
 //! - The settings of the server are read at each check. While they are too weak, only new messages are refused.
@@ -15,7 +15,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::events::Events;
-use super::failure::{Consequence, Failure, Obstacle, SILENT, explain, failed};
+use super::failure::{Consequence, explain, failed, temporary};
 use super::ids::Ids;
 use super::keys::{self, Keys};
 use super::replicas::{self, Replicas};
@@ -23,28 +23,20 @@ use super::script::{self, Call};
 use super::sentinel::FAILOVER;
 use super::server::ServerSettings;
 use super::target::{Connected, Connection, SILENCE_MAX, Target};
-use crate::{Error, Guarantee};
+use crate::health::{self, Health, Obstacle, SILENT};
+use crate::{EngineKind, Error, Guarantee, Result};
 
 /// Maximum duration of a call.
 const CALL_TIMEOUT: Duration = Duration::from_secs(15);
 /// Time that replicas have to confirm a change. It is enough to find out that one of them is lost.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(8);
-/// Time from the loss of a connection in which calls wait for a new one. Later ones fail at once.
-const GRACE: Duration = Duration::from_secs(3);
-/// Time for which the first connection is tried.
-const OPEN_TIMEOUT: Duration = Duration::from_secs(15);
-const RETRY_DELAY: Duration = Duration::from_millis(250);
 /// Interval at which the server and the Sentinels are checked.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone)]
 enum State {
     Connected(Connection),
-    /// Calls wait for a new connection up to `until`.
-    Interrupted {
-        reason: Arc<str>,
-        until: Instant,
-    },
+    Interrupted,
     Closed,
 }
 
@@ -60,7 +52,7 @@ impl State {
 struct Promise {
     guarantee: Guarantee,
     /// Reason why the server must not get new messages.
-    weakness: Option<Arc<str>>,
+    weakness: Option<String>,
 }
 
 /// Connection to the server.
@@ -70,36 +62,37 @@ pub(super) struct ServerLink {
     target: Target,
     events: Arc<Events>,
     state: watch::Sender<State>,
+    health: Health,
     promise: Mutex<Promise>,
     /// Reason why the server accepts no new messages at the moment.
-    refusal: Mutex<Option<Arc<str>>>,
+    refusal: Mutex<Option<String>>,
     /// Time of the last answer to a call.
     answered: Mutex<Instant>,
 }
 
 impl ServerLink {
     /// Connects for the first time. Waits for a server that is just starting.
-    pub(super) async fn open(target: Target, events: Arc<Events>) -> Result<Self, Error> {
-        let deadline = Instant::now() + OPEN_TIMEOUT;
-        let mut reason = SILENT.to_owned();
-        let connected = loop {
-            match timeout_at(deadline, target.connect(0, &events)).await {
-                Ok(Ok(connected)) => break connected,
-                Ok(Err(Obstacle::Permanent(error))) => return Err(error),
-                Ok(Err(Obstacle::Temporary(latest))) if Instant::now() < deadline => reason = latest,
-                _ => {
-                    let advice = "check the address, and whether the port needs redis:// or rediss://";
-                    return Err(failed(&format!("{reason}; {advice}")));
-                }
-            }
-            sleep(RETRY_DELAY).await;
+    pub(super) async fn open(target: Target, events: Arc<Events>) -> Result<Self> {
+        let connect = || async {
+            target
+                .connect(0, &events)
+                .await
+                .map_err(|obstacle| match obstacle {
+                    Obstacle::Temporary(error) => temporary(&format!(
+                        "{}; check the address, and whether the port needs redis:// or rediss://",
+                        error.reason()
+                    )),
+                    permanent => permanent,
+                })
         };
+        let connected = health::open(EngineKind::Redis, connect).await?;
         let link = Self {
             ids: Mutex::default(),
             promise: Mutex::new(Promise {
                 guarantee: target.guarantee(&connected.settings),
                 weakness: None,
             }),
+            health: Health::new(EngineKind::Redis, target.address.shown()),
             target,
             events,
             state: watch::Sender::new(State::Closed),
@@ -121,17 +114,14 @@ impl ServerLink {
     /// Returns the reason why the server cannot store messages at the moment, if there is one.
     pub(super) fn problem(&self) -> Option<String> {
         match &*self.state.borrow() {
-            State::Connected(connection) => {
-                let reason = self.risk(connection).or_else(|| self.refusal.lock().clone());
-                reason.map(|reason| reason.to_string())
-            }
-            State::Interrupted { reason, .. } => Some(reason.to_string()),
+            State::Connected(connection) => self.risk(connection).or_else(|| self.refusal.lock().clone()),
+            State::Interrupted => self.health.problem(),
             State::Closed => Some("the connection is closed".into()),
         }
     }
 
     /// Returns the reason why the server would accept new messages, but might not keep them.
-    fn risk(&self, connection: &Connection) -> Option<Arc<str>> {
+    fn risk(&self, connection: &Connection) -> Option<String> {
         if connection.replicas.as_deref().is_some_and(Replicas::is_missing) {
             return Some(replicas::MISSING.into());
         }
@@ -139,21 +129,21 @@ impl ServerLink {
     }
 
     /// Sends a call and returns the answer. After an error it is unknown whether it took effect.
-    pub(super) async fn call(&self, call: Call) -> Result<Value, Failure> {
+    pub(super) async fn call(&self, call: Call) -> Result<Value> {
         self.execute(call, false).await
     }
 
     /// Like [`ServerLink::call`], for a change that a failover must not undo.
-    pub(super) async fn commit(&self, call: Call) -> Result<Value, Failure> {
+    pub(super) async fn commit(&self, call: Call) -> Result<Value> {
         self.execute(call, true).await
     }
 
-    async fn execute(&self, mut call: Call, needs_replicas: bool) -> Result<Value, Failure> {
+    async fn execute(&self, mut call: Call, needs_replicas: bool) -> Result<Value> {
         let connection = self.connection().await?;
         if call.is_sending()
             && let Some(reason) = self.risk(&connection)
         {
-            return Err(Failure::Server(reason));
+            return Err(failed(&reason));
         }
         if call.needs_ids() {
             // Only now, because each connection raises them.
@@ -164,91 +154,99 @@ impl ServerLink {
             let answer = self.send(&connection, &call).await?;
             if needs_replicas && let Some(replicas) = &connection.replicas {
                 let confirmed = timeout(CONFIRM_TIMEOUT, replicas.confirm(&connection.calls)).await;
-                let confirmed = confirmed.map_err(|_| Failure::new(replicas::MISSING))?;
+                let confirmed = confirmed.map_err(|_| failed(replicas::MISSING))?;
                 confirmed.map_err(|error| self.fail(connection.number, &error))?;
             }
             Ok(answer)
         };
         tokio::select! {
             biased;
-            answer = timeout(CALL_TIMEOUT, answer) => answer.unwrap_or_else(|_| Err(Failure::new(SILENT))),
+            answer = timeout(CALL_TIMEOUT, answer) => answer.unwrap_or_else(|_| Err(failed(SILENT))),
             failure = self.lost(connection.number) => Err(failure),
         }
     }
 
     /// Waits until a connection is given up.
-    async fn lost(&self, number: u64) -> Failure {
+    async fn lost(&self, number: u64) -> Error {
         let mut state = self.state.subscribe();
-        let state = state.wait_for(|state| !state.has(number)).await;
-        match state.as_deref() {
-            Ok(State::Interrupted { reason, .. }) => Failure::Server(Arc::clone(reason)),
-            Ok(State::Connected(_)) => Failure::new("the connection was replaced"),
-            Ok(State::Closed) | Err(_) => Failure::Closed,
+        if matches!(
+            state.wait_for(|state| !state.has(number)).await.as_deref(),
+            Ok(State::Closed)
+        ) {
+            return Error::Closed;
         }
+        failed(
+            self.health
+                .problem()
+                .as_deref()
+                .unwrap_or("the connection was replaced"),
+        )
     }
 
     /// Returns the connection. Waits for a new one at the start of an interruption.
-    async fn connection(&self) -> Result<Connection, Failure> {
+    async fn connection(&self) -> Result<Connection> {
         let mut state = self.state.subscribe();
-        loop {
-            let (reason, until) = match &*state.borrow_and_update() {
-                State::Connected(connection) => return Ok(connection.clone()),
-                State::Interrupted { reason, until } => (Arc::clone(reason), *until),
-                State::Closed => return Err(Failure::Closed),
-            };
-            if timeout_at(until, state.changed()).await.is_err() {
-                return Err(Failure::Server(reason));
+        let connected = async {
+            match state
+                .wait_for(|state| !matches!(state, State::Interrupted))
+                .await
+                .as_deref()
+            {
+                Ok(State::Connected(connection)) => Ok(connection.clone()),
+                _ => Err(Error::Closed),
             }
+        };
+        tokio::select! {
+            biased;
+            connection = connected => connection,
+            error = self.health.lost() => Err(error),
         }
     }
 
-    async fn send(&self, connection: &Connection, call: &Call) -> Result<Value, Failure> {
+    async fn send(&self, connection: &Connection, call: &Call) -> Result<Value> {
         let answer = call.send(&mut connection.calls.clone()).await;
         *self.answered.lock() = Instant::now();
         answer.map_err(|error| self.fail(connection.number, &error))
     }
 
     /// Draws the conclusions from an error.
-    fn fail(&self, connection: u64, error: &RedisError) -> Failure {
+    fn fail(&self, connection: u64, error: &RedisError) -> Error {
         let (consequence, reason) = explain(error);
-        let reason: Arc<str> = reason.into();
         match consequence {
             Consequence::None => {}
             Consequence::Refusing => {
-                *self.refusal.lock() = Some(Arc::clone(&reason));
+                *self.refusal.lock() = Some(reason.clone());
                 self.events.free_space();
             }
             Consequence::Reconnect => self.interrupt(connection, &reason),
         }
-        Failure::Server(reason)
+        failed(&reason)
     }
 
     /// Gives up a connection, unless it was already replaced.
-    fn interrupt(&self, number: u64, reason: &Arc<str>) {
+    fn interrupt(&self, number: u64, reason: &str) {
         // Calls have waited long enough for a silent server.
-        let grace = if **reason == *SILENT { Duration::ZERO } else { GRACE };
-        let is_interrupted = self.state.send_if_modified(|state| {
+        let since = if reason == SILENT { *self.answered.lock() } else { Instant::now() };
+        self.state.send_if_modified(|state| {
             let is_current = state.has(number);
             if is_current {
-                *state = State::Interrupted {
-                    reason: Arc::clone(reason),
-                    until: Instant::now() + grace,
-                };
+                self.health.set_lost_since(since, reason);
+                *state = State::Interrupted;
             }
             is_current
         });
-        if is_interrupted {
-            tracing::warn!(address = self.target.address.shown(), %reason, "connection to Redis lost; connecting again");
-        }
     }
 
     /// Checks the connection and replaces it when it is lost. Never ends.
     pub(super) async fn maintain(self: Arc<Self>) {
-        let mut number = 0;
-        loop {
+        for number in 1.. {
             self.watch_connection().await;
-            number += 1;
-            self.reconnect(number).await;
+            let connected = self
+                .health
+                .reconnect(|| self.target.connect(number, &self.events))
+                .await;
+            self.adopt(connected);
+            self.events.check_all();
         }
     }
 
@@ -264,7 +262,7 @@ impl ServerLink {
             obstacle = self.read_settings_until_unsuitable(&connection) => obstacle.reason(),
             () = self.follow_sentinels(&connection) => FAILOVER.to_owned(),
         };
-        self.interrupt(connection.number, &reason.into());
+        self.interrupt(connection.number, &reason);
     }
 
     /// Finds out again and again whether the server accepts messages.
@@ -284,7 +282,7 @@ impl ServerLink {
                 }
                 since = answered;
             };
-            *self.refusal.lock() = answer.err().map(|failure| failure.to_string().into());
+            *self.refusal.lock() = answer.err().map(|error| error.reason());
             sleep(CHECK_INTERVAL).await;
         }
     }
@@ -300,8 +298,8 @@ impl ServerLink {
                 },
                 Err(error) => {
                     let failure = self.fail(connection.number, &error);
-                    let reason = format!("its settings cannot be read: {failure}");
-                    self.promise.lock().weakness = Some(reason.into());
+                    let reason = format!("its settings cannot be read: {}", failure.reason());
+                    self.promise.lock().weakness = Some(reason);
                 }
             }
         }
@@ -309,11 +307,11 @@ impl ServerLink {
 
     fn judge(&self, settings: &ServerSettings) {
         let guarantee = self.target.guarantee(settings);
-        let weakness: Option<Arc<str>> = self
+        let weakness = self
             .target
             .require(settings)
             .err()
-            .map(|obstacle| obstacle.reason().into());
+            .map(|obstacle| obstacle.reason());
         let mut promise = self.promise.lock();
         if let Some(reason) = &weakness
             && promise.weakness != weakness
@@ -350,26 +348,8 @@ impl ServerLink {
         self.judge(&connected.settings);
         self.ids.lock().connect(connected.now_ms);
         *self.refusal.lock() = None;
+        self.health.set_connected();
         self.state.send_replace(State::Connected(connected.connection));
-    }
-
-    async fn reconnect(&self, number: u64) {
-        loop {
-            match self.target.connect(number, &self.events).await {
-                Ok(connected) => {
-                    self.adopt(connected);
-                    tracing::info!(address = self.target.address.shown(), "connected to Redis again");
-                    self.events.check_all();
-                    return;
-                }
-                Err(obstacle) => self.state.send_modify(|state| {
-                    if let State::Interrupted { reason, .. } = state {
-                        *reason = obstacle.reason().into();
-                    }
-                }),
-            }
-            sleep(RETRY_DELAY).await;
-        }
     }
 
     /// Closes the connection. [`ServerLink::maintain`] must have ended.

@@ -7,10 +7,12 @@ use bytes::Bytes;
 use protocol::api::queues::{LastError, Message, MessageState};
 use protocol::{QueueName, TraceContext};
 
-use super::failure::Failure;
+use super::failure::failed;
 use super::keys;
 use super::settings::to_ms;
-use crate::{Backoff, Envelope, FailedAttempt, Growth, Lease, NewMessage, StoredMessage, link_to_span};
+use crate::{
+    Backoff, Envelope, FailedAttempt, Growth, Lease, NewMessage, Result, StoredMessage, link_to_span,
+};
 
 /// Returns the arguments of `lua/enqueue.lua`.
 pub(super) fn to_enqueue(message: NewMessage) -> Vec<Bytes> {
@@ -57,7 +59,7 @@ pub(super) fn text(value: Option<&str>) -> Bytes {
 pub(super) type LeaseAnswer = (i64, u32, u32, u32, u64, i64, i64, String, String, Bytes, Bytes);
 
 /// Converts a lease.
-pub(super) fn to_lease(answer: LeaseAnswer, queue: i64, until_ms: i64) -> Result<Lease, Failure> {
+pub(super) fn to_lease(answer: LeaseAnswer, queue: i64, until_ms: i64) -> Result<Lease> {
     let (id, lease_number, attempt, tries, timeout_ms, enqueued_ms, due_ms, key, topic, envelope, body) =
         answer;
     let id = keys::message_id(id, queue);
@@ -94,7 +96,7 @@ pub(super) fn to_stored(
     answer: MessageAnswer,
     queue: &QueueName,
     queue_number: i64,
-) -> Result<StoredMessage, Failure> {
+) -> Result<StoredMessage> {
     let (numbers, texts, envelope, body) = answer;
     let (id, state, priority, due_unix_ms, attempt, tries, enqueued_unix_ms, body_bytes) = numbers;
     let (key, topic, attempt_trace, error_code, error_text) = texts;
@@ -154,8 +156,8 @@ pub(super) fn to_attempt(answer: AttemptAnswer) -> FailedAttempt {
     }
 }
 
-fn parse_envelope(id: i64, json: &[u8]) -> Result<Envelope, Failure> {
-    Envelope::from_json(json).map_err(|error| Failure::new(format!("message {id} is not readable: {error}")))
+fn parse_envelope(id: i64, json: &[u8]) -> Result<Envelope> {
+    Envelope::from_json(json).map_err(|error| failed(&format!("message {id} is not readable: {error}")))
 }
 
 fn non_empty(text: String) -> Option<String> {

@@ -12,9 +12,11 @@ use futures_util::future::join_all;
 use parking_lot::Mutex;
 use tokio::time::timeout;
 
-use super::address::{Address, Host};
-use super::failure::{Obstacle, SILENT};
+use super::address::Address;
+use super::failure::{about, permanent, temporary};
 use super::target::client;
+use crate::address::Host;
+use crate::health::{Obstacle, SILENT};
 
 /// Time that a Sentinel has to answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -62,8 +64,8 @@ impl Sentinels {
         for (host, connection) in &mut known {
             questions.push(async move {
                 let answer = timeout(ANSWER_TIMEOUT, self.ask_one(address, host, connection)).await;
-                let answer = answer.unwrap_or_else(|_| Err(Obstacle::Temporary(SILENT.into())));
-                answer.map_err(|obstacle| obstacle.at(&format!("the Sentinel at {host}")))
+                let answer = answer.unwrap_or_else(|_| Err(temporary(SILENT)));
+                answer.map_err(|obstacle| about(&format!("the Sentinel at {host}"), obstacle))
             });
         }
         let mut views = Vec::new();
@@ -112,13 +114,13 @@ impl Sentinels {
             view = self.read(&mut connection).await;
         }
         let view = view.map_err(|error| match error.detail() {
-            Some(detail) if detail.starts_with("No such master") => Obstacle::permanent(&format!(
+            Some(detail) if detail.starts_with("No such master") => permanent(&format!(
                 "it knows no master `{}`; use the name in its setting `sentinel monitor`",
                 self.master
             )),
-            Some(detail) if detail.starts_with("unknown command") => Obstacle::permanent(
-                "it is no Sentinel; name the port of one, or remove `sentinel=` from the URL",
-            ),
+            Some(detail) if detail.starts_with("unknown command") => {
+                permanent("it is no Sentinel; name the port of one, or remove `sentinel=` from the URL")
+            }
             _ => error.into(),
         })?;
         *kept = Some(connection);

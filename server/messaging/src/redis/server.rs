@@ -8,7 +8,8 @@ use std::collections::HashMap;
 use ::redis::RedisResult;
 use ::redis::aio::MultiplexedConnection;
 
-use super::failure::Obstacle;
+use super::failure::{permanent, temporary};
+use crate::health::Obstacle;
 use crate::{Durability, EngineKind, Guarantee};
 
 /// Settings that decide about the durability.
@@ -73,40 +74,40 @@ impl ServerSettings {
             .iter()
             .find(|(field, _)| self.info.contains_key(*field))
         {
-            return Err(Obstacle::permanent(&format!(
+            return Err(permanent(&format!(
                 "it is {name}, on which Cleave cannot keep its guarantees; use Redis or Valkey"
             )));
         }
         let version = self.info("redis_version");
         if parse_version(version).is_some_and(|version| version < VERSION_MIN) {
             let (major, minor) = VERSION_MIN;
-            return Err(Obstacle::permanent(&format!(
+            return Err(permanent(&format!(
                 "it has version {version}, and Cleave needs {major}.{minor} or later"
             )));
         }
         // Valkey has its own name for the field.
         let modes = [self.info("redis_mode"), self.info("server_mode")];
         if modes.contains(&"cluster") || self.info("cluster_enabled") == "1" {
-            return Err(Obstacle::permanent(
+            return Err(permanent(
                 "it is part of a cluster, which spreads the keys of a queue over several servers; use a server with \
                  `cluster-enabled no`",
             ));
         }
         if modes.contains(&"sentinel") {
-            return Err(Obstacle::permanent(
+            return Err(permanent(
                 "it is a Sentinel, which stores no messages; add the name of the master to the address: `?sentinel=NAME`",
             ));
         }
         if self.info("loading") == "1" {
-            return Err(Obstacle::Temporary("it is still loading its data".into()));
+            return Err(temporary("it is still loading its data"));
         }
         match self.info("role") {
-            "slave" | "replica" => Err(Obstacle::Temporary(format!(
+            "slave" | "replica" => Err(temporary(&format!(
                 "it is a replica of {}:{}, and accepts no messages",
                 self.info("master_host"),
                 self.info("master_port")
             ))),
-            "active-replica" => Err(Obstacle::permanent(
+            "active-replica" => Err(permanent(
                 "it is KeyDB with several masters, which overwrite each other's messages; set `active-replica no`",
             )),
             _ => Ok(()),

@@ -11,14 +11,14 @@ use protocol::QueueName;
 use tokio::time::timeout;
 
 use super::events::Events;
-use super::failure::{Failure, decode};
+use super::failure::decode;
 use super::link::ServerLink;
 use super::message::{self, LeaseAnswer};
 use super::registry::Registry;
 use super::script::{self, Call};
 use super::settings::to_ms;
 use super::{keys, settings};
-use crate::{EngineOptions, Fence, Lease, Settled, Settlement};
+use crate::{EngineOptions, Error, Fence, Lease, Result, Settled, Settlement};
 
 /// Maximum number of messages in one lease operation.
 const LEASES_MAX: u32 = 128;
@@ -68,7 +68,7 @@ impl Shared {
     }
 
     /// Reads the queues and subscriptions of the server.
-    pub(super) async fn refresh(&self) -> Result<(), Failure> {
+    pub(super) async fn refresh(&self) -> Result<()> {
         // One after the other, so that an older answer never replaces a newer one.
         let _guard = self.refreshing.lock().await;
         let read = |key: String| self.link.call(Call::command("HGETALL").arg(key));
@@ -80,7 +80,7 @@ impl Shared {
     }
 
     /// Returns the queue of a message, or `None` if there is no such queue.
-    pub(super) async fn queue_of(&self, fence: Fence) -> Result<Option<QueueName>, Failure> {
+    pub(super) async fn queue_of(&self, fence: Fence) -> Result<Option<QueueName>> {
         if let Some(queue) = self.registry.queue_of(fence.id) {
             return Ok(Some(queue));
         }
@@ -89,12 +89,7 @@ impl Shared {
     }
 
     /// Leases messages.
-    pub(super) async fn lease(
-        &self,
-        queue: &QueueName,
-        count: u32,
-        length: Duration,
-    ) -> Result<Vec<Lease>, Failure> {
+    pub(super) async fn lease(&self, queue: &QueueName, count: u32, length: Duration) -> Result<Vec<Lease>> {
         let call = self
             .queue_call(&script::LEASE, queue)
             .arg(count.min(LEASES_MAX))
@@ -129,7 +124,7 @@ impl Shared {
             event.as_mut().enable();
             let answer = self.link.call(self.queue_call(&script::READY, queue)).await;
             let wait_ms = match answer.and_then(decode::<i64>) {
-                Ok(0) | Err(Failure::Closed) => return,
+                Ok(0) | Err(Error::Closed) => return,
                 Ok(wait_ms) => u64::try_from(wait_ms).ok(),
                 Err(_) => {
                     // The end of the interruption is an event too.

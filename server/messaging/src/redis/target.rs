@@ -14,13 +14,15 @@ use common::pem::read_pem;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
-use super::address::{Address, Host};
+use super::address::Address;
 use super::events::Events;
-use super::failure::{Obstacle, SILENT, failed};
+use super::failure::{about, failed, permanent, temporary};
 use super::keys::{self, Keys};
 use super::replicas::Replicas;
 use super::sentinel::{FAILOVER, Sentinels, View};
 use super::server::ServerSettings;
+use crate::address::Host;
+use crate::health::{Obstacle, SILENT};
 use crate::{Durability, Error, Guarantee};
 
 /// Time that the server may take to accept a connection.
@@ -83,7 +85,7 @@ impl Target {
     /// Returns an error with the setting to change if the server must not get new messages.
     pub(super) fn require(&self, settings: &ServerSettings) -> Result<(), Obstacle> {
         if let Some(reason) = settings.eviction() {
-            return Err(Obstacle::permanent(&reason));
+            return Err(permanent(&reason));
         }
         let guarantee = self.guarantee(settings).require(self.required);
         guarantee.map(drop).map_err(Obstacle::Permanent)
@@ -103,9 +105,10 @@ impl Target {
             let host = self.address.hosts.first().expect("an address has a host");
             return self.connect_to(host, number, events).await;
         };
-        let master = view.master.ok_or_else(|| Obstacle::Temporary(FAILOVER.into()))?;
+        let master = view.master.ok_or_else(|| temporary(FAILOVER))?;
         let connected = self.connect_to(&master, number, events).await;
-        let mut connected = connected.map_err(|obstacle| obstacle.at(&format!("the master at {master}")))?;
+        let mut connected =
+            connected.map_err(|obstacle| about(&format!("the master at {master}"), obstacle))?;
         connected.connection.replicas = Some(Arc::new(Replicas::new(view.replicas)));
         Ok(connected)
     }
@@ -142,7 +145,7 @@ impl Target {
                 .await?;
             let channel = self.keys.channel();
             let subscribed = events.subscribe(channel).await;
-            subscribed.map_err(|error| Obstacle::from(error).at(&format!("the channel `{channel}`")))?;
+            subscribed.map_err(|error| about(&format!("the channel `{channel}`"), error.into()))?;
             let connection = Connection {
                 number,
                 host: Arc::new(host.clone()),
@@ -158,7 +161,7 @@ impl Target {
             })
         };
         let connected = timeout(SILENCE_MAX, connecting).await;
-        connected.unwrap_or_else(|_| Err(Obstacle::Temporary(SILENT.into())))
+        connected.unwrap_or_else(|_| Err(temporary(SILENT)))
     }
 }
 
@@ -172,8 +175,7 @@ pub(super) fn client(address: &Address, host: &Host, login: RedisConnectionInfo)
     if !address.is_encrypted {
         return Ok(Client::open(info)?);
     }
-    let read_pem =
-        |setting, path: &Path| read_pem(setting, path).map_err(|reason| Obstacle::permanent(&reason));
+    let read_pem = |setting, path: &Path| read_pem(setting, path).map_err(|reason| permanent(&reason));
     let certificates = TlsCertificates {
         root_cert: address.ca.as_deref().map(|ca| read_pem("ca", ca)).transpose()?,
         client_tls: match &address.identity {
@@ -191,7 +193,7 @@ pub(super) fn client(address: &Address, host: &Host, login: RedisConnectionInfo)
         tls_params: None,
     });
     Client::build_with_tls(info, certificates)
-        .map_err(|error| Obstacle::permanent(&format!("`ca`, `certificate` or `key` is invalid: {error}")))
+        .map_err(|error| permanent(&format!("`ca`, `certificate` or `key` is invalid: {error}")))
 }
 
 /// Returns a function that handles the messages of the server.
@@ -215,8 +217,8 @@ async fn check_format(connection: &mut MultiplexedConnection, key: &str) -> Resu
         .arg(key)
         .query_async::<Option<i64>>(connection)
         .await;
-    match format.map_err(|error| Obstacle::from(error).at(&format!("the key `{key}`")))? {
-        Some(format) if format > keys::FORMAT_VERSION => Err(Obstacle::permanent(&format!(
+    match format.map_err(|error| about(&format!("the key `{key}`"), error.into()))? {
+        Some(format) if format > keys::FORMAT_VERSION => Err(permanent(&format!(
             "its data have format {format} of a later version of Cleave, and this one knows only format {}; update \
              Cleave",
             keys::FORMAT_VERSION

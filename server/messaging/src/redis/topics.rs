@@ -4,12 +4,12 @@ use std::collections::{BTreeSet, HashMap};
 
 use protocol::QueueName;
 
-use super::failure::{Failure, decode};
+use super::failure::decode;
 use super::message::attempt_options;
 use super::script::{self, Call};
 use super::settings;
 use super::shared::Shared;
-use crate::{ReplayFrom, Subscription, TopicStatus};
+use crate::{ReplayFrom, Result, Subscription, TopicStatus};
 
 /// Answer of `lua/feed.lua`: there can be more messages.
 const FEED_AGAIN: i64 = 1;
@@ -29,7 +29,7 @@ pub(super) enum Subscribing {
 
 impl Shared {
     /// Creates the subscriptions of this machine, or reports that it still has them.
-    pub(super) async fn subscribe_all(&self, reason: Subscribing) -> Result<(), Failure> {
+    pub(super) async fn subscribe_all(&self, reason: Subscribing) -> Result<()> {
         for (queue, options) in &self.options.queues {
             if let Some(subscription) = &options.subscription {
                 self.subscribe(queue, &subscription.topic, subscription.start, reason)
@@ -40,7 +40,7 @@ impl Shared {
     }
 
     /// Moves the cursor of a queue and returns the number of messages that it receives again.
-    pub(super) async fn replay(&self, queue: &QueueName, from: ReplayFrom) -> Result<Option<u64>, Failure> {
+    pub(super) async fn replay(&self, queue: &QueueName, from: ReplayFrom) -> Result<Option<u64>> {
         let subscription = self.options.queue(queue).subscription.clone();
         let Some(Subscription { topic, .. }) = subscription else {
             return Ok(None);
@@ -56,7 +56,7 @@ impl Shared {
         topic: &QueueName,
         from: ReplayFrom,
         reason: Subscribing,
-    ) -> Result<u64, Failure> {
+    ) -> Result<u64> {
         let (position, value) = match from {
             ReplayFrom::Earliest => ("earliest", 0),
             ReplayFrom::Latest => ("latest", 0),
@@ -80,7 +80,7 @@ impl Shared {
     }
 
     /// Copies the messages of a topic to the queues of this machine that subscribe to it.
-    pub(super) async fn feed(&self, topic: &QueueName) -> Result<(), Failure> {
+    pub(super) async fn feed(&self, topic: &QueueName) -> Result<()> {
         let queues: Vec<QueueName> = self
             .options
             .subscribers(topic)
@@ -115,7 +115,7 @@ impl Shared {
     }
 
     /// Deletes old messages of all topics of this machine.
-    pub(super) async fn clean_topics(&self) -> Result<(), Failure> {
+    pub(super) async fn clean_topics(&self) -> Result<()> {
         for topic in self.options.topics.keys() {
             let mut has_more = true;
             while has_more {
@@ -126,7 +126,7 @@ impl Shared {
     }
 
     /// Returns the state of all topics.
-    pub(super) async fn topics(&self) -> Result<Vec<TopicStatus>, Failure> {
+    pub(super) async fn topics(&self) -> Result<Vec<TopicStatus>> {
         let call = Call::command("HGETALL").arg(self.link.keys().subscriptions());
         let entries: HashMap<String, String> = decode(self.link.call(call).await?)?;
         let subscriptions: Vec<_> = entries

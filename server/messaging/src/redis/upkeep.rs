@@ -4,49 +4,37 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use protocol::QueueName;
-use tokio::time::{Instant, sleep};
 
 use super::batch::random;
 use super::events::Work;
-use super::failure::{Failure, decode};
+use super::failure::decode;
 use super::script::{self, Call};
 use super::shared::Shared;
 use super::topics::Subscribing;
+use crate::Result;
+use crate::tasks::Tasks;
 
 /// Interval at which topics are cleaned and subscriptions are kept alive.
 const CLEAN_INTERVAL: Duration = Duration::from_secs(60);
-/// Time until failed maintenance is repeated.
-const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// Does the maintenance as soon as it is needed. Never ends.
-pub(super) async fn run(shared: Arc<Shared>) {
-    let mut cleaned = None;
-    loop {
+/// Starts the maintenance.
+pub(super) fn start(shared: &Arc<Shared>, tasks: &Tasks) {
+    tasks.repeat(Duration::ZERO, shared, |shared| async move {
         let work = shared.events.next().await;
-        let is_clean = cleaned.is_some_and(|cleaned: Instant| cleaned.elapsed() < CLEAN_INTERVAL);
-        let outcome = async {
-            shared.catch_up(work).await?;
-            if !is_clean {
-                shared.subscribe_all(Subscribing::Again).await?;
-                shared.refresh().await?;
-                shared.clean_topics().await?;
-            }
-            Ok::<(), Failure>(())
-        };
-        match outcome.await {
-            Ok(()) if is_clean => {}
-            Ok(()) => cleaned = Some(Instant::now()),
-            Err(failure) => {
-                tracing::debug!(%failure, "maintenance of queues failed; trying again");
-                sleep(RETRY_DELAY).await;
-                shared.events.check_all();
-            }
-        }
-    }
+        shared
+            .catch_up(work)
+            .await
+            .inspect_err(|_| shared.events.check_all())
+    });
+    tasks.repeat(CLEAN_INTERVAL, shared, |shared| async move {
+        shared.subscribe_all(Subscribing::Again).await?;
+        shared.refresh().await?;
+        shared.clean_topics().await
+    });
 }
 
 impl Shared {
-    async fn catch_up(&self, work: Work) -> Result<(), Failure> {
+    async fn catch_up(&self, work: Work) -> Result<()> {
         if work.queues {
             self.refresh().await?;
         }
@@ -65,7 +53,7 @@ impl Shared {
     }
 
     /// Maintains the queues whose timers have ended, and plans the next check.
-    async fn check_timers(&self) -> Result<(), Failure> {
+    async fn check_timers(&self) -> Result<()> {
         loop {
             let call = Call::new(&script::TIMERS, &[self.link.keys().timers()]);
             let (wait_ms, queues): (i64, Vec<String>) = decode(self.link.call(call).await?)?;
@@ -84,7 +72,7 @@ impl Shared {
         }
     }
 
-    async fn sweep(&self, queue: &QueueName, needs_space: bool) -> Result<(), Failure> {
+    async fn sweep(&self, queue: &QueueName, needs_space: bool) -> Result<()> {
         let call = self
             .queue_call(&script::SWEEP, queue)
             .arg(random())

@@ -14,15 +14,15 @@ use super::lease::LeaseMonitor;
 use super::outbox::Outbox;
 use super::writer::{HomeWrite, HomeWriter, HomeWritten};
 use super::{Attempt, EntryName, StateWrite};
-use crate::postgres::batcher::Batcher;
+use crate::postgres::batcher::{self, BatcherOf};
 use crate::postgres::connections::Connections;
-use crate::postgres::{PostgresEngine, check, run, store};
+use crate::postgres::{PostgresEngine, check, store};
 use crate::{CommitOutcome, Engine, EngineOptions, NewMessage, Result};
 
 /// Everything that the handlers of a cluster store.
 pub struct HomeDatabase {
     engine: Arc<PostgresEngine>,
-    writer: Batcher<HomeWriter>,
+    writer: BatcherOf<HomeWriter>,
     outbox: Arc<Outbox>,
     lease: LeaseMonitor,
 }
@@ -35,20 +35,17 @@ impl HomeDatabase {
     ) -> Result<Self> {
         let engine = PostgresEngine::open(connections, options).await?;
         let connections = &engine.shared.connections;
-        let prepared = connections.limited(async {
-            let mut session = connections.acquire().await?;
-            let waiting = store::outbox::retry_refused(session.connection()).await;
-            session.finish(waiting)
-        });
+        let prepared =
+            connections.query(async move |connection| store::outbox::retry_refused(connection).await);
         let outbox = match prepared.await {
             Ok(length) => Arc::new(Outbox::new(length)),
-            Err(failure) => {
+            Err(error) => {
                 engine.close().await;
-                return Err(failure.into());
+                return Err(error);
             }
         };
         let writer = HomeWriter::new(Arc::clone(&engine.shared), Arc::clone(&outbox));
-        let writer = Batcher::start(writer, connections, &engine.closing, &mut engine.batchers.lock());
+        let writer = batcher::start(writer, connections, &engine.tasks);
         Ok(Self {
             engine,
             writer,
@@ -68,16 +65,11 @@ impl HomeDatabase {
     }
 
     /// Returns an entry of the state.
-    pub fn entry(&self, name: EntryName) -> BoxFuture<'static, Result<Option<Entry>>> {
-        let connections = Arc::clone(&self.engine.shared.connections);
-        run(async move {
-            let reading = async {
-                let mut session = connections.acquire().await?;
-                let entry = store::entries::entry(session.connection(), &name).await;
-                session.finish(entry)
-            };
-            connections.limited(reading).await
-        })
+    pub fn entry(&self, name: EntryName) -> BoxFuture<'_, Result<Option<Entry>>> {
+        let reading = self
+            .engine
+            .query(async move |connection, _| store::entries::entry(connection, &name).await);
+        self.engine.tasks.run(reading)
     }
 
     /// Returns up to `limit` keys of a bucket behind `after`, in byte order.
@@ -87,22 +79,21 @@ impl HomeDatabase {
         bucket: String,
         after: String,
         limit: usize,
-    ) -> BoxFuture<'static, Result<Vec<String>>> {
-        let connections = Arc::clone(&self.engine.shared.connections);
+    ) -> BoxFuture<'_, Result<Vec<String>>> {
         let limit = i64::try_from(limit).unwrap_or(i64::MAX);
-        run(async move {
-            let reading = async {
-                let mut session = connections.acquire().await?;
-                let keys = store::entries::keys(session.connection(), &handler, &bucket, &after, limit).await;
-                session.finish(keys)
-            };
-            connections.limited(reading).await
-        })
+        self.engine
+            .tasks
+            .run(self.engine.query(async move |connection, _| {
+                store::entries::keys(connection, &handler, &bucket, &after, limit).await
+            }))
     }
 
     /// Changes an entry of the state, and returns the outcome after the commit.
     pub async fn write(&self, write: StateWrite) -> Result<WriteOutcome> {
-        let writing = self.writer.submit(HomeWrite::State(write));
+        let writing = self
+            .engine
+            .tasks
+            .limited(self.writer.submit(HomeWrite::State(write)));
         match self.engine.shared.connections.durably(writing).await? {
             HomeWritten::State(outcome) => Ok(outcome),
             HomeWritten::Attempt(_) => unreachable!("a write to the state is no attempt"),
@@ -117,7 +108,10 @@ impl HomeDatabase {
         }
         // If the server loses the end of one of its own messages, the attempt is repeated. So consuming can go on.
         let is_repeatable = attempt.fence.is_some();
-        let writing = self.writer.submit(HomeWrite::Attempt(attempt));
+        let writing = self
+            .engine
+            .tasks
+            .limited(self.writer.submit(HomeWrite::Attempt(attempt)));
         let written = if is_repeatable {
             writing.await?
         } else {
@@ -131,24 +125,21 @@ impl HomeDatabase {
 
     /// Returns the destinations in other engines for which messages wait. True means a topic.
     pub async fn outbox_destinations(&self) -> Result<Vec<(bool, QueueName)>> {
-        let read = self.engine.shared.connections.limited(async {
-            let mut session = self.engine.shared.connections.acquire().await?;
-            let destinations = store::outbox::destinations(session.connection()).await;
-            session.finish(destinations)
-        });
-        Ok(read.await?)
+        self.engine
+            .shared
+            .connections
+            .query(async move |connection| store::outbox::destinations(connection).await)
+            .await
     }
 
     /// Returns the number of messages that wait for other engines.
     pub fn outbox_length(&self) -> BoxFuture<'_, Result<u64>> {
-        Box::pin(async move {
-            let read = self.engine.shared.connections.limited(async {
-                let mut session = self.engine.shared.connections.acquire().await?;
-                let length = store::outbox::length(session.connection()).await;
-                session.finish(length)
-            });
-            Ok(read.await?)
-        })
+        Box::pin(
+            self.engine
+                .shared
+                .connections
+                .query(async move |connection| store::outbox::length(connection).await),
+        )
     }
 
     /// Returns the oldest messages that wait for a destination, with their numbers.
@@ -158,21 +149,22 @@ impl HomeDatabase {
         destination: &QueueName,
         limit: u32,
     ) -> Result<Vec<(i64, NewMessage)>> {
-        let read = self.engine.shared.connections.limited(async {
-            let mut session = self.engine.shared.connections.acquire().await?;
-            let messages = store::outbox::messages(session.connection(), is_topic, destination, limit).await;
-            session.finish(messages)
-        });
-        Ok(read.await?)
+        self.engine
+            .shared
+            .connections
+            .query(async move |connection| {
+                store::outbox::messages(connection, is_topic, destination, limit).await
+            })
+            .await
     }
 
     /// Removes messages that were sent. Refused ones are tried again by the next home node.
     pub async fn remove_outgoing(&self, sent: &[i64], refused: &[i64]) -> Result<()> {
-        let removed = self.engine.shared.connections.limited(async {
-            let mut session = self.engine.shared.connections.acquire().await?;
-            let removed = store::outbox::remove(session.connection(), sent, refused).await;
-            session.finish(removed)
-        });
+        let removed = self
+            .engine
+            .shared
+            .connections
+            .query(async move |connection| store::outbox::remove(connection, sent, refused).await);
         self.outbox.removed(removed.await?);
         Ok(())
     }

@@ -129,61 +129,43 @@ impl HomeLease {
 
     /// Creates or replaces a file.
     pub fn put_file<'a>(&'a self, file: &'a StoredFile, content: &'a [u8]) -> BoxFuture<'a, Result<()>> {
-        Box::pin(async move {
-            let written = self.own.limited(async {
-                let mut session = self.own.acquire().await?;
-                let written = store::home::put_file(session.connection(), file, content).await;
-                session.finish(written)
-            });
-            Ok(written.await?)
-        })
+        Box::pin(
+            self.own
+                .query(async move |connection| store::home::put_file(connection, file, content).await),
+        )
     }
 
     /// Deletes a file if it exists.
     pub fn delete_file<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<()>> {
-        Box::pin(async move {
-            let deleted = self.own.limited(async {
-                let mut session = self.own.acquire().await?;
-                let deleted = store::home::delete_file(session.connection(), name).await;
-                session.finish(deleted)
-            });
-            Ok(deleted.await?)
-        })
+        Box::pin(
+            self.own
+                .query(async move |connection| store::home::delete_file(connection, name).await),
+        )
     }
 
     /// Returns the document of the cluster with its revision, or `None` if there is none yet.
     pub fn document(&self) -> BoxFuture<'_, Result<Option<(u64, String)>>> {
-        Box::pin(async move {
-            let read = self.own.limited(async {
-                let mut session = self.own.acquire().await?;
-                let document = store::home::document(session.connection()).await;
-                session.finish(document)
-            });
-            Ok(read.await?)
-        })
+        Box::pin(
+            self.own
+                .query(async move |connection| store::home::document(connection).await),
+        )
     }
 
     /// Replaces the document. The first revision is 1. Returns false if the stored revision is not the one before.
     pub fn replace_document<'a>(&'a self, revision: u64, content: &'a str) -> BoxFuture<'a, Result<bool>> {
-        Box::pin(async move {
-            let replaced = self.own.limited(async {
-                let mut session = self.own.acquire().await?;
-                let replaced = store::home::replace_document(session.connection(), revision, content).await;
-                session.finish(replaced)
-            });
-            Ok(replaced.await?)
-        })
+        Box::pin(self.own.query(async move |connection| {
+            store::home::replace_document(connection, revision, content).await
+        }))
     }
 
     /// Lets another node take over at once. Call it after everything was stored.
     pub fn release(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             self.confirming.lock().abort_all();
-            let leaving = async {
-                let mut session = self.store.connections.acquire().await?;
-                let left = store::home::leave_home(session.connection(), self.epoch).await;
-                session.finish(left)
-            };
+            let leaving = self
+                .store
+                .connections
+                .query(async |connection| store::home::leave_home(connection, self.epoch).await);
             // Otherwise the other node waits until the lease has ended.
             let _ = timeout(RELEASE_TIMEOUT, leaving).await;
         })
@@ -231,15 +213,12 @@ async fn keep_confirming(store: HomeStore, epoch: u32, status: watch::Sender<Sta
 
 /// Confirms the lease once. Returns the node that is home instead, if there is one.
 async fn confirm(store: &HomeStore, epoch: u32) -> std::result::Result<Option<CurrentHome>, Failure> {
-    let mut session = store.connections.acquire().await?;
-    let confirmed = async {
-        let connection = session.connection();
+    let confirming = store.connections.lend(async |connection| {
         if store::home::stay_home(connection, epoch).await? {
-            return Ok::<_, sqlx::Error>(None);
+            return Ok(None);
         }
         let current = store::home::current_home(connection).await?;
         Ok(Some(current.unwrap_or_default()))
-    };
-    let confirmed = confirmed.await;
-    session.finish(confirmed)
+    });
+    confirming.await
 }
