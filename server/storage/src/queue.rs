@@ -46,7 +46,7 @@ use cleave_core::shutdown::Tasks;
 use cleave_db::Synchronous;
 use messaging::postgres::home::HomeLease;
 use messaging::{
-    Edit, Engine, Fence, Lease, MessageId, NewMessage, QueueOptions, ReplayFrom, Result, Selection, Settled,
+    Edit, Fence, Lease, MessageId, NewMessage, QueueOptions, ReplayFrom, Result, Selection, Settled,
     Settlement, StoredMessage, TOPIC_HEADER, WatchedQueue,
 };
 use parking_lot::Mutex;
@@ -208,10 +208,6 @@ impl Queues {
     }
 
     /// Returns the engine of a queue.
-    pub fn engine(&self, queue: &QueueName) -> Arc<dyn Engine> {
-        Arc::clone(&self.connected(queue).engine)
-    }
-
     fn connected(&self, queue: &QueueName) -> Arc<ConnectedEngine> {
         Arc::clone(self.shared.engines.routes().of_queue(queue))
     }
@@ -219,12 +215,12 @@ impl Queues {
     /// Returns true if the queue is declared, or had a message.
     pub fn contains(&self, queue: &QueueName) -> bool {
         self.is_declared(queue)
-            || self.engine(queue).has_queue(queue)
+            || self.connected(queue).has_queue(queue)
             // The first copies may not have arrived yet.
             || self.shared.engines.routes().old_route(queue).is_some()
     }
 
-    /// Stores a message, see [`Engine::enqueue`].
+    /// Stores a message, see [`messaging::Engine::enqueue`].
     pub async fn enqueue(&self, message: NewMessage) -> Result<MessageId> {
         self.enqueue_boxed(Box::new(message)).await
     }
@@ -233,7 +229,7 @@ impl Queues {
     async fn enqueue_boxed(&self, message: Box<NewMessage>) -> Result<MessageId> {
         let queue = message.queue.clone();
         let routes = self.shared.engines.routes();
-        if !routes.of_queue(&queue).engine.has_queue(&queue) {
+        if !routes.of_queue(&queue).has_queue(&queue) {
             Box::pin(self.check_first_message(&message)).await?;
         }
         let id = routes.enqueue(message).await?;
@@ -241,10 +237,10 @@ impl Queues {
         Ok(id)
     }
 
-    /// Appends a message to a topic and returns its offset, see [`Engine::publish`].
+    /// Appends a message to a topic and returns its offset, see [`messaging::Engine::publish`].
     pub async fn publish(&self, message: NewMessage) -> Result<i64> {
         let connected = Arc::clone(self.shared.engines.routes().of_topic(&message.queue));
-        connected.clean(connected.engine.publish(message).await)
+        connected.call(|engine| engine.publish(message)).await
     }
 
     /// Enqueues or publishes a message. Returns its id or offset.
@@ -263,13 +259,15 @@ impl Queues {
         limit: u32,
     ) -> Result<Vec<StoredMessage>> {
         let connected = self.connected(&selection.queue);
-        connected.clean(connected.engine.messages(selection, before, limit).await)
+        connected
+            .call(|engine| engine.messages(selection, before, limit))
+            .await
     }
 
     /// Returns a message with its complete body and all its failed attempts, or `None` if there is none.
     pub async fn message(&self, queue: &QueueName, id: MessageId) -> Result<Option<StoredMessage>> {
         let connected = self.connected(queue);
-        connected.clean(connected.engine.message(queue, id).await)
+        connected.call(|engine| engine.message(queue, id)).await
     }
 
     /// Returns true if another span than `trace` has sent a message, so that a sender learns that its own one was dropped
@@ -286,31 +284,31 @@ impl Queues {
     /// Returns the number of selected messages.
     pub async fn count(&self, selection: &Selection) -> Result<u64> {
         let connected = self.connected(&selection.queue);
-        connected.clean(connected.engine.count(selection).await)
+        connected.call(|engine| engine.count(selection)).await
     }
 
     /// Makes selected dead messages ready again with all their tries. Returns their number.
     pub async fn retry(&self, selection: &Selection) -> Result<u64> {
         let connected = self.connected(&selection.queue);
-        connected.clean(connected.engine.retry(selection).await)
+        connected.call(|engine| engine.retry(selection)).await
     }
 
     /// Deletes selected messages. Returns their number.
     pub async fn delete(&self, selection: &Selection) -> Result<u64> {
         let connected = self.connected(&selection.queue);
-        connected.clean(connected.engine.delete(selection).await)
+        connected.call(|engine| engine.delete(selection)).await
     }
 
     /// Changes a message that is neither leased nor done. Returns false if there is no such message.
     pub async fn edit(&self, queue: &QueueName, id: MessageId, edit: Edit) -> Result<bool> {
         let connected = self.connected(queue);
-        connected.clean(connected.engine.edit(queue, id, edit).await)
+        connected.call(|engine| engine.edit(queue, id, edit)).await
     }
 
-    /// Moves the cursor of a subscribed queue, see [`Engine::replay`].
+    /// Moves the cursor of a subscribed queue, see [`messaging::Engine::replay`].
     pub async fn replay(&self, queue: &QueueName, from: ReplayFrom) -> Result<Option<u64>> {
         let connected = self.connected(queue);
-        connected.clean(connected.engine.replay(queue, from).await)
+        connected.call(|engine| engine.replay(queue, from)).await
     }
 
     /// Returns the counters of a queue since the start.
@@ -327,7 +325,7 @@ impl Queues {
             if connected.is_home() {
                 return None;
             }
-            let guarantee = connected.engine.guarantee();
+            let guarantee = connected.guarantee();
             let name = server_name(guarantee.engine, &guarantee.address);
             Some((name, connected.problem()?))
         });
@@ -370,7 +368,7 @@ impl Queues {
         let is_plain = |watched: &WatchedQueue| !watched.calls;
         self.shared.handler_problems.borrow().contains_key(queue)
             && self
-                .engine(queue)
+                .connected(queue)
                 .watch()
                 .borrow()
                 .get(queue)
@@ -385,12 +383,14 @@ impl Queues {
     /// Leases up to `count` messages for `length`.
     async fn lease(&self, queue: &QueueName, count: u32, length: Duration) -> Result<Vec<LeasedMessage>> {
         let connected = self.connected(queue);
-        let leases = connected.clean(connected.engine.lease(queue, count, length).await)?;
+        let leases = connected
+            .call(|engine| engine.lease(queue, count, length))
+            .await?;
         Ok(self.record_leases(queue, &connected, leases))
     }
 
     /// Waits until the queue may have messages that can be leased. Returns those that the engine has leased meanwhile, see
-    /// [`Engine::lease_when_ready`]. Can return none too early, as when the queue moves.
+    /// [`messaging::Engine::lease_when_ready`]. Can return none too early, as when the queue moves.
     async fn lease_when_ready(&self, queue: &QueueName, count: u32, length: Duration) -> Vec<LeasedMessage> {
         let mut routes = self.shared.engines.watch();
         let connected = Arc::clone(routes.borrow_and_update().of_queue(queue));
@@ -398,7 +398,7 @@ impl Queues {
         let has_problem = self.shared.handler_problems.borrow().contains_key(queue);
         let count = if has_problem { 0 } else { count };
         let leases = tokio::select! {
-            leases = connected.engine.lease_when_ready(queue, count, length) => leases,
+            leases = connected.lease_when_ready(queue, count, length) => leases,
             _ = routes.changed() => Vec::new(),
         };
         self.record_leases(queue, &connected, leases)
@@ -436,7 +436,7 @@ impl Queues {
         let mut routes = self.shared.engines.watch();
         let connected = Arc::clone(routes.borrow_and_update().of_queue(queue));
         tokio::select! {
-            () = connected.engine.ready(queue) => {}
+            () = connected.ready(queue) => {}
             _ = routes.changed() => {}
         }
     }
@@ -444,7 +444,9 @@ impl Queues {
     /// Makes a lease end after `length` from now. Returns false if it had already ended.
     async fn extend(&self, queue: &QueueName, leased: &LeasedMessage, length: Duration) -> Result<bool> {
         let connected = &leased.engine;
-        let is_extended = connected.clean(connected.engine.extend(leased.fence(), length).await)?;
+        let is_extended = connected
+            .call(|engine| engine.extend(leased.fence(), length))
+            .await?;
         if !is_extended {
             self.record_late_answer(queue);
         }
@@ -466,7 +468,7 @@ impl Queues {
             trace,
             ..leased.fence()
         };
-        let settled = connected.clean(connected.engine.settle(fence, settlement).await)?;
+        let settled = connected.call(|engine| engine.settle(fence, settlement)).await?;
         self.record_settled(queue, settled, ran);
         Ok(settled)
     }

@@ -188,8 +188,8 @@ async fn metrics_of_queues_parse_strictly() {
     assert_eq!(sent.status.as_u16(), 200, "{}", sent.text());
     let response = harness.get("/metrics").await;
     let metrics = parse_openmetrics(response.text());
-    let engine = harness.context.queues.engine(&"cart.till".parse().unwrap());
-    let address = engine.guarantee().address;
+    let listed = harness.context.queues.list().await.unwrap();
+    let address = &listed[0].engine.as_ref().unwrap().address;
     let is_up = format!("cleave_queue_engine_up{{engine=\"sqlite\",address=\"{address}\"}}");
     for (name, value) in [
         (is_up.as_str(), 1.0),

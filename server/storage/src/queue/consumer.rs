@@ -131,7 +131,7 @@ impl Consumers {
             let mut engines: Vec<_> = current
                 .engines()
                 .iter()
-                .map(|connected| connected.engine.watch())
+                .map(|connected| connected.watch())
                 .collect();
             for (connected, engine) in current.engines().iter().zip(&mut engines) {
                 let watched = Arc::clone(&engine.borrow_and_update());

@@ -51,7 +51,7 @@ impl Queues {
 
     /// Returns a queue as its engine knows it, or else as it is declared.
     pub(super) fn watched(&self, queue: &QueueName) -> Option<WatchedQueue> {
-        let known = self.engine(queue).watch().borrow().get(queue).cloned();
+        let known = self.connected(queue).watch().borrow().get(queue).cloned();
         known.or_else(|| self.declared(queue))
     }
 
@@ -63,7 +63,7 @@ impl Queues {
                 let wanted = WatchedQueue { paused, ..declared };
                 self.pause_in(&connected, queue, &wanted).await.map(|()| true)
             }
-            None => connected.clean(connected.engine.pause(queue, paused).await),
+            None => connected.call(|engine| engine.pause(queue, paused)).await,
         }
     }
 
@@ -74,7 +74,9 @@ impl Queues {
         queue: &QueueName,
         wanted: &WatchedQueue,
     ) -> Result<()> {
-        let exists = connected.clean(connected.engine.pause(queue, wanted.paused).await)?;
+        let exists = connected
+            .call(|engine| engine.pause(queue, wanted.paused))
+            .await?;
         if exists || !wanted.paused {
             return Ok(());
         }
@@ -88,17 +90,15 @@ impl Queues {
                 self.options(queue),
             )
         };
-        connected.clean(connected.engine.create(first).await)?;
-        connected
-            .clean(connected.engine.pause(queue, true).await)
-            .map(drop)
+        connected.call(|engine| engine.create(first)).await?;
+        connected.call(|engine| engine.pause(queue, true)).await.map(drop)
     }
 
     /// Refuses a first message that would take the name or the place of a declared queue.
     pub(super) async fn check_first_message(&self, message: &NewMessage) -> Result<()> {
         let queue = &message.queue;
         let connected = self.connected(queue);
-        let known = connected.engine.watch().borrow().len();
+        let known = connected.watch().borrow().len();
         let refused = |reason| {
             let queue = queue.clone();
             Err(Error::Refused { queue, reason })
@@ -108,7 +108,7 @@ impl Queues {
         }
         let declared = self.declared_names();
         if !declared.contains(queue) && declared.len() + known >= QUEUES_MAX {
-            let status = connected.clean(connected.engine.status().await)?;
+            let status = connected.call(|engine| engine.status()).await?;
             let others = status
                 .iter()
                 .filter(|(name, status)| !declared.contains(*name) && count_all(status) > 0);

@@ -7,6 +7,7 @@
 //!
 //! The database with the state of the handlers is always open ([`HomeEngine`]).
 
+mod connected;
 mod deferred;
 mod features;
 mod plan;
@@ -31,6 +32,7 @@ use super::moves::{MOVES_FILE, MoveRecord};
 use super::schedule::Destination;
 use super::settings::{QueueSettings, full_key};
 
+pub(super) use connected::ConnectedEngine;
 pub(super) use features::check_queue;
 pub(super) use routes::{OldRoute, Routes};
 
@@ -41,8 +43,6 @@ use plan::{EnginePlan, options_without_topics};
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 /// The same at the start of the node for a server that does not have to be there.
 const OPTIONAL_CONNECT_TIMEOUT: Duration = Duration::from_secs(if cfg!(test) { 1 } else { 5 });
-/// Time that a server has to finish accepted operations. A node must also stop while a server does not answer.
-const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Reason why an engine cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -91,74 +91,6 @@ pub(super) struct Engines {
     tasks: Tasks,
     /// The engine that also has the state of the handlers.
     home: HomeEngine,
-}
-
-/// An engine and the URL whose secrets its texts must not show.
-#[derive(Debug)]
-pub(super) struct ConnectedEngine {
-    pub(super) engine: Arc<dyn Engine>,
-    url: Option<EngineUrl>,
-}
-
-impl ConnectedEngine {
-    /// `url` is `None` for the engine that also has the state of the handlers.
-    pub(super) fn new(engine: Arc<dyn Engine>, url: Option<EngineUrl>) -> Self {
-        Self { engine, url }
-    }
-
-    /// Returns true for the engine that also has the state of the handlers.
-    pub(super) fn is_home(&self) -> bool {
-        self.url.is_none()
-    }
-
-    /// Returns false if the server has never answered. Then only its kind and its address are known.
-    pub(super) fn is_known(&self) -> bool {
-        !self.engine.guarantee().version.is_empty()
-    }
-
-    /// Returns the reason why the engine cannot store messages at the moment.
-    pub(super) fn problem(&self) -> Option<String> {
-        let problem = self.engine.problem()?;
-        Some(self.hide_secrets(&problem))
-    }
-
-    pub(super) fn hide_secrets(&self, text: &str) -> String {
-        match &self.url {
-            Some(url) => url.hide_secrets(text),
-            None => text.to_owned(),
-        }
-    }
-
-    /// Names the server in the error of an operation, and hides secrets, because it gets into logs and responses.
-    pub(super) fn clean<T>(&self, outcome: Result<T, Error>) -> Result<T, Error> {
-        outcome.map_err(|error| match error {
-            Error::Failed { engine, source } if engine != EngineKind::Sqlite => {
-                let reason = self.hide_secrets(&source.to_string());
-                let address = &self.engine.guarantee().address;
-                let source = if reason.contains(address.as_str()) {
-                    reason
-                } else {
-                    format!("{address}: {reason}")
-                };
-                Error::Failed {
-                    engine,
-                    source: source.into(),
-                }
-            }
-            error => error,
-        })
-    }
-
-    /// Finishes accepted operations, as far as the server answers, and closes the connections.
-    pub(super) async fn close(&self) {
-        if tokio::time::timeout(CLOSE_TIMEOUT, self.engine.close())
-            .await
-            .is_err()
-        {
-            let Guarantee { engine, address, .. } = self.engine.guarantee();
-            tracing::warn!("{engine} at {address} did not finish its operations within {CLOSE_TIMEOUT:?}");
-        }
-    }
 }
 
 impl Engines {
@@ -328,8 +260,16 @@ async fn connect_all(
                             "{}; its queues wait until the server can be used",
                             origin.error(reason.clone())
                         );
-                        let attempt = deferred::attempt(plan, index, url, settings);
-                        DeferredEngine::start(url, reason, tasks, attempt)
+                        let deferred = DeferredEngine::start(
+                            Arc::clone(plan),
+                            index,
+                            url.clone(),
+                            settings.clone(),
+                            reason,
+                            tasks,
+                        );
+                        engines.push(Arc::new(ConnectedEngine::deferred(deferred, url.clone())));
+                        continue;
                     }
                     Err(error) => return Err(origin.error(error.into_reason())),
                 }
@@ -366,7 +306,7 @@ fn guarantee(routes: &Routes, destination: Option<&Destination>) -> Guarantee {
         Some(Destination::Topic(topic)) => routes.of_topic(topic),
         None => &routes.engines[0],
     };
-    connected.engine.guarantee()
+    connected.guarantee()
 }
 
 /// Why there is no connection to a server. The texts have no secrets.
@@ -399,6 +339,7 @@ async fn connect(
             EngineKind::Redis => messaging::redis::open(url.as_str(), options, required).await,
             EngineKind::Postgres => messaging::postgres::open(url.as_str(), options, required).await,
             EngineKind::Nats => messaging::nats::open(url.as_str(), options, required).await,
+            EngineKind::ZooKeeper => messaging::zookeeper::open(url.as_str(), options, required).await,
             EngineKind::Sqlite => unreachable!("a URL never selects SQLite"),
         }
     };

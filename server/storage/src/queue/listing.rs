@@ -79,7 +79,7 @@ async fn ask<T>(
     timeout: Duration,
     reading: impl Future<Output = Result<T>>,
 ) -> Result<T> {
-    let engine = connected.engine.guarantee().engine;
+    let engine = connected.guarantee().engine;
     if engine == EngineKind::Sqlite {
         return reading.await;
     }
@@ -94,7 +94,7 @@ async fn ask<T>(
 
 /// Returns an engine with its promise and its current problem.
 fn describe_engine(connected: &ConnectedEngine) -> queues::Engine {
-    let guarantee = connected.engine.guarantee();
+    let guarantee = connected.guarantee();
     queues::Engine {
         name: format!("{} {}", guarantee.engine, guarantee.version)
             .trim_end()
@@ -153,12 +153,12 @@ impl Queues {
             let names: BTreeSet<&QueueName> = known.filter(is_own).collect();
             let own = names.into_iter().map(|name| self.describe(name, snapshot));
             queues.extend(own.filter(|queue| snapshot.failure.is_some() || !self.is_leftover(queue)));
-            engines.push((connected.engine.guarantee().engine, snapshot.engine.clone()));
+            engines.push((connected.guarantee().engine, snapshot.engine.clone()));
         }
         queues.sort_by(|a, b| a.name.cmp(&b.name));
         if !routes.engines().iter().any(|connected| connected.is_home()) {
             let home = ConnectedEngine::new(self.shared.engines.home().engine(), None);
-            engines.push((home.engine.guarantee().engine, describe_engine(&home)));
+            engines.push((home.guarantee().engine, describe_engine(&home)));
         }
         let is_partial = snapshots.first().is_some_and(|default| default.failure.is_some());
         let failures: Option<Vec<Error>> = snapshots.into_iter().map(|snapshot| snapshot.failure).collect();
@@ -232,7 +232,7 @@ impl Queues {
         if self.topic_names(connected).is_empty() {
             return Ok(Vec::new());
         }
-        connected.engine.topics().await
+        connected.call(|engine| engine.topics()).await
     }
 
     /// Returns what the configuration says about a topic whose engine has failed.
@@ -258,12 +258,17 @@ impl Queues {
 
     async fn snapshot(&self, connected: &ConnectedEngine, timeout: Duration) -> EngineSnapshot {
         let counts = self.counts();
-        let reading = async { tokio::try_join!(connected.engine.status(), self.topics_of(connected)) };
+        let reading = async {
+            tokio::try_join!(
+                connected.call(|engine| engine.status()),
+                self.topics_of(connected)
+            )
+        };
         let outcome = ask(connected, timeout, reading).await;
         let mut snapshot = EngineSnapshot {
             engine: describe_engine(connected),
             counts,
-            watched: connected.engine.watch().borrow().clone(),
+            watched: connected.watch().borrow().clone(),
             status: HashMap::new(),
             topics: Vec::new(),
             failure: None,

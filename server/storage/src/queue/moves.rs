@@ -140,9 +140,9 @@ impl Queues {
         to: EngineAddress,
     ) -> std::result::Result<(), MoveError> {
         let refused = |reason: String| MoveError::Refused(format!("`{queue}` cannot move: {reason}"));
-        check_queue(self.settings(), queue, &target.engine.guarantee())
+        check_queue(self.settings(), queue, &target.guarantee())
             .map_err(|error| refused(error.to_string()))?;
-        let state = |connected: &ConnectedEngine| connected.engine.watch().borrow().get(queue).cloned();
+        let state = |connected: &ConnectedEngine| connected.watch().borrow().get(queue).cloned();
         let old = state(source);
         let new = state(target);
         if let (Some(old), Some(new)) = (&old, &new)
@@ -153,10 +153,13 @@ impl Queues {
         }
         let all = Selection::all(queue.clone());
         // The old engine may be lost. Then the clock is enough.
-        let newest = source.engine.messages(&all, None, 1).await.unwrap_or_default();
+        let newest = source
+            .call(|engine| engine.messages(&all, None, 1))
+            .await
+            .unwrap_or_default();
         let newest = newest.first().map_or(0, |stored| stored.message.id);
         let floor = id_floor(self.shared.clock.unix_ms()).max(newest);
-        target.clean(target.engine.raise_ids(floor).await)?;
+        target.call(|engine| engine.raise_ids(floor)).await?;
         if let Some(old) = &old {
             self.pause_in(target, queue, old).await?;
         }
@@ -189,7 +192,7 @@ impl Queues {
         let mut problem = None;
         if let Some(old) = routes.old_route(queue) {
             problem = old.problem();
-            let status = old.engine.engine.status().await;
+            let status = old.engine.call(|engine| engine.status()).await;
             remaining = status.ok().map(|status| status.get(queue).map_or(0, count_all));
         }
         Some(QueueMove {
@@ -272,7 +275,9 @@ impl Queues {
         copier.run().await?;
         // Other machines may still use the queue there.
         let source = &copier.old.engine;
-        source.clean(source.engine.pause(&copier.queue, was_paused).await)?;
+        source
+            .call(|engine| engine.pause(&copier.queue, was_paused))
+            .await?;
         copier.complete().await
     }
 }

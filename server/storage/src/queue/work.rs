@@ -240,12 +240,12 @@ impl Worker {
     /// Returns true if there are ready messages, which another consumer or a rate can withhold at the moment.
     async fn has_ready_messages(&self) -> bool {
         let queue = &self.context.queue;
-        let engine = self.context.queues.engine(queue);
+        let engine = self.context.queues.connected(queue);
         let is_paused = |watched: &WatchedQueue| watched.paused;
         if engine.watch().borrow().get(queue).is_some_and(is_paused) {
             return false;
         }
-        let status = engine.status().await;
+        let status = engine.call(|engine| engine.status()).await;
         status.is_ok_and(|status| status.get(queue).is_some_and(|status| status.ready > 0))
     }
 }

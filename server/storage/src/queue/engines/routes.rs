@@ -101,11 +101,11 @@ impl Routes {
         {
             let takes_keys = old.takes_keys.read().await;
             if *takes_keys {
-                return old.engine.clean(old.engine.engine.enqueue(*message).await);
+                return old.engine.call(|engine| engine.enqueue(*message)).await;
             }
         }
         let connected = self.of_queue(&message.queue);
-        connected.clean(connected.engine.enqueue(*message).await)
+        connected.call(|engine| engine.enqueue(*message)).await
     }
 
     /// Returns true if a queue or topic uses the engine, or an unfinished move.

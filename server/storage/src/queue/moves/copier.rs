@@ -53,16 +53,14 @@ impl Copier {
         self.hand_over(&interrupted.map(|record| record.batch).unwrap_or_default())
             .await?;
         let source = &self.old.engine;
-        source.clean(source.engine.pause(&self.queue, true).await)?;
-        let is_shared = source.engine.guarantee().engine != EngineKind::Sqlite;
+        source.call(|engine| engine.pause(&self.queue, true)).await?;
+        let is_shared = source.guarantee().engine != EngineKind::Sqlite;
         if is_shared {
             tokio::time::sleep(PAUSE_DELAY).await;
         }
-        let newest = source.engine.messages(&self.all(), None, 1).await;
-        let newest = source
-            .clean(newest)?
-            .first()
-            .map_or(0, |stored| stored.message.id);
+        let all = self.all();
+        let newest = source.call(|engine| engine.messages(&all, None, 1)).await?;
+        let newest = newest.first().map_or(0, |stored| stored.message.id);
         // Senders with order keys wait only for the messages that arrive during this pass.
         self.pass(Some(newest)).await?;
         loop {
@@ -94,16 +92,19 @@ impl Copier {
             state: Some(MessageState::Leased),
             ..self.all()
         };
-        let running = source.engine.messages(&leased, None, LEASED_MAX).await;
-        let mut leftovers = Leftovers::new(&source.clean(running)?);
+        let running = source
+            .call(|engine| engine.messages(&leased, None, LEASED_MAX))
+            .await?;
+        let mut leftovers = Leftovers::new(&running);
         let mut after = 0;
         while until.is_none_or(|until| after < until) {
             let mut takes_keys = match until {
                 Some(_) => None,
                 None => Some(self.old.takes_keys.write().await),
             };
-            let ids = source.engine.ids_after(&self.queue, after, BATCH_MAX).await;
-            let ids = source.clean(ids)?;
+            let ids = source
+                .call(|engine| engine.ids_after(&self.queue, after, BATCH_MAX))
+                .await?;
             let Some(last) = ids.last() else {
                 if let Some(takes_keys) = &mut takes_keys {
                     **takes_keys = leftovers.have_keys();
@@ -121,12 +122,11 @@ impl Copier {
         let source = &self.old.engine;
         let mut reads = Vec::new();
         for id in ids {
-            reads.push(source.engine.message(&self.queue, *id));
+            reads.push(source.call(|engine| engine.message(&self.queue, *id)));
         }
         let mut movable = Vec::new();
         for stored in join_all(reads).await {
-            let stored = source.clean(stored)?;
-            movable.extend(stored.filter(|stored| leftovers.can_move(&stored.message)));
+            movable.extend(stored?.filter(|stored| leftovers.can_move(&stored.message)));
         }
         let mut sending = Vec::new();
         for messages in in_sequences(movable) {
@@ -179,13 +179,15 @@ impl Copier {
         let original = message.id;
         let due_ms = message.due_unix_ms;
         let is_dead = message.state == MessageState::Dead;
-        let copy = target.clean(target.engine.enqueue(to_copy(stored, self.id)).await)?;
+        let copy = target
+            .call(|engine| engine.enqueue(to_copy(stored, self.id)))
+            .await?;
         if history.attempt > 0 || !history.attempts.is_empty() {
             let edit = Edit {
                 history: Some(history),
                 ..Edit::default()
             };
-            target.clean(target.engine.edit(&self.queue, copy, edit).await)?;
+            target.call(|engine| engine.edit(&self.queue, copy, edit)).await?;
         }
         Ok(CopiedMessage {
             original,
@@ -216,7 +218,7 @@ impl Copier {
             }
         });
         updated.await.map_err(|error| Error::Failed {
-            engine: self.target.engine.guarantee().engine,
+            engine: self.target.guarantee().engine,
             source: format!("cannot record the move in the data directory: {error}").into(),
         })
     }
@@ -231,7 +233,7 @@ impl Copier {
             ids: batch.iter().map(|copied| copied.original).collect(),
             ..self.all()
         };
-        source.clean(source.engine.delete(&originals).await)?;
+        source.call(|engine| engine.delete(&originals)).await?;
         let mut releasing = Vec::new();
         for copied in batch {
             releasing.push(self.release(copied));
@@ -244,8 +246,10 @@ impl Copier {
     async fn release(&self, copied: &CopiedMessage) -> Result<()> {
         let target = &self.target;
         let edit = if copied.is_dead {
-            let copy = target.engine.message(&self.queue, copied.copy).await;
-            let Some(copy) = target.clean(copy)? else {
+            let copy = target
+                .call(|engine| engine.message(&self.queue, copied.copy))
+                .await;
+            let Some(copy) = copy? else {
                 return Ok(());
             };
             Edit {
@@ -263,8 +267,10 @@ impl Copier {
                 ..Edit::default()
             }
         };
-        let edited = target.engine.edit(&self.queue, copied.copy, edit).await;
-        target.clean(edited).map(drop)
+        let edited = target
+            .call(|engine| engine.edit(&self.queue, copied.copy, edit))
+            .await;
+        edited.map(drop)
     }
 }
 

@@ -80,23 +80,23 @@ impl MoveHarness {
             ..plain_message(queue().as_str())
         };
         change(&mut message);
-        self.source.engine.enqueue(message).await.unwrap();
+        self.source.engine().unwrap().enqueue(message).await.unwrap();
     }
 
     /// Leases the next message of the old engine.
     async fn lease(&self) -> Lease {
-        let leases = self.source.engine.lease(&queue(), 1, HOUR).await;
+        let leases = self.source.engine().unwrap().lease(&queue(), 1, HOUR).await;
         leases.unwrap().remove(0)
     }
 
     async fn settle(&self, lease: &Lease, settlement: Settlement) {
-        let settled = self.source.engine.settle(lease.fence(), settlement);
+        let settled = self.source.engine().unwrap().settle(lease.fence(), settlement);
         settled.await.unwrap();
     }
 
     /// Returns the messages of the new engine by their bodies.
     async fn moved(&self) -> BTreeMap<String, StoredMessage> {
-        let engine = &self.target.engine;
+        let engine = self.target.engine().unwrap();
         let mut moved = BTreeMap::new();
         for id in engine.ids_after(&queue(), 0, 1_000).await.unwrap() {
             let stored = engine.message(&queue(), id).await.unwrap().unwrap();
@@ -169,10 +169,22 @@ async fn moved_messages_keep_their_state() {
         (&ready.headers, ready.trace),
         (&vec![header], plain_message("a").trace)
     );
-    let lease = test.target.engine.lease(&queue(), 9, HOUR).await.unwrap();
+    let lease = test
+        .target
+        .engine()
+        .unwrap()
+        .lease(&queue(), 9, HOUR)
+        .await
+        .unwrap();
     assert_eq!(lease.len(), 1);
     assert_eq!(lease[0].order_key.as_deref(), Some("anna"));
-    let left = test.source.engine.ids_after(&queue(), 0, 9).await.unwrap();
+    let left = test
+        .source
+        .engine()
+        .unwrap()
+        .ids_after(&queue(), 0, 9)
+        .await
+        .unwrap();
     assert!(left.is_empty(), "{left:?}");
 }
 
@@ -198,7 +210,7 @@ async fn interrupted_move_neither_loses_nor_doubles_messages() {
     assert_eq!(test.moved().await.len(), MESSAGES);
     let mut last: BTreeMap<Option<String>, Bytes> = BTreeMap::new();
     let mut delivered = 0;
-    let engine = &test.target.engine;
+    let engine = test.target.engine().unwrap();
     let delivery = async {
         while delivered < MESSAGES {
             for lease in engine.lease(&queue(), 100, HOUR).await.unwrap() {
