@@ -18,6 +18,7 @@ mod upload;
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::SystemTime;
 
 use cleave_core::clock::Clock;
 use cleave_core::rejection::Rejection;
@@ -73,6 +74,8 @@ struct Entry {
     is_stopped: bool,
     /// Latest load of the file, until it ends.
     loading: Option<Loading>,
+    /// Modification time of the last uploaded file. Its upload has migrated the databases.
+    uploaded: Option<SystemTime>,
 }
 
 impl Entry {

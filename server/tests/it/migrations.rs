@@ -166,3 +166,16 @@ fn copied_file_migrates_only_when_it_fits_its_callers() {
         .wait_handler("price", "the waiting version", |price| price.version != first);
     assert_eq!(app.applied(), [1, 3]);
 }
+
+#[test]
+fn deployment_of_the_active_version_migrates_only_before_it_answers() {
+    let app = Application::start(None);
+    app.write_migration(2, "");
+    assert!(app.deploy("first/price"));
+    app.write_migration(3, "");
+    // The folder is read in order, so a later file shows that the uploaded one was loaded.
+    let folder = app.home.folder();
+    std::fs::copy(folder.join("reader.wasm"), folder.join("later.wasm")).unwrap();
+    app.home.wait_serving("later");
+    assert_eq!(app.applied(), [1, 2]);
+}

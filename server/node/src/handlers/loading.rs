@@ -71,7 +71,7 @@ impl Handlers {
     pub(crate) async fn finish_load(&self, load: FileLoad) {
         let loaded = async {
             let version = self.load(&load.path, &load.name, Some(&load)).await?;
-            let failure = self.migrate_for_file(&load.name, &version).await?;
+            let failure = self.migrate_for_file(&load.name, &load.path, &version).await?;
             Ok((version, failure))
         };
         let loaded = load.replaced.run_until_cancelled(loaded).await;

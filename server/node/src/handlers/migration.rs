@@ -3,6 +3,8 @@
 //! A version that fails a check changes no database. After a restart, the last migrated version serves even if newer
 //! migrations fail.
 
+use std::path::Path;
+
 use cleave_core::rejection::Rejection;
 use protocol::HandlerName;
 
@@ -21,6 +23,7 @@ impl Handlers {
     pub(super) async fn migrate_for_file(
         &self,
         name: &HandlerName,
+        path: &Path,
         version: &Version,
     ) -> Result<Option<Rejection>, Rejection> {
         let active = self.version(name);
@@ -29,6 +32,10 @@ impl Handlers {
             .as_ref()
             .is_some_and(|active| active.artifact().hash != *hash)
         {
+            return Ok(None);
+        }
+        // The upload of the active version has already answered. Files that appeared since then are not its migrations.
+        if active.is_some() && self.is_uploaded(name, path).await {
             return Ok(None);
         }
         match self.migrate(name).await {

@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::SystemTime;
 
 use cleave_core::rejection::Rejection;
 use protocol::HandlerName;
@@ -30,9 +31,24 @@ impl Handlers {
         let (version, temporary) = self.load_bytes(folder, name, bytes).await?;
         self.check_replaces(name, &version)?;
         self.migrate(name).await?;
+        let modified = modified_time(&temporary.0).await;
+        if let Some(entry) = self.table.write().entries.get_mut(name) {
+            entry.uploaded = modified;
+        }
         let renamed = tokio::fs::rename(&temporary.0, folder.join(format!("{name}.wasm"))).await;
         renamed.map_err(|error| write_rejection(folder, name, &error))?;
         Ok(version.short_hash().to_owned())
+    }
+
+    /// Returns true if a handler's file is that of its last upload.
+    pub(super) async fn is_uploaded(&self, name: &HandlerName, path: &Path) -> bool {
+        let uploaded = self
+            .table
+            .read()
+            .entries
+            .get(name)
+            .and_then(|entry| entry.uploaded);
+        uploaded.is_some() && uploaded == modified_time(path).await
     }
 
     /// Loads a component from a hidden file in `folder`, without activating it.
@@ -60,6 +76,10 @@ impl Handlers {
         let mut refused = table.incompatible_versions(&newer, &self.config);
         refused.remove(name).map_or(Ok(()), Err)
     }
+}
+
+async fn modified_time(path: &Path) -> Option<SystemTime> {
+    tokio::fs::metadata(path).await.ok()?.modified().ok()
 }
 
 fn write_rejection(folder: &Path, name: &HandlerName, error: &std::io::Error) -> Rejection {
