@@ -14,6 +14,8 @@ pub enum EngineKind {
     Redis,
     Postgres,
     Nats,
+    #[serde(rename = "zookeeper")]
+    ZooKeeper,
 }
 
 impl fmt::Display for EngineKind {
@@ -23,6 +25,7 @@ impl fmt::Display for EngineKind {
             Self::Redis => "Redis",
             Self::Postgres => "Postgres",
             Self::Nats => "NATS JetStream",
+            Self::ZooKeeper => "ZooKeeper",
         })
     }
 }

@@ -68,6 +68,7 @@ fn write_engines(text: &mut MetricsWriter, listing: &QueueListing) {
             EngineKind::Redis => "redis",
             EngineKind::Postgres => "postgres",
             EngineKind::Nats => "nats",
+            EngineKind::ZooKeeper => "zookeeper",
         };
         *engines.entry((kind, &engine.address)).or_insert(true) &= engine.problem.is_none();
     }

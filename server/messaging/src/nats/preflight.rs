@@ -14,7 +14,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::address::Address;
-use super::store::failed;
+use super::failed;
 use crate::{Durability, EngineKind, Guarantee, Result};
 
 /// Time that a monitoring endpoint has for its answer.

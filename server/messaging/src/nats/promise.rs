@@ -9,8 +9,8 @@ use futures_util::future::join_all;
 use parking_lot::Mutex;
 
 use super::address::Address;
+use super::failed;
 use super::preflight::{Preflight, ServerSettings, is_in_cluster};
-use super::store::failed;
 use super::stream::{Shared, Stream};
 use crate::{Durability, Guarantee, Result};
 
@@ -32,12 +32,6 @@ pub(super) struct Known {
     guarantee: Option<Guarantee>,
     /// Setting of a stream that must be changed.
     fault: Option<String>,
-}
-
-impl std::fmt::Debug for Promise {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        self.known.fmt(f)
-    }
 }
 
 impl Promise {

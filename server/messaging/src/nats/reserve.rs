@@ -6,13 +6,16 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::FutureExt;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::store::{NoSpace, RETRY_INTERVAL, Store, at_once, failed};
+use super::failed;
+use super::server::{NO_SPACE, Nats};
 use crate::Result;
+use crate::records::store::{Draft, RETRY_INTERVAL, Store, at_once};
 
 /// Size of the padding for the growth of records. Space for two of the largest messages is added.
 const PADDING_BYTES_MIN: usize = 64 << 10;
@@ -35,7 +38,7 @@ pub(super) struct Padding {
 /// What this machine knows about the padding.
 #[derive(Debug)]
 pub(super) struct Reserve {
-    subject: String,
+    pub subject: String,
     state: Mutex<State>,
     /// Lets one task at a time write or remove the padding.
     turn: Semaphore,
@@ -80,9 +83,9 @@ impl Reserve {
         self.state.lock().padding = padding;
     }
 
-    /// Makes sure that the padding suffices for a new message of this size. Fails with [`NoSpace`] if it does not fit.
-    pub(super) async fn hold(&self, store: &Store, message_bytes: usize) -> Result<()> {
-        let bytes_max = store.queues.record_bytes_max().saturating_sub(HEADERS_BYTES_MAX);
+    /// Makes sure that the padding suffices for a new message of this size. Fails with [`NO_SPACE`] if it does not fit.
+    pub(super) async fn hold(&self, nats: &Nats, store: &Store, message_bytes: usize) -> Result<()> {
+        let bytes_max = nats.queues.record_bytes_max().saturating_sub(HEADERS_BYTES_MAX);
         let needed =
             (PADDING_BYTES_MIN + (2 * message_bytes).next_multiple_of(PADDING_BYTES_MIN)).min(bytes_max);
         let suffices =
@@ -100,24 +103,19 @@ impl Reserve {
             return Ok(());
         }
         if state.full_at > before.full_at {
-            return Err(failed(NoSpace));
+            return Err(failed(NO_SPACE));
         }
         let bytes = state.padding.bytes.clamp(needed, bytes_max);
         let padding = Padding { bytes, is_held: true };
         // Random, because streams can be compressed.
         let payload: Bytes = std::iter::repeat_with(rand::random::<u8>).take(bytes).collect();
         // The server checks its limit before it writes. So only the second write shows that the first one fits.
-        let first = store
-            .write(
-                &self.subject,
-                None,
-                &state.padding.removed(),
-                payload.clone(),
-                at_once,
-            )
+        let first = self
+            .write(nats, store, state.padding.removed(), payload.clone())
             .await?;
-        if let Err(error) = store.write(&self.subject, None, &padding, payload, at_once).await {
-            self.remove(store, first.unwrap_or_default(), state.padding).await;
+        if let Err(error) = self.write(nats, store, padding, payload).await {
+            self.remove(nats, store, first.unwrap_or_default(), state.padding)
+                .await;
             return Err(error);
         }
         let mut state = self.state.lock();
@@ -126,7 +124,7 @@ impl Reserve {
     }
 
     /// Removes the padding after a write has lacked space. Returns false if repeating the write is useless.
-    pub(super) async fn release(&self, store: &Store) -> Result<bool> {
+    pub(super) async fn release(&self, nats: &Nats, store: &Store) -> Result<bool> {
         let is_released = |within| {
             self.state
                 .lock()
@@ -136,9 +134,9 @@ impl Reserve {
         let turn = self.turn.acquire().await;
         if !is_released(RETRY_INTERVAL)
             && let Some(record) = store.newest(&self.subject).await?
-            && !record.payload.is_empty()
+            && !record.data.payload.is_empty()
         {
-            self.remove(store, record.seq, record.head()?).await;
+            self.remove(nats, store, record.seq, record.head()?).await;
             return Ok(true);
         }
         drop(turn);
@@ -146,13 +144,24 @@ impl Reserve {
         Ok(is_released(RELEASE_DELAY))
     }
 
-    async fn remove(&self, store: &Store, seq: u64, padding: Padding) {
+    /// Replaces the padding, whoever has written it.
+    async fn write(
+        &self,
+        nats: &Nats,
+        store: &Store,
+        padding: Padding,
+        payload: Bytes,
+    ) -> Result<Option<u64>> {
+        let draft = Draft::new(&padding, payload);
+        let write = || nats.write_record(&self.subject, None, &draft).boxed();
+        Ok(store.store(at_once, write).await?.0)
+    }
+
+    async fn remove(&self, nats: &Nats, store: &Store, seq: u64, padding: Padding) {
         self.apply(padding.removed());
         if store.remove(seq).await {
             // If even this does not fit, the other machines cannot send either.
-            let _ = store
-                .write(&self.subject, None, &padding.removed(), Bytes::new(), at_once)
-                .await;
+            let _ = self.write(nats, store, padding.removed(), Bytes::new()).await;
         }
         self.state.lock().released_at = Some(Instant::now());
     }

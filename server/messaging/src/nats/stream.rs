@@ -13,14 +13,16 @@ use async_nats::jetstream::context::CreateStreamError;
 use async_nats::jetstream::stream::{self, Config, DiscardPolicy, Info, RetentionPolicy, StorageType};
 use futures_util::future::join_all;
 use parking_lot::Mutex;
+use protocol::QueueName;
 use serde::Deserialize;
 use serde_json::json;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::address::Address;
-use super::names::Names;
+use super::failed;
 use super::preflight::{ServerSettings, is_in_cluster, read_settings};
-use super::store::{NoSpace, failed};
+use super::server::NO_SPACE;
+use crate::records::names::{Names, to_token};
 use crate::{Result, TopicOptions};
 
 /// Shortest period in which the server recognizes duplicates.
@@ -232,7 +234,7 @@ impl Stream {
         free
     }
 
-    /// Fails with [`NoSpace`] if a write would come near a limit. The result must be kept until the write has ended.
+    /// Fails with [`NO_SPACE`] if a write would come near a limit. The result must be kept until the write has ended.
     pub(super) async fn take_space(&self, bytes: usize) -> Result<Option<SemaphorePermit<'_>>> {
         let bytes = i64::try_from(bytes).unwrap_or(i64::MAX);
         let is_allowed = || self.allowance.fetch_sub(bytes, Relaxed) >= bytes;
@@ -246,17 +248,22 @@ impl Stream {
         let monitors = self.monitors.lock().clone();
         let (info, shared) = tokio::join!(self.info(), Shared::read(&self.context, monitors));
         if self.measure(&info?, &shared).is_some_and(|free| free < bytes) {
-            return Err(failed(NoSpace));
+            return Err(failed(NO_SPACE));
         }
         Ok(if is_allowed() { None } else { turn })
     }
 }
 
+/// Returns the subjects in the stream of the queues.
+pub(super) fn names(address: &Address) -> Names {
+    Names::new(format!("{}.queue.", address.name))
+}
+
 /// Returns the settings of the stream with the records of all queues.
-pub(super) fn of_queues(names: &Names, address: &Address) -> Config {
+pub(super) fn of_queues(address: &Address) -> Config {
     Config {
-        name: names.queues(),
-        subjects: vec![names.all_queues()],
+        name: format!("{}_queues", address.name),
+        subjects: vec![format!("{}.queue.>", address.name)],
         description: Some("Queues of Cleave: the newest state of each message".to_owned()),
         // A new record replaces the old one.
         max_messages_per_subject: 1,
@@ -265,10 +272,10 @@ pub(super) fn of_queues(names: &Names, address: &Address) -> Config {
     }
 }
 
-pub(super) fn of_topic(name: String, subject: String, options: &TopicOptions, address: &Address) -> Config {
+pub(super) fn of_topic(topic: &QueueName, options: &TopicOptions, address: &Address) -> Config {
     Config {
-        name,
-        subjects: vec![subject],
+        name: format!("{}_topic_{}", address.name, to_token(topic)),
+        subjects: vec![format!("{}.topic.{}", address.name, to_token(topic))],
         description: Some("Topic of Cleave".to_owned()),
         max_messages_per_subject: -1,
         max_messages: i64::try_from(options.messages_max).unwrap_or(i64::MAX),

@@ -6,7 +6,7 @@ use common::address::Address;
 use messaging::EngineKind;
 
 /// URL schemes with their engines.
-const SCHEMES: [(&str, EngineKind); 8] = [
+const SCHEMES: [(&str, EngineKind); 10] = [
     ("redis", EngineKind::Redis),
     ("rediss", EngineKind::Redis),
     ("valkey", EngineKind::Redis),
@@ -15,6 +15,8 @@ const SCHEMES: [(&str, EngineKind); 8] = [
     ("postgresql", EngineKind::Postgres),
     ("nats", EngineKind::Nats),
     ("tls", EngineKind::Nats),
+    ("zookeeper", EngineKind::ZooKeeper),
+    ("zookeepers", EngineKind::ZooKeeper),
 ];
 
 /// Value of the key `engine`.
@@ -46,7 +48,7 @@ impl EngineAddress {
         let scheme = text.split_once("://").map(|(scheme, _)| scheme);
         let known = SCHEMES.iter().find(|(known, _)| Some(*known) == scheme);
         let (_, kind) = known.ok_or(
-            "not an engine; write `sqlite`, a URL with redis://, rediss://, postgres://, nats:// or tls://, or \
+            "not an engine; write `sqlite`, a URL with redis://, rediss://, postgres://, nats://, tls:// or zookeeper://, or \
              `env:NAME` for a variable with the URL",
         )?;
         Ok(Self::Url(EngineUrl {

@@ -5,10 +5,9 @@
 //! operations.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::time::Duration;
 
-use async_nats::Client;
-use async_nats::connection::State;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
@@ -19,10 +18,10 @@ use super::clock::Clock;
 use super::ids::Step;
 use super::index::Index;
 use super::names::Names;
-use super::promise::Promise;
 use super::record::{Content, Head, Phase};
-use super::store::{OPERATION_TIMEOUT, Record, Store, at_once, failed, lacks_space, reason_of};
-use crate::{EngineOptions, Fence, MessageId, QueueStatus, Result, Settled, Settlement};
+use super::server::{BoxError, Server};
+use super::store::{Draft, OPERATION_TIMEOUT, Record, Store, at_once, lacks_space};
+use crate::{EngineOptions, Error, Fence, MessageId, QueueStatus, Result, Settled, Settlement};
 
 /// Number of tries to change a record that other machines change too.
 pub(super) const CHANGES_MAX: u32 = 5;
@@ -30,23 +29,20 @@ pub(super) const CHANGES_MAX: u32 = 5;
 const REMOVED_TOGETHER: usize = 64;
 
 /// Everything that operations need.
-#[derive(Debug)]
-pub(super) struct Queues {
-    pub client: Client,
+pub(crate) struct Queues {
     pub names: Names,
     pub options: EngineOptions,
     pub store: Store,
-    pub index: Index,
+    pub(super) index: Index,
     pub clock: Clock,
     /// Why the state of the queues could not be read, until it is.
-    pub reading_problem: Mutex<Option<String>>,
-    pub promise: Promise,
+    pub(super) reading_problem: Mutex<Option<String>>,
     /// Makes the follower start again.
-    pub reloads: watch::Sender<()>,
-    /// The last record that the index had, but the stream did not.
-    pub missing: Mutex<Option<Missing>>,
+    pub(super) reloads: watch::Sender<()>,
+    /// The last record that the index had, but the server did not.
+    pub(super) missing: Mutex<Option<Missing>>,
     /// A step that had no space. It must be stored before the next message.
-    pub pending_step: Mutex<Option<Step>>,
+    pub(super) pending_step: Mutex<Option<Step>>,
 }
 
 /// A record that was replaced by another machine, or removed without a trace.
@@ -89,6 +85,25 @@ impl Change {
 }
 
 impl Queues {
+    pub(super) fn new(server: Arc<dyn Server>, names: Names, options: EngineOptions) -> Self {
+        Self {
+            names,
+            store: Store::new(server),
+            index: Index::new(options.clone()),
+            options,
+            clock: Clock::default(),
+            reading_problem: Mutex::default(),
+            reloads: watch::Sender::default(),
+            missing: Mutex::default(),
+            pending_step: Mutex::default(),
+        }
+    }
+
+    /// Returns an error of this engine.
+    pub(super) fn failed(&self, source: impl Into<BoxError>) -> Error {
+        self.store.failed(source)
+    }
+
     /// Changes a message. `change` returns `None` to leave it as it is. If another machine changes the message at the
     /// same time, `change` is called again with the new state, at most `tries` times in total.
     pub(super) async fn change<T>(
@@ -106,7 +121,7 @@ impl Queues {
             if let Some(record) = self.store.read(seq).await? {
                 let mut message = Change {
                     head: record.head()?,
-                    payload: record.payload.clone(),
+                    payload: record.data.payload.clone(),
                     record,
                 };
                 message.head.id = message.head.first_seq(seq);
@@ -132,19 +147,14 @@ impl Queues {
             payload,
             record,
         } = message;
-        let stored = self
-            .store
-            .put(&record.subject, record.seq, &head, payload.clone());
-        let stored = match stored.await {
+        let data = Draft::new(&head, payload);
+        let stored = match self.store.put(&record.subject, record.seq, &data).await {
             // Without any space, only the removal of the record can end a message.
             Err(error) if lacks_space(&error) && head.phase == Phase::Finished => {
                 if !self.store.remove(record.seq).await {
                     return Err(error);
                 }
-                let stored = self
-                    .store
-                    .write(&record.subject, Some(0), &head, Bytes::new(), at_once);
-                let Ok(Some(seq)) = stored.await else {
+                let Ok(Some(seq)) = self.store.write(&record.subject, 0, &data, at_once).await else {
                     self.set_missing(name, id, record.seq);
                     return Ok(true);
                 };
@@ -156,7 +166,7 @@ impl Queues {
             return Ok(false);
         };
         match head.phase {
-            Phase::Leased => self.store.keep_leased(record.replaced_by(seq, &head, payload)),
+            Phase::Leased => self.store.keep_leased(Record { seq, data, ..record }),
             Phase::Finished => self.store.adopt_finished(seq),
             Phase::Ready | Phase::Dead => {}
         }
@@ -221,7 +231,7 @@ impl Queues {
         if self.index.wait_until_loaded(OPERATION_TIMEOUT).await {
             Ok(())
         } else {
-            Err(failed(self.describe_reading()))
+            Err(self.failed(self.describe_reading()))
         }
     }
 
@@ -231,31 +241,32 @@ impl Queues {
         while !self.index.wait_until_loaded(OPERATION_TIMEOUT).await {
             let seq = Some(self.index.progress().seq);
             if seq == read {
-                return Err(failed(self.describe_reading()));
+                return Err(self.failed(self.describe_reading()));
             }
             read = seq;
         }
         Ok(())
     }
 
-    /// Returns the reason why messages cannot be stored or delivered at the moment, except for a lost connection.
+    /// Returns the reason why messages cannot be stored or delivered at the moment.
     pub(super) fn problem(&self) -> Option<String> {
         let is_loaded = self.index.progress().is_loaded;
-        let weakness = self.promise.require().err();
-        weakness
-            .as_ref()
-            .map(reason_of)
+        let server = &self.store.server;
+        server
+            .health()
+            .problem()
+            .or_else(|| Some(server.require().err()?.reason()))
             .or_else(|| self.store.problem())
             .or_else(|| (!is_loaded).then(|| self.describe_reading()))
     }
 
     fn describe_reading(&self) -> String {
-        if self.client.connection_state() != State::Connected {
+        if self.store.server.health().problem().is_some() {
             return "there is no connection to the server".to_owned();
         }
         let problem = self.reading_problem.lock().clone();
         let reason = problem.map_or_else(String::new, |problem| format!(": {problem}"));
-        format!("the state of the queues is still being read from the stream{reason}")
+        format!("the state of the queues is still being read{reason}")
     }
 
     /// Removes the records of finished messages and the steps that nobody needs any more. Failures are harmless: the

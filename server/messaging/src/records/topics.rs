@@ -1,6 +1,6 @@
 //! `Topics`: publishes messages, and copies them into the subscribed queues.
 //!
-//! Each topic is a stream, so an offset is a sequence number. Any machine can copy the next messages: the subject of a
+//! Any machine can copy the next messages: the subject of a
 //! copy contains its offset, so a second copy is a duplicate. The cursor of a queue moves after its copies are stored,
 //! long before their records are removed. A topic never loses messages that a subscribed queue lacks, on whichever machine.
 
@@ -8,24 +8,23 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_nats::jetstream::stream::State;
-use base64::Engine as _;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use bytes::Bytes;
 use futures_util::future::join_all;
 use protocol::QueueName;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::clock::{to_ms, unix_ms};
+use super::clock::to_ms;
 use super::index::{Cursor, Versioned};
 use super::names::{Kind, Token};
 use super::queues::{CHANGES_MAX, Queues};
 use super::record::{Content, Head};
 use super::sending::refused;
-use super::store::{Appended, NoSpace, Record, failed, lacks_space};
-use super::stream::Stream;
-use crate::{Error, NewMessage, RejectReason, ReplayFrom, Result, Subscription, TOPIC_HEADER, TopicStatus};
+use super::server::{Server, TopicState};
+use super::store::{Draft, Record, lacks_space};
+use crate::{
+    Error, NewMessage, RejectReason, ReplayFrom, Result, Subscription, TOPIC_HEADER, TopicOptions,
+    TopicStatus,
+};
 
 /// Number of messages that are copied before the cursor moves.
 const BATCH: u64 = 32;
@@ -47,13 +46,13 @@ const RENEWAL_INTERVAL: Duration = Duration::from_secs(3600);
 
 #[derive(Debug)]
 struct Topic {
-    stream: Arc<Stream>,
+    name: QueueName,
+    options: TopicOptions,
     /// Notified when this machine publishes a message.
     published: Notify,
 }
 
-/// Topics with their streams.
-#[derive(Debug)]
+/// All topics of an engine.
 pub(super) struct Topics {
     queues: Arc<Queues>,
     topics: HashMap<QueueName, Topic>,
@@ -71,15 +70,37 @@ enum Next {
 }
 
 impl Topics {
-    pub(super) fn new(queues: Arc<Queues>, streams: HashMap<QueueName, Arc<Stream>>) -> Self {
-        let topics = streams.into_iter().map(|(name, stream)| {
-            let published = Notify::new();
-            (name, Topic { stream, published })
+    pub(super) fn new(queues: Arc<Queues>) -> Self {
+        let topics = queues.options.topics.iter().map(|(name, options)| {
+            let topic = Topic {
+                name: name.clone(),
+                options: options.clone(),
+                published: Notify::new(),
+            };
+            (name.clone(), topic)
         });
         Self {
             topics: topics.collect(),
             queues,
         }
+    }
+
+    fn server(&self) -> &dyn Server {
+        &*self.queues.store.server
+    }
+
+    async fn state(&self, topic: &Topic) -> Result<TopicState> {
+        self.queues
+            .store
+            .repeat(|| self.server().topic_state(&topic.name))
+            .await
+    }
+
+    async fn read(&self, topic: &Topic, offset: u64) -> Result<Option<Record>> {
+        self.queues
+            .store
+            .repeat(|| self.server().read_topic(&topic.name, offset))
+            .await
     }
 
     /// Publishes a message and returns its offset.
@@ -89,44 +110,25 @@ impl Topics {
         let Some(topic) = self.topics.get(name) else {
             return Err(refused(name, RejectReason::NoSuchTopic));
         };
-        let payload = Content::new(&message).encode();
-        self.queues
-            .check_size(name, payload.len() + COPY_GROWTH_BYTES_MAX)?;
         let head = Head::new(&message, self.queues.clock.now_ms());
-        let subject = self.queues.names.topic(name);
-        let id = message.dedupe_key.as_ref().map(|key| URL_SAFE_NO_PAD.encode(key));
-        let messages_max = topic.stream.wanted.max_messages.unsigned_abs();
-        let admit = || self.queues.admit(payload.len(), false);
-        let full = || refused(name, RejectReason::Full(messages_max));
+        let draft = Draft::new(&head, Content::new(&message).encode());
+        let bytes = draft.payload.len();
+        self.queues.check_size(name, bytes + COPY_GROWTH_BYTES_MAX)?;
+        let admit = || self.queues.admit(bytes, false);
+        let append = || self.server().append(name, message.dedupe_key.as_deref(), &draft);
+        let full = || refused(name, RejectReason::Full(topic.options.messages_max));
         let mut refusal = full();
         for _ in 0..CHANGES_MAX {
-            let appended = if topic.stream.has_higher_limit()
-                && state_of(&topic.stream).await?.messages >= messages_max
-            {
-                Ok(Appended::Full)
-            } else {
-                let store = &self.queues.store;
-                store
-                    .append(
-                        &topic.stream,
-                        &subject,
-                        id.as_deref(),
-                        &head,
-                        payload.clone(),
-                        admit,
-                    )
-                    .await
-            };
-            refusal = match appended {
-                Ok(Appended::Stored(seq)) => {
+            refusal = match self.queues.store.store(admit, append).await {
+                Ok((Some(offset), _)) => {
                     topic.published.notify_waiters();
-                    return Ok(to_offset(seq));
+                    return Ok(to_offset(offset));
                 }
-                Ok(Appended::Full) => full(),
-                Err(error) if lacks_space(&error) => failed(NoSpace),
+                Ok((None, _)) => full(),
+                Err(error) if lacks_space(&error) => error,
                 Err(error) => return Err(error),
             };
-            if !self.make_space(name, topic).await? {
+            if !self.make_space(topic).await? {
                 break;
             }
         }
@@ -134,45 +136,32 @@ impl Topics {
     }
 
     /// Deletes some of the oldest messages that all queues have received. Returns false if there are none.
-    async fn make_space(&self, name: &QueueName, topic: &Topic) -> Result<bool> {
-        let state = state_of(&topic.stream).await?;
-        let surplus = state
-            .messages
-            .saturating_sub(topic.stream.wanted.max_messages.unsigned_abs());
-        let some = state.first_sequence + surplus + (state.messages - surplus) / 10 + 1;
-        self.delete_before(name, topic, &state, some).await
+    async fn make_space(&self, topic: &Topic) -> Result<bool> {
+        let state = self.state(topic).await?;
+        let surplus = state.messages.saturating_sub(topic.options.messages_max);
+        let some = state.first + surplus + (state.messages - surplus) / 10 + 1;
+        self.delete_before(topic, &state, some).await
     }
 
     /// Deletes messages that are older than the retention and that all queues have received.
     pub(super) async fn delete_old(&self) -> Result<()> {
-        for (name, topic) in &self.topics {
-            let retention = self
-                .queues
-                .options
-                .topics
-                .get(name)
-                .map(|options| options.retention);
-            let kept_ms = to_ms(retention.unwrap_or(Duration::MAX));
+        for topic in self.topics.values() {
+            let kept_ms = to_ms(topic.options.retention);
             let oldest_kept_ms = self.queues.clock.now_ms().saturating_sub(kept_ms);
-            let state = state_of(&topic.stream).await?;
-            if state.messages > 0 && unix_ms(state.first_timestamp) < oldest_kept_ms {
+            let state = self.state(topic).await?;
+            if state.messages > 0 && state.first_ms < oldest_kept_ms {
                 let too_old = self.first_since(topic, &state, oldest_kept_ms).await?;
-                self.delete_before(name, topic, &state, too_old).await?;
+                self.delete_before(topic, &state, too_old).await?;
             }
         }
         Ok(())
     }
 
     /// Deletes the messages before an offset that all queues have received. Returns false if there are none.
-    async fn delete_before(
-        &self,
-        name: &QueueName,
-        topic: &Topic,
-        state: &State,
-        before: u64,
-    ) -> Result<bool> {
+    async fn delete_before(&self, topic: &Topic, state: &TopicState, before: u64) -> Result<bool> {
+        let name = &topic.name;
         // A higher offset would also delete what is published in the meantime.
-        let mut before = before.min(state.last_sequence + 1);
+        let mut before = before.min(state.last + 1);
         let cursors = self.cursors(name).await?;
         let mut subscribers = self.queues.options.subscribers(name);
         if subscribers.any(|(queue, _)| self.cursor(queue, name).is_none()) {
@@ -182,26 +171,23 @@ impl Topics {
         for (_, cursor) in cursors {
             before = before.min(self.received(topic, state, &cursor).await? + 1);
         }
-        // The server takes 1 for all messages.
-        let has_any = before > state.first_sequence.max(1);
+        // NATS takes 1 for all messages.
+        let has_any = before > state.first.max(1);
         if has_any {
-            topic
-                .stream
-                .handle
-                .purge()
-                .sequence(before)
-                .await
-                .map_err(failed)?;
+            self.queues
+                .store
+                .repeat(|| self.server().delete_before(name, before))
+                .await?;
         }
         Ok(has_any)
     }
 
     /// Returns the offset up to which a queue has received the messages. It is below the cursor if the topic has lost some.
-    async fn received(&self, topic: &Topic, state: &State, cursor: &Cursor) -> Result<u64> {
+    async fn received(&self, topic: &Topic, state: &TopicState, cursor: &Cursor) -> Result<u64> {
         let offset = cursor.offset.unsigned_abs();
         // The state can be older than the cursor, so the message itself decides.
         let is_lost = match self.stored_ms(topic, offset).await? {
-            0 => offset > state.last_sequence,
+            0 => offset > state.last,
             stored_ms => cursor.stored_ms.is_some_and(|known_ms| known_ms != stored_ms),
         };
         if is_lost {
@@ -215,7 +201,7 @@ impl Topics {
         if offset == 0 {
             return Ok(0);
         }
-        let record = self.queues.store.read_from(&topic.stream, offset).await?;
+        let record = self.read(topic, offset).await?;
         Ok(record.map_or(0, |record| record.stored_ms))
     }
 
@@ -236,14 +222,10 @@ impl Topics {
 
     /// Returns the state of all topics.
     pub(super) async fn status(&self) -> Result<Vec<TopicStatus>> {
-        // After a new connection, this also waits for the streams of the topics.
+        // After a new connection, this also waits until the server has the topics.
         self.queues.wait_until_loaded().await?;
         let names: Vec<&QueueName> = self.topics.keys().collect();
-        let states: Vec<_> = self
-            .topics
-            .values()
-            .map(|topic| state_of(&topic.stream))
-            .collect();
+        let states: Vec<_> = self.topics.values().map(|topic| self.state(topic)).collect();
         let mut topics = Vec::new();
         for (name, state) in names.into_iter().zip(join_all(states).await) {
             let state = state?;
@@ -251,8 +233,8 @@ impl Topics {
             topics.push(TopicStatus {
                 name: name.clone(),
                 messages: state.messages,
-                last_offset: to_offset(state.last_sequence),
-                oldest_ms: (state.messages > 0).then(|| unix_ms(state.first_timestamp)),
+                last_offset: to_offset(state.last),
+                oldest_ms: (state.messages > 0).then_some(state.first_ms),
                 cursors: cursors.map(|(queue, cursor)| (queue, cursor.offset)).collect(),
             });
         }
@@ -262,12 +244,12 @@ impl Topics {
     }
 
     /// Returns the sequence number of the first message that was published at or after this time.
-    async fn first_since(&self, topic: &Topic, state: &State, time_ms: i64) -> Result<u64> {
-        let mut low = state.first_sequence.max(1);
-        let mut high = state.last_sequence + 1;
+    async fn first_since(&self, topic: &Topic, state: &TopicState, time_ms: i64) -> Result<u64> {
+        let mut low = state.first.max(1);
+        let mut high = state.last + 1;
         while low < high {
             let middle = low + (high - low) / 2;
-            let record = self.queues.store.read_from(&topic.stream, middle).await?;
+            let record = self.read(topic, middle).await?;
             // A missing message was deleted in the meantime, so it is too old.
             if record.is_some_and(|record| record.stored_ms >= time_ms) {
                 high = middle;
@@ -279,9 +261,9 @@ impl Topics {
     }
 
     /// Returns the sequence number of the first message from a position on.
-    async fn first_from(&self, topic: &Topic, state: &State, from: ReplayFrom) -> Result<u64> {
-        let first = state.first_sequence.max(1);
-        let end = state.last_sequence + 1;
+    async fn first_from(&self, topic: &Topic, state: &TopicState, from: ReplayFrom) -> Result<u64> {
+        let first = state.first.max(1);
+        let end = state.last + 1;
         let position = match from {
             ReplayFrom::Earliest => first,
             ReplayFrom::Latest => end,
@@ -303,9 +285,9 @@ impl Topics {
             }
             self.queues.index.wait_for_news(known).await;
         }
-        Err(failed(format!(
-            "other machines keep moving the cursor of `{name}`"
-        )))
+        Err(self
+            .queues
+            .failed(format!("other machines keep moving the cursor of `{name}`")))
     }
 
     /// Creates the cursors of new subscriptions.
@@ -329,7 +311,7 @@ impl Topics {
             return Ok(None);
         };
         let current = self.queues.index.queue(name, |queue| queue.cursor.clone());
-        let state = state_of(&topic.stream).await?;
+        let state = self.state(topic).await?;
         let first = self.first_from(topic, &state, from).await?;
         let cursor = Cursor {
             topic: subscription.topic.clone(),
@@ -341,7 +323,7 @@ impl Topics {
         };
         let is_placed = self.move_cursor(name, current, &cursor).await?;
         topic.published.notify_waiters();
-        Ok(is_placed.then_some(state.last_sequence + 1 - first))
+        Ok(is_placed.then_some(state.last + 1 - first))
     }
 
     fn subscription(&self, name: &QueueName) -> Option<(&Subscription, &Topic)> {
@@ -358,11 +340,7 @@ impl Topics {
     ) -> Result<bool> {
         let subject = self.queues.names.record(name, Kind::Cursor);
         let replaced = current.map_or(0, |current| current.seq);
-        let stored = self
-            .queues
-            .store
-            .put(&subject, replaced, cursor, Bytes::new())
-            .await?;
+        let stored = self.queues.store.put_head(&subject, replaced, cursor).await?;
         if let Some(seq) = stored {
             self.queues.index.wait_for(seq).await;
         }
@@ -430,21 +408,19 @@ impl Topics {
         if !self.has_space(name) {
             return Ok(Next::WaitForSpace);
         }
-        let state = state_of(&topic.stream).await?;
+        let state = self.state(topic).await?;
         let received = self.received(topic, &state, &current.value).await?;
         if to_offset(received) != current.value.offset {
             self.place_cursor(name, ReplayFrom::Offset(to_offset(received + 1)))
                 .await?;
             return Ok(Next::Continue);
         }
-        if received >= state.last_sequence {
+        if received >= state.last {
             return Ok(Next::WaitForMessages);
         }
-        let first = state.first_sequence.max(received + 1);
-        let end = (state.last_sequence + 1).min(first + BATCH);
-        let reads: Vec<_> = (first..end)
-            .map(|seq| self.queues.store.read_from(&topic.stream, seq))
-            .collect();
+        let first = state.first.max(received + 1);
+        let end = (state.last + 1).min(first + BATCH);
+        let reads: Vec<_> = (first..end).map(|seq| self.read(topic, seq)).collect();
         let deadline = Instant::now() + BATCH_TIMEOUT;
         let mut cursor = current.value.clone();
         if first > received + 1 {
@@ -474,8 +450,8 @@ impl Topics {
             if !self.move_cursor(name, Some(current), &cursor).await? {
                 self.queues.index.wait_for_news(known).await;
             }
-            if self.queues.store.reserve.is_full() {
-                self.make_space(&subscription.topic, topic).await?;
+            if self.queues.store.is_full() {
+                self.make_space(topic).await?;
             }
         }
         Ok(next)
@@ -485,7 +461,7 @@ impl Topics {
     fn has_space(&self, name: &QueueName) -> bool {
         let messages_max = self.queues.options.queue(name).messages_max;
         let now_ms = self.queues.clock.now_ms();
-        let is_full = self.queues.store.reserve.is_full();
+        let is_full = self.queues.store.is_full();
         self.queues.index.queue(name, |queue| {
             queue.messages.advance(now_ms);
             let status = queue.messages.status();
@@ -499,7 +475,7 @@ impl Topics {
     /// Copies a message. Returns false if the queue is full.
     async fn copy(&self, name: &QueueName, cursor: &Cursor, record: &Record) -> Result<bool> {
         let head: Head = record.head()?;
-        let content = Content::decode(&record.payload);
+        let content = Content::decode(&record.data.payload);
         let Content { envelope, body, .. } =
             content.ok_or_else(|| record.damaged("its content is incomplete"))?;
         let options = self.queues.options.queue(name);
@@ -536,10 +512,6 @@ impl Topics {
 /// Returns the position after a cursor in a form that stays valid if the topic uses its offsets again.
 fn after(cursor: &Cursor) -> ReplayFrom {
     ReplayFrom::Time(cursor.stored_ms.unwrap_or(0) + 1)
-}
-
-async fn state_of(stream: &Stream) -> Result<State> {
-    Ok(stream.info().await?.state)
 }
 
 fn to_offset(seq: u64) -> i64 {

@@ -1,6 +1,5 @@
 //! Sends messages to [`Queues`]: duplicates, limits, ids, and new queues.
 
-use bytes::Bytes;
 use protocol::QueueName;
 
 use super::ids::Step;
@@ -8,14 +7,14 @@ use super::index::Settings;
 use super::names::{Kind, Token};
 use super::queues::{CHANGES_MAX, Queues};
 use super::record::{Content, GROWTH_BYTES_MAX, Head, Phase, is_remembered};
-use super::store::{failed, random_text};
+use super::store::{Draft, random_text};
 use crate::{Error, MessageId, NewMessage, RejectReason, Result};
 
 impl Queues {
     /// Sends a message. Returns the id of the first one if it is a duplicate.
     pub(super) async fn enqueue(&self, message: NewMessage) -> Result<MessageId> {
         message.check()?;
-        self.promise.require()?;
+        self.store.server.require()?;
         self.wait_until_loaded().await?;
         let now_ms = self.clock.now_ms();
         let Some(key) = &message.dedupe_key else {
@@ -41,12 +40,11 @@ impl Queues {
         enqueued_ms: i64,
     ) -> Result<MessageId> {
         let name = &message.queue;
-        let payload = Content::new(message).encode();
-        self.check_size(name, payload.len())?;
+        let draft = Draft::new(&Head::new(message, enqueued_ms), Content::new(message).encode());
+        self.check_size(name, draft.payload.len())?;
         self.create(name, message.function.is_some()).await?;
         // Counts the message until the index does.
         let _reservation = self.index.reserve(name).map_err(|reason| refused(name, reason))?;
-        let head = Head::new(message, enqueued_ms);
         let window = self.options.queue(name).dedupe_window;
         let mut replaced = 0;
         for _ in 0..CHANGES_MAX {
@@ -54,17 +52,15 @@ impl Queues {
             let known = self.index.progress();
             let is_copy = matches!(token, Token::Copy { .. });
             // A topic that fills the store can only drain through copies.
-            let stored = if is_copy && self.store.reserve.is_full() {
-                self.store.put(&subject, replaced, &head, payload.clone()).await?
+            let stored = if is_copy && self.store.is_full() {
+                self.store.put(&subject, replaced, &draft).await?
             } else {
-                let admit = || self.admit(payload.len(), is_copy);
-                self.store
-                    .write(&subject, Some(replaced), &head, payload.clone(), admit)
-                    .await?
+                let admit = || self.admit(draft.payload.len(), is_copy);
+                self.store.write(&subject, replaced, &draft, admit).await?
             };
             if let Some(seq) = stored {
                 if seq <= known.seq && self.index.progress().epoch == known.epoch {
-                    // The stream is another one than the follower has read.
+                    // The server has other data than the follower has read.
                     self.reload().await;
                 }
                 return self.id_of(seq).await;
@@ -90,18 +86,16 @@ impl Queues {
                 replaced = record.seq;
             }
         }
-        Err(failed(
-            "other machines keep sending messages with the same dedupe key",
-        ))
+        Err(self.failed("other machines keep sending messages with the same dedupe key"))
     }
 
     /// Waits until a new message can be stored. Copies go on with weak settings, because they are already accepted.
     pub(super) async fn admit(&self, bytes: usize, is_copy: bool) -> Result<()> {
         self.wait_until_loaded().await?;
         if !is_copy {
-            self.promise.require()?;
+            self.store.server.require()?;
         }
-        self.store.reserve.hold(&self.store, bytes).await?;
+        self.store.server.admit(&self.store, bytes).await?;
         let pending = *self.pending_step.lock();
         if let Some(step) = pending {
             self.put_step(step).await?;
@@ -115,7 +109,7 @@ impl Queues {
         self.index.wait_for(seq).await;
         let id = self.read(|index| (index.progress().seq >= seq).then(|| index.ids(|ids| ids.id(seq))));
         id.await?
-            .ok_or_else(|| failed("the message was stored, but cannot be read from the stream"))
+            .ok_or_else(|| self.failed("the message was stored, but cannot be read again"))
     }
 
     /// Makes the ids of all later messages greater than `id`.
@@ -127,7 +121,7 @@ impl Queues {
 
     pub(super) async fn put_step(&self, step: Step) -> Result<()> {
         let subject = self.names.step(&random_text());
-        self.store.put(&subject, 0, &step, Bytes::new()).await.map(drop)
+        self.store.put_head(&subject, 0, &step).await.map(drop)
     }
 
     /// Creates a queue unless it exists. Fails if it has the other kind of messages.
@@ -154,7 +148,7 @@ impl Queues {
         let settings = Settings { calls, paused: false };
         for _ in 0..CHANGES_MAX {
             let known = self.index.progress().seq;
-            if let Some(seq) = self.store.put(&subject, 0, &settings, Bytes::new()).await? {
+            if let Some(seq) = self.store.put_head(&subject, 0, &settings).await? {
                 self.index.wait_for(seq).await;
                 return Ok(settings);
             }
@@ -164,23 +158,20 @@ impl Queues {
             // A cluster also reports a conflict with a record that it has not stored yet.
             self.index.wait_for_news(known).await;
         }
-        Err(failed(format!(
-            "the settings of `{name}` were deleted from the stream"
-        )))
+        Err(self.failed(format!("the settings of `{name}` were deleted from the server")))
     }
 
     /// Returns an error if a message with this content can outgrow the server's maximum.
     pub(super) fn check_size(&self, name: &QueueName, content_bytes: usize) -> Result<()> {
         let needed = content_bytes + GROWTH_BYTES_MAX;
-        let bytes_max = self.client.max_payload();
+        let (bytes_max, remedy) = self.store.server.record_limit();
         if needed <= bytes_max {
             return Ok(());
         }
         Err(Error::Invalid {
             queue: name.clone(),
             reason: format!(
-                "it needs {needed} bytes with its history, and the NATS server accepts {bytes_max}; raise \
-                 `max_payload` in the configuration of the server"
+                "it needs {needed} bytes with its history, and the server accepts {bytes_max}; {remedy}"
             ),
         })
     }

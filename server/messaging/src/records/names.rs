@@ -1,8 +1,8 @@
-//! `Names`: the streams and subjects of one installation. Pure.
+//! `Names`: the subjects of the records of one installation. Pure.
 //!
-//! All records of queues are in one stream. Subjects are `PREFIX.queue.QUEUE.KIND…`, with `_` for the dots in the name
-//! of a queue, which names cannot contain. Each message has its own subject, which depends on how duplicates are
-//! recognized: see [`Token`]. Records that belong to no queue have `_` in the place of its name.
+//! A subject is a prefix and `QUEUE.KIND…`, with `_` for the dots in the name of a queue, which names cannot contain. Each
+//! message has its own subject, which depends on how duplicates are recognized: see [`Token`]. Records that belong to no
+//! queue have `_` in the place of its name.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -10,15 +10,15 @@ use protocol::QueueName;
 
 use crate::MessageId;
 
-/// Prefix of all names.
+/// Prefix of all subjects.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Names {
+pub(crate) struct Names {
     prefix: String,
 }
 
 /// What a record of a queue describes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(crate) enum Kind {
     Message,
     /// Kind of the queue's messages, and whether it is paused.
     Settings,
@@ -30,7 +30,7 @@ pub(super) enum Kind {
 
 /// Last part of a message's subject. Two messages with the same subject are duplicates.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Token<'a> {
+pub(crate) enum Token<'a> {
     /// Random number of a message without a dedupe key.
     Random(u64),
     Dedupe {
@@ -40,74 +40,50 @@ pub(super) enum Token<'a> {
     },
     /// Copy of a published message. `epoch` is the number of replays.
     Copy { epoch: u32, offset: i64 },
+    /// Dedupe key of a published message, for servers that do not remember them.
+    Published(&'a str),
 }
 
 impl Names {
-    pub(super) fn new(prefix: &str) -> Self {
-        Self {
-            prefix: prefix.to_owned(),
-        }
+    pub(crate) fn new(prefix: String) -> Self {
+        Self { prefix }
     }
 
-    /// Returns the stream with the records of all queues.
-    pub(super) fn queues(&self) -> String {
-        format!("{}_queues", self.prefix)
-    }
-
-    /// Returns the pattern of all subjects of queues.
-    pub(super) fn all_queues(&self) -> String {
-        format!("{}.queue.>", self.prefix)
-    }
-
-    /// Returns the subject of the padding that keeps space for a full store.
-    pub(super) fn reserve(&self) -> String {
-        format!("{}.queue._.reserve", self.prefix)
+    /// Returns the subject of a record that belongs to no queue.
+    pub(crate) fn other(&self, name: &str) -> String {
+        format!("{}_.{name}", self.prefix)
     }
 
     /// Returns the subject of a record that raises the ids.
-    pub(super) fn step(&self, token: &str) -> String {
-        format!("{}.queue._.ids.{token}", self.prefix)
-    }
-
-    /// Returns the stream of a topic.
-    pub(super) fn topic_stream(&self, topic: &QueueName) -> String {
-        format!("{}_topic_{}", self.prefix, to_token(topic))
-    }
-
-    /// Returns the subject of a topic's messages.
-    pub(super) fn topic(&self, topic: &QueueName) -> String {
-        format!("{}.topic.{}", self.prefix, to_token(topic))
-    }
-
-    /// Returns a subject among those of the queues that never has a record.
-    pub(super) fn unused(&self) -> String {
-        format!("{}.queue._.unused", self.prefix)
+    pub(crate) fn step(&self, token: &str) -> String {
+        self.other(&format!("ids.{token}"))
     }
 
     /// Returns the subject of a message.
-    pub(super) fn message(&self, queue: &QueueName, token: Token<'_>) -> String {
+    pub(crate) fn message(&self, queue: &QueueName, token: Token<'_>) -> String {
         let token = match token {
             Token::Random(number) => format!("{number:016x}"),
             Token::Dedupe { key, after } => format!("key.{}.{after}", URL_SAFE_NO_PAD.encode(key)),
             Token::Copy { epoch, offset } => format!("copy.{epoch}.{offset}"),
+            Token::Published(key) => format!("published.{}", URL_SAFE_NO_PAD.encode(key)),
         };
-        format!("{}.queue.{}.message.{token}", self.prefix, to_token(queue))
+        format!("{}{}.message.{token}", self.prefix, to_token(queue))
     }
 
     /// Returns the subject of a queue's only record of this kind.
-    pub(super) fn record(&self, queue: &QueueName, kind: Kind) -> String {
+    pub(crate) fn record(&self, queue: &QueueName, kind: Kind) -> String {
         let kind = match kind {
             Kind::Message => "message",
             Kind::Settings => "settings",
             Kind::Cursor => "cursor",
             Kind::Rate => "rate",
         };
-        format!("{}.queue.{}.{kind}", self.prefix, to_token(queue))
+        format!("{}{}.{kind}", self.prefix, to_token(queue))
     }
 
     /// Returns the queue of a subject and the kind of its record. Returns `None` for subjects of other programs.
-    pub(super) fn parse(&self, subject: &str) -> Option<(QueueName, Kind)> {
-        let rest = subject.strip_prefix(&self.prefix)?.strip_prefix(".queue.")?;
+    pub(crate) fn parse(&self, subject: &str) -> Option<(QueueName, Kind)> {
+        let rest = subject.strip_prefix(&self.prefix)?;
         let mut tokens = rest.split('.');
         let queue = QueueName::parse(&tokens.next()?.replace('_', ".")).ok()?;
         let kind = match tokens.next()? {
@@ -121,7 +97,8 @@ impl Names {
     }
 }
 
-fn to_token(name: &QueueName) -> String {
+/// Returns a name as a part of a subject.
+pub(crate) fn to_token(name: &QueueName) -> String {
     name.as_str().replace('.', "_")
 }
 
@@ -131,7 +108,7 @@ mod tests {
 
     #[test]
     fn subjects_name_queue_and_kind() {
-        let names = Names::new("cleave");
+        let names = Names::new("cleave.queue.".into());
         let queue = QueueName::parse("checkout.email").unwrap();
         let tokens = [
             Token::Random(7),

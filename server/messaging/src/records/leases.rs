@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_util::future::join_all;
 use protocol::QueueName;
 
@@ -17,8 +16,6 @@ use crate::{Fence, Lease, MessageId, Result, Settled, Settlement, lease_expired}
 const TAKEOVER_DELAY: Duration = Duration::from_millis(500);
 /// Maximum number of expired leases that are ended at the same time.
 const EXPIRED_MAX: usize = 256;
-/// Attempts of this period can start together if a rate allows several. Otherwise each lease would get one message.
-const RATE_PERIOD_US: i64 = 20_000;
 
 impl Queues {
     /// Leases up to `count` messages.
@@ -29,8 +26,8 @@ impl Queues {
         if picked.ids.is_empty() {
             return Ok(Vec::new());
         }
-        let starts = self.take_starts(name, picked.ids.len()).await?;
-        picked.truncate(starts);
+        let starts = self.take_starts(name, picked.ids.len() as u32).await?;
+        picked.truncate(starts as usize);
         let attempts: Vec<_> = picked
             .ids
             .iter()
@@ -79,28 +76,26 @@ impl Queues {
     }
 
     /// Reserves starts of attempts if the queue has a rate. Returns how many can start now.
-    async fn take_starts(&self, name: &QueueName, count: usize) -> Result<usize> {
-        let Some(rate) = self.options.queue(name).rate else {
+    async fn take_starts(&self, name: &QueueName, count: u32) -> Result<u32> {
+        let Some(limit) = self.options.queue(name).rate else {
             return Ok(count);
         };
-        let interval_us = i64::try_from(rate.interval().as_micros())
-            .unwrap_or(i64::MAX)
-            .max(1);
-        let together = usize::try_from(RATE_PERIOD_US / interval_us).unwrap_or(1).max(1);
-        let starts = count.min(together);
         let subject = self.names.record(name, Kind::Rate);
         for _ in 0..CHANGES_MAX {
             let known = self.index.progress().seq;
             let rate = self.index.queue(name, |queue| queue.rate);
             let now_us = self.clock.now_ms().saturating_mul(1_000);
-            if rate.is_some_and(|rate| rate.value.free_us > now_us) {
+            let free_us = rate.map_or(0, |rate| rate.value.free_us);
+            let (starts, free_us) = limit.take_starts(free_us, now_us, count);
+            if starts == 0 {
                 return Ok(0);
             }
-            let next = QueueRate {
-                free_us: now_us.saturating_add(interval_us.saturating_mul(starts as i64)),
-            };
             let replaced = rate.map_or(0, |rate| rate.seq);
-            if let Some(seq) = self.store.put(&subject, replaced, &next, Bytes::new()).await? {
+            if let Some(seq) = self
+                .store
+                .put_head(&subject, replaced, &QueueRate { free_us })
+                .await?
+            {
                 self.index.wait_for(seq).await;
                 return Ok(starts);
             }

@@ -1,7 +1,7 @@
 //! `Ids`: turns sequence numbers into message ids that are never used twice. Pure.
 //!
 //! Sequence numbers begin again when the server loses data, and a client cannot raise them. So an id is the sequence
-//! number of the message's first record plus an offset. A [`Step`] in the stream sets the offset for the records after it.
+//! number of the message's first record plus an offset. A [`Step`] among the records sets the offset for the records after it.
 //! Records contain only sequence numbers, so a version that ignores steps can share them.
 
 use std::ops::Range;

@@ -1,4 +1,4 @@
-//! Records of messages: [`Head`], which is a header in the stream, and [`Content`], which is the payload.
+//! Records of messages: their [`Head`], and their [`Content`], which is the payload.
 //!
 //! A record is the complete state of a message. Each change replaces the record. Machines follow the heads of all
 //! records and read a content only when they need it. Machines of different versions share the records, so unknown
@@ -18,7 +18,7 @@ use crate::{
 
 /// Time that the record of a finished message is kept, so that all machines see it, and so that a repeated copy of a
 /// published message is recognized.
-pub(super) const FINISHED_KEPT: Duration = Duration::from_secs(60);
+pub(crate) const FINISHED_KEPT: Duration = Duration::from_secs(60);
 /// Maximum size of the failed attempts in a record. The oldest are dropped first.
 const ATTEMPTS_BYTES_MAX: usize = 64 << 10;
 /// Maximum size of the text of an error.
@@ -30,7 +30,7 @@ pub(super) const GROWTH_BYTES_MAX: usize = ATTEMPTS_BYTES_MAX + (8 << 10);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(super) enum Phase {
+pub(crate) enum Phase {
     Ready,
     Leased,
     Dead,
@@ -52,7 +52,7 @@ impl Phase {
 
 /// State of a message, without its content.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(super) struct Head {
+pub(crate) struct Head {
     /// Sequence number of the message's first record. 0 in that record, which cannot know it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub id: u64,
@@ -136,7 +136,7 @@ impl Head {
     }
 
     /// Returns the sequence number of the message's first record, if this is the head of the record `seq`.
-    pub(super) fn first_seq(&self, seq: u64) -> u64 {
+    pub(crate) fn first_seq(&self, seq: u64) -> u64 {
         match self.id {
             0 => seq,
             first => first,
@@ -144,7 +144,7 @@ impl Head {
     }
 
     /// Ends the message. Its record is kept until `dedupe_window` has passed, if it has a dedupe key.
-    pub(super) fn finish(&mut self, now_ms: i64, dedupe_window: Duration) {
+    pub(crate) fn finish(&mut self, now_ms: i64, dedupe_window: Duration) {
         let window = self.dedupe_key.as_ref().map_or(Duration::ZERO, |_| dedupe_window);
         let kept_until_ms = now_ms.saturating_add(to_ms(FINISHED_KEPT));
         self.phase = Phase::Finished;
@@ -321,7 +321,7 @@ impl StoredAttempt {
 }
 
 /// Returns true if a new message is a duplicate of one that has the same dedupe key and this phase.
-pub(super) fn is_remembered(phase: Phase, enqueued_ms: i64, now_ms: i64, window: Duration) -> bool {
+pub(crate) fn is_remembered(phase: Phase, enqueued_ms: i64, now_ms: i64, window: Duration) -> bool {
     matches!(phase, Phase::Ready | Phase::Leased) || now_ms < enqueued_ms.saturating_add(to_ms(window))
 }
 

@@ -11,7 +11,6 @@ use super::clock::to_ms;
 use super::names::Kind;
 use super::queues::{CHANGES_MAX, Change, Queues};
 use super::record::{Content, Head, Phase};
-use super::store::failed;
 use crate::{
     Edit, Error, MessageId, NewMessage, PAGE_BODY_BYTES_MAX, PAGE_MAX, QueueOptions, Result, Selection,
     StoredMessage, link_to_span,
@@ -71,7 +70,7 @@ impl Queues {
             };
             if let Some(record) = self.store.read(seq).await? {
                 let head: Head = record.head()?;
-                let payload = record.payload.clone();
+                let payload = record.data.payload.clone();
                 if head.phase == Phase::Finished {
                     return Ok(None);
                 }
@@ -136,7 +135,7 @@ impl Queues {
                 Ok((phase != Phase::Finished && is_selected).then_some(()))
             })
             .await;
-        let missing = self.missing.lock().take_if(|_| self.store.reserve.is_full());
+        let missing = self.missing.lock().take_if(|_| self.store.is_full());
         if let Some(missing) = missing {
             self.check_missing(missing, 0).await;
         }
@@ -211,16 +210,14 @@ impl Queues {
                 return Ok(false);
             };
             settings.value.paused = paused;
-            let stored = self
-                .store
-                .put(&subject, settings.seq, &settings.value, Bytes::new());
+            let stored = self.store.put_head(&subject, settings.seq, &settings.value);
             if let Some(seq) = stored.await? {
                 self.index.wait_for(seq).await;
                 return Ok(true);
             }
             self.index.wait_for_news(known).await;
         }
-        Err(failed("other machines keep changing the settings of the queue"))
+        Err(self.failed("other machines keep changing the settings of the queue"))
     }
 }
 

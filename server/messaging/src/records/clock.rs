@@ -1,8 +1,7 @@
-//! `Clock`: the time of the NATS server. So delays and leases do not depend on the clocks of the machines.
+//! `Clock`: the time of the server. So delays and leases do not depend on the clocks of the machines.
 
 use std::time::{Duration, Instant};
 
-use async_nats::datetime::DateTime;
 use parking_lot::Mutex;
 
 /// Duration of a request after which its answer is too inexact.
@@ -10,14 +9,14 @@ const REQUEST_MAX: Duration = Duration::from_millis(100);
 
 /// Time of the server, measured with answers that contain it.
 #[derive(Debug, Default)]
-pub(super) struct Clock {
+pub(crate) struct Clock {
     /// An instant and the server's time at that instant, in ms since the Unix epoch.
     measured: Mutex<Option<(Instant, i64)>>,
 }
 
 impl Clock {
     /// Sets the time from an answer that has just arrived. `sent` is when its request was sent.
-    pub(super) fn set(&self, sent: Instant, server_ms: i64) {
+    pub(crate) fn set(&self, sent: Instant, server_ms: i64) {
         let mut measured = self.measured.lock();
         let duration = sent.elapsed();
         // Also an inexact answer shows that the clock of the server was changed, or that this machine has slept.
@@ -33,7 +32,7 @@ impl Clock {
     }
 
     /// Returns the time of the server in ms since the Unix epoch, or 0 before the first measurement.
-    pub(super) fn now_ms(&self) -> i64 {
+    pub(crate) fn now_ms(&self) -> i64 {
         let measured = *self.measured.lock();
         measured.map_or(0, |(instant, server_ms)| {
             server_ms.saturating_add(to_ms(instant.elapsed()))
@@ -42,13 +41,8 @@ impl Clock {
 }
 
 /// Converts a duration to ms, at most [`i64::MAX`].
-pub(super) fn to_ms(duration: Duration) -> i64 {
+pub(crate) fn to_ms(duration: Duration) -> i64 {
     i64::try_from(duration.as_millis()).unwrap_or(i64::MAX)
-}
-
-/// Converts a time of the client library to ms since the Unix epoch.
-pub(super) fn unix_ms(time: DateTime) -> i64 {
-    i64::try_from(time.unix_timestamp_nanos() / 1_000_000).unwrap_or_default()
 }
 
 #[cfg(test)]

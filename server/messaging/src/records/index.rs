@@ -1,6 +1,6 @@
 //! `Index`: what this machine knows about all queues, from the records that the follower reads in their order.
 //!
-//! Only the follower writes to it. So it shows a state that the stream once had, except during [`Progress::has_gap`], and
+//! Only the follower writes to it. So it shows a state that the server once had, except during [`Progress::has_gap`], and
 //! operations wait with [`Index::wait_for`] until their own records have arrived.
 
 use std::collections::HashMap;
@@ -97,7 +97,7 @@ struct State {
 
 /// How far the follower has read.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Progress {
+pub(crate) struct Progress {
     /// Number of starts of the follower.
     pub epoch: u64,
     /// True if all records that existed at the start have been read.
@@ -109,7 +109,7 @@ pub(super) struct Progress {
 }
 
 impl Progress {
-    pub(super) fn is_complete(self) -> bool {
+    pub(crate) fn is_complete(self) -> bool {
         self.is_loaded && !self.has_gap
     }
 }
@@ -174,8 +174,8 @@ impl Index {
             .collect()
     }
 
-    /// Forgets everything, because the follower starts again. Returns its first progress.
-    pub(super) fn clear(&self) -> Progress {
+    /// Forgets everything, because the follower starts again.
+    pub(super) fn clear(&self) {
         // First of all, so that nobody takes the missing messages for deleted ones.
         let progress = Progress {
             epoch: self.progress().epoch + 1,
@@ -188,7 +188,6 @@ impl Index {
         for (name, queue) in &mut state.queues {
             queue.clear(self.options.queue(name));
         }
-        progress
     }
 
     /// Applies the record of a message. Returns the sequence number of the record that it replaces.

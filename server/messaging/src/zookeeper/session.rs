@@ -1,0 +1,120 @@
+//! Begins sessions of [`ZooKeeper`]: TLS, authentication, and the directory with its ACL.
+
+use std::path::Path;
+use std::time::Duration;
+
+use zookeeper_client::{Acls, Client, CreateMode, CreateOptions, Error, TlsOptions};
+
+use super::{ZooKeeper, failed};
+use crate::address::Credentials;
+use crate::health::Obstacle;
+use crate::records::server::{Failure, Tried};
+
+/// Nothing depends on a session, so this only limits how long the servers keep that of a vanished machine.
+const SESSION_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time without an answer after which a server counts as lost.
+const SILENCE_MAX: Duration = Duration::from_secs(4);
+
+impl ZooKeeper {
+    /// Begins a session with any server that belongs to a majority.
+    pub(super) async fn connect(&self) -> Result<Client, Obstacle> {
+        let address = &self.address;
+        let mut connector = Client::connector()
+            .with_session_timeout(SESSION_TIMEOUT)
+            .with_connection_timeout(SILENCE_MAX)
+            .with_fail_eagerly();
+        if let Credentials::Password { user, password } = &address.credentials {
+            connector = connector.with_auth("digest", format!("{user}:{password}").as_bytes());
+        }
+        let connected = async {
+            let client = match &address.ca {
+                Some(ca) => {
+                    connector
+                        .with_tls(self.tls(ca)?)
+                        .secure_connect(&address.written_hosts)
+                        .await?
+                }
+                None => connector.connect(&address.written_hosts).await?,
+            };
+            self.prepare(&client).await?;
+            Ok(client)
+        };
+        connected.await.map_err(|error| self.explain(&error))
+    }
+
+    fn tls(&self, ca: &Path) -> Result<TlsOptions, Error> {
+        let read = |file: &Path| {
+            let text = std::fs::read_to_string(file);
+            text.map_err(|error| Error::UnexpectedError(format!("cannot read `{}`: {error}", file.display())))
+        };
+        let options = TlsOptions::new().with_pem_ca(&read(ca)?)?;
+        match &self.address.identity {
+            Some((certificate, key)) => options.with_pem_identity(&read(certificate)?, &read(key)?),
+            None => Ok(options),
+        }
+    }
+
+    /// Creates the directory. The server accepts any password, so only a write shows whether it is the right one.
+    async fn prepare(&self, client: &Client) -> Result<(), Error> {
+        match client.set_data(&self.directory, &[], None).await {
+            Err(Error::NoNode) => return client.mkdir(&self.directory, &self.creation()).await,
+            written => written?,
+        };
+        if self.address.credentials != Credentials::None {
+            let (acls, stat) = client.get_acl(&self.directory).await?;
+            // It was created without a user. Anybody could add and delete messages.
+            if acls.iter().eq(Acls::anyone_all().iter()) {
+                client
+                    .set_acl(&self.directory, &Acls::creator_all(), Some(stat.aversion))
+                    .await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds the remedy to an error, and decides whether waiting can help.
+    fn explain(&self, error: &Error) -> Obstacle {
+        let describe = |remedy: &str| failed(format!("cannot use `{}`: {error}; {remedy}", self.directory));
+        match error {
+            Error::NoAuth | Error::AuthFailed | Error::InvalidAcl => Obstacle::Permanent(describe(
+                "check the user and password in the URL, and the ACL of the path",
+            )),
+            Error::BadArguments(_) | Error::UnexpectedError(_) => {
+                Obstacle::Permanent(describe("check the path and the files in the URL"))
+            }
+            // The client library does not tell a refused certificate from a server that is down.
+            _ if self.address.is_encrypted => Obstacle::Temporary(describe(
+                "check `ca`, `certificate` and `key`, the `secureClientPort`, and whether a majority of the servers runs",
+            )),
+            _ => Obstacle::Temporary(describe(
+                "check the address, and whether a majority of the servers runs",
+            )),
+        }
+    }
+
+    /// Returns how znodes are created. With a user, nobody else has access.
+    pub(super) fn creation(&self) -> CreateOptions<'static> {
+        CreateMode::Persistent.with_acls(match self.address.credentials {
+            Credentials::None => Acls::anyone_all(),
+            _ => Acls::creator_all(),
+        })
+    }
+
+    /// Returns the session.
+    pub(super) fn client(&self) -> Tried<Client> {
+        self.client
+            .lock()
+            .clone()
+            .ok_or_else(|| Error::ConnectionLoss.into())
+    }
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Self {
+        match error {
+            Error::BadVersion | Error::NodeExists => Self::Conflict,
+            Error::NoAuth | Error::QuotaExceeded | Error::BadArguments(_) => Self::Permanent(error.into()),
+            _ => Self::Temporary(error.into()),
+        }
+    }
+}

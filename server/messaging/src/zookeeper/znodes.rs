@@ -1,0 +1,109 @@
+//! `Znodes`: the versions and sizes of all records, as the follower has read them, and the data of a znode.
+//!
+//! The data are a line with the head, a line with the number of the write, and the payload.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use zookeeper_client::{Client, Error, Stat};
+
+use crate::EngineKind;
+use crate::records::store::{Draft, Record};
+
+/// Memory that the server needs for a znode besides its data, roughly.
+const ZNODE_BYTES: u64 = 400;
+
+/// What is known about a znode.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Znode {
+    pub seq: u64,
+    pub version: i32,
+    bytes: u64,
+    /// True for a message of a queue or a topic that is not finished.
+    pub is_message: bool,
+}
+
+impl Znode {
+    pub(super) fn new(stat: &Stat, is_message: bool) -> Self {
+        Self {
+            seq: seq_of(stat),
+            version: stat.version,
+            bytes: u64::from(stat.data_length.unsigned_abs()) + ZNODE_BYTES,
+            is_message,
+        }
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Znodes {
+    by_path: HashMap<Arc<str>, Znode>,
+    /// Paths of the records that are read or removed by their sequence number.
+    paths: HashMap<u64, Arc<str>>,
+    pub bytes: u64,
+    pub messages: u64,
+}
+
+impl Znodes {
+    /// Returns the path and the version of the record with this sequence number.
+    pub(super) fn find(&self, seq: u64) -> Option<(Arc<str>, i32)> {
+        let path = self.paths.get(&seq)?;
+        Some((Arc::clone(path), self.by_path.get(path)?.version))
+    }
+
+    /// Returns false if this state of the znode is already known. A transaction of a topic writes several znodes, so
+    /// these cannot be found.
+    pub(super) fn insert(&mut self, path: &str, znode: Znode, is_of_topic: bool) -> bool {
+        let known = self.remove(path);
+        let path: Arc<str> = path.into();
+        if !is_of_topic {
+            self.paths.insert(znode.seq, Arc::clone(&path));
+        }
+        self.by_path.insert(path, znode);
+        self.bytes += znode.bytes;
+        self.messages += u64::from(znode.is_message);
+        known.is_none_or(|known| known.seq != znode.seq)
+    }
+
+    pub(super) fn remove(&mut self, path: &str) -> Option<Znode> {
+        let znode = self.by_path.remove(path)?;
+        if self.paths.get(&znode.seq).is_some_and(|known| **known == *path) {
+            self.paths.remove(&znode.seq);
+        }
+        self.bytes -= znode.bytes;
+        self.messages -= u64::from(znode.is_message);
+        Some(znode)
+    }
+}
+
+/// Returns the sequence number of the last write.
+pub(super) fn seq_of(stat: &Stat) -> u64 {
+    stat.mzxid.unsigned_abs()
+}
+
+pub(super) fn encode(draft: &Draft) -> Vec<u8> {
+    [draft.head.as_bytes(), draft.write.as_bytes(), &draft.payload].join(&b'\n')
+}
+
+/// Reads a znode. Data of other programs give a record whose head cannot be decoded.
+pub(super) async fn read(client: &Client, path: &str) -> Result<Option<(Record, Stat)>, Error> {
+    let (data, stat) = match client.get_data(path).await {
+        Err(Error::NoNode) => return Ok(None),
+        read => read?,
+    };
+    let data = Bytes::from(data);
+    let mut lines = data.splitn(3, |byte| *byte == b'\n');
+    let mut line = || lines.next().unwrap_or_default();
+    let record = Record {
+        engine: EngineKind::ZooKeeper,
+        subject: path.to_owned(),
+        seq: seq_of(&stat),
+        stored_ms: stat.mtime,
+        data: Draft {
+            head: String::from_utf8_lossy(line()).into_owned(),
+            write: String::from_utf8_lossy(line()).into_owned(),
+            payload: data.slice_ref(line()),
+        },
+    };
+    Ok(Some((record, stat)))
+}
