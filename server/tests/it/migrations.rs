@@ -173,8 +173,15 @@ fn deployment_of_the_active_version_migrates_only_before_it_answers() {
     app.write_migration(2, "");
     assert!(app.deploy("first/price"));
     app.write_migration(3, "");
-    // The folder is read in order, so a later file shows that the uploaded one was loaded.
+    // On a busy machine, the uploaded file is reported late. Closing it reports it once more.
     let folder = app.home.folder();
+    drop(
+        std::fs::File::options()
+            .append(true)
+            .open(folder.join("price.wasm"))
+            .unwrap(),
+    );
+    // Files are reported in order, so a later one shows that it was loaded.
     std::fs::copy(folder.join("reader.wasm"), folder.join("later.wasm")).unwrap();
     app.home.wait_serving("later");
     assert_eq!(app.applied(), [1, 2]);
