@@ -8,7 +8,7 @@
 use std::time::Duration;
 
 /// Longest period whose attempts can start together.
-pub(crate) const TOGETHER_US: i64 = 20_000;
+const TOGETHER_US: i64 = 20_000;
 
 /// Maximum number of events per second, above 0. Fractions are possible: 0.5 is one event every two seconds.
 #[derive(Debug, Clone, Copy, PartialEq)]

@@ -14,10 +14,12 @@ use crate::{EngineOptions, Lease, MessageId, NewMessage, QueueOptions, RatePerSe
 
 /// Rate of the cases that measure one.
 const RATE: RatePerSecond = RatePerSecond(5.0);
-/// Number of messages that take at least [`TIME_MIN`] at [`RATE`], even if the engine allows the attempts of one second
-/// at once, and counts each second on its own.
 const MESSAGES: usize = 11;
-const TIME_MIN: Duration = Duration::from_secs(1);
+/// Time by which two attempts may seem too close. A busy machine can have an old reading of the server's clock.
+const RATE_TOLERANCE: Duration = Duration::from_millis(300);
+/// A rate at which the attempts of 20 ms are [`TOGETHER_MAX`].
+const HIGH_RATE: RatePerSecond = RatePerSecond(200.0);
+const TOGETHER_MAX: usize = 4;
 
 pub fn cases() -> Vec<Case> {
     vec![
@@ -31,6 +33,8 @@ pub fn cases() -> Vec<Case> {
         }),
         case!(rate_limits_attempts)
             .with(|queue, options| set(queue, options, |options| options.rate = Some(RATE))),
+        case!(high_rate_starts_few_attempts_together)
+            .with(|queue, options| set(queue, options, |options| options.rate = Some(HIGH_RATE))),
         case!(key_rate_limits_attempts_of_a_key)
             .with(|queue, options| set(queue, options, |options| options.key_rate = Some(RATE))),
     ]
@@ -206,21 +210,38 @@ async fn rate_limits_attempts(context: &Context) -> CaseResult {
     check_rate(context).await
 }
 
+async fn high_rate_starts_few_attempts_together(context: &Context) -> CaseResult {
+    context.send_bodies(&["a"; MESSAGES]).await?;
+    context.engine.ready(&context.queue).await;
+    let count = context.engine.lease(&context.queue, 100, LONG).await?.len();
+    ensure!(
+        count <= TOGETHER_MAX,
+        "only the attempts of 20 ms start together, not {count}"
+    );
+    Ok(())
+}
+
 async fn key_rate_limits_attempts_of_a_key(context: &Context) -> CaseResult {
     send_keys(context, &["a"; MESSAGES]).await?;
     send_keys(context, &["b"; MESSAGES]).await?;
     check_rate(context).await
 }
 
-/// Processes all messages of one key or without a key, and checks that this takes the time that [`RATE`] implies.
+/// Processes all messages of one key or without a key, and checks that no period has more starts than [`RATE`] allows.
 async fn check_rate(context: &Context) -> CaseResult {
     let begun = Instant::now();
-    let mut count = 0;
-    while count < MESSAGES {
+    // The times before and after the call that leased each message. A slow machine only moves them apart.
+    let mut starts = Vec::new();
+    while starts.len() < MESSAGES {
         // Both machines share one rate.
         for engine in [&context.engine, &context.other] {
-            for lease in engine.lease(&context.queue, 100, LONG).await? {
-                count += usize::from(lease.order_key.as_deref() != Some("b"));
+            let before = Instant::now();
+            let leases = engine.lease(&context.queue, 100, LONG).await?;
+            let after = Instant::now();
+            for lease in leases {
+                if lease.order_key.as_deref() != Some("b") {
+                    starts.push((before, after));
+                }
                 engine.settle(lease.fence(), Settlement::Done).await?;
             }
         }
@@ -230,10 +251,16 @@ async fn check_rate(context: &Context) -> CaseResult {
         );
         sleep(CLOCK_DIFFERENCE_MAX).await;
     }
-    ensure!(
-        begun.elapsed() + CLOCK_DIFFERENCE_MAX >= TIME_MIN,
-        "{MESSAGES} attempts take at least {TIME_MIN:?} at {} per second",
-        RATE.0
-    );
+    for (first, (before, _)) in starts.iter().enumerate() {
+        for (intervals, (_, after)) in (0_u32..).zip(&starts[first..]) {
+            let period = *after - *before;
+            ensure!(
+                period + RATE_TOLERANCE >= RATE.interval() * intervals,
+                "attempts are spread evenly, but {} started within {period:?} at {} per second",
+                intervals + 1,
+                RATE.0
+            );
+        }
+    }
     Ok(())
 }

@@ -29,8 +29,8 @@ local QUEUES, TIMERS, FLOOR, INFO, MESSAGES, STATES, BODIES, ATTEMPTS, READY, DE
 local STATE, PRIORITY, DUE, LEASE, ATTEMPT, TRIES, BACKOFF, IS_FIXED, TIMEOUT, SENT, BYTES, KEY, DEDUPE_KEY, TOPIC,
   IS_NEW, HAS_BODY, TRACE, ERROR_CODE, ERROR_TEXT = 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19
 
--- Time in ms for which unused attempts of a rate are kept, so that a high rate does not need a call for each message.
-local BURST = 100
+-- Time in ms whose attempts can start together, see `rate.rs`.
+local BURST = 20
 
 local settings = cjson.decode(ARGV[1])
 local clock = redis.call('TIME')

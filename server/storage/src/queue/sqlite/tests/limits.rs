@@ -43,7 +43,7 @@ async fn there_is_a_maximum_number_of_queues() {
 }
 
 #[tokio::test]
-async fn rate_allows_attempts_of_one_second() {
+async fn rate_spreads_attempts_evenly() {
     let harness = Harness::with_queue(QueueOptions {
         rate: Some(RatePerSecond(5.0)),
         ..QueueOptions::default()
@@ -53,12 +53,11 @@ async fn rate_allows_attempts_of_one_second() {
         harness.enqueue(message()).await;
     }
     let mut leased = Vec::new();
-    for _ in 0..4 {
+    for pause_ms in [199, 1, 5_000, 0, 0] {
         leased.push(harness.lease(9).await.len());
-        harness.clock.advance(Duration::from_millis(500));
+        harness.clock.advance(Duration::from_millis(pause_ms));
     }
-    assert_eq!(leased, [5, 0, 5, 0]);
-    assert_eq!(harness.lease(9).await.len(), 2);
+    assert_eq!(leased, [1, 0, 1, 1, 0]);
 }
 
 #[tokio::test]
