@@ -193,7 +193,7 @@ mod tests {
 
     #[test]
     fn errors_name_the_place() {
-        let error = |source: &str| compile("a.proto", source).unwrap_err();
+        let error = |source: &str| compile("a.proto", source).unwrap_err().reason;
         assert!(error("syntax = 'proto3';\nmessage A { B b = 1; }").starts_with("a.proto:2:13"));
         assert!(error("syntax = 'proto3';\nimport 'b.proto';").contains("b.proto"));
         assert!(error("// A\nedition = \"2023\";").contains("editions are not supported"));

@@ -90,6 +90,7 @@ fn node_leaves_out_a_function_that_would_break_its_clients() {
     assert!(
         outcome(&[("id", U32), ("size", U32)], &[])
             .unwrap_err()
+            .reason
             .contains("`Part.id` has the type `string`")
     );
 }
