@@ -3,24 +3,15 @@
 //! - No operation gets a reply before its transaction is committed.
 //! - Operations that wait at the same time share a commit. The next group forms while the current one is written, so no
 //!   timer is needed. A store can also let operations join that arrive before the commit ([`BatchWriter::JOINS_LATE`]).
-//! - Senders that all wait for one commit are split into two groups, which then take turns (`overlap`).
 //! - A commit waits for the disk only if one of its operations needs that.
 //! - A failed group is rolled back and its operations are retried one by one, so that one cannot fail the others. If
 //!   the database itself is at fault, they fail together.
 //! - While the database cannot be written, a test write runs every second.
 
-mod overlap;
-
-use std::future::Future;
-use std::time::Duration;
-
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::{BlockingConnection, Error, Synchronous, Writer, run_on_own_thread};
-
-use overlap::Overlap;
+use super::{Connection, Error, SqlError, Synchronous, Writer, run_on_own_thread};
 
 /// Maximum number of operations in a group, so that the first ones do not wait long for the commit.
 pub const BATCH_OPS_MAX: usize = 512;
@@ -48,14 +39,10 @@ pub trait BatchWriter: Send + 'static {
 
     /// Applies the operations in the open transaction and stores the outcome in each of them. Can be called again for
     /// the same operation after a rollback.
-    fn apply<'a>(
-        &'a mut self,
-        connection: &'a mut BlockingConnection,
-        ops: &'a mut [Self::Op],
-    ) -> impl Future<Output = Result<(), sqlx::Error>> + Send + 'a;
+    fn apply(&mut self, connection: &Connection, ops: &mut [Self::Op]) -> Result<(), SqlError>;
 
     /// Writes what is left to write for the whole transaction, right before the commit.
-    fn finish(&mut self, _connection: &mut BlockingConnection) -> Result<(), sqlx::Error> {
+    fn finish(&mut self, _connection: &Connection) -> Result<(), SqlError> {
         Ok(())
     }
 
@@ -88,16 +75,14 @@ async fn process<J: BatchWriter>(
     cancelled: CancellationToken,
 ) {
     let mut carried = None;
-    let mut overlap = Overlap::default();
     loop {
-        let idle_since = Instant::now();
         let first = match carried.take() {
             Some(op) => Some(op),
             None => tokio::select! {
                 biased;
                 op = waiting.recv() => op,
                 () = tokio::time::sleep(writer.until_probe().unwrap_or_default()), if writer.until_probe().is_some() => {
-                    writer.probe_if_due().await;
+                    writer.probe_if_due();
                     continue;
                 }
                 () = cancelled.cancelled(), if !waiting.is_closed() => {
@@ -107,17 +92,17 @@ async fn process<J: BatchWriter>(
             },
         };
         let Some(first) = first else { break };
-        let mut group = Group::<J>::new(first, overlap.begin(idle_since.elapsed()));
+        let mut group = Group::<J>::new(first);
         group.fill(&mut waiting, Synchronous::Full);
-        commit(&mut writer, &mut journal, &mut group, &mut waiting, &mut overlap).await;
+        commit(&mut writer, &mut journal, &mut group, &mut waiting);
         carried = group.next;
-        writer.probe_if_due().await;
-        if let Err(error) = writer.checkpoint_if_due().await {
+        writer.probe_if_due();
+        if let Err(error) = writer.checkpoint_if_due() {
             tracing::warn!(db.path = %writer.path().display(), %error, "checkpoint failed, the write-ahead log keeps growing");
         }
     }
     let path = writer.path().to_owned();
-    if let Err(error) = writer.close().await {
+    if let Err(error) = writer.close() {
         tracing::warn!(db.path = %path.display(), %error, "database did not close cleanly");
     }
 }
@@ -125,18 +110,16 @@ async fn process<J: BatchWriter>(
 /// Operations that share a commit.
 struct Group<J: BatchWriter> {
     ops: Vec<J::Op>,
-    ops_max: usize,
     bytes: usize,
     /// Operation that could not join. It begins the next group.
     next: Option<J::Op>,
 }
 
 impl<J: BatchWriter> Group<J> {
-    fn new(first: J::Op, ops_max: usize) -> Self {
+    fn new(first: J::Op) -> Self {
         Self {
             bytes: J::bytes(&first),
             ops: vec![first],
-            ops_max,
             next: None,
         }
     }
@@ -148,7 +131,7 @@ impl<J: BatchWriter> Group<J> {
 
     /// Adds waiting operations up to the limits of a group, as long as they need at most this durability.
     fn fill(&mut self, waiting: &mut mpsc::Receiver<J::Op>, synchronous: Synchronous) {
-        while self.next.is_none() && self.ops.len() < self.ops_max {
+        while self.next.is_none() && self.ops.len() < BATCH_OPS_MAX {
             let Ok(op) = waiting.try_recv() else { return };
             self.bytes += J::bytes(&op);
             if self.bytes > BATCH_BYTES_MAX || J::synchronous(&op) > synchronous {
@@ -160,31 +143,26 @@ impl<J: BatchWriter> Group<J> {
     }
 }
 
-async fn commit<J: BatchWriter>(
+fn commit<J: BatchWriter>(
     writer: &mut Writer,
     journal: &mut J,
     group: &mut Group<J>,
     waiting: &mut mpsc::Receiver<J::Op>,
-    overlap: &mut Overlap,
 ) {
     let late = J::JOINS_LATE.then_some(waiting);
-    let committed = transact(writer, journal, group, late).await;
+    let committed = transact(writer, journal, group, late);
     let ops = std::mem::take(&mut group.ops);
     match committed {
-        Ok(commit_time) => {
-            overlap.end(ops.len(), commit_time);
-            journal.committed(ops);
-        }
+        Ok(()) => journal.committed(ops),
         Err(error) if ops.len() == 1 || Writer::is_database_fault(&error) => {
             fail(writer, journal, ops, &error)
         }
         Err(error) => {
             tracing::warn!(db.path = %writer.path().display(), %error, "group of writes failed, retrying one by one");
             for op in ops {
-                let mut single = Group::<J>::new(op, 1);
-                let committed = transact(writer, journal, &mut single, None).await;
-                match committed {
-                    Ok(_) => journal.committed(single.ops),
+                let mut single = Group::<J>::new(op);
+                match transact(writer, journal, &mut single, None) {
+                    Ok(()) => journal.committed(single.ops),
                     Err(error) => fail(writer, journal, single.ops, &error),
                 }
             }
@@ -192,37 +170,32 @@ async fn commit<J: BatchWriter>(
     }
 }
 
-fn fail<J: BatchWriter>(writer: &Writer, journal: &mut J, ops: Vec<J::Op>, error: &sqlx::Error) {
+fn fail<J: BatchWriter>(writer: &Writer, journal: &mut J, ops: Vec<J::Op>, error: &SqlError) {
     tracing::error!(db.path = %writer.path().display(), %error, "write rolled back");
     for op in ops {
         journal.failed(op, Error::RolledBack(error.to_string()));
     }
 }
 
-/// Applies a group in one transaction. Operations from `late` join it. Returns the time that the commit took.
-async fn transact<J: BatchWriter>(
+/// Applies a group in one transaction. Operations from `late` join it.
+fn transact<J: BatchWriter>(
     writer: &mut Writer,
     journal: &mut J,
     group: &mut Group<J>,
     mut late: Option<&mut mpsc::Receiver<J::Op>>,
-) -> Result<Duration, sqlx::Error> {
-    let outcome = async {
-        let synchronous = group.synchronous();
-        let connection = writer.begin_blocking(synchronous).await?;
+) -> Result<(), SqlError> {
+    let synchronous = group.synchronous();
+    let outcome = writer.write(synchronous, |connection| {
         let mut applied = 0;
         while applied < group.ops.len() {
-            journal.apply(connection, &mut group.ops[applied..]).await?;
+            journal.apply(connection, &mut group.ops[applied..])?;
             applied = group.ops.len();
             if let Some(late) = &mut late {
                 group.fill(late, synchronous);
             }
         }
-        journal.finish(connection)?;
-        let began = Instant::now();
-        connection.commit().map(|()| began.elapsed())
-    };
-    let outcome = outcome.await;
-    let outcome = writer.finish_write(outcome).await;
+        journal.finish(connection)
+    });
     if outcome.is_err() {
         journal.rolled_back();
     }

@@ -7,6 +7,8 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
+use super::SqlError;
+
 /// Health of one database. Cloning is cheap.
 #[derive(Debug, Clone, Default)]
 pub struct Health(Arc<Mutex<Faults>>);
@@ -54,31 +56,25 @@ pub(super) enum DatabaseFault {
     Missing,
     /// The file has damaged pages.
     Damaged,
-    /// The thread of the connection has ended.
-    Disconnected,
 }
 
 impl DatabaseFault {
     /// Classifies an error. Returns `None` if only the statement was at fault.
-    pub(super) fn from_error(error: &sqlx::Error) -> Option<Self> {
+    pub(super) fn from_error(error: &SqlError) -> Option<Self> {
         // SQLite's primary result codes.
-        match primary_code(error) {
-            Some(5 | 6) => Some(Self::Locked),
-            Some(8) => Some(Self::ReadOnly),
-            Some(10) => Some(Self::Io),
-            Some(11 | 26) => Some(Self::Damaged),
-            Some(13) => Some(Self::Full),
-            Some(14) => Some(Self::Missing),
-            Some(_) => None,
-            None => match error {
-                sqlx::Error::WorkerCrashed | sqlx::Error::Io(_) => Some(Self::Disconnected),
-                _ => None,
-            },
+        match primary_code(error)? {
+            5 | 6 => Some(Self::Locked),
+            8 => Some(Self::ReadOnly),
+            10 => Some(Self::Io),
+            11 | 26 => Some(Self::Damaged),
+            13 => Some(Self::Full),
+            14 => Some(Self::Missing),
+            _ => None,
         }
     }
 
     /// Describes the fault and adds the message of SQLite.
-    pub(super) fn explain(self, error: &sqlx::Error) -> String {
+    pub(super) fn explain(self, error: &SqlError) -> String {
         let reason = match self {
             Self::Locked => "another program has locked it",
             Self::Full => "the disk is full or the file size limit is reached",
@@ -86,16 +82,19 @@ impl DatabaseFault {
             Self::Io => "the disk reports an error",
             Self::Missing => "the file cannot be opened",
             Self::Damaged => "some of its pages are damaged",
-            Self::Disconnected => "its connection ended",
         };
-        match error.as_database_error() {
-            Some(cause) => format!("{reason} ({})", cause.message()),
-            None => format!("{reason} ({error})"),
+        match error {
+            SqlError::Sqlx(sqlx::Error::Database(cause)) => format!("{reason} ({})", cause.message()),
+            _ => format!("{reason} ({error})"),
         }
     }
 }
 
-fn primary_code(error: &sqlx::Error) -> Option<i32> {
-    let code = error.as_database_error()?.code()?.parse::<i32>().ok()?;
+fn primary_code(error: &SqlError) -> Option<i32> {
+    let code = match error {
+        SqlError::Sqlx(error) => error.as_database_error()?.code()?.parse().ok()?,
+        SqlError::Rusqlite(error) => error.sqlite_error()?.extended_code,
+        SqlError::Io(_) | SqlError::Unexpected(_) => return None,
+    };
     Some(code & 0xff)
 }

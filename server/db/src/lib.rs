@@ -8,11 +8,12 @@
 //! - No operation is answered before its commit. A commit waits for the disk if one of its operations needs that.
 //! - A failed operation does not affect others of its group. A full disk, an I/O error or a foreign lock fails only the
 //!   writes of that moment.
+//! - Readers and migrations use sqlx, the writer uses rusqlite. Only the documented interface of SQLite is used.
 //! - Readers never wait for the writer. [`Health`] reports if writes succeed.
 //!
 //! Not here: statements about the tables of a store. They are in the `store.rs` of each store.
 
-mod blocking;
+mod connection;
 pub mod group_commit;
 mod health;
 mod origin;
@@ -30,12 +31,13 @@ use std::time::Duration;
 use sqlx::sqlite::{
     SqliteConnectOptions, SqliteConnection, SqlitePool, SqlitePoolOptions, SqliteSynchronous,
 };
-use sqlx::{AssertSqlSafe, Connection};
+use sqlx::{AssertSqlSafe, Connection as _};
 use tokio_util::sync::CancellationToken;
 
-pub use blocking::{BlockingConnection, Insertion, Value};
+pub use connection::{Connection, Insertion, NewRows};
 use health::DatabaseFault;
 pub use health::Health;
+pub use rusqlite::{Row, params, version as sqlite_version};
 pub use snapshot::Snapshot;
 pub use writer::Writer;
 pub use writer_thread::run_on_own_thread;
@@ -59,7 +61,7 @@ const WAL_KEPT_BYTES: u64 = 6 << 20;
 /// files are checked in the background ([`Db::check_integrity`]).
 const INTEGRITY_CHECK_ON_OPEN_BYTES_MAX: u64 = 64 << 20;
 /// Minimum SQLite version. Before 3.51.3, two connections could corrupt a file while one of them made a checkpoint.
-const SQLITE_VERSION_MIN: (u32, u32, u32) = (3, 51, 3);
+const SQLITE_VERSION_MIN: i32 = 3_051_003;
 
 /// One schema migration. It is never edited after it has been merged.
 #[derive(Debug, Clone, Copy)]
@@ -105,7 +107,7 @@ pub enum Error {
     Locked {
         path: PathBuf,
         #[source]
-        source: sqlx::Error,
+        source: SqlError,
     },
     /// The file is not an SQLite database.
     #[error(
@@ -114,7 +116,7 @@ pub enum Error {
     NotADatabase {
         path: PathBuf,
         #[source]
-        source: sqlx::Error,
+        source: SqlError,
     },
     /// The database belongs to another program or another store.
     #[error(
@@ -132,7 +134,7 @@ pub enum Error {
     OldSqlite { path: PathBuf, found: String },
     /// Any other SQLite error.
     #[error("use `{path}`: {source}")]
-    Sqlite { path: PathBuf, source: sqlx::Error },
+    Sqlite { path: PathBuf, source: SqlError },
     /// Any other I/O error.
     #[error("open `{path}`: {source}")]
     Io { path: PathBuf, source: io::Error },
@@ -144,9 +146,25 @@ pub enum Error {
     RolledBack(String),
 }
 
+/// Error of a statement.
+#[derive(Debug, thiserror::Error)]
+pub enum SqlError {
+    /// From a reader or a migration.
+    #[error(transparent)]
+    Sqlx(#[from] sqlx::Error),
+    /// From a writer or a snapshot.
+    #[error(transparent)]
+    Rusqlite(#[from] rusqlite::Error),
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    /// The database contradicts what its store knows about it.
+    #[error("{0}")]
+    Unexpected(String),
+}
+
 impl Error {
     /// Converts the error of a statement and adds the path of the file.
-    fn from_statement(path: &Path, source: sqlx::Error) -> Self {
+    fn from_statement(path: &Path, source: SqlError) -> Self {
         let path = path.to_owned();
         match DatabaseFault::from_error(&source) {
             Some(fault @ DatabaseFault::Damaged) => Self::Damaged {
@@ -189,23 +207,16 @@ impl Db {
             .row_buffer_size(ROW_BUFFER_SIZE);
         #[cfg(feature = "simulated-disk")]
         let options = simulated_disk::connect_options(path, options);
-        let writing = options
-            .clone()
-            // The writer makes checkpoints between batches, so that no commit waits for one.
-            .pragma("wal_autocheckpoint", "0")
-            .pragma("journal_size_limit", WAL_KEPT_BYTES.to_string());
-        let mut connection = BlockingConnection::connect(&writing)
+        let mut migrator = SqliteConnection::connect_with(&options)
             .await
             .map_err(|source| classify(path, source))?;
-        let schema = match prepare(path, &mut connection, migrations).await {
-            Ok(schema) => schema,
-            Err(error) => {
-                // Closed explicitly: a dropped connection is closed by its own thread, and the process may end before
-                // that.
-                let _ = connection.close().await;
-                return Err(error);
-            }
-        };
+        let health = Health::default();
+        let writer = prepare(path, &mut migrator, migrations).await.and_then(|schema| {
+            Writer::open(path, schema, synchronous, health.clone()).map_err(|source| classify(path, source))
+        });
+        // Closed explicitly: a dropped connection is closed by its own thread, and the process may end before that.
+        // Closed after the writer has opened the file, because the last connection would start a checkpoint.
+        let _ = migrator.close().await;
         let readers = SqlitePoolOptions::new()
             .max_connections(READERS_MAX)
             .acquire_timeout(READER_TIMEOUT)
@@ -216,10 +227,9 @@ impl Db {
         let db = Self {
             path: path.to_owned(),
             readers,
-            health: Health::default(),
+            health,
         };
-        let writer = Writer::new(path, writing, synchronous, connection, schema, db.health.clone());
-        Ok((db, writer))
+        Ok((db, writer?))
     }
 
     /// Returns the read-only pool.
@@ -246,8 +256,8 @@ impl Db {
     }
 
     /// Converts the error of a statement and adds the path of the file.
-    pub fn error(&self, source: sqlx::Error) -> Error {
-        let error = Error::from_statement(&self.path, source);
+    pub fn error(&self, source: impl Into<SqlError>) -> Error {
+        let error = Error::from_statement(&self.path, source.into());
         if let Error::Damaged { reason, .. } = &error {
             self.record_damage(reason);
         }
@@ -338,7 +348,8 @@ fn create_private(path: &Path) -> Result<(), Error> {
 }
 
 /// Maps the faults of an opened file to the errors that have their own remedy.
-fn classify(path: &Path, source: sqlx::Error) -> Error {
+fn classify(path: &Path, source: impl Into<SqlError>) -> Error {
+    let source = source.into();
     let path = path.to_owned();
     match DatabaseFault::from_error(&source) {
         Some(DatabaseFault::Locked) => Error::Locked { path, source },
@@ -357,12 +368,13 @@ async fn prepare(
     connection: &mut SqliteConnection,
     migrations: &[Migration],
 ) -> Result<i32, Error> {
-    let fault = |source| classify(path, source);
-    check_sqlite(path, connection).await?;
+    check_sqlite(path)?;
     let found = origin::check_origin(path, connection, migrations).await?;
     if found > 0
         && file_len(path) <= INTEGRITY_CHECK_ON_OPEN_BYTES_MAX
-        && let Some(reason) = origin::integrity_error(connection).await.map_err(fault)?
+        && let Some(reason) = origin::integrity_error(connection)
+            .await
+            .map_err(|source| classify(path, source))?
     {
         let path = path.to_owned();
         return Err(Error::Damaged { path, reason });
@@ -370,35 +382,18 @@ async fn prepare(
     sqlx::raw_sql("PRAGMA journal_mode = WAL")
         .execute(&mut *connection)
         .await
-        .map_err(fault)?;
+        .map_err(|source| classify(path, source))?;
     migrate(path, connection, migrations, found).await
 }
 
-async fn user_version(connection: &mut SqliteConnection) -> Result<i32, sqlx::Error> {
-    sqlx::query_scalar("PRAGMA user_version")
-        .fetch_one(connection)
-        .await
-}
-
-async fn check_sqlite(path: &Path, connection: &mut SqliteConnection) -> Result<(), Error> {
-    let found: String = sqlx::query_scalar("SELECT sqlite_version()")
-        .fetch_one(connection)
-        .await
-        .map_err(|source| classify(path, source))?;
-    if parse_version(&found) >= Some(SQLITE_VERSION_MIN) {
-        Ok(())
-    } else {
-        let path = path.to_owned();
-        Err(Error::OldSqlite { path, found })
+fn check_sqlite(path: &Path) -> Result<(), Error> {
+    if rusqlite::version_number() >= SQLITE_VERSION_MIN {
+        return Ok(());
     }
-}
-
-fn parse_version(text: &str) -> Option<(u32, u32, u32)> {
-    let mut parts = text.split('.').map(str::parse);
-    match (parts.next()?, parts.next()?, parts.next()?) {
-        (Ok(major), Ok(minor), Ok(patch)) => Some((major, minor, patch)),
-        _ => None,
-    }
+    Err(Error::OldSqlite {
+        path: path.to_owned(),
+        found: sqlite_version().to_owned(),
+    })
 }
 
 /// Applies the missing migrations, each in one transaction with its version. Returns the newest version.

@@ -8,10 +8,12 @@ use std::path::Path;
 use sqlx::sqlite::SqliteConnection;
 
 use super::health::DatabaseFault;
-use super::{Error, Migration, classify, user_version};
+use super::{Error, Migration, SqlError, classify};
 
 /// Maximum number of tables that the error for a foreign file lists.
 const TABLES_LISTED_MAX: usize = 5;
+/// Reads every page, up to the first damage.
+pub(super) const QUICK_CHECK: &str = "PRAGMA quick_check(1)";
 
 /// Returns the schema version of the file, or 0 if it is empty. Fails if another program, another store or a newer
 /// version wrote it.
@@ -21,7 +23,10 @@ pub(super) async fn check_origin(
     migrations: &[Migration],
 ) -> Result<i32, Error> {
     let fault = |source| classify(path, source);
-    let found = user_version(connection).await.map_err(fault)?;
+    let found = sqlx::query_scalar("PRAGMA user_version")
+        .fetch_one(&mut *connection)
+        .await
+        .map_err(fault)?;
     let application: i64 = sqlx::query_scalar("PRAGMA application_id")
         .fetch_one(&mut *connection)
         .await
@@ -71,12 +76,13 @@ fn first_table(sql: &str) -> Option<&str> {
 }
 
 /// Reads every page. Returns a description of the first damage, if there is any.
-pub(super) async fn integrity_error(
-    connection: &mut SqliteConnection,
-) -> Result<Option<String>, sqlx::Error> {
-    let found: Result<String, _> = sqlx::query_scalar("PRAGMA quick_check(1)")
-        .fetch_one(connection)
-        .await;
+pub(super) async fn integrity_error(connection: &mut SqliteConnection) -> Result<Option<String>, SqlError> {
+    let found = sqlx::query_scalar(QUICK_CHECK).fetch_one(connection).await;
+    describe_damage(found.map_err(SqlError::from))
+}
+
+/// Interprets the outcome of [`QUICK_CHECK`].
+pub(super) fn describe_damage(found: Result<String, SqlError>) -> Result<Option<String>, SqlError> {
     match found {
         Ok(text) if text == "ok" => Ok(None),
         Ok(text) => Ok(Some(text.trim().replace('\n', " "))),

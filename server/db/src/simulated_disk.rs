@@ -224,8 +224,13 @@ pub fn synchronous(path: &Path, requested: Synchronous) -> Synchronous {
 
 /// Makes a connection use the disk that has the file, if there is one.
 pub fn connect_options(path: &Path, options: SqliteConnectOptions) -> SqliteConnectOptions {
-    match SimulatedDisk::find(path) {
-        Some(_) => options.vfs(vfs::register()),
+    match vfs_of(path) {
+        Some(vfs) => options.vfs(vfs),
         None => options,
     }
+}
+
+/// Returns the name of the VFS that a file needs, if it is on a simulated disk.
+pub(crate) fn vfs_of(path: &Path) -> Option<&'static str> {
+    SimulatedDisk::find(path).map(|_| vfs::register())
 }

@@ -28,13 +28,13 @@ fn wal_path(path: &Path) -> PathBuf {
 async fn migration_keeps_rows() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("notes.db");
-    let (db, mut writer) = open(&path, &[FIRST]).await.unwrap();
-    sqlx::query("INSERT INTO notes (text) VALUES ('kept')")
-        .execute(writer.connection())
-        .await
+    let (db, writer) = open(&path, &[FIRST]).await.unwrap();
+    writer
+        .connection()
+        .execute_batch("INSERT INTO notes (text) VALUES ('kept')")
         .unwrap();
     db.close().await;
-    writer.close().await.unwrap();
+    writer.close().unwrap();
 
     let (db, writer) = open(&path, &[FIRST, SECOND]).await.unwrap();
     let row: (String, i64) = sqlx::query_as("SELECT text, at FROM notes")
@@ -43,7 +43,7 @@ async fn migration_keeps_rows() {
         .unwrap();
     assert_eq!(row, ("kept".to_owned(), 0));
     db.close().await;
-    writer.close().await.unwrap();
+    writer.close().unwrap();
 }
 
 #[tokio::test]
@@ -52,7 +52,7 @@ async fn newer_file_is_refused_with_both_versions() {
     let path = dir.path().join("notes.db");
     let (db, writer) = open(&path, &[FIRST, SECOND]).await.unwrap();
     db.close().await;
-    writer.close().await.unwrap();
+    writer.close().unwrap();
     let error = open(&path, &[FIRST]).await.unwrap_err();
     assert!(matches!(
         error,
@@ -84,7 +84,7 @@ async fn failed_migration_keeps_previous_version() {
         .unwrap();
     assert_eq!(extra, 0);
     db.close().await;
-    writer.close().await.unwrap();
+    writer.close().unwrap();
 }
 
 #[tokio::test]
@@ -148,21 +148,23 @@ async fn empty_database_is_accepted() {
     create_foreign_database(&path, "CREATE TABLE gone (id INTEGER); DROP TABLE gone;").await;
     let (db, writer) = open(&path, &[FIRST]).await.unwrap();
     db.close().await;
-    writer.close().await.unwrap();
+    writer.close().unwrap();
 }
 
 #[tokio::test]
 async fn damaged_page_is_found_on_open() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("notes.db");
-    let (db, mut writer) = open(&path, &[FIRST]).await.unwrap();
+    let (db, writer) = open(&path, &[FIRST]).await.unwrap();
     let text = "x".repeat(900);
     for _ in 0..100 {
-        let insert = sqlx::query("INSERT INTO notes (text) VALUES (?)").bind(&text);
-        insert.execute(writer.connection()).await.unwrap();
+        writer
+            .connection()
+            .execute("INSERT INTO notes (text) VALUES (?)", [&text])
+            .unwrap();
     }
     db.close().await;
-    writer.close().await.unwrap();
+    writer.close().unwrap();
     let mut bytes = std::fs::read(&path).unwrap();
     let page = 4_096;
     assert!(bytes.len() > 8 * page);
@@ -199,49 +201,68 @@ async fn file_and_wal_are_private() {
         assert_eq!(mode & 0o777, 0o600, "{}", file.display());
     }
     db.close().await;
-    writer.close().await.unwrap();
+    writer.close().unwrap();
 }
 
 #[tokio::test]
 async fn readers_are_read_only_and_writer_has_its_settings() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("notes.db");
-    let (db, mut writer) = open(&path, &[FIRST]).await.unwrap();
+    let (db, writer) = open(&path, &[FIRST]).await.unwrap();
     let refused = sqlx::query("INSERT INTO notes (text) VALUES ('no')")
         .execute(db.readers())
         .await;
     assert!(refused.is_err());
-    let synchronous: i64 = sqlx::query_scalar("PRAGMA synchronous")
-        .fetch_one(writer.connection())
-        .await
-        .unwrap();
+    let synchronous: i64 = writer.connection().value("PRAGMA synchronous", ()).unwrap();
     assert_eq!(synchronous, 2);
-    let mode: String = sqlx::query_scalar("PRAGMA journal_mode")
-        .fetch_one(writer.connection())
-        .await
-        .unwrap();
+    let mode: String = writer.connection().value("PRAGMA journal_mode", ()).unwrap();
     assert_eq!(mode, "wal");
     db.close().await;
-    writer.close().await.unwrap();
+    writer.close().unwrap();
 }
 
-#[test]
-fn versions_compare_by_number() {
-    assert!(parse_version("3.51.3") >= Some(SQLITE_VERSION_MIN));
-    assert!(parse_version("3.100.0") >= Some(SQLITE_VERSION_MIN));
-    assert!(parse_version("3.51.2") < Some(SQLITE_VERSION_MIN));
-    assert!(parse_version("three") < Some(SQLITE_VERSION_MIN));
+#[tokio::test]
+async fn statement_is_compiled_once_for_all_values() {
+    let dir = tempfile::tempdir().unwrap();
+    let (_db, writer) = open(&dir.path().join("notes.db"), &[FIRST]).await.unwrap();
+    let sql = "SELECT value FROM json_each('[7, 8, 9]') LIMIT ?";
+    for limit in 0..=3 {
+        let rows: Vec<i64> = writer.connection().values(sql, [limit]).unwrap();
+        assert_eq!(rows, Vec::from_iter(7..7 + limit));
+    }
+    let statement = writer.connection().inner.prepare_cached(sql).unwrap();
+    assert_eq!(statement.get_status(rusqlite::StatementStatus::Run), 4);
+    assert_eq!(statement.get_status(rusqlite::StatementStatus::RePrepare), 0);
+}
+
+#[tokio::test]
+async fn insertion_stores_any_number_of_rows_in_order() {
+    static NOTES: Insertion = Insertion::new("INSERT OR FAIL INTO notes (id, text)", "(?, ?)");
+    let dir = tempfile::tempdir().unwrap();
+    let (_db, writer) = open(&dir.path().join("notes.db"), &[FIRST]).await.unwrap();
+    let connection = writer.connection();
+    for count in [0, 1, 4, 64, 151] {
+        let texts: Vec<String> = (0..count).map(|number| number.to_string()).collect();
+        connection.execute("DELETE FROM notes", ()).unwrap();
+        connection
+            .insert(&NOTES, &texts, |rows, text| rows.add(params![None::<i64>, text]))
+            .unwrap();
+        let stored: Vec<String> = connection
+            .values("SELECT text FROM notes ORDER BY id", ())
+            .unwrap();
+        assert_eq!(stored, texts);
+    }
 }
 
 /// Returns the number of pages that a writer has read from its files.
-#[expect(unsafe_code, reason = "sqlx has no function for this")]
-async fn cache_misses(writer: &mut Writer) -> i32 {
+#[expect(unsafe_code, reason = "rusqlite has no function for this")]
+fn cache_misses(writer: &Writer) -> i32 {
     use libsqlite3_sys::{SQLITE_DBSTATUS_CACHE_MISS, SQLITE_OK, sqlite3_db_status};
-    let mut locked = writer.connection().lock_handle().await.unwrap();
-    let database = locked.as_raw_handle().as_ptr();
+    // SAFETY: the handle is only used to read a counter.
+    let database = unsafe { writer.connection().inner.handle() };
     let (mut misses, mut highest) = (0, 0);
     let counter = SQLITE_DBSTATUS_CACHE_MISS;
-    // SAFETY: the database is open while its handle is locked.
+    // SAFETY: the database is open while the writer is borrowed.
     let result = unsafe { sqlite3_db_status(database, counter, &raw mut misses, &raw mut highest, 0) };
     assert_eq!(result, SQLITE_OK);
     misses
@@ -249,24 +270,23 @@ async fn cache_misses(writer: &mut Writer) -> i32 {
 
 #[tokio::test]
 async fn busy_database_leaves_the_cache_of_another_one_alone() {
-    async fn insert_megabytes(writer: &mut Writer, megabytes: i64) {
+    fn insert_megabytes(writer: &Writer, megabytes: i64) {
         let insert = "WITH RECURSIVE rows (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM rows WHERE n < ?) \
                       INSERT INTO notes (text) SELECT hex(zeroblob(500)) FROM rows";
         for _ in 0..megabytes * 10 {
-            let inserted = sqlx::query(insert).bind(100).execute(writer.connection());
-            inserted.await.unwrap();
+            writer.connection().execute(insert, [100]).unwrap();
         }
     }
     let dir = tempfile::tempdir().unwrap();
-    let (_quiet_db, mut quiet) = open(&dir.path().join("quiet.db"), &[FIRST]).await.unwrap();
-    let (_busy_db, mut busy) = open(&dir.path().join("busy.db"), &[FIRST]).await.unwrap();
-    insert_megabytes(&mut quiet, 1).await;
-    let before = cache_misses(&mut quiet).await;
+    let (_quiet_db, quiet) = open(&dir.path().join("quiet.db"), &[FIRST]).await.unwrap();
+    let (_busy_db, busy) = open(&dir.path().join("busy.db"), &[FIRST]).await.unwrap();
+    insert_megabytes(&quiet, 1);
+    let before = cache_misses(&quiet);
     // A cache has 2 MB.
-    insert_megabytes(&mut busy, 8).await;
+    insert_megabytes(&busy, 8);
 
-    let sum = sqlx::query_scalar("SELECT sum(length(text)) FROM notes");
-    let bytes: i64 = sum.fetch_one(quiet.connection()).await.unwrap();
+    let sum = "SELECT sum(length(text)) FROM notes";
+    let bytes: i64 = quiet.connection().value(sum, ()).unwrap();
     assert_eq!(bytes, 1_000_000);
-    assert_eq!(cache_misses(&mut quiet).await, before);
+    assert_eq!(cache_misses(&quiet), before);
 }

@@ -1,6 +1,6 @@
 //! Threads for the tasks that write databases.
 //!
-//! The statements of a [`BlockingConnection`](super::BlockingConnection) block their thread. On a thread of the async
+//! The statements of a [`Connection`](super::Connection) block their thread. On a thread of the async
 //! runtime, other tasks would wait for them.
 
 use std::future::Future;
@@ -8,21 +8,15 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::path::PathBuf;
 use std::thread;
 
-use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
 /// Runs the task that `write` creates on a thread of its own. `file` is the database.
-///
-/// A runtime with a single thread, as in tests, runs the task itself, so that the same calls always lead to the same
-/// transactions.
 pub async fn run_on_own_thread<F: Future<Output = ()>>(
     file: PathBuf,
     write: impl FnOnce() -> F + Send + 'static,
 ) {
     let runtime = Handle::current();
-    if runtime.runtime_flavor() == RuntimeFlavor::CurrentThread {
-        return write().await;
-    }
     let (end, ended) = oneshot::channel::<thread::Result<()>>();
     let thread = thread::Builder::new().name("db-writer".into()).spawn(move || {
         let ended = catch_unwind(AssertUnwindSafe(|| runtime.block_on(write())));

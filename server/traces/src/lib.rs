@@ -175,7 +175,7 @@ impl Traces {
         spans: mpsc::Receiver<Box<Span>>,
         tasks: &Tasks,
     ) -> Result<Self, Error> {
-        let (db, mut store) = Store::open(file).await?;
+        let (db, store) = Store::open(file).await?;
         let retention = Retention {
             bytes: retention.bytes.max(RETENTION_BYTES_MIN),
             ..retention
@@ -196,7 +196,7 @@ impl Traces {
         let clock = recorder.clock().clone();
         let now_ns = clock.unix_ns();
         let steady_ns = clock.steady_ns();
-        let confirmed = store.load_confirmed_time(now_ns, steady_ns).await;
+        let confirmed = store.load_confirmed_time(now_ns, steady_ns);
         // If it cannot be read, no trace expires for a day.
         let confirmed = confirmed.unwrap_or_else(|_| ConfirmedTime::new(0, steady_ns));
         let traces = Self(Arc::new(Inner {

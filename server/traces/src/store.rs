@@ -3,7 +3,7 @@
 //! A batch is one transaction. It writes a block of spans for each trace, the changed rows of `traces`, and the
 //! handlers and edges that took part. Traces that may still grow are cached, so that a batch reads only traces that are
 //! not in the cache. With `synchronous=NORMAL`, a power failure can lose the last batches, but the end of the process
-//! cannot. Frequent statements run on the calling thread, which must be that of the writer.
+//! cannot. Statements run on the calling thread, which must be that of the writer.
 //!
 //! All SQL for traces is here and in `store/`. `pending_blocks.rs` packs a batch into blocks and `insert.rs` has the
 //! statements for many rows. `blocks.rs`, `read.rs`, `links.rs` and `sample.rs` serve the readers.
@@ -34,7 +34,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cleave_db::{self as db, BlockingConnection, Db, Migration, Synchronous, Writer};
+use cleave_db::{self as db, Connection, Db, Migration, SqlError, Synchronous, Writer};
 use protocol::api::traces::TraceSummary;
 use protocol::{Span, TraceId};
 use rustc_hash::FxHashMap;
@@ -44,7 +44,6 @@ use crate::store::retention::TRACE_SPANS_MAX;
 
 use active::{ActiveTrace, ActiveTraces};
 use confirmed_time::ConfirmedTime;
-use insert::TraceRow;
 use pending_blocks::PendingBlocks;
 pub(super) use strings::StringTable;
 
@@ -116,15 +115,14 @@ pub(super) struct WriteOutcome {
 impl Store {
     /// Opens the file for writing and for readers.
     pub(super) async fn open(path: &Path) -> Result<(Db, Self), db::Error> {
-        let (db, mut writer) = Db::open(path, &MIGRATIONS, Synchronous::Normal).await?;
-        let loaded = Self::load(&mut writer).await;
-        match loaded {
-            Ok((strings, next, (traces, spans))) => {
+        let (db, writer) = Db::open(path, &MIGRATIONS, Synchronous::Normal).await?;
+        match Self::load(writer.connection()) {
+            Ok((strings, next_id, (traces, spans))) => {
                 let store = Self {
                     writer,
                     strings: Arc::new(strings),
                     active: ActiveTraces::default(),
-                    next_id: next,
+                    next_id,
                     traces,
                     spans,
                 };
@@ -133,21 +131,21 @@ impl Store {
             Err(error) => {
                 let error = db.error(error);
                 db.close().await;
-                writer.close().await?;
+                writer.close()?;
                 Err(error)
             }
         }
     }
 
-    async fn load(writer: &mut Writer) -> Result<(StringTable, i64, (u64, u64)), sqlx::Error> {
-        let strings = StringTable::load(writer.connection()).await?;
-        migrate_v1::migrate(writer.connection(), &strings).await?;
-        let (newest, traces, spans): (Option<i64>, i64, i64) =
-            sqlx::query_as("SELECT max(id), count(*), coalesce(sum(spans), 0) FROM traces")
-                .fetch_one(writer.connection())
-                .await?;
-        let stored = (traces.unsigned_abs(), spans.unsigned_abs());
-        Ok((strings, newest.unwrap_or(0) + 1, stored))
+    /// Returns the strings, the id of the next trace, and the numbers of traces and spans.
+    fn load(connection: &Connection) -> Result<(StringTable, i64, (u64, u64)), SqlError> {
+        let strings = StringTable::load(connection)?;
+        migrate_v1::migrate(connection, &strings)?;
+        let next_id = connection.value("SELECT coalesce(max(id), 0) + 1 FROM traces", ())?;
+        let stored = connection
+            .rows("SELECT count(*), coalesce(sum(spans), 0) FROM traces", ())?
+            .pop();
+        Ok((strings, next_id, stored.unwrap_or_default()))
     }
 
     /// Returns the string table, for readers.
@@ -156,23 +154,18 @@ impl Store {
     }
 
     /// Stores the whole batch or, after an error, nothing. Removes the spans that exceed a limit from `spans`.
-    pub(super) async fn write(
-        &mut self,
-        spans: &mut Vec<Span>,
-        now_ns: u64,
-    ) -> Result<WriteOutcome, db::Error> {
+    pub(super) fn write(&mut self, spans: &mut Vec<Span>, now_ns: u64) -> Result<WriteOutcome, db::Error> {
         let first_new = self.next_id;
-        let outcome = self.write_all(spans, now_ns).await;
+        let outcome = self.write_all(spans, now_ns);
         if outcome.is_err() {
             // The cached traces may contain changes that were rolled back.
             self.active.clear();
             self.next_id = first_new;
         }
-        let outcome = self.writer.finish_write(outcome).await;
         outcome.map_err(|error| self.writer.error(error))
     }
 
-    async fn write_all(&mut self, spans: &mut Vec<Span>, now_ns: u64) -> Result<WriteOutcome, sqlx::Error> {
+    fn write_all(&mut self, spans: &mut Vec<Span>, now_ns: u64) -> Result<WriteOutcome, SqlError> {
         let Self {
             writer,
             strings,
@@ -184,52 +177,58 @@ impl Store {
         let mut written = WriteOutcome::default();
         let span_count = spans.len();
         spans.iter_mut().for_each(span_limits::truncate_span);
-        let numbers = strings.intern(writer.healthy_connection().await?, spans).await?;
+        // In a transaction of their own, because the table keeps them also if the batch is rolled back.
+        let numbers = strings.intern(spans, |texts| {
+            writer.write(Synchronous::Normal, |connection| {
+                insert::strings(connection, texts)
+            })
+        })?;
         written.over_limit += (span_count - spans.len()) as u64;
         let groups = group_by_trace(spans, &numbers);
 
-        let connection = writer.begin_blocking(Synchronous::Normal).await?;
-        for (trace_id, _) in &groups {
-            if open.contains(*trace_id) {
-                continue;
-            }
-            let trace = match read::known_trace(connection, *trace_id)? {
-                Some(id) => blocks::load_active_trace(connection, strings, id).await?,
-                None => {
-                    *next += 1;
-                    ActiveTrace::new(*next - 1)
+        let changed = writer.write(Synchronous::Normal, |connection| {
+            for (trace_id, _) in &groups {
+                if open.contains(*trace_id) {
+                    continue;
                 }
-            };
-            open.insert(*trace_id, trace);
-        }
-        let mut pending = PendingBlocks::default();
-        let mut changed = Vec::with_capacity(groups.len());
-        let mut origins = Vec::new();
-        for (trace_id, rows) in &groups {
-            let trace = open.touch(*trace_id);
-            origins.extend(foreign::Origin::new(
-                trace.id,
-                rows.iter().map(|(span, _)| *span),
-                now_ns,
-            ));
-            let before = pending.spans;
-            for rows in rows.chunks(BLOCK_SPANS_MAX) {
-                let room = TRACE_SPANS_MAX.saturating_sub(trace.spans());
-                let (rows, over_limit) = rows.split_at(rows.len().min(room));
-                pending.add(trace, rows);
-                let refused = over_limit.iter().filter(|(span, _)| !trace.has(span.span_id.0));
-                written.over_limit += refused.count() as u64;
+                let trace = match blocks::known_trace(connection, *trace_id)? {
+                    Some(id) => blocks::load_active_trace(connection, strings, id)?,
+                    None => {
+                        *next += 1;
+                        ActiveTrace::new(*next - 1)
+                    }
+                };
+                open.insert(*trace_id, trace);
             }
-            if pending.spans > before {
-                changed.push(*trace_id);
+            let mut pending = PendingBlocks::default();
+            let mut changed = Vec::with_capacity(groups.len());
+            let mut origins = Vec::new();
+            for (trace_id, rows) in &groups {
+                let trace = open.touch(*trace_id);
+                origins.extend(foreign::Origin::new(
+                    trace.id,
+                    rows.iter().map(|(span, _)| *span),
+                    now_ns,
+                ));
+                let before = pending.spans;
+                for rows in rows.chunks(BLOCK_SPANS_MAX) {
+                    let room = TRACE_SPANS_MAX.saturating_sub(trace.spans());
+                    let (rows, over_limit) = rows.split_at(rows.len().min(room));
+                    pending.add(trace, rows);
+                    let refused = over_limit.iter().filter(|(span, _)| !trace.has(span.span_id.0));
+                    written.over_limit += refused.count() as u64;
+                }
+                if pending.spans > before {
+                    changed.push(*trace_id);
+                }
             }
-        }
-        written.recorded = pending.spans;
-        insert::blocks(connection, &pending.blocks)?;
-        insert::links(connection, &pending.links)?;
-        update_traces(connection, strings, open, &changed, first_new).await?;
-        foreign::mark(connection, &origins)?;
-        connection.commit()?;
+            written.recorded = pending.spans;
+            insert::blocks(connection, &pending.blocks)?;
+            insert::links(connection, &pending.links)?;
+            update_traces(connection, strings, open, &changed, first_new)?;
+            foreign::mark(connection, &origins)?;
+            Ok(changed)
+        })?;
         written.changed = changed_summaries(open, strings, &changed);
         open.end_batch(written.recorded as usize);
         self.traces += self.next_id.abs_diff(first_new);
@@ -238,75 +237,65 @@ impl Store {
     }
 
     /// Deletes a slice of the oldest traces, but never the newest trace. Returns true if any were deleted.
-    pub(super) async fn prune(&mut self) -> Result<bool, db::Error> {
-        let outcome = self.prune_slice(i64::MAX, self.next_id - 1).await;
-        let outcome = self.writer.finish_write(outcome).await;
-        outcome.map_err(|error| self.writer.error(error))
+    pub(super) fn prune(&mut self) -> Result<bool, db::Error> {
+        self.prune_slice(i64::MAX, self.next_id - 1)
+            .map_err(|error| self.writer.error(error))
     }
 
     /// Deletes a slice of the traces that ended and arrived before a time, up to the first later one. The newest trace
     /// can be deleted too. Returns true if any were deleted.
-    pub(super) async fn prune_ended_before(&mut self, before_ns: u64) -> Result<bool, db::Error> {
-        let outcome = self.prune_slice(row::saturating_i64(before_ns), i64::MAX).await;
-        let outcome = self.writer.finish_write(outcome).await;
+    pub(super) fn prune_ended_before(&mut self, before_ns: u64) -> Result<bool, db::Error> {
+        let outcome = self.prune_slice(row::saturating_i64(before_ns), i64::MAX);
         outcome.map_err(|error| self.writer.error(error))
     }
 
     /// Returns the time from which the age of the oldest trace counts, if there is one.
-    pub(super) async fn oldest_end(&mut self) -> Result<Option<u64>, db::Error> {
-        let end: Result<Option<i64>, _> =
-            sqlx::query_scalar("SELECT max(end_at, received_at) FROM traces ORDER BY id LIMIT 1")
-                .fetch_optional(self.writer.connection())
-                .await;
-        let end = end.map_err(|error| self.writer.error(error))?;
-        Ok(end.map(i64::unsigned_abs))
+    pub(super) fn oldest_end(&self) -> Result<Option<u64>, db::Error> {
+        let ends = self.writer.connection().values(
+            "SELECT max(end_at, received_at) FROM traces ORDER BY id LIMIT 1",
+            (),
+        );
+        Ok(ends.map_err(|error| self.writer.error(error))?.pop())
     }
 
     /// Returns the confirmed time of the previous process. A file without one starts with the newest trace, if that is
     /// older than the clock. The arguments are the current readings of both clocks.
-    pub(super) async fn load_confirmed_time(
-        &mut self,
+    pub(super) fn load_confirmed_time(
+        &self,
         unix_ns: u64,
         steady_ns: u64,
     ) -> Result<ConfirmedTime, db::Error> {
-        let loaded = ConfirmedTime::load(self.writer.connection(), unix_ns, steady_ns).await;
+        let loaded = ConfirmedTime::load(self.writer.connection(), unix_ns, steady_ns);
         if let Some(loaded) = loaded.map_err(|error| self.writer.error(error))? {
             return Ok(loaded);
         }
-        let newest: Result<Option<i64>, _> = sqlx::query_scalar(
-            "SELECT max(end_at) FROM (SELECT end_at FROM traces ORDER BY id DESC LIMIT 1000)",
-        )
-        .fetch_one(self.writer.connection())
-        .await;
-        let newest_ns = newest
-            .map_err(|error| self.writer.error(error))?
-            .map(i64::unsigned_abs);
+        let newest = "SELECT max(end_at) FROM (SELECT end_at FROM traces ORDER BY id DESC LIMIT 1000)";
+        let newest = self.writer.connection().value(newest, ());
+        let newest_ns: Option<u64> = newest.map_err(|error| self.writer.error(error))?;
         let confirmed_ns = newest_ns.map_or(unix_ns, |end_ns| end_ns.min(unix_ns));
         Ok(ConfirmedTime::new(confirmed_ns, steady_ns))
     }
 
     /// Stores the confirmed time for the next process.
-    pub(super) async fn save_confirmed_time(
+    pub(super) fn save_confirmed_time(
         &mut self,
         confirmed: &mut ConfirmedTime,
         unix_ns: u64,
         steady_ns: u64,
     ) -> Result<(), db::Error> {
-        let outcome = confirmed.save(&mut self.writer, unix_ns, steady_ns).await;
-        let outcome = self.writer.finish_write(outcome).await;
+        let outcome = confirmed.save(&mut self.writer, unix_ns, steady_ns);
         outcome.map_err(|error| self.writer.error(error))
     }
 
-    async fn prune_slice(&mut self, ended_before: i64, newest: i64) -> Result<bool, sqlx::Error> {
-        let oldest: Vec<(i64, i64, i64)> =
-            sqlx::query_as("SELECT id, spans, max(end_at, received_at) FROM traces ORDER BY id LIMIT ?")
-                .bind(retention::SLICE_TRACES)
-                .fetch_all(self.writer.connection())
-                .await?;
+    fn prune_slice(&mut self, ended_before: i64, newest: i64) -> Result<bool, SqlError> {
+        let oldest: Vec<(i64, u64, i64)> = self.writer.connection().rows(
+            "SELECT id, spans, max(end_at, received_at) FROM traces ORDER BY id LIMIT ?",
+            [retention::SLICE_TRACES],
+        )?;
         let oldest: Vec<(i64, u64)> = oldest
             .into_iter()
             .take_while(|(_, _, end_at)| *end_at < ended_before)
-            .map(|(id, spans, _)| (id, spans.unsigned_abs()))
+            .map(|(id, spans, _)| (id, spans))
             .collect();
         let Some(last) = retention::last_trace_to_delete(&oldest, newest) else {
             return Ok(false);
@@ -315,19 +304,17 @@ impl Store {
             .iter()
             .filter(|(id, _)| *id <= last)
             .fold((0, 0), |(traces, spans), (_, its)| (traces + 1, spans + its));
-        let mut transaction = self.writer.begin().await?;
-        for statement in [
+        let statements = [
             "DELETE FROM blocks WHERE id < (?1 + 1) << 20",
             "DELETE FROM links WHERE trace <= ?",
             "DELETE FROM parts WHERE word IN (SELECT id FROM words) AND trace <= ?",
             "DELETE FROM traces WHERE id <= ?",
-        ] {
-            sqlx::query(statement)
-                .bind(last)
-                .execute(&mut *transaction)
-                .await?;
-        }
-        transaction.commit().await?;
+        ];
+        self.writer.write(Synchronous::Normal, |connection| {
+            statements
+                .iter()
+                .try_for_each(|statement| connection.execute(statement, [last]))
+        })?;
         self.active.remove_up_to(last);
         self.traces = self.traces.saturating_sub(deleted.0);
         self.spans = self.spans.saturating_sub(deleted.1);
@@ -335,26 +322,28 @@ impl Store {
     }
 
     /// Measures the store.
-    pub(super) async fn measure(&mut self) -> Result<StoreSize, db::Error> {
-        let row: Result<(i64, i64, i64, Option<i64>), _> = sqlx::query_as(
-            "SELECT (SELECT page_count FROM pragma_page_count), \
-             (SELECT freelist_count FROM pragma_freelist_count), (SELECT page_size FROM pragma_page_size), \
-             (SELECT start_at FROM traces ORDER BY id LIMIT 1)",
-        )
-        .fetch_one(self.writer.connection())
-        .await;
-        let (pages, free, size, oldest) = row.map_err(|error| self.writer.error(error))?;
+    pub(super) fn measure(&self) -> Result<StoreSize, db::Error> {
+        let rows = self.writer.connection().rows(
+            "SELECT (page_count - freelist_count) * page_size, \
+             coalesce((SELECT start_at FROM traces ORDER BY id LIMIT 1), 0) \
+             FROM pragma_page_count, pragma_freelist_count, pragma_page_size",
+            (),
+        );
+        let (bytes, oldest_unix_ns) = rows
+            .map_err(|error| self.writer.error(error))?
+            .pop()
+            .unwrap_or_default();
         Ok(StoreSize {
-            bytes: ((pages - free) * size).unsigned_abs(),
+            bytes,
             traces: self.traces,
             spans: self.spans,
-            oldest_unix_ns: oldest.unwrap_or_default().unsigned_abs(),
+            oldest_unix_ns,
         })
     }
 
     /// Makes a checkpoint if the write-ahead log is large enough.
-    pub(super) async fn checkpoint_if_due(&mut self) -> Result<(), db::Error> {
-        let outcome = self.writer.checkpoint_if_due().await;
+    pub(super) fn checkpoint_if_due(&mut self) -> Result<(), db::Error> {
+        let outcome = self.writer.checkpoint_if_due();
         outcome.map_err(|error| self.writer.error(error))
     }
 
@@ -364,12 +353,12 @@ impl Store {
     }
 
     /// Makes a test write if it is due.
-    pub(super) async fn probe_if_due(&mut self) {
-        self.writer.probe_if_due().await;
+    pub(super) fn probe_if_due(&mut self) {
+        self.writer.probe_if_due();
     }
 
-    pub(super) async fn close(self) -> Result<(), db::Error> {
-        self.writer.close().await
+    pub(super) fn close(self) -> Result<(), db::Error> {
+        self.writer.close()
     }
 }
 
@@ -391,13 +380,13 @@ fn group_by_trace<'a>(
 }
 
 /// Updates the rows of the changed traces. Merges the small blocks of a trace if it has many.
-async fn update_traces(
-    connection: &mut BlockingConnection,
+fn update_traces(
+    connection: &Connection,
     strings: &StringTable,
     open: &mut ActiveTraces,
     changed: &[TraceId],
     first_new: i64,
-) -> Result<(), sqlx::Error> {
+) -> Result<(), SqlError> {
     let mut parts = Vec::new();
     for trace_id in changed {
         let trace = open.touch(*trace_id);
@@ -411,14 +400,13 @@ async fn update_traces(
         if let Some(summary) = &mut trace.summary
             && summary.may_have_skew()
         {
-            blocks::align_summary(connection, id, summary).await?;
+            blocks::align_summary(connection, id, summary)?;
         }
         if let Some(merged) = trace.tail.take_mergeable() {
-            blocks::merge_blocks(connection, strings, id, merged).await?;
+            blocks::merge_blocks(connection, strings, id, merged)?;
         }
+        insert::trace(connection, *trace_id, trace, first_new)?;
     }
-    let rows = changed.iter().filter_map(|id| TraceRow::new(*id, open.get(*id)?));
-    insert::traces(connection, &rows.collect::<Vec<_>>(), first_new)?;
     insert::parts(connection, parts)
 }
 

@@ -272,7 +272,7 @@ async fn rejects_corrupt_or_newer_file_unchanged() {
     };
     let (db, writer) = Db::open(&file, &[newer], db::Synchronous::Normal).await.unwrap();
     db.close().await;
-    writer.close().await.unwrap();
+    writer.close().unwrap();
     assert!(matches!(open().await, Err(Error::Db(db::Error::Newer { .. }))));
 }
 

@@ -1,5 +1,7 @@
 //! Tests of how operations form groups.
 
+use std::time::Duration;
+
 use super::*;
 use crate::{Db, Migration};
 use cleave_core::shutdown::Tasks;
@@ -34,15 +36,9 @@ impl BatchWriter for Journal {
         op.needed
     }
 
-    async fn apply(
-        &mut self,
-        connection: &mut BlockingConnection,
-        ops: &mut [Op],
-    ) -> Result<(), sqlx::Error> {
+    fn apply(&mut self, connection: &Connection, ops: &mut [Op]) -> Result<(), SqlError> {
         for op in ops {
-            let mode: i64 = sqlx::query_scalar("PRAGMA synchronous")
-                .fetch_one(&mut **connection)
-                .await?;
+            let mode = connection.value("PRAGMA synchronous", ())?;
             op.request.set(mode);
             if let Some(follower) = op.follower.take() {
                 assert!(self.0.try_send(*follower).is_ok());
@@ -107,7 +103,7 @@ impl BatchWriter for GroupSizes {
         1
     }
 
-    async fn apply(&mut self, _: &mut BlockingConnection, ops: &mut [Self::Op]) -> Result<(), sqlx::Error> {
+    fn apply(&mut self, _: &Connection, ops: &mut [Self::Op]) -> Result<(), SqlError> {
         let size = ops.len();
         ops.iter_mut().for_each(|op| op.set(size));
         Ok(())
@@ -125,27 +121,20 @@ impl BatchWriter for GroupSizes {
 }
 
 #[tokio::test]
-async fn senders_form_two_groups_once_the_writer_has_waited_for_them() {
-    const SENDERS: usize = 64;
+async fn waiting_operations_share_a_commit_up_to_the_limit() {
     let dir = tempfile::tempdir().unwrap();
     let (db, writer) = open(&dir).await;
-    let (sender, waiting) = mpsc::channel(SENDERS);
+    let (sender, waiting) = mpsc::channel(OPS_QUEUED_MAX);
+    let (requests, replies): (Vec<_>, Vec<_>) = (0..BATCH_OPS_MAX + 7).map(|_| Request::new(())).unzip();
+    for request in requests {
+        sender.try_send(request).unwrap();
+    }
     let tasks = Tasks::new();
     tasks.spawn("writer", run(writer, GroupSizes, waiting, tasks.token()));
-    // A commit then takes no time, and the writer is idle for exactly the pause of the senders.
-    tokio::time::pause();
-    for (pause_ms, first_size) in [(0, SENDERS), (0, SENDERS), (1, 36), (0, 36)] {
-        tokio::time::advance(Duration::from_millis(pause_ms)).await;
-        let (requests, replies): (Vec<_>, Vec<_>) = (0..SENDERS).map(|_| Request::new(())).unzip();
-        for request in requests {
-            sender.try_send(request).unwrap();
-        }
-        for (position, reply) in replies.into_iter().enumerate() {
-            let size = if position < first_size { first_size } else { SENDERS - first_size };
-            assert_eq!(reply.await.unwrap().0.unwrap(), size);
-        }
+    for (position, reply) in replies.into_iter().enumerate() {
+        let size = if position < BATCH_OPS_MAX { BATCH_OPS_MAX } else { 7 };
+        assert_eq!(reply.await.unwrap().0.unwrap(), size);
     }
-    tokio::time::resume();
     db.close().await;
     tasks.drain(Duration::from_secs(60)).await.unwrap();
 }

@@ -7,17 +7,10 @@ use super::*;
 
 const WATCHDOG: Duration = Duration::from_secs(60);
 
-async fn insert(writer: &mut Writer, bytes: usize) -> Result<(), sqlx::Error> {
-    let outcome = async {
-        let mut transaction = writer.begin().await?;
-        sqlx::query("INSERT INTO notes (text) VALUES (?)")
-            .bind("x".repeat(bytes))
-            .execute(&mut *transaction)
-            .await?;
-        transaction.commit().await
-    };
-    let outcome = outcome.await;
-    writer.finish_write(outcome).await
+fn insert(writer: &mut Writer, bytes: usize) -> Result<(), SqlError> {
+    writer.write(Synchronous::Full, |connection| {
+        connection.execute("INSERT INTO notes (text) VALUES (?)", ["x".repeat(bytes)])
+    })
 }
 
 async fn count(db: &Db) -> i64 {
@@ -27,11 +20,11 @@ async fn count(db: &Db) -> i64 {
         .unwrap()
 }
 
-/// Stops the file from growing. SQLite then reports a full disk. The limit applies to this connection only.
-async fn forbid_growth(writer: &mut Writer) {
-    sqlx::raw_sql("PRAGMA max_page_count = 1")
-        .execute(writer.connection())
-        .await
+/// Limits the growth of the file for this connection. At the limit, SQLite reports a full disk.
+fn limit_pages(writer: &Writer, pages: u32) {
+    writer
+        .connection()
+        .execute_batch(&format!("PRAGMA max_page_count = {pages}"))
         .unwrap();
 }
 
@@ -40,7 +33,7 @@ async fn wait_until_healthy(db: &Db, writer: &mut Writer) {
     let probed = async {
         while let Some(pause) = writer.until_probe() {
             tokio::time::sleep(pause).await;
-            writer.probe_if_due().await;
+            writer.probe_if_due();
         }
     };
     tokio::time::timeout(WATCHDOG, probed)
@@ -53,13 +46,14 @@ async fn wait_until_healthy(db: &Db, writer: &mut Writer) {
 async fn writes_recover_after_full_disk() {
     let dir = tempfile::tempdir().unwrap();
     let (db, mut writer) = open(&dir.path().join("notes.db"), &[FIRST]).await.unwrap();
-    insert(&mut writer, 10).await.unwrap();
+    insert(&mut writer, 10).unwrap();
     for _ in 0..3 {
-        forbid_growth(&mut writer).await;
-        assert!(insert(&mut writer, 100_000).await.is_err());
+        limit_pages(&writer, 1);
+        assert!(insert(&mut writer, 100_000).is_err());
         let fault = db.health().fault().expect("the reason is known");
         assert!(fault.contains("full"), "{fault}");
-        insert(&mut writer, 100_000).await.expect("there is room again");
+        limit_pages(&writer, 1_000);
+        insert(&mut writer, 100_000).expect("there is room again");
     }
     assert_eq!(count(&db).await, 4);
     wait_until_healthy(&db, &mut writer).await;
@@ -69,7 +63,7 @@ async fn writes_recover_after_full_disk() {
         "the file, its log and its index"
     );
     db.close().await;
-    writer.close().await.unwrap();
+    writer.close().unwrap();
 }
 
 #[tokio::test]
@@ -85,21 +79,21 @@ async fn writes_recover_after_foreign_lock() {
             .await
             .unwrap();
         // Shorter than the default, to keep the test fast.
-        sqlx::raw_sql("PRAGMA busy_timeout = 1")
-            .execute(writer.connection())
-            .await
+        writer
+            .connection()
+            .execute_batch("PRAGMA busy_timeout = 1")
             .unwrap();
-        assert!(insert(&mut writer, 10).await.is_err());
+        assert!(insert(&mut writer, 10).is_err());
         let fault = db.health().fault().expect("the reason is known");
         assert!(fault.contains("locked"), "{fault}");
         sqlx::raw_sql("ROLLBACK").execute(&mut other).await.unwrap();
-        insert(&mut writer, 10).await.expect("the lock is gone");
+        insert(&mut writer, 10).expect("the lock is gone");
     }
     other.close().await.unwrap();
     wait_until_healthy(&db, &mut writer).await;
     assert_eq!(count(&db).await, 2);
     db.close().await;
-    writer.close().await.unwrap();
+    writer.close().unwrap();
 }
 
 #[tokio::test]
@@ -108,12 +102,27 @@ async fn connection_recovers_after_implicit_rollback() {
     let (db, mut writer) = open(&dir.path().join("notes.db"), &[FIRST]).await.unwrap();
     let trigger = "CREATE TRIGGER refuse BEFORE INSERT ON notes WHEN new.text = 'xx' \
                    BEGIN SELECT RAISE(ROLLBACK, 'no'); END";
-    sqlx::raw_sql(trigger).execute(writer.connection()).await.unwrap();
+    writer.connection().execute_batch(trigger).unwrap();
     for bytes in [2, 3, 2, 4] {
-        assert_eq!(insert(&mut writer, bytes).await.is_ok(), bytes != 2, "{bytes}");
+        assert_eq!(insert(&mut writer, bytes).is_ok(), bytes != 2, "{bytes}");
         assert_eq!(db.health().fault(), None, "it is the statement's own fault");
     }
     assert_eq!(count(&db).await, 2);
     db.close().await;
-    writer.close().await.unwrap();
+    writer.close().unwrap();
+}
+
+#[tokio::test]
+async fn read_only_connection_is_replaced() {
+    let dir = tempfile::tempdir().unwrap();
+    let (db, mut writer) = open(&dir.path().join("notes.db"), &[FIRST]).await.unwrap();
+    writer
+        .connection()
+        .execute_batch("PRAGMA query_only = ON")
+        .unwrap();
+    assert!(insert(&mut writer, 10).is_err());
+    let fault = db.health().fault().expect("the reason is known");
+    assert!(fault.contains("read-only"), "{fault}");
+    insert(&mut writer, 10).expect("the new connection can write");
+    assert_eq!(count(&db).await, 1);
 }

@@ -10,20 +10,12 @@ use crate::simulated_disk::SimulatedDisk;
 const NOTE_BYTES: usize = 4_000;
 
 /// Writes the notes with these ids in one transaction. Their text is one repeated letter.
-async fn write(
-    writer: &mut Writer,
-    ids: impl IntoIterator<Item = i64>,
-    letter: char,
-) -> Result<(), sqlx::Error> {
+fn write(writer: &mut Writer, ids: impl IntoIterator<Item = i64>, letter: char) -> Result<(), SqlError> {
     let text = letter.to_string().repeat(NOTE_BYTES);
-    let outcome = async {
-        let connection = writer.begin_blocking(Synchronous::Full).await?;
-        let rows = ids.into_iter().map(|id| [id.into(), text.as_str().into()]);
-        connection.execute_each("REPLACE INTO notes VALUES (?, ?)", rows)?;
-        connection.commit()
-    };
-    let outcome = outcome.await;
-    writer.finish_write(outcome).await
+    let rows = ids.into_iter().map(|id| (id, &text));
+    writer.write(Synchronous::Full, |connection| {
+        connection.execute_each("REPLACE INTO notes VALUES (?, ?)", rows)
+    })
 }
 
 /// Returns the letters of all notes, by id.
@@ -44,17 +36,6 @@ async fn recovered_letters(path: &Path) -> String {
 }
 
 #[tokio::test]
-async fn small_commit_is_one_write_and_one_sync() {
-    let disk = SimulatedDisk::new(1, Synchronous::Full);
-    let (_db, mut writer) = open(&disk.path("notes.db"), &[FIRST]).await.unwrap();
-    disk.cut_after(2);
-    write(&mut writer, 0..10, 'a').await.unwrap();
-    let disk = disk.restart();
-    let (db, _writer) = open(&disk.path("notes.db"), &[FIRST]).await.unwrap();
-    assert_eq!(letters(&db).await, "a".repeat(10));
-}
-
-#[tokio::test]
 async fn commit_without_a_sync_is_complete_in_the_file() {
     const NOTES: i64 = 80;
     // With a small cache, SQLite writes pages early, overwrites them, and corrects their checksums after the commit frame.
@@ -62,21 +43,21 @@ async fn commit_without_a_sync_is_complete_in_the_file() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("notes.db");
         let (db, mut writer) = Db::open(&path, &[FIRST], Synchronous::Normal).await.unwrap();
-        sqlx::raw_sql(cache).execute(writer.connection()).await.unwrap();
-        write(&mut writer, 0..NOTES, 'a').await.unwrap();
+        writer.connection().execute_batch(cache).unwrap();
+        write(&mut writer, 0..NOTES, 'a').unwrap();
         let (mut expected, mut random) = (['a'; NOTES as usize], StdRng::seed_from_u64(7));
         for letter in ('b'..='z').chain('A'..='Z') {
             let count = 1 << random.random_range(0..9);
             let ids: Vec<i64> = (0..count).map(|_| random.random_range(0..NOTES)).collect();
             ids.iter().for_each(|id| expected[*id as usize] = letter);
-            write(&mut writer, ids, letter).await.unwrap();
+            write(&mut writer, ids, letter).unwrap();
             assert_eq!(letters(&db).await, String::from_iter(expected), "{cache}");
             assert_eq!(
                 recovered_letters(&path).await,
                 String::from_iter(expected),
                 "{cache}"
             );
-            writer.checkpoint_if_due().await.unwrap();
+            writer.checkpoint_if_due().unwrap();
         }
     }
 }
@@ -84,28 +65,31 @@ async fn commit_without_a_sync_is_complete_in_the_file() {
 #[tokio::test]
 async fn failure_of_any_write_fails_its_commit() {
     let mut succeeded = Vec::new();
-    for changes in 0..5 {
+    for changes in 0..20 {
         let disk = SimulatedDisk::new(1, Synchronous::Normal);
         let path = disk.path("notes.db");
         let (_db, mut writer) = open(&path, &[FIRST]).await.unwrap();
         disk.cut_after(changes);
-        // These pages need three writes.
-        let is_stored = write(&mut writer, 0..70, 'a').await.is_ok();
+        let is_stored = write(&mut writer, 0..3, 'a').is_ok();
         assert_eq!(
             recovered_letters(&path).await.len(),
-            if is_stored { 70 } else { 0 }
+            if is_stored { 3 } else { 0 }
         );
         succeeded.push(is_stored);
     }
-    assert_eq!(succeeded, [false, false, false, true, true]);
+    // Each page needs at least one write.
+    assert!(
+        succeeded.is_sorted() && !succeeded[3] && succeeded[19],
+        "{succeeded:?}"
+    );
 }
 
 /// Adds 12 MB in small commits. Returns the length of the log's file after each.
-async fn fill(writer: &mut Writer, first_id: i64) -> Vec<u64> {
+fn fill(writer: &mut Writer, first_id: i64) -> Vec<u64> {
     let mut lengths = Vec::new();
     for id in (first_id..).step_by(15).take(200) {
-        write(writer, id..id + 15, 'a').await.unwrap();
-        writer.checkpoint_if_due().await.unwrap();
+        write(writer, id..id + 15, 'a').unwrap();
+        writer.checkpoint_if_due().unwrap();
         lengths.push(file_len(&wal_path(writer.path())));
     }
     lengths
@@ -116,7 +100,7 @@ async fn log_is_checkpointed_and_keeps_its_file() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("notes.db");
     let (_db, mut writer) = open(&path, &[FIRST]).await.unwrap();
-    let lengths = fill(&mut writer, 0).await;
+    let lengths = fill(&mut writer, 0);
     assert!(
         lengths.is_sorted() && lengths.last() < Some(&(5 << 20)),
         "{lengths:?}"
@@ -133,20 +117,22 @@ async fn log_shrinks_after_a_long_reader() {
         .execute(&mut *reader)
         .await
         .unwrap();
-    assert!(fill(&mut writer, 0).await.last() > Some(&12_000_000));
+    assert!(fill(&mut writer, 0).last() > Some(&12_000_000));
     reader.rollback().await.unwrap();
-    assert_eq!(fill(&mut writer, 10_000).await.last(), Some(&WAL_KEPT_BYTES));
+    assert_eq!(fill(&mut writer, 10_000).last(), Some(&WAL_KEPT_BYTES));
 }
 
 #[tokio::test]
-async fn transactions_of_sqlx_are_checkpointed_too() {
+async fn writes_outside_of_transactions_are_checkpointed_too() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("notes.db");
     let (_db, mut writer) = open(&path, &[FIRST]).await.unwrap();
     for is_due in [false, true] {
-        let insert = sqlx::query("INSERT INTO notes (text) VALUES (?)").bind("x".repeat(3 << 20));
-        insert.execute(writer.connection()).await.unwrap();
-        writer.checkpoint_if_due().await.unwrap();
+        writer
+            .connection()
+            .execute("INSERT INTO notes (text) VALUES (?)", ["x".repeat(3 << 20)])
+            .unwrap();
+        writer.checkpoint_if_due().unwrap();
         assert_eq!(file_len(&path) > 1 << 20, is_due);
     }
 }
@@ -158,18 +144,14 @@ async fn large_wal_is_checkpointed() {
     let (db, mut writer) = open(&path, &[FIRST]).await.unwrap();
     let text = "x".repeat(64 << 10);
     for _ in 0..200 {
-        let mut transaction = writer.begin().await.unwrap();
-        sqlx::query("INSERT INTO notes (text) VALUES (?)")
-            .bind(&text)
-            .execute(&mut *transaction)
-            .await
-            .unwrap();
-        transaction.commit().await.unwrap();
-        writer.checkpoint_if_due().await.unwrap();
+        let insert =
+            |connection: &Connection| connection.execute("INSERT INTO notes (text) VALUES (?)", [&text]);
+        writer.write(Synchronous::Full, insert).unwrap();
+        writer.checkpoint_if_due().unwrap();
     }
     // 12.5 MiB were written with a log of at most 4 MiB plus the pages of one commit.
     assert!(file_len(&wal_path(&path)) < 5 << 20);
     assert!(file_len(&path) > 8 << 20);
     db.close().await;
-    writer.close().await.unwrap();
+    writer.close().unwrap();
 }

@@ -13,7 +13,6 @@ use cleave_core::clock::Clock;
 use cleave_db::Snapshot;
 use cleave_runtime::host::blobstore::service::ObjectSnapshot;
 use cleave_storage::queue::servers_of_moves;
-use tokio::runtime::Handle;
 
 use super::archive::{self, Manifest};
 use super::{
@@ -62,7 +61,7 @@ pub fn create(
     }
     temporary.check_space(databases.iter().map(|(_, snapshot)| snapshot.bytes()).sum())?;
     for (name, snapshot) in databases {
-        let copied = Handle::current().block_on(copy_database(&name, snapshot, &copies, progress));
+        let copied = copy_database(&name, snapshot, &copies, progress);
         copied.map_err(|error| match error {
             cleave_db::Error::Damaged { reason, .. } => {
                 anyhow!("`{name}` is damaged: {reason}; keep your earlier backups")
@@ -113,7 +112,7 @@ fn temporary_path(data: &Path, destination: &Destination) -> Result<PathBuf> {
 
 fn begin_snapshots(data: &Path, names: &[impl AsRef<str>]) -> Result<Vec<(String, Snapshot)>> {
     let begin = |name: &str| {
-        let begun = Handle::current().block_on(Snapshot::begin(&data.join(name)));
+        let begun = Snapshot::begin(&data.join(name));
         Ok((name.to_owned(), begun.map_err(|error| anyhow!("{error}"))?))
     };
     names
@@ -125,21 +124,18 @@ fn begin_snapshots(data: &Path, names: &[impl AsRef<str>]) -> Result<Vec<(String
 }
 
 /// Copies a database, and checks the copy. The snapshot ends first, because it makes the node's write-ahead log grow.
-async fn copy_database(
+fn copy_database(
     name: &str,
-    mut snapshot: Snapshot,
+    snapshot: Snapshot,
     copies: &Path,
     progress: &mut dyn Progress,
 ) -> Result<(), cleave_db::Error> {
     let path = copies.join(name);
     progress.begin(&format!("copying {name}"), snapshot.bytes());
-    let copied = snapshot
-        .copy_to(&path, &mut |bytes| progress.advance(bytes))
-        .await;
-    snapshot.close().await;
-    copied?;
+    snapshot.copy_to(&path, &mut |bytes| progress.advance(bytes))?;
+    drop(snapshot);
     progress.begin(&format!("checking {name}"), 0);
-    Snapshot::check(&path).await
+    Snapshot::check(&path)
 }
 
 /// Copies handlers, identity and audit log. The node replaces these files whole, or appends to them.

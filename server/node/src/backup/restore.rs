@@ -12,7 +12,6 @@ use anyhow::{Context as _, Result, anyhow, ensure};
 use cleave_core::atomic_file;
 use cleave_db::Snapshot;
 use serde::Serialize;
-use tokio::runtime::Handle;
 use walkdir::WalkDir;
 
 use super::archive::{self, Manifest};
@@ -87,7 +86,7 @@ fn restore_locked(
         let path = unpacked.0.join(&name);
         if path.exists() {
             progress.begin(&format!("checking {name}"), 0);
-            let checked = Handle::current().block_on(Snapshot::check(&path));
+            let checked = Snapshot::check(&path);
             checked.map_err(|error| anyhow!("`{name}` in the backup cannot be used: {error}"))?;
         }
     }

@@ -71,7 +71,7 @@ impl Harness {
                     .await
                     .unwrap();
                 db.close().await;
-                writer.close().await.unwrap();
+                writer.close().unwrap();
             });
         }
         Self { root, runtime }

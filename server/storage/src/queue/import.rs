@@ -26,13 +26,12 @@ const PAGE_LENGTH: usize = 64;
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Returns true if the files of a single node have state or messages. Changes nothing.
-pub async fn has_data(file: &Path) -> std::result::Result<bool, cleave_db::Error> {
+pub fn has_data(file: &Path) -> std::result::Result<bool, cleave_db::Error> {
     let mut has_data = false;
     for file in [file.to_owned(), file.with_file_name(FORMER_FILE)] {
         if file.exists() {
-            let mut snapshot = Snapshot::begin(&file).await?;
-            has_data |= snapshot.has_rows("entries").await? || snapshot.has_rows("messages").await?;
-            snapshot.close().await;
+            let snapshot = Snapshot::begin(&file)?;
+            has_data |= snapshot.has_rows("entries")? || snapshot.has_rows("messages")?;
         }
     }
     Ok(has_data)

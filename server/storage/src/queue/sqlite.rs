@@ -31,7 +31,7 @@ use cleave_core::clock::Clock;
 use cleave_core::dispatch::boxed_in_place;
 use cleave_core::shutdown::Tasks;
 use cleave_db::group_commit::{self, OPS_QUEUED_MAX, Request};
-use cleave_db::{self as db, Db, Synchronous, Writer};
+use cleave_db::{self as db, Connection, Db, SqlError, Synchronous, Writer};
 use futures_util::future::BoxFuture;
 use messaging::{
     Durability, Edit, Engine, EngineKind, EngineOptions, Error, Fence, Guarantee, Lease, MessageId,
@@ -82,12 +82,12 @@ impl SqliteEngine {
     pub async fn open(path: &Path, options: EngineOptions, clock: Clock, tasks: &Tasks) -> Result<Self> {
         let opened = Db::open(path, store::MIGRATIONS, Synchronous::Full).await;
         let (db, mut writer) = opened.map_err(not_opened)?;
-        let (clock_change, version) = match prepare(&mut writer, &options, &clock).await {
+        let clock_change = match prepare(&mut writer, &options, &clock).await {
             Ok(prepared) => prepared,
             Err(error) => {
                 // Otherwise the write-ahead log would be left.
                 db.close().await;
-                let _ = writer.close().await;
+                let _ = writer.close();
                 return Err(failed(error));
             }
         };
@@ -105,7 +105,7 @@ impl SqliteEngine {
             db,
             ops,
             shared,
-            guarantee: Arc::new(guarantee(path, version)),
+            guarantee: Arc::new(guarantee(path)),
             closing,
             writer: Arc::new(Mutex::new(Some(writing))),
         };
@@ -150,41 +150,40 @@ impl SqliteEngine {
     }
 
     /// Converts the error of a read connection.
-    fn read_error(&self, error: sqlx::Error) -> Error {
+    fn read_error(&self, error: SqlError) -> Error {
         match error {
-            sqlx::Error::PoolClosed => Error::Closed,
+            SqlError::Sqlx(sqlx::Error::PoolClosed) => Error::Closed,
             error => failed(self.db.error(error)),
         }
     }
 }
 
-/// Makes the data of the previous process usable. Returns the state of the clock and the version of SQLite.
+/// Makes the data of the previous process usable. Returns the state of the clock.
 async fn prepare(
     writer: &mut Writer,
     options: &EngineOptions,
     clock: &Clock,
-) -> std::result::Result<(ClockChange, String), db::Error> {
+) -> std::result::Result<ClockChange, db::Error> {
     state::prepare(writer).await?;
-    let prepared = prepare_queues(writer, options, clock).await;
+    let prepared = writer
+        .connection()
+        .transaction(|connection| prepare_queues(connection, options, clock));
     prepared.map_err(|error| writer.error(error))
 }
 
 /// Corrects the times of the previous process, ends its leases, and creates topics and subscribed queues.
-async fn prepare_queues(
-    writer: &mut Writer,
+fn prepare_queues(
+    connection: &Connection,
     options: &EngineOptions,
     clock: &Clock,
-) -> std::result::Result<(ClockChange, String), sqlx::Error> {
-    let connection = writer.begin_blocking(Synchronous::Full).await?;
+) -> store::Result<ClockChange> {
     // Times in the database are not shifted by clock changes before this moment.
     let applied = clock.adjustment();
     let now_ms = clock.unix_ms();
-    let clock_change = ClockChange::start(connection, applied, now_ms, options).await?;
-    let ended = store::end_leases(connection, now_ms).await?;
-    subscriptions::create(connection, options, now_ms).await?;
-    store::retry_refused(connection).await?;
-    let version = store::sqlite_version(connection).await?;
-    connection.commit()?;
+    let clock_change = ClockChange::start(connection, applied, now_ms, options)?;
+    let ended = store::end_leases(connection, now_ms)?;
+    subscriptions::create(connection, options, now_ms)?;
+    store::retry_refused(connection)?;
     if ended > 0 {
         tracing::info!(
             messages = ended,
@@ -192,15 +191,15 @@ async fn prepare_queues(
             plural(ended, "message was", "messages were")
         );
     }
-    Ok((clock_change, version))
+    Ok(clock_change)
 }
 
-fn guarantee(path: &Path, version: String) -> Guarantee {
+fn guarantee(path: &Path) -> Guarantee {
     let settings = [("journal_mode", "wal"), ("synchronous", "full")];
     Guarantee {
         engine: EngineKind::Sqlite,
         address: path.display().to_string(),
-        version,
+        version: db::sqlite_version().to_owned(),
         durability: Durability::Disk,
         settings: settings
             .map(|(name, value)| (name.to_owned(), value.to_owned()))
@@ -405,7 +404,7 @@ impl Engine for SqliteEngine {
     }
 
     fn replay<'a>(&'a self, queue: &'a QueueName, from: ReplayFrom) -> BoxFuture<'a, Result<Option<u64>>> {
-        Box::pin(self.replay_from(queue, from))
+        Box::pin(self.submit((queue.clone(), from), Op::Replay))
     }
 
     fn close(&self) -> BoxFuture<'_, ()> {

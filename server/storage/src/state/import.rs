@@ -9,7 +9,7 @@ use std::io;
 use std::path::Path;
 
 use cleave_core::atomic_file;
-use cleave_db::{Db, Error, Synchronous, Writer};
+use cleave_db::{Db, Error, SqlError, Synchronous, Writer};
 
 use super::store;
 
@@ -30,7 +30,7 @@ pub async fn prepare(writer: &mut Writer) -> Result<(), Error> {
         set_aside(&former);
         return Ok(());
     }
-    let is_new = store::begin_empty(writer.connection()).await;
+    let is_new = store::begin_empty(writer.connection());
     let imported = former.with_file_name(IMPORTED_FILE);
     if is_new.map_err(|error| writer.error(error))? && imported.exists() {
         tracing::warn!(
@@ -46,37 +46,37 @@ async fn import(writer: &mut Writer, former: &Path) -> Result<(), Error> {
     // Checks the file, updates its schema, and moves its write-ahead log into it.
     let (db, former_writer) = Db::open(former, store::FORMER_MIGRATIONS, Synchronous::Normal).await?;
     db.close().await;
-    former_writer.close().await?;
-    let path = writer.path().to_owned();
-    let copied = async {
-        store::attach_former(writer.connection(), former).await?;
-        let mut transaction = writer.begin().await?;
-        if !store::has_entries(&mut transaction).await? {
-            let entries = store::import_former(&mut transaction).await?;
-            tracing::info!(
-                entries,
-                "the state of the handlers is now in `{}`",
-                path.display()
-            );
-        }
-        let is_imported = store::has_former_entries(&mut transaction).await?;
-        transaction.commit().await?;
-        store::detach_former(writer.connection()).await?;
-        Ok::<_, sqlx::Error>(is_imported)
-    };
-    let copied = copied.await;
-    if copied.map_err(|error| writer.error(error))? {
+    former_writer.close()?;
+    if copy_entries(writer, former).map_err(|error| writer.error(error))? {
         return Ok(());
     }
     let reason = format!(
         "it has state of an earlier version that `{0}` lacks, and `{0}` has state of its own; move the file away whose \
          state you do not need, with its `-wal` file. `{0}` also has the messages",
-        path.display()
+        writer.path().display()
     );
     Err(Error::Io {
         path: former.to_owned(),
         source: io::Error::other(reason),
     })
+}
+
+/// Copies the entries of the former file, unless the database has its own. Returns true if it has all of them then.
+fn copy_entries(writer: &Writer, former: &Path) -> Result<bool, SqlError> {
+    store::attach_former(writer.connection(), former)?;
+    let is_imported = writer.connection().transaction(|connection| {
+        if !store::has_entries(connection)? {
+            let entries = store::import_former(connection)?;
+            tracing::info!(
+                entries,
+                "the state of the handlers is now in `{}`",
+                writer.path().display()
+            );
+        }
+        store::has_former_entries(connection)
+    })?;
+    store::detach_former(writer.connection())?;
+    Ok(is_imported)
 }
 
 /// Renames the imported file, so that nobody takes it for the current state.

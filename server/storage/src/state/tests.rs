@@ -390,7 +390,7 @@ async fn failed_write_changes_nothing_and_next_succeeds() {
     other.close().await.unwrap();
 }
 
-/// The writer has a thread of its own here, so reads meet its commits at any moment.
+/// The writer has a thread of its own, so reads meet its commits at any moment.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn reads_see_every_acknowledged_write_and_never_an_older_one() {
     const WRITES: i64 = 300;
@@ -500,15 +500,15 @@ async fn attempt_swaps_stored_and_own_versions() {
 /// Writes the file in which earlier versions had the state.
 async fn write_former_file(dir: &std::path::Path) {
     let path = dir.join("state.db");
-    let (db, mut writer) = Db::open(&path, store::FORMER_MIGRATIONS, Synchronous::Normal)
+    let (db, writer) = Db::open(&path, store::FORMER_MIGRATIONS, Synchronous::Normal)
         .await
         .unwrap();
     let rows = "INSERT INTO entries (handler, bucket, key, version, written_at, value) VALUES \
                 ('cart', 'carts', 'anna', 41, 5, x'00ff'), ('cart', 'carts', 'bert', 7, 6, x''), \
                 ('ad', 'carts', 'anna', 40, 7, x'6f74686572'); UPDATE versions SET last = 41";
-    sqlx::raw_sql(rows).execute(writer.connection()).await.unwrap();
+    writer.connection().execute_batch(rows).unwrap();
     db.close().await;
-    writer.close().await.unwrap();
+    writer.close().unwrap();
 }
 
 #[tokio::test]

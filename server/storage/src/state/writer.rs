@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use cleave_db::{BlockingConnection, Synchronous};
+use cleave_db::{Connection, SqlError, Synchronous};
 use protocol::HandlerName;
 use protocol::builtin::state::{Change, Entry, WriteKind, WriteOutcome};
 
@@ -61,10 +61,10 @@ impl StateWriter {
     /// Applies a write.
     pub fn write(
         &mut self,
-        connection: &mut BlockingConnection,
+        connection: &Connection,
         write: &Write,
         now_ms: i64,
-    ) -> Result<WriteOutcome, sqlx::Error> {
+    ) -> Result<WriteOutcome, SqlError> {
         let Write {
             handler,
             bucket,
@@ -95,9 +95,9 @@ impl StateWriter {
     /// Returns the first key that has changed since an attempt has read it, if the attempt also writes it.
     pub fn find_conflict(
         &self,
-        connection: &mut BlockingConnection,
+        connection: &Connection,
         effects: &Effects,
-    ) -> Result<Option<String>, sqlx::Error> {
+    ) -> Result<Option<String>, SqlError> {
         let Some((handler, writes)) = effects.writes() else {
             return Ok(None);
         };
@@ -115,10 +115,10 @@ impl StateWriter {
     /// Stores the entries that an attempt has written.
     pub fn write_effects(
         &mut self,
-        connection: &mut BlockingConnection,
+        connection: &Connection,
         effects: &Effects,
         now_ms: i64,
-    ) -> Result<(), sqlx::Error> {
+    ) -> Result<(), SqlError> {
         let Some((handler, writes)) = effects.writes() else {
             return Ok(());
         };
@@ -130,7 +130,7 @@ impl StateWriter {
     }
 
     /// Writes what is left to write for the whole transaction, right before the commit.
-    pub fn finish(&mut self, connection: &mut BlockingConnection) -> Result<(), sqlx::Error> {
+    pub fn finish(&mut self, connection: &Connection) -> Result<(), SqlError> {
         if !self.changed.is_empty() {
             let changed = std::mem::take(&mut self.changed);
             self.pending = Some(self.cache.begin_commit(changed));
@@ -154,7 +154,7 @@ impl StateWriter {
         *self = Self::new(Arc::clone(&self.cache));
     }
 
-    fn next_version(&mut self, connection: &mut BlockingConnection) -> Result<u64, sqlx::Error> {
+    fn next_version(&mut self, connection: &Connection) -> Result<u64, SqlError> {
         let last = match self.last_version {
             Some(last) => last,
             None => store::last_version(connection)?,
@@ -166,11 +166,11 @@ impl StateWriter {
     /// Stores a value with the next version, or deletes the entry if there is no value.
     fn change_entry(
         &mut self,
-        connection: &mut BlockingConnection,
+        connection: &Connection,
         key: StateKey,
         value: Option<&Bytes>,
         now_ms: i64,
-    ) -> Result<(), sqlx::Error> {
+    ) -> Result<(), SqlError> {
         let (handler, EntryKey { bucket, key: name }) = &key;
         let entry = match value {
             None => {

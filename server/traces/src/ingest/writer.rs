@@ -112,7 +112,7 @@ enum Wake {
 impl TraceWriter {
     /// Runs until it is cancelled, then writes the accepted spans and closes the file.
     pub(crate) async fn run(mut self, cancelled: CancellationToken) {
-        let mut is_over = self.measure().await;
+        let mut is_over = self.measure();
         loop {
             let mut flushed = None;
             let pause = if is_over {
@@ -130,10 +130,10 @@ impl TraceWriter {
             match self.inputs.wake(&cancelled, pause).await {
                 Wake::Ended => break,
                 Wake::Flush(Flush { decides_early, reply }) => {
-                    self.write_waiting().await;
+                    self.write_waiting();
                     if decides_early {
                         let ended = self.tail_sampler.flush_ended();
-                        self.store(ended).await;
+                        self.store(ended);
                         self.batches_since_measure = MEASURE_EVERY;
                     }
                     flushed = Some(reply);
@@ -145,14 +145,14 @@ impl TraceWriter {
                 }
                 Wake::Timer => {
                     let decided = self.tail_sampler.flush_due(Instant::now().into_std());
-                    self.store(decided).await;
+                    self.store(decided);
                     if self.batches_since_measure > 0 {
                         self.batches_since_measure = MEASURE_EVERY;
                     }
                 }
             }
-            self.store.probe_if_due().await;
-            is_over = self.enforce_retention().await;
+            self.store.probe_if_due();
+            is_over = self.enforce_retention();
             if let Some(reply) = flushed {
                 // The caller may no longer wait.
                 let _ = reply.send(());
@@ -160,13 +160,13 @@ impl TraceWriter {
         }
         self.inputs.spans.close();
         self.inputs.batches.close();
-        self.write_waiting().await;
+        self.write_waiting();
         let left = self.tail_sampler.drain();
-        self.store(left).await;
-        self.save_confirmed_time().await;
+        self.store(left);
+        self.save_confirmed_time();
         self.db.close().await;
         let path = self.db.path().display().to_string();
-        if let Err(error) = self.store.close().await {
+        if let Err(error) = self.store.close() {
             tracing::warn!(db.path = path, %error, "trace store did not close cleanly");
         }
     }
@@ -177,11 +177,11 @@ impl TraceWriter {
         batch.reserve(self.last_batch_spans + self.last_batch_spans / 4);
         self.inputs.fill(&mut batch, cancelled, &self.stats).await;
         self.last_batch_spans = batch.len().min(BATCH_SPANS);
-        self.write(batch).await;
+        self.write(batch);
     }
 
     /// Writes all spans that are queued now.
-    async fn write_waiting(&mut self) {
+    fn write_waiting(&mut self) {
         let mut left = self.inputs.spans.len();
         let mut batches = self.inputs.batches.len();
         loop {
@@ -200,11 +200,11 @@ impl TraceWriter {
             if batch.is_empty() {
                 return;
             }
-            self.write(batch).await;
+            self.write(batch);
         }
     }
 
-    async fn write(&mut self, mut batch: Vec<Span>) {
+    fn write(&mut self, mut batch: Vec<Span>) {
         // Not earlier, so that secrets are removed from the name as it was sent.
         for span in &mut batch {
             if let Cow::Owned(name) = protocol::readable::decode_letters(&span.name) {
@@ -212,10 +212,10 @@ impl TraceWriter {
             }
         }
         let kept = self.tail_sampler.filter_batch(batch, Instant::now().into_std());
-        self.store(kept).await;
+        self.store(kept);
     }
 
-    async fn store(&mut self, mut batch: Vec<Span>) {
+    fn store(&mut self, mut batch: Vec<Span>) {
         let sampled_out = self.tail_sampler.sampled_out;
         self.stats
             .sampled_out_spans
@@ -233,7 +233,7 @@ impl TraceWriter {
             .export
             .get()
             .map(|subscription| (subscription, batch.clone()));
-        match self.store.write(&mut batch, self.clock.unix_ns()).await {
+        match self.store.write(&mut batch, self.clock.unix_ns()) {
             Ok(written) => {
                 self.stats.exemplars.record(&batch);
                 self.stats.recorded.fetch_add(written.recorded, Ordering::Relaxed);
@@ -253,23 +253,23 @@ impl TraceWriter {
                 tracing::error!(spans.dropped = span_count, %error, "storing spans failed, they are dropped");
             }
         }
-        if let Err(error) = self.store.checkpoint_if_due().await {
+        if let Err(error) = self.store.checkpoint_if_due() {
             tracing::warn!(%error, "trace store checkpoint failed, its write-ahead log keeps growing");
         }
     }
 
     /// Deletes a slice of traces if the store is too large or a trace has expired. Returns true if there is more to
     /// delete.
-    async fn enforce_retention(&mut self) -> bool {
+    fn enforce_retention(&mut self) -> bool {
         let mut outcome = Ok(false);
-        if self.batches_since_measure >= MEASURE_EVERY && self.measure().await {
-            outcome = self.store.prune().await;
+        if self.batches_since_measure >= MEASURE_EVERY && self.measure() {
+            outcome = self.store.prune();
         }
         if matches!(outcome, Ok(false)) && self.until_age_check().is_zero() {
-            outcome = self.prune_old().await;
+            outcome = self.prune_old();
         }
         match outcome {
-            Ok(has_deleted) => has_deleted && (self.measure().await || self.until_age_check().is_zero()),
+            Ok(has_deleted) => has_deleted && (self.measure() || self.until_age_check().is_zero()),
             Err(error) => {
                 tracing::error!(%error, "deleting old traces failed");
                 self.schedule_age_check(self.clock.steady_ns(), AGE_CHECK_RETRY);
@@ -279,33 +279,32 @@ impl TraceWriter {
     }
 
     /// Deletes a slice of expired traces. Returns true if there were any; otherwise schedules the next check.
-    async fn prune_old(&mut self) -> Result<bool, db::Error> {
+    fn prune_old(&mut self) -> Result<bool, db::Error> {
         let age_ns = u64::try_from(self.retention.age.as_nanos()).unwrap_or(u64::MAX);
         let checked_at_ns = self.clock.steady_ns();
         let now_ns = self.confirmed.update(self.clock.unix_ns(), checked_at_ns);
         let before_ns = now_ns.saturating_sub(age_ns);
-        if self.store.prune_ended_before(before_ns).await? {
+        if self.store.prune_ended_before(before_ns)? {
             return Ok(true);
         }
-        let oldest_ns = self.store.oldest_end().await?;
+        let oldest_ns = self.store.oldest_end()?;
         // In an empty store, no trace can expire before the full age has passed.
         let oldest_ns = oldest_ns.unwrap_or(now_ns);
         let until_expired = Duration::from_nanos(oldest_ns.saturating_sub(before_ns));
         self.schedule_age_check(checked_at_ns, until_expired);
         if self.confirmed.is_save_due(self.clock.steady_ns()) {
-            self.save_confirmed_time().await;
+            self.save_confirmed_time();
         }
         Ok(false)
     }
 
     /// Stores the confirmed time. After a failure, the next process knows an older one and deletes later.
-    async fn save_confirmed_time(&mut self) {
+    fn save_confirmed_time(&mut self) {
         let unix_ns = self.clock.unix_ns();
         let steady_ns = self.clock.steady_ns();
         let saved = self
             .store
-            .save_confirmed_time(&mut self.confirmed, unix_ns, steady_ns)
-            .await;
+            .save_confirmed_time(&mut self.confirmed, unix_ns, steady_ns);
         if let Err(error) = saved {
             tracing::warn!(%error, "storing the confirmed time failed");
         }
@@ -322,8 +321,8 @@ impl TraceWriter {
     }
 
     /// Measures the store. Returns true if it exceeds the size limit.
-    async fn measure(&mut self) -> bool {
-        match self.store.measure().await {
+    fn measure(&mut self) -> bool {
+        match self.store.measure() {
             Ok(stored) => {
                 *self.stats.stored.lock() = stored;
                 let is_over = stored.bytes > self.retention.bytes;

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use cleave_db::{BlockingConnection, Migration, Value};
+use cleave_db::{Connection, Migration, SqlError};
 use protocol::api::logs::{LogLine, LogQuery, Severity};
 use protocol::log_record::LogRecord;
 use protocol::readable::decode_letters;
@@ -27,71 +27,62 @@ pub(super) const MIGRATIONS: &[Migration] = &[
 /// Approximate size of a stored line without its message and function, including indexes.
 const LINE_OVERHEAD_BYTES: u64 = 160;
 
-type Result<T> = std::result::Result<T, sqlx::Error>;
+type Result<T> = std::result::Result<T, SqlError>;
 
 /// Returns the approximate size of a stored line.
 pub(super) fn line_bytes(line: &LogRecord) -> u64 {
     (line.message.len() + line.function.len()) as u64 + LINE_OVERHEAD_BYTES
 }
 
-pub(super) fn total_bytes(connection: &mut BlockingConnection) -> Result<u64> {
-    let bytes: Vec<i64> = connection.query("SELECT bytes FROM sizes WHERE id = 1", &[], |row| row.get(0))?;
-    let bytes = bytes.first().ok_or(sqlx::Error::RowNotFound)?;
-    Ok(bytes.unsigned_abs())
+pub(super) fn total_bytes(connection: &Connection) -> Result<u64> {
+    connection.value("SELECT bytes FROM sizes WHERE id = 1", ())
 }
 
-pub(super) fn set_total_bytes(connection: &mut BlockingConnection, bytes: u64) -> Result<()> {
-    let updated = connection.execute("UPDATE sizes SET bytes = ? WHERE id = 1", &[bytes.into()]);
-    updated.map(drop)
+pub(super) fn set_total_bytes(connection: &Connection, bytes: u64) -> Result<()> {
+    connection.execute("UPDATE sizes SET bytes = ? WHERE id = 1", [bytes])
 }
 
-pub(super) fn insert(connection: &mut BlockingConnection, lines: &[LogRecord]) -> Result<()> {
-    for line in lines {
-        let trace_id = line.trace_id.0.to_be_bytes();
-        let parameters = [
-            Value::from(line.unix_ns),
-            (Severity::from_level(&line.level) as i64).into(),
-            (&*line.level).into(),
-            line.handler.as_str().into(),
-            line.node.as_str().into(),
-            (&*line.function).into(),
-            trace_id.as_slice().into(),
-            line.span_id.0.into(),
-            line.sampled.into(),
-            line.message.as_str().into(),
-        ];
-        connection.execute(
-            "INSERT INTO lines (logged_at, severity, level, handler, node, function, trace_id, span_id, sampled, \
-             message) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
-            &parameters,
-        )?;
-    }
-    Ok(())
+pub(super) fn insert(connection: &Connection, lines: &[LogRecord]) -> Result<()> {
+    let rows = lines.iter().map(|line| {
+        (
+            line.unix_ns.cast_signed(),
+            Severity::from_level(&line.level) as i64,
+            &*line.level,
+            line.handler.as_str(),
+            line.node.as_str(),
+            &*line.function,
+            line.trace_id.0.to_be_bytes(),
+            line.span_id.0.cast_signed(),
+            line.sampled,
+            &line.message,
+        )
+    });
+    connection.execute_each(
+        "INSERT INTO lines (logged_at, severity, level, handler, node, function, trace_id, span_id, sampled, \
+         message) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
+        rows,
+    )
 }
 
 /// Deletes the oldest lines, but never the newest one, so that no number is used twice. Returns their size.
-pub(super) fn delete_oldest(connection: &mut BlockingConnection, lines: i64) -> Result<u64> {
-    let sizes: Vec<i64> = connection.query(
+pub(super) fn delete_oldest(connection: &Connection, lines: i64) -> Result<u64> {
+    let sizes: Vec<u64> = connection.values(
         "DELETE FROM lines WHERE id IN (SELECT id FROM lines ORDER BY id LIMIT ?) \
          AND id < (SELECT max(id) FROM lines) RETURNING octet_length(message) + octet_length(function)",
-        &[lines.into()],
-        |row| row.get(0),
+        [lines],
     )?;
-    Ok(sizes
-        .iter()
-        .map(|bytes| bytes.unsigned_abs() + LINE_OVERHEAD_BYTES)
-        .sum())
+    Ok(sizes.iter().map(|bytes| bytes + LINE_OVERHEAD_BYTES).sum())
 }
 
 /// Returns the number of the newest line, or 0 if there is none.
-pub(super) async fn newest(pool: &SqlitePool) -> Result<u64> {
+pub(super) async fn newest(pool: &SqlitePool) -> sqlx::Result<u64> {
     let newest: i64 = sqlx::query_scalar("SELECT coalesce(max(id), 0) FROM lines")
         .fetch_one(pool)
         .await?;
     Ok(newest.unsigned_abs())
 }
 
-pub(super) async fn search(pool: &SqlitePool, query: &LogQuery, limit: u32) -> Result<Vec<LogLine>> {
+pub(super) async fn search(pool: &SqlitePool, query: &LogQuery, limit: u32) -> sqlx::Result<Vec<LogLine>> {
     let mut sql = QueryBuilder::<Sqlite>::new(
         "SELECT id, logged_at, level, handler, node, function, trace_id, span_id, sampled, message FROM lines \
          WHERE true",
@@ -159,7 +150,7 @@ fn ms_to_ns(ms: u64) -> i64 {
     i64::try_from(ms.saturating_mul(1_000_000)).unwrap_or(i64::MAX)
 }
 
-fn read_line(row: &SqliteRow) -> Result<LogLine> {
+fn read_line(row: &SqliteRow) -> sqlx::Result<LogLine> {
     let invalid = |error: &dyn std::fmt::Display| sqlx::Error::Decode(error.to_string().into());
     let trace_id: Vec<u8> = row.try_get("trace_id")?;
     let trace_id: [u8; 16] = trace_id

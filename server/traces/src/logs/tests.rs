@@ -251,7 +251,7 @@ async fn the_oldest_lines_are_deleted_beyond_the_size() {
 async fn lines_of_an_older_file_are_found_by_their_trace() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("logs.db");
-    let (db, mut writer) = Db::open(&path, &store::MIGRATIONS[..1], Synchronous::Normal)
+    let (db, writer) = Db::open(&path, &store::MIGRATIONS[..1], Synchronous::Normal)
         .await
         .unwrap();
     let unsampled = line("cart", "info", "paid");
@@ -260,11 +260,9 @@ async fn lines_of_an_older_file_are_found_by_their_trace() {
         span_id: SpanId(0),
         ..line("cart", "info", "started")
     };
-    let connection = writer.begin_blocking(Synchronous::Normal).await.unwrap();
-    store::insert(connection, &[unsampled.clone(), without_call]).unwrap();
-    connection.commit().unwrap();
+    store::insert(writer.connection(), &[unsampled.clone(), without_call]).unwrap();
     db.close().await;
-    writer.close().await.unwrap();
+    writer.close().unwrap();
     let (logs, _lines, _tasks) = open(&dir, BYTES_DEFAULT).await;
     let of_trace = LogQuery {
         trace: Some(unsampled.trace_id),

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use cleave_db::group_commit::BatchWriter;
-use cleave_db::{self as db, BlockingConnection};
+use cleave_db::{self as db, Connection, SqlError};
 use protocol::log_record::LogRecord;
 
 use super::{Stats, store};
@@ -30,11 +30,7 @@ impl BatchWriter for LogBatchWriter {
         batch.iter().map(|line| store::line_bytes(line) as usize).sum()
     }
 
-    async fn apply(
-        &mut self,
-        connection: &mut BlockingConnection,
-        batches: &mut [Self::Op],
-    ) -> Result<(), sqlx::Error> {
+    fn apply(&mut self, connection: &Connection, batches: &mut [Self::Op]) -> Result<(), SqlError> {
         let before = store::total_bytes(connection)?;
         let mut total = before;
         for batch in batches {

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use cleave_db::{Connection, SqlError};
 use futures_util::TryStreamExt;
 use protocol::{Span, TraceId};
 use sqlx::Row;
@@ -15,12 +16,15 @@ use crate::store::block::{BLOCK_SPANS_MAX, Columns, Details, Head, NameResolver,
 use crate::store::summary::{INGRESS, SpanFacts, Summary};
 use crate::view::tree::Tree;
 
+const TRACE_ROW_ID: &str = "SELECT id FROM traces WHERE trace_id = ?";
+const HEADS: &str = "SELECT id, head FROM blocks WHERE id >= ? AND id < ? ORDER BY id";
+
 /// Returns the row id of a trace.
 pub(crate) async fn trace_row_id(
     connection: &mut SqliteConnection,
     trace_id: TraceId,
 ) -> Result<Option<i64>, sqlx::Error> {
-    sqlx::query_scalar("SELECT id FROM traces WHERE trace_id = ?")
+    sqlx::query_scalar(TRACE_ROW_ID)
         .bind(trace_bytes(trace_id))
         .fetch_optional(connection)
         .await
@@ -50,7 +54,7 @@ pub(crate) async fn read_heads(
     from: u32,
     mut show: impl FnMut(u32, &Head<'_>),
 ) -> Result<(), sqlx::Error> {
-    let mut rows = sqlx::query("SELECT id, head FROM blocks WHERE id >= ? AND id < ? ORDER BY id")
+    let mut rows = sqlx::query(HEADS)
         .bind(block_id(trace, from))
         .bind(block_id(trace + 1, 0))
         .fetch(connection);
@@ -139,28 +143,48 @@ pub(crate) async fn read_blocks_of_traces(
     Ok(blocks)
 }
 
+/// Like [`trace_row_id`], for the writer.
+pub(super) fn known_trace(connection: &Connection, trace_id: TraceId) -> Result<Option<i64>, SqlError> {
+    Ok(connection.values(TRACE_ROW_ID, [trace_bytes(trace_id)])?.pop())
+}
+
+/// Like [`read_heads`], for the writer and all blocks.
+fn load_heads(
+    connection: &Connection,
+    trace: i64,
+    mut show: impl FnMut(u32, &Head<'_>),
+) -> Result<(), SqlError> {
+    connection.query(HEADS, (block_id(trace, 0), block_id(trace + 1, 0)), |row| {
+        let (id, head): (i64, Vec<u8>) = row.try_into()?;
+        let head = Head::read(&head).map_err(|damage| corrupt_block(id, &damage))?;
+        show(block_number(id), &head);
+        Ok(())
+    })?;
+    Ok(())
+}
+
 /// Loads a trace that is no longer cached by the writer.
-pub(super) async fn load_active_trace(
-    connection: &mut SqliteConnection,
+pub(super) fn load_active_trace(
+    connection: &Connection,
     strings: &StringTable,
     trace: i64,
-) -> Result<ActiveTrace, sqlx::Error> {
+) -> Result<ActiveTrace, SqlError> {
     let ingress = strings.id(INGRESS).unwrap_or_default();
     let mut open = ActiveTrace::new(trace);
-    read_heads(connection, trace, 0, |number, head| {
+    load_heads(connection, trace, |number, head| {
         for at in 0..head.len() {
             open.add(&SpanFacts::from_head(head, at, ingress));
         }
         open.tail.record(number, head.len() as u32);
-    })
-    .await?;
+    })?;
     // Heads have neither the reason of a failure nor the HTTP status. For the root, they are in the row of the trace.
     if let Some(summary) = &mut open.summary {
-        let row: Option<(i64, Option<String>, Option<u16>)> =
-            sqlx::query_as("SELECT root_span, root_error, root_http_status FROM traces WHERE id = ?")
-                .bind(trace)
-                .fetch_optional(connection)
-                .await?;
+        let row: Option<(i64, Option<String>, Option<u16>)> = connection
+            .rows(
+                "SELECT root_span, root_error, root_http_status FROM traces WHERE id = ?",
+                [trace],
+            )?
+            .pop();
         if let Some((root, error, http_status)) = row
             && root.cast_unsigned() == summary.root.span_id.0
         {
@@ -172,13 +196,13 @@ pub(super) async fn load_active_trace(
 }
 
 /// Corrects the start and the end of a trace for clock skew, so that lists agree with its tree.
-pub(super) async fn align_summary(
-    connection: &mut SqliteConnection,
+pub(super) fn align_summary(
+    connection: &Connection,
     trace: i64,
     summary: &mut Summary,
-) -> Result<(), sqlx::Error> {
+) -> Result<(), SqlError> {
     let mut columns = Columns::default();
-    read_heads(connection, trace, 0, |_, head| columns.extend_from(head, 0)).await?;
+    load_heads(connection, trace, |_, head| columns.extend_from(head, 0))?;
     let tree = Tree::build(&columns, Some(summary.root.span_id.0));
     summary.start_unix_ns = tree.start_unix_ns.unsigned_abs();
     summary.end_unix_ns = summary.start_unix_ns.saturating_add(tree.length_ns);
@@ -186,38 +210,36 @@ pub(super) async fn align_summary(
 }
 
 /// Merges the blocks `first` to `last` of a trace into one with the number of the first.
-pub(super) async fn merge_blocks(
-    connection: &mut SqliteConnection,
+pub(super) fn merge_blocks(
+    connection: &Connection,
     strings: &StringTable,
     trace: i64,
     (first, last): (u32, u32),
-) -> Result<(), sqlx::Error> {
-    let numbers: Vec<u32> = (first..=last).collect();
+) -> Result<(), SqlError> {
+    let (first, last) = (block_id(trace, first), block_id(trace, last));
     let resolve = |number| strings.get(number);
     // The trace id is not stored in blocks, so any value works.
     let mut resolver = NameResolver::new(TraceId(0), &resolve);
     let mut spans: Vec<(Span, StringIds)> = Vec::new();
-    read_blocks(&mut *connection, trace, &numbers, |_, head, details| {
+    let stored = "SELECT id, head, rest FROM blocks WHERE id BETWEEN ? AND ? ORDER BY id";
+    for (id, head, details) in connection.rows(stored, (first, last))? {
+        let block = StoredBlock { id, head, details };
+        let head = block.head()?;
+        let details = block.details(head.len())?;
         for at in 0..head.len() {
-            spans.push((details.read_span(head, at, &mut resolver)?, head.string_ids(at)));
+            let span = details.read_span(&head, at, &mut resolver);
+            spans.push((
+                span.map_err(|damage| block.corrupt_error(&damage))?,
+                head.string_ids(at),
+            ));
         }
-        Ok(true)
-    })
-    .await?;
+    }
     debug_assert!(spans.len() <= BLOCK_SPANS_MAX, "small blocks are few and small");
     let rows: Vec<_> = spans.iter().map(|(span, numbers)| (span, *numbers)).collect();
     let (head, details) = block::pack(&rows);
-    sqlx::query("UPDATE blocks SET spans = ?, head = ?, rest = ? WHERE id = ?")
-        .bind(i64::try_from(rows.len()).unwrap_or(i64::MAX))
-        .bind(head)
-        .bind(details)
-        .bind(block_id(trace, first))
-        .execute(&mut *connection)
-        .await?;
-    sqlx::query("DELETE FROM blocks WHERE id > ? AND id <= ?")
-        .bind(block_id(trace, first))
-        .bind(block_id(trace, last))
-        .execute(connection)
-        .await?;
-    Ok(())
+    connection.execute(
+        "UPDATE blocks SET spans = ?, head = ?, rest = ? WHERE id = ?",
+        (rows.len(), head, details, first),
+    )?;
+    connection.execute("DELETE FROM blocks WHERE id > ? AND id <= ?", (first, last))
 }

@@ -6,8 +6,7 @@
 
 use std::time::Duration;
 
-use cleave_db::Writer;
-use sqlx::sqlite::SqliteConnection;
+use cleave_db::{Connection, SqlError, Synchronous, Writer};
 
 use super::row::saturating_i64;
 
@@ -72,49 +71,40 @@ impl ConfirmedTime {
     }
 
     /// Loads the state of the previous process, if it stored one. The arguments are the current readings of both clocks.
-    pub(super) async fn load(
-        connection: &mut SqliteConnection,
+    pub(super) fn load(
+        connection: &Connection,
         unix_ns: u64,
         steady_ns: u64,
-    ) -> Result<Option<Self>, sqlx::Error> {
-        let row: Option<(i64, i64, Option<i64>)> =
-            sqlx::query_as("SELECT confirmed_at, clock_at, ahead_ns FROM confirmed_time")
-                .fetch_optional(connection)
-                .await?;
+    ) -> Result<Option<Self>, SqlError> {
+        let row: Option<(u64, u64, Option<u64>)> = connection
+            .rows("SELECT confirmed_at, clock_at, ahead_ns FROM confirmed_time", ())?
+            .pop();
         Ok(row.map(|(confirmed_at, clock_at, ahead_ns)| {
             let stopped_ns = unix_ns
-                .saturating_sub(clock_at.unsigned_abs())
+                .saturating_sub(clock_at)
                 .min(STOPPED_MAX.as_nanos() as u64);
-            let since_ns =
-                |ahead_ns: i64| steady_ns.saturating_sub(ahead_ns.unsigned_abs().saturating_add(stopped_ns));
+            let since_ns = |ahead_ns: u64| steady_ns.saturating_sub(ahead_ns.saturating_add(stopped_ns));
             Self {
                 ahead_since_ns: ahead_ns.map(since_ns),
-                ..Self::new(confirmed_at.unsigned_abs(), steady_ns)
+                ..Self::new(confirmed_at, steady_ns)
             }
         }))
     }
 
     /// Stores the state for the next process. The arguments are the current readings of both clocks.
-    pub(super) async fn save(
-        &mut self,
-        writer: &mut Writer,
-        unix_ns: u64,
-        steady_ns: u64,
-    ) -> Result<(), sqlx::Error> {
+    pub(super) fn save(&mut self, writer: &mut Writer, unix_ns: u64, steady_ns: u64) -> Result<(), SqlError> {
         // Also after a failure, so that a broken database is not tried at each check.
         self.saved_ns = Some(steady_ns);
         let confirmed_ns = self.update(unix_ns, steady_ns);
         let ahead_ns = self
             .ahead_since_ns
             .map(|since_ns| saturating_i64(steady_ns.saturating_sub(since_ns)));
-        let connection = writer.healthy_connection().await?;
-        sqlx::query("INSERT OR REPLACE INTO confirmed_time (id, confirmed_at, clock_at, ahead_ns) VALUES (1, ?, ?, ?)")
-            .bind(saturating_i64(confirmed_ns))
-            .bind(saturating_i64(unix_ns))
-            .bind(ahead_ns)
-            .execute(connection)
-            .await?;
-        Ok(())
+        writer.write(Synchronous::Normal, |connection| {
+            connection.execute(
+                "INSERT OR REPLACE INTO confirmed_time (id, confirmed_at, clock_at, ahead_ns) VALUES (1, ?, ?, ?)",
+                (saturating_i64(confirmed_ns), saturating_i64(unix_ns), ahead_ns),
+            )
+        })
     }
 }
 

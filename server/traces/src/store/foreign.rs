@@ -1,6 +1,6 @@
 //! Marks traces that came from outside, and selects those with spans of other programs.
 
-use cleave_db::{BlockingConnection, Value};
+use cleave_db::{Connection, SqlError};
 use protocol::Span;
 use sqlx::sqlite::SqliteConnection;
 
@@ -36,20 +36,16 @@ impl Origin {
 }
 
 /// Stores origins in the rows of their traces.
-pub(super) fn mark(connection: &mut BlockingConnection, origins: &[Origin]) -> Result<(), sqlx::Error> {
-    if origins.is_empty() {
-        return Ok(());
-    }
-    let values = |origin: &Origin| {
-        [
-            Value::from(origin.has_foreign),
-            saturating_i64(origin.received_ns).into(),
-            origin.trace.into(),
-        ]
-    };
+pub(super) fn mark(connection: &Connection, origins: &[Origin]) -> Result<(), SqlError> {
     connection.execute_each(
         "UPDATE traces SET has_foreign = max(has_foreign, ?), received_at = max(received_at, ?) WHERE id = ?",
-        origins.iter().map(values),
+        origins.iter().map(|origin| {
+            (
+                origin.has_foreign,
+                saturating_i64(origin.received_ns),
+                origin.trace,
+            )
+        }),
     )
 }
 

@@ -2,22 +2,23 @@
 
 use std::sync::LazyLock;
 
-use cleave_db::{BlockingConnection, Insertion, Value};
+use cleave_db::{Connection, Insertion, SqlError, params};
 use protocol::TraceId;
 
 use super::active::ActiveTrace;
 use super::row::{saturating_i64, trace_bytes};
-use crate::store::summary::Summary;
 
-static BLOCKS: Insertion<4> = Insertion::new("blocks (id, spans, head, rest)", "(?, ?, ?, ?)");
+static BLOCKS: Insertion = Insertion::new(
+    "INSERT OR FAIL INTO blocks (id, spans, head, rest)",
+    "(?, ?, ?, ?)",
+);
 
-static LINKS: Insertion<5> = Insertion::new(
-    "links (link_trace, link_span, trace, span, start_at)",
+static LINKS: Insertion = Insertion::new(
+    "INSERT OR IGNORE INTO links (link_trace, link_span, trace, span, start_at)",
     "(?, ?, ?, ?, ?)",
-)
-.or_ignore();
+);
 
-static PARTS: Insertion<2> = Insertion::new("parts (word, trace)", "(?, ?)").or_ignore();
+static PARTS: Insertion = Insertion::new("INSERT OR IGNORE INTO parts (word, trace)", "(?, ?)");
 
 static NEW_TRACE: LazyLock<String> = LazyLock::new(|| {
     let values = ["?"; TRACE_COLUMNS.len()].join(", ");
@@ -78,103 +79,77 @@ pub(super) struct LinkRow {
     pub(super) start_unix_ns: u64,
 }
 
-pub(super) struct TraceRow<'a> {
-    trace_id: Vec<u8>,
-    trace: &'a ActiveTrace,
-    summary: &'a Summary,
-    /// String ids, 4 bytes each.
-    handlers: Vec<u8>,
-}
-
-impl<'a> TraceRow<'a> {
-    /// Returns `None` for a trace without spans.
-    pub(super) fn new(trace_id: TraceId, trace: &'a ActiveTrace) -> Option<Self> {
-        let summary = trace.summary.as_ref()?;
-        let handlers = summary.handlers.iter();
-        Some(Self {
-            trace_id: trace_bytes(trace_id),
-            trace,
-            summary,
-            handlers: handlers.flat_map(|string_id| string_id.to_le_bytes()).collect(),
-        })
-    }
-
-    /// Returns the values of [`TRACE_COLUMNS`].
-    fn values(&self) -> [Value<'_>; TRACE_COLUMNS.len()] {
-        let Self { trace, summary, .. } = self;
-        let root = &summary.root;
-        [
-            trace.id.into(),
-            self.trace_id.as_slice().into(),
-            saturating_i64(summary.start_unix_ns).into(),
-            saturating_i64(summary.end_unix_ns).into(),
-            summary.spans.into(),
-            summary.errors.into(),
-            saturating_i64(summary.nodes.len() as u64).into(),
-            root.span_id.0.into(),
-            (&*root.name).into(),
-            root.handler.into(),
-            root.node.into(),
-            saturating_i64(root.duration_ns).into(),
-            root.error.as_deref().into(),
-            summary.placement().into(),
-            self.handlers.as_slice().into(),
-            trace.missing().into(),
-            root.http_status.map(u32::from).into(),
-        ]
-    }
+/// Inserts strings, and returns their ids.
+pub(super) fn strings(connection: &Connection, texts: &[String]) -> Result<Vec<u32>, SqlError> {
+    let insert = |text: &String| connection.value("INSERT INTO words (text) VALUES (?) RETURNING id", [text]);
+    texts.iter().map(insert).collect()
 }
 
 /// Inserts blocks.
-pub(super) fn blocks(connection: &mut BlockingConnection, rows: &[BlockRow]) -> Result<(), sqlx::Error> {
-    let rows = rows.iter().map(|row| {
-        [
-            Value::from(row.id),
-            saturating_i64(row.spans as u64).into(),
-            row.head.as_slice().into(),
-            row.details.as_slice().into(),
-        ]
-    });
-    connection.insert(&BLOCKS, &rows.collect::<Vec<_>>())
+pub(super) fn blocks(connection: &Connection, rows: &[BlockRow]) -> Result<(), SqlError> {
+    connection.insert(&BLOCKS, rows, |new, row| {
+        new.add(params![row.id, row.spans, row.head, row.details])
+    })
 }
 
 /// Inserts links. Existing ones are kept.
-pub(super) fn links(connection: &mut BlockingConnection, rows: &[LinkRow]) -> Result<(), sqlx::Error> {
-    let traces: Vec<Vec<u8>> = rows.iter().map(|row| trace_bytes(row.link_trace)).collect();
-    let rows = rows.iter().zip(&traces).map(|(row, link_trace)| {
-        [
-            Value::from(link_trace.as_slice()),
-            row.link_span.into(),
-            row.trace.into(),
-            row.span.into(),
-            saturating_i64(row.start_unix_ns).into(),
-        ]
-    });
-    connection.insert(&LINKS, &rows.collect::<Vec<_>>())
+pub(super) fn links(connection: &Connection, rows: &[LinkRow]) -> Result<(), SqlError> {
+    connection.insert(&LINKS, rows, |new, row| {
+        new.add(params![
+            trace_bytes(row.link_trace),
+            row.link_span.cast_signed(),
+            row.trace,
+            row.span.cast_signed(),
+            saturating_i64(row.start_unix_ns)
+        ])
+    })
 }
 
-/// Inserts or updates traces. Those from the id `first_new` on are not stored yet.
-pub(super) fn traces(
-    connection: &mut BlockingConnection,
-    rows: &[TraceRow<'_>],
+/// Inserts or updates the row of a trace, unless it has no spans. Traces from the id `first_new` on are not stored yet.
+pub(super) fn trace(
+    connection: &Connection,
+    trace_id: TraceId,
+    trace: &ActiveTrace,
     first_new: i64,
-) -> Result<(), sqlx::Error> {
-    for (statement, is_new) in [(&KNOWN_TRACE, false), (&NEW_TRACE, true)] {
-        let rows = rows.iter().filter(|row| (row.trace.id >= first_new) == is_new);
-        connection.execute_each(statement.as_str(), rows.map(TraceRow::values))?;
-    }
-    Ok(())
+) -> Result<(), SqlError> {
+    let Some(summary) = &trace.summary else {
+        return Ok(());
+    };
+    let root = &summary.root;
+    let handlers: Vec<u8> = summary
+        .handlers
+        .iter()
+        .flat_map(|string_id| string_id.to_le_bytes())
+        .collect();
+    connection.execute(
+        if trace.id >= first_new { &NEW_TRACE } else { &KNOWN_TRACE },
+        params![
+            trace.id,
+            trace_bytes(trace_id),
+            saturating_i64(summary.start_unix_ns),
+            saturating_i64(summary.end_unix_ns),
+            summary.spans,
+            summary.errors,
+            summary.nodes.len(),
+            root.span_id.0.cast_signed(),
+            root.name,
+            root.handler,
+            root.node,
+            saturating_i64(root.duration_ns),
+            root.error,
+            summary.placement(),
+            handlers,
+            trace.missing(),
+            root.http_status
+        ],
+    )
 }
 
 /// Inserts the handlers and edges of traces. Existing rows are kept.
-pub(super) fn parts(
-    connection: &mut BlockingConnection,
-    mut rows: Vec<(u32, i64)>,
-) -> Result<(), sqlx::Error> {
+pub(super) fn parts(connection: &Connection, mut rows: Vec<(u32, i64)>) -> Result<(), SqlError> {
     // In the order of the table, so that neighbouring rows are written together.
     rows.sort_unstable();
-    let rows = rows
-        .into_iter()
-        .map(|(string_id, trace)| [Value::from(string_id), trace.into()]);
-    connection.insert(&PARTS, &rows.collect::<Vec<_>>())
+    connection.insert(&PARTS, &rows, |new, (string_id, trace)| {
+        new.add(params![string_id, trace])
+    })
 }

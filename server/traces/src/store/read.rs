@@ -3,7 +3,6 @@
 use std::fmt;
 use std::sync::Arc;
 
-use cleave_db::BlockingConnection;
 use protocol::api::traces::{TraceSort, TraceSummary};
 use protocol::{SpanId, TraceId};
 use sqlx::sqlite::{SqliteConnection, SqliteRow};
@@ -186,20 +185,6 @@ pub(crate) async fn trace(
         .fetch_optional(connection)
         .await?;
     row.map(|row| trace_from_row(&row, strings)).transpose()
-}
-
-/// Returns the row id of a trace, for the writer.
-pub(super) fn known_trace(
-    connection: &mut BlockingConnection,
-    trace_id: TraceId,
-) -> Result<Option<i64>, sqlx::Error> {
-    let trace_id = trace_bytes(trace_id);
-    let found: Vec<i64> = connection.query(
-        "SELECT id FROM traces WHERE trace_id = ?",
-        &[trace_id.as_slice().into()],
-        |row| row.get(0),
-    )?;
-    Ok(found.first().copied())
 }
 
 fn trace_columns() -> String {

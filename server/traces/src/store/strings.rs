@@ -6,11 +6,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use cleave_db::{Connection, SqlError};
 use parking_lot::RwLock;
 use protocol::{HandlerName, Span};
 use rustc_hash::FxHashMap;
-use sqlx::Connection;
-use sqlx::sqlite::SqliteConnection;
 
 use crate::otlp::service_slug;
 use crate::store::block::StringIds;
@@ -32,42 +31,29 @@ struct Maps {
 
 impl StringTable {
     /// Loads all strings.
-    pub(super) async fn load(connection: &mut SqliteConnection) -> Result<Self, sqlx::Error> {
-        let rows: Vec<(u32, String)> = sqlx::query_as("SELECT id, text FROM words")
-            .fetch_all(connection)
-            .await?;
+    pub(super) fn load(connection: &Connection) -> Result<Self, SqlError> {
         let table = Self::default();
-        for (id, text) in rows {
-            table.insert(id, text.into());
+        for (id, text) in connection.rows("SELECT id, text FROM words", ())? {
+            table.insert(id, text);
         }
         Ok(table)
     }
 
-    /// Stores the new strings of these spans. This uses a separate transaction, so they remain if the batch is rolled
-    /// back. They are added to the table after the commit. Returns the string ids of the spans and removes the spans
-    /// that have an unknown string from `spans`.
-    pub(super) async fn intern(
+    /// Adds the new strings of these spans, after `store` has stored them and returned their ids. Returns the string ids
+    /// of the spans and removes the spans that have an unknown string from `spans`.
+    pub(super) fn intern(
         &self,
-        connection: &mut SqliteConnection,
         spans: &mut Vec<Span>,
-    ) -> Result<Vec<StringIds>, sqlx::Error> {
+        store: impl FnOnce(&[String]) -> Result<Vec<u32>, SqlError>,
+    ) -> Result<Vec<StringIds>, SqlError> {
         let (numbers, missing) = self.lookup_ids(spans);
         if missing.is_empty() {
             return Ok(numbers);
         }
         let room = STRINGS_MAX.saturating_sub(self.len());
         let is_full = missing.len() > room;
-        let mut transaction = connection.begin().await?;
-        let mut stored = Vec::new();
-        for text in missing.into_iter().take(room) {
-            let id: u32 = sqlx::query_scalar("INSERT INTO words (text) VALUES (?) RETURNING id")
-                .bind(text.as_str())
-                .fetch_one(&mut *transaction)
-                .await?;
-            stored.push((id, text));
-        }
-        transaction.commit().await?;
-        for (id, text) in stored {
+        let texts: Vec<String> = missing.into_iter().take(room).collect();
+        for (id, text) in store(&texts)?.into_iter().zip(texts) {
             self.insert(id, text.into());
         }
         if is_full {

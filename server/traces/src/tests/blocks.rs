@@ -148,7 +148,7 @@ async fn migrates_v1_file_on_open() {
         version: 2_026_112_201,
         sql: include_str!("../../../../migrations/traces/2026112201_create_spans.sql"),
     };
-    let (db, mut writer) = Db::open(&file, &[old], db::Synchronous::Normal).await.unwrap();
+    let (db, writer) = Db::open(&file, &[old], db::Synchronous::Normal).await.unwrap();
     // Two traces. The second one continues a span of the first.
     let rows = "
         INSERT INTO words VALUES (1, 'cart'), (2, 'home'), (3, 'cart -> state:store'), (4, 'together'), (5, 'queue');
@@ -166,9 +166,9 @@ async fn migrates_v1_file_on_open() {
                 1, 2, 3, 4, 5, 6, 7, 8, 9, 10),
             (8, -9, NULL, 4, 5, 2, 'process', 3000, 1000, 0, NULL, NULL, 2, NULL, NULL, NULL,
                 x'00000000000000000000000000000001', -2, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL);";
-    sqlx::raw_sql(rows).execute(writer.connection()).await.unwrap();
+    writer.connection().execute_batch(rows).unwrap();
     db.close().await;
-    writer.close().await.unwrap();
+    writer.close().unwrap();
 
     let harness = Harness::open(dir, Retention::default().bytes).await;
     assert_eq!(harness.list(TraceQuery::default()).await, [2, 1]);

@@ -25,7 +25,7 @@ async fn file_of_the_previous_version_takes_statements_and_is_then_refused_by_it
     let previous = &store::MIGRATIONS[..4];
     let (db, writer) = Db::open(&file, previous, db::Synchronous::Normal).await.unwrap();
     db.close().await;
-    writer.close().await.unwrap();
+    writer.close().unwrap();
 
     let harness = Harness::open(dir, Retention::default().bytes).await;
     harness.store(vec![span(1, 1, None), statement(1, 2, 1)]).await;

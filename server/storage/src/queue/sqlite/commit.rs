@@ -54,8 +54,8 @@ impl SqliteEngine {
 
     /// Returns the number of messages that wait for other engines.
     pub async fn outbox_length(&self) -> Result<u64> {
-        let length = async { store::outbox_length(&mut *self.db.readers().acquire().await?).await };
-        length.await.map_err(|error| self.read_error(error))
+        let length = store::read_outbox_length(self.db.readers()).await;
+        length.map_err(|error| self.read_error(error))
     }
 
     /// Returns the oldest messages that wait for a destination, with their numbers.

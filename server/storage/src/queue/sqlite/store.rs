@@ -3,8 +3,7 @@
 //! States are literals in the SQL text, because SQLite uses a partial index only if the query contains its condition.
 //! Lists are passed as JSON. Times are parameters, in ms since the Unix epoch.
 //!
-//! Frequent statements run on the thread of the writer (`BlockingConnection`). The others use sqlx, which costs two
-//! switches between threads for each query. So a query can contain several statements.
+//! Functions with a `Connection` run on the thread of the writer. Those with a pool are readers.
 
 mod clock_change;
 mod dedupe;
@@ -21,11 +20,9 @@ mod topics;
 
 use std::time::Duration;
 
-use cleave_db::{Migration, Value};
+use cleave_db::{Migration, SqlError};
 use messaging::MessageId;
-use protocol::{FunctionPath, HandlerName, InterfaceName, TraceContext};
-use sqlx::Row;
-use sqlx::sqlite::SqliteRow;
+use protocol::{QueueName, TraceContext};
 
 pub(super) use clock_change::{
     DelayedMessages, clamp_times, end_leases, shift_dedupe_keys, shift_delays, shift_leases,
@@ -38,12 +35,10 @@ pub(super) use lease::{
 };
 pub(super) use message_types::{MessageType, insert_message_type, message_types};
 pub(super) use outbox::{
-    delete_outgoing, insert_outgoing, outbox_destinations, outbox_length, outgoing, refuse_outgoing,
-    retry_refused,
+    delete_outgoing, insert_outgoing, outbox_destinations, outbox_length, outgoing, read_outbox_length,
+    refuse_outgoing, retry_refused,
 };
-pub(super) use queues::{
-    QueueRow, count_state, insert_queue, last_id, queue_names, queues, save_queues, sqlite_version, status,
-};
+pub(super) use queues::{QueueRow, count_state, insert_queue, last_id, queues, save_queues, status};
 pub(super) use read::{attempts, messages};
 pub(super) use retention::{delete_expired_key_starts, excess_done, expired_done};
 pub(super) use select::{Order, Scope, count, find, ids_since, states};
@@ -51,8 +46,8 @@ pub(super) use settle::{
     Edited, Failure, StoredOutcome, delete, edit, end_attempts, insert_failures, retry, selected, set_history,
 };
 pub(super) use topics::{
-    Publication, TopicRow, cursors, delete_publications, expired_publications, insert_topic, offset_since,
-    publication_id, publications, save_cursor, save_topics, topic_times, topics,
+    Publication, TopicRow, cursors, delete_publications, expired_publications, first_offset, insert_topic,
+    publication_id, publications, read_cursors, read_topics, save_cursor, save_topics, topics,
 };
 
 /// Migrations of the schema.
@@ -74,7 +69,7 @@ pub(super) const MIGRATIONS: &[Migration] = &[
 /// Maximum number of rows that one statement moves, so that no operation waits long for another one.
 pub(super) const ROWS_MAX: u32 = 1_024;
 
-pub(super) type Result<T> = std::result::Result<T, sqlx::Error>;
+pub(super) type Result<T> = std::result::Result<T, SqlError>;
 
 /// State of a message. The SQL statements contain the numbers as literals.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -104,20 +99,19 @@ impl State {
     ];
 
     /// Reads a state. An unknown one means that the file is damaged.
-    fn from_row(row: &SqliteRow, column: usize) -> Result<Self> {
-        let stored: i64 = row.try_get(column)?;
+    fn from_number(stored: i64) -> Result<Self> {
         let known = Self::ALL.into_iter().find(|state| *state as i64 == stored);
-        known.ok_or_else(|| sqlx::Error::Decode(format!("unknown message state {stored}").into()))
+        known.ok_or_else(|| SqlError::Unexpected(format!("unknown message state {stored}")))
     }
 }
 
 /// Returns the first and the last id of each sequence without gaps, so that one statement can change many messages.
-fn sequences(ids: &[MessageId]) -> Vec<[Value<'static>; 2]> {
+fn sequences(ids: &[MessageId]) -> Vec<(MessageId, MessageId)> {
     let mut ids = ids.to_vec();
     ids.sort_unstable();
     let sequences = ids.chunk_by(|id, next| next - id <= 1);
     sequences
-        .filter_map(|ids| Some([Value::from(*ids.first()?), Value::from(*ids.last()?)]))
+        .filter_map(|ids| Some((*ids.first()?, *ids.last()?)))
         .collect()
 }
 
@@ -130,51 +124,23 @@ pub(super) fn millis(duration: Duration) -> i64 {
     i64::try_from(duration.as_millis()).unwrap_or(i64::MAX)
 }
 
-/// Parses a stored name. The writer stores only valid names, so an error means that the file is damaged.
-fn parse_name<T, E: std::error::Error + Send + Sync + 'static>(
-    row: &SqliteRow,
-    column: usize,
-    parse: impl Fn(&str) -> std::result::Result<T, E>,
-) -> Result<T> {
-    parse(row.try_get(column)?).map_err(|error| sqlx::Error::Decode(error.into()))
+/// Returns the error for a stored value that cannot be parsed. The writer stores only valid ones.
+fn damaged(error: impl std::fmt::Display) -> SqlError {
+    SqlError::Unexpected(format!("a stored value is damaged: {error}"))
 }
 
-fn parse_optional_name<T, E: std::error::Error + Send + Sync + 'static>(
-    row: &SqliteRow,
-    column: usize,
-    parse: impl Fn(&str) -> std::result::Result<T, E>,
-) -> Result<Option<T>> {
-    let text: Option<&str> = row.try_get(column)?;
-    text.map(parse)
-        .transpose()
-        .map_err(|error| sqlx::Error::Decode(error.into()))
+fn parse_queue(name: String) -> Result<QueueName> {
+    QueueName::parse(&name).map_err(damaged)
 }
 
-/// Reads a handler that may be missing.
-fn parse_handler(row: &SqliteRow, column: usize) -> Result<Option<HandlerName>> {
-    parse_optional_name(row, column, HandlerName::parse)
-}
-
-/// Reads a function from two columns: the interface and, behind it, the name.
-fn parse_function(row: &SqliteRow, column: usize) -> Result<Option<FunctionPath>> {
-    let interface = parse_optional_name(row, column, InterfaceName::parse)?;
-    let function: Option<&str> = row.try_get(column + 1)?;
-    Ok(interface
-        .zip(function)
-        .map(|(interface, function)| FunctionPath::new(interface, function)))
-}
-
-fn parse_trace(header: Option<&str>) -> Option<TraceContext> {
-    header.and_then(TraceContext::from_header)
+fn parse_trace(header: Option<String>) -> Option<TraceContext> {
+    TraceContext::from_header(&header?)
 }
 
 /// Parses headers, which are stored as a JSON list of pairs.
-fn parse_headers(text: Option<&str>) -> Result<messaging::Headers> {
-    let headers = text
-        .map(serde_json::from_str)
-        .transpose()
-        .map_err(|error| sqlx::Error::Decode(error.into()))?;
-    Ok(headers.unwrap_or_default())
+fn parse_headers(text: Option<String>) -> Result<messaging::Headers> {
+    let headers = text.map(|text| serde_json::from_str(&text));
+    Ok(headers.transpose().map_err(damaged)?.unwrap_or_default())
 }
 
 #[cfg(test)]
@@ -184,10 +150,7 @@ mod tests {
     #[test]
     fn sequences_have_exactly_the_ids() {
         let found = sequences(&[7, 2, 9, 3, 8, 5, 3]);
-        assert_eq!(
-            found,
-            [[2, 3], [5, 5], [7, 9]].map(|ends: [i64; 2]| ends.map(Value::from))
-        );
+        assert_eq!(found, [(2, 3), (5, 5), (7, 9)]);
         assert!(sequences(&[]).is_empty());
     }
 }

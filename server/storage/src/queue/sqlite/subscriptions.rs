@@ -1,27 +1,21 @@
-//! Subscriptions of queues to topics: their start, their state and replays.
+//! Subscriptions of queues to topics: their start and their state.
 
-use cleave_db::BlockingConnection;
-use messaging::{EngineOptions, ReplayFrom, Result, TopicStatus};
+use cleave_db::Connection;
+use messaging::{EngineOptions, Result, TopicStatus};
 use protocol::QueueName;
-use sqlx::sqlite::SqliteExecutor;
 
 use super::SqliteEngine;
 use super::store::{self, TopicRow};
-use super::writer::Op;
 
 /// Creates the topics of the configuration and the queues that subscribe to them. New subscriptions begin where the
 /// configuration says, others continue at their cursor.
-pub(super) async fn create(
-    connection: &mut BlockingConnection,
-    options: &EngineOptions,
-    now_ms: i64,
-) -> std::result::Result<(), sqlx::Error> {
+pub(super) fn create(connection: &Connection, options: &EngineOptions, now_ms: i64) -> store::Result<()> {
     for topic in options.topics.keys() {
-        store::insert_topic(connection, topic).await?;
+        store::insert_topic(connection, topic)?;
     }
-    let topics = store::topics(&mut **connection).await?;
-    let queues = store::queues(connection).await?;
-    let cursors = store::cursors(&mut **connection).await?;
+    let topics = store::topics(connection)?;
+    let queues = store::queues(connection)?;
+    let cursors = store::cursors(connection)?;
     for (name, settings) in &options.queues {
         let Some(subscription) = &settings.subscription else {
             continue;
@@ -39,13 +33,13 @@ pub(super) async fn create(
                 continue;
             }
             Some(queue) => queue.id,
-            None => store::insert_queue(connection, name, false, settings.tries, now_ms).await?,
+            None => store::insert_queue(connection, name, false, settings.tries, now_ms)?,
         };
         let is_new = !cursors
             .iter()
             .any(|(owner, of, _)| (*owner, *of) == (queue, topic.id));
         if is_new {
-            let first = first_offset(&mut **connection, topic, subscription.start).await?;
+            let first = store::first_offset(connection, topic, subscription.start)?;
             let cursor = topic.clamp_cursor(first.saturating_sub(1));
             store::save_cursor(connection, queue, topic.id, cursor)?;
         }
@@ -53,42 +47,18 @@ pub(super) async fn create(
     Ok(())
 }
 
-/// Returns the offset of the first message that a queue receives. It can lie outside of the kept messages.
-async fn first_offset(
-    executor: impl SqliteExecutor<'_>,
-    topic: &TopicRow,
-    from: ReplayFrom,
-) -> std::result::Result<i64, sqlx::Error> {
-    match from {
-        ReplayFrom::Earliest => Ok(0),
-        ReplayFrom::Latest => Ok(i64::MAX),
-        ReplayFrom::Offset(offset) => Ok(offset),
-        ReplayFrom::Time(time_ms) => store::offset_since(executor, topic, time_ms).await,
-    }
-}
-
 impl SqliteEngine {
     /// Returns the state of all topics that are in the configuration or still have messages.
     pub(super) async fn topic_status(&self) -> Result<Vec<TopicStatus>> {
         let pool = self.db.readers();
-        let read = async {
-            let topics = store::topics(pool).await?;
-            let times = store::topic_times(pool).await?;
-            Ok::<_, sqlx::Error>((
-                topics,
-                times,
-                store::cursors(pool).await?,
-                store::queue_names(pool).await?,
-            ))
-        };
-        let (topics, times, cursors, names) = read.await.map_err(|error| self.read_error(error))?;
+        let read = tokio::try_join!(store::read_topics(pool), store::read_cursors(pool));
+        let (topics, cursors) = read.map_err(|error| self.read_error(error))?;
         let options = &self.shared.options;
-        let to_status = |topic: TopicRow| {
+        let to_status = |(topic, oldest_ms): (TopicRow, _)| {
             let cursor = |queue: &QueueName| {
-                let queue_id = names.get(queue)?;
                 let found = cursors
                     .iter()
-                    .find(|(owner, of, _)| (owner, *of) == (queue_id, topic.id));
+                    .find(|(owner, of, _)| owner == queue.as_str() && *of == topic.id);
                 found.map(|(.., offset)| (queue.clone(), *offset))
             };
             let messages = topic.messages();
@@ -96,10 +66,7 @@ impl SqliteEngine {
             (is_known || messages > 0).then(|| TopicStatus {
                 messages,
                 last_offset: topic.last_offset,
-                oldest_ms: times
-                    .iter()
-                    .find(|(of, _)| *of == topic.id)
-                    .map(|(_, published_ms)| *published_ms),
+                oldest_ms,
                 cursors: options
                     .subscribers(&topic.name)
                     .filter_map(|(queue, _)| cursor(queue))
@@ -108,25 +75,5 @@ impl SqliteEngine {
             })
         };
         Ok(topics.into_iter().filter_map(to_status).collect())
-    }
-
-    /// Makes a queue receive messages of its topic again. Returns their number, or `None` if it has no subscription.
-    pub(super) async fn replay_from(&self, queue: &QueueName, from: ReplayFrom) -> Result<Option<u64>> {
-        let settings = self.shared.options.queues.get(queue);
-        let Some(subscription) = settings.and_then(|settings| settings.subscription.as_ref()) else {
-            return Ok(None);
-        };
-        let pool = self.db.readers();
-        let find = async {
-            let topics = store::topics(pool).await?;
-            match topics.iter().find(|topic| topic.name == subscription.topic) {
-                Some(topic) => first_offset(pool, topic, from).await.map(Some),
-                None => Ok(None),
-            }
-        };
-        match find.await.map_err(|error| self.read_error(error))? {
-            Some(offset) => self.submit((queue.clone(), offset), Op::Replay).await,
-            None => Ok(None),
-        }
     }
 }

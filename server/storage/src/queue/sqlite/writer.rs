@@ -14,7 +14,6 @@ mod lease;
 mod leased;
 mod message_types;
 mod queue_state;
-mod rate_limit;
 mod retention;
 mod settle;
 mod topics;
@@ -24,9 +23,9 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use cleave_db::group_commit::{BatchWriter, Request};
-use cleave_db::{self as db, BlockingConnection, Synchronous};
+use cleave_db::{self as db, Connection, Synchronous};
 use messaging::{
-    CommitOutcome, Edit, Fence, Lease, MessageId, NewMessage, RejectReason, Settled, Settlement,
+    CommitOutcome, Edit, Fence, Lease, MessageId, NewMessage, RejectReason, ReplayFrom, Settled, Settlement,
 };
 use protocol::QueueName;
 use protocol::api::queues::MessageState;
@@ -37,7 +36,7 @@ use super::store;
 use super::waiting_consumer::WaitingConsumer;
 use crate::state::{StateWriter, Write};
 
-use batch::Batch;
+use batch::{Batch, SqlResult};
 pub(super) use clock_change::ClockChange;
 pub(in crate::queue) use commit::Commit;
 use queue_state::QueueState;
@@ -62,8 +61,8 @@ pub(super) enum Op {
     Retry(Request<(QueueName, Vec<MessageId>), u64>),
     Delete(Request<DeleteRequest, u64>),
     Edit(Request<EditRequest, bool>),
-    /// Makes a queue receive the messages of its topic from an offset on.
-    Replay(Request<(QueueName, i64), Option<u64>>),
+    /// Makes a queue receive the messages of its topic again.
+    Replay(Request<(QueueName, ReplayFrom), Option<u64>>),
     /// Removes messages that were sent to another engine.
     RemoveOutgoing(Request<Sent, ()>),
     /// Writes the state of a handler.
@@ -173,11 +172,7 @@ impl BatchWriter for QueueBatchWriter {
         }
     }
 
-    async fn apply(
-        &mut self,
-        connection: &mut BlockingConnection,
-        ops: &mut [Op],
-    ) -> Result<(), sqlx::Error> {
+    fn apply(&mut self, connection: &Connection, ops: &mut [Op]) -> SqlResult {
         self.write_state(connection, ops)?;
         if ops.iter().all(|op| matches!(op, Op::State(_))) {
             return Ok(());
@@ -186,7 +181,7 @@ impl BatchWriter for QueueBatchWriter {
             Some(state) => state,
             None => {
                 self.after_commit.settings_changed = true;
-                QueueState::load(connection, &self.shared.options).await?
+                QueueState::load(connection, &self.shared.options)?
             }
         };
         state.last_id = state.last_id.max(self.shared.id_floor.load(Ordering::SeqCst));
@@ -196,8 +191,7 @@ impl BatchWriter for QueueBatchWriter {
         let now_ms = steady_ms + adjustment.total_ms;
         self.pending_clock_change
             .get_or_insert(self.clock_change)
-            .apply(connection, adjustment, now_ms, &mut state)
-            .await?;
+            .apply(connection, adjustment, now_ms, &mut state)?;
         self.applied_ms = (now_ms, steady_ms);
         let mut batch = Batch {
             now_ms,
@@ -208,12 +202,12 @@ impl BatchWriter for QueueBatchWriter {
             handler_state: &mut self.handler_state,
             after_commit: &mut self.after_commit,
         };
-        batch.apply(ops).await?;
+        batch.apply(ops)?;
         self.state = Some(state);
         Ok(())
     }
 
-    fn finish(&mut self, connection: &mut BlockingConnection) -> Result<(), sqlx::Error> {
+    fn finish(&mut self, connection: &Connection) -> SqlResult {
         self.handler_state.finish(connection)?;
         let Some(state) = &mut self.state else {
             return Ok(());
@@ -222,7 +216,7 @@ impl BatchWriter for QueueBatchWriter {
         let mut batch = Batch {
             now_ms,
             steady_ms,
-            connection: &mut *connection,
+            connection,
             options: &self.shared.options,
             state: &mut *state,
             handler_state: &mut self.handler_state,
@@ -303,11 +297,7 @@ impl QueueBatchWriter {
     }
 
     /// Applies the writes to the state of the handlers, in their order.
-    fn write_state(
-        &mut self,
-        connection: &mut BlockingConnection,
-        ops: &mut [Op],
-    ) -> Result<(), sqlx::Error> {
+    fn write_state(&mut self, connection: &Connection, ops: &mut [Op]) -> SqlResult {
         let now_ms = self.shared.clock.unix_ms();
         for op in ops {
             let Op::State(request) = op else { continue };
@@ -330,7 +320,7 @@ impl QueueBatchWriter {
             for queue in state.take_changed() {
                 let counts = &queue.row.counts;
                 let has_ready = counts.ready > 0 && !queue.row.paused;
-                let allowed_ms = queue.rate.as_ref().map_or(0, |rate| rate.next_ms());
+                let allowed_ms = queue.free_us.saturating_add(999) / 1_000;
                 let signal = self.shared.signal(&queue.row.name);
                 signal.set_full(counts.stored() >= queue.options.messages_max);
                 signal.publish(has_ready, allowed_ms);

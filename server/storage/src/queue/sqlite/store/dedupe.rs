@@ -2,9 +2,8 @@
 
 use std::collections::HashMap;
 
-use cleave_db::{BlockingConnection, Value};
+use cleave_db::Connection;
 use messaging::MessageId;
-use sqlx::sqlite::SqliteConnection;
 
 use super::{ROWS_MAX, Result};
 
@@ -13,17 +12,17 @@ pub(crate) type DedupeKey = (i64, String);
 
 /// Finds the keys that are still remembered, with the ids of their messages.
 pub(crate) fn find_dedupe_keys(
-    connection: &mut BlockingConnection,
+    connection: &Connection,
     keys: &[(i64, &str)],
     now_ms: i64,
 ) -> Result<HashMap<DedupeKey, MessageId>> {
     let mut found = HashMap::new();
     for (owner, key) in keys {
-        let ids: Vec<MessageId> = connection.query(
-            "SELECT d.message_id FROM dedupe_keys d WHERE d.queue = ?1 AND d.key = ?2 AND (d.until_at > ?3 \
-             OR EXISTS (SELECT 1 FROM messages m WHERE m.id = d.message_id AND m.queue = d.queue AND m.state < 7))",
-            &[(*owner).into(), (*key).into(), now_ms.into()],
-            |row| row.get(0),
+        let ids = connection.values(
+            "SELECT d.message_id FROM dedupe_keys d WHERE d.queue = ?1 AND d.key = ?2 \
+             AND (d.until_at > ?3 OR EXISTS (SELECT 1 FROM messages m \
+               WHERE m.id = d.message_id AND m.queue = d.queue AND m.state < 7))",
+            (owner, key, now_ms),
         )?;
         found.extend(ids.into_iter().map(|id| ((*owner, (*key).to_owned()), id)));
     }
@@ -32,15 +31,13 @@ pub(crate) fn find_dedupe_keys(
 
 /// Stores dedupe keys, given as (owner, key, message id, expiry).
 pub(crate) fn insert_dedupe_keys(
-    connection: &mut BlockingConnection,
+    connection: &Connection,
     keys: &[(i64, &str, MessageId, i64)],
 ) -> Result<()> {
     connection.execute_each(
         "INSERT INTO dedupe_keys (queue, key, message_id, until_at) VALUES (?, ?, ?, ?) \
          ON CONFLICT (queue, key) DO UPDATE SET message_id = excluded.message_id, until_at = excluded.until_at",
-        keys.iter().map(|(owner, key, id, until_ms)| {
-            [Value::from(*owner), (*key).into(), (*id).into(), (*until_ms).into()]
-        }),
+        keys.iter().copied(),
     )
 }
 
@@ -54,36 +51,23 @@ pub(crate) struct ExpiredKeys {
 }
 
 /// Deletes keys that expired at `from_ms` or later, unless their message is unfinished. Examines about [`ROWS_MAX`] keys.
-pub(crate) async fn delete_expired_keys(
-    connection: &mut SqliteConnection,
-    from_ms: i64,
-    now_ms: i64,
-) -> Result<ExpiredKeys> {
-    let last_ms: Option<i64> = sqlx::query_scalar(
+pub(crate) fn delete_expired_keys(connection: &Connection, from_ms: i64, now_ms: i64) -> Result<ExpiredKeys> {
+    let last_ms: Option<i64> = connection.value(
         "SELECT max(until_at) FROM (SELECT until_at FROM dedupe_keys WHERE until_at >= ?1 AND until_at <= ?2 \
          ORDER BY until_at LIMIT ?3)",
-    )
-    .bind(from_ms)
-    .bind(now_ms)
-    .bind(ROWS_MAX)
-    .fetch_one(&mut *connection)
-    .await?;
-    let Some(last_ms) = last_ms else {
-        return Ok(ExpiredKeys {
-            deleted: 0,
-            next_ms: None,
-        });
+        (from_ms, now_ms, ROWS_MAX),
+    )?;
+    let deleted = match last_ms {
+        None => 0,
+        Some(last_ms) => connection.execute_counted(
+            "DELETE FROM dedupe_keys WHERE until_at >= ?1 AND until_at <= ?2 \
+             AND NOT EXISTS (SELECT 1 FROM messages m \
+               WHERE m.id = dedupe_keys.message_id AND m.queue = dedupe_keys.queue AND m.state < 7)",
+            (from_ms, last_ms),
+        )?,
     };
-    let result = sqlx::query(
-        "DELETE FROM dedupe_keys WHERE until_at >= ?1 AND until_at <= ?2 AND NOT EXISTS ( \
-         SELECT 1 FROM messages m WHERE m.id = dedupe_keys.message_id AND m.queue = dedupe_keys.queue AND m.state < 7)",
-    )
-    .bind(from_ms)
-    .bind(last_ms)
-    .execute(connection)
-    .await?;
     Ok(ExpiredKeys {
-        deleted: result.rows_affected(),
-        next_ms: Some(last_ms + 1),
+        deleted,
+        next_ms: last_ms.map(|last_ms| last_ms + 1),
     })
 }

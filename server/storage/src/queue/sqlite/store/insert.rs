@@ -1,6 +1,6 @@
 //! SQL statements that insert messages.
 
-use cleave_db::{BlockingConnection, Insertion, Value};
+use cleave_db::{Connection, Insertion, params};
 use messaging::{Headers, MessageId};
 use protocol::TraceContext;
 
@@ -56,68 +56,70 @@ pub(crate) struct NewPublication<'a> {
     pub content: Content<'a>,
 }
 
-static CONTENTS: Insertion<4> = Insertion::new("contents (id, trace, headers, body)", "(?, ?, ?, ?)");
+static CONTENTS: Insertion = Insertion::new(
+    "INSERT OR FAIL INTO contents (id, trace, headers, body)",
+    "(?, ?, ?, ?)",
+);
 
-static MESSAGES: Insertion<10> = Insertion::new(
-    "messages (id, queue, state, priority, due_at, enqueued_at, tries, type, order_key, in_lane, lease, attempt)",
+static MESSAGES: Insertion = Insertion::new(
+    "INSERT OR FAIL INTO messages (id, queue, state, priority, due_at, enqueued_at, tries, type, order_key, in_lane, \
+     lease, attempt)",
     "(?, ?, ?, ?, ?, ?, ?, ?, ?, ?, 0, 0)",
 );
 
-static PUBLICATIONS: Insertion<9> = Insertion::new(
-    "publications (id, published_at, due_at, priority, type, order_key, trace, headers, body)",
+static PUBLICATIONS: Insertion = Insertion::new(
+    "INSERT OR FAIL INTO publications (id, published_at, due_at, priority, type, order_key, trace, headers, body)",
     "(?, ?, ?, ?, ?, ?, ?, ?, ?)",
 );
 
 /// Inserts messages. Their ids must ascend, and be higher than all stored ones.
-pub(crate) fn insert(connection: &mut BlockingConnection, rows: &[NewRow<'_>]) -> Result<()> {
+pub(crate) fn insert(connection: &Connection, rows: &[NewRow<'_>]) -> Result<()> {
     // Without an id, SQLite appends a row with the next one. With an id, it first searches the table for its place.
-    let ids = rows.iter().scan(None, |last, row| {
-        let is_next = last.replace(row.id) == Some(row.id - 1);
-        Some(Value::from((!is_next).then_some(row.id)))
-    });
-    let contents = rows.iter().zip(ids.clone()).map(|(row, id)| {
-        [
+    let mut last = None;
+    let rows: Vec<_> = rows
+        .iter()
+        .map(|row| {
+            let is_next = last.replace(row.id) == Some(row.id - 1);
+            ((!is_next).then_some(row.id), row)
+        })
+        .collect();
+    connection.insert(&CONTENTS, &rows, |new, (id, row)| {
+        new.add(params![
             id,
-            row.content.trace.as_deref().into(),
-            row.content.headers.as_deref().into(),
-            row.content.body.into(),
-        ]
-    });
-    connection.insert(&CONTENTS, &contents.collect::<Vec<_>>())?;
-    let messages = rows.iter().zip(ids).map(|(row, id)| {
-        [
+            row.content.trace,
+            row.content.headers,
+            row.content.body
+        ])
+    })?;
+    connection.insert(&MESSAGES, &rows, |new, (id, row)| {
+        new.add(params![
             id,
-            row.queue.into(),
-            (row.state as i64).into(),
-            row.priority.into(),
-            row.due_ms.into(),
-            row.enqueued_ms.into(),
-            row.tries.into(),
-            row.type_id.into(),
-            row.order_key.into(),
-            row.in_lane.into(),
-        ]
-    });
-    connection.insert(&MESSAGES, &messages.collect::<Vec<_>>())
+            row.queue,
+            row.state as i64,
+            row.priority,
+            row.due_ms,
+            row.enqueued_ms,
+            row.tries,
+            row.type_id,
+            row.order_key,
+            row.in_lane
+        ])
+    })
 }
 
 /// Appends messages to topics.
-pub(crate) fn insert_publications(
-    connection: &mut BlockingConnection,
-    rows: &[NewPublication<'_>],
-) -> Result<()> {
-    let publications = rows.iter().map(|row| {
-        [
-            Value::from(row.id),
-            row.published_ms.into(),
-            row.due_ms.into(),
-            row.priority.into(),
-            row.type_id.into(),
-            row.order_key.into(),
-            row.content.trace.as_deref().into(),
-            row.content.headers.as_deref().into(),
-            row.content.body.into(),
-        ]
-    });
-    connection.insert(&PUBLICATIONS, &publications.collect::<Vec<_>>())
+pub(crate) fn insert_publications(connection: &Connection, rows: &[NewPublication<'_>]) -> Result<()> {
+    connection.insert(&PUBLICATIONS, rows, |new, row| {
+        new.add(params![
+            row.id,
+            row.published_ms,
+            row.due_ms,
+            row.priority,
+            row.type_id,
+            row.order_key,
+            row.content.trace,
+            row.content.headers,
+            row.content.body
+        ])
+    })
 }

@@ -9,11 +9,9 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use cleave_db::{BlockingConnection, Value};
+use cleave_db::Connection;
 use messaging::{Headers, MessageId};
 use protocol::TraceContext;
-use sqlx::Row;
-use sqlx::sqlite::SqliteConnection;
 
 use super::{ROWS_MAX, Result, parse_headers, parse_trace, sequences};
 
@@ -40,7 +38,7 @@ pub(crate) struct Candidate {
 /// Returns the next ready messages of a queue, by priority, then by age. `key_concurrency` is the number of places of an
 /// order key.
 pub(crate) fn candidates(
-    connection: &mut BlockingConnection,
+    connection: &Connection,
     queue: i64,
     key_concurrency: u32,
     limit: u32,
@@ -52,7 +50,7 @@ pub(crate) fn candidates(
            ORDER BY id LIMIT ?3)), c.trace, c.headers, c.body \
          FROM messages m CROSS JOIN contents c ON c.id = m.id \
          WHERE m.queue = ?1 AND m.state = 2 ORDER BY m.priority DESC, m.id LIMIT ?2",
-        &[queue.into(), limit.into(), key_concurrency.into()],
+        (queue, limit, key_concurrency),
         |row| {
             Ok(Candidate {
                 id: row.get(0)?,
@@ -63,10 +61,10 @@ pub(crate) fn candidates(
                 tries: row.get(5)?,
                 type_id: row.get(6)?,
                 order_key: row.get(7)?,
-                taken: row.get::<Option<u32>>(8)?.unwrap_or(0),
+                taken: row.get::<_, Option<u32>>(8)?.unwrap_or(0),
                 trace: parse_trace(row.get(9)?),
                 headers: parse_headers(row.get(10)?)?,
-                body: Bytes::copy_from_slice(row.get(11)?),
+                body: row.get::<_, Vec<u8>>(11)?.into(),
             })
         },
     )
@@ -80,96 +78,87 @@ pub(crate) struct NewLeases {
 }
 
 /// Marks messages as leased.
-pub(crate) fn mark_leased(connection: &mut BlockingConnection, leases: &NewLeases) -> Result<()> {
-    let until = Value::from(leases.until_ms);
+pub(crate) fn mark_leased(connection: &Connection, leases: &NewLeases) -> Result<()> {
     let rows = sequences(&leases.ids).into_iter();
     connection.execute_each(
         "UPDATE messages SET state = 3, lease = lease + 1, attempt = attempt + 1, due_at = ? \
          WHERE id BETWEEN ? AND ?",
-        rows.map(|[first, last]| [until, first, last]),
+        rows.map(|(first, last)| (leases.until_ms, first, last)),
     )
 }
 
 /// Extends leases, given as (id, end).
-pub(crate) fn extend(connection: &mut BlockingConnection, leases: &[(MessageId, i64)]) -> Result<()> {
+pub(crate) fn extend(connection: &Connection, leases: &[(MessageId, i64)]) -> Result<()> {
     connection.execute_each(
-        "UPDATE messages SET due_at = ? WHERE id = ?",
-        leases
-            .iter()
-            .map(|(id, end_ms)| [Value::from(*end_ms), Value::from(*id)]),
+        "UPDATE messages SET due_at = ?2 WHERE id = ?1",
+        leases.iter().copied(),
     )
 }
 
 /// Blocks ready messages until another one with their order key has ended.
-pub(crate) fn block(connection: &mut BlockingConnection, ids: &[MessageId]) -> Result<()> {
+pub(crate) fn block(connection: &Connection, ids: &[MessageId]) -> Result<()> {
     connection.execute_each(
         "UPDATE messages SET state = 6, in_lane = 1 WHERE id = ? AND state = 2",
-        ids.iter().map(|id| [Value::from(*id)]),
+        ids.iter().map(|id| [id]),
     )
 }
 
 /// Makes ready messages wait, given as (id, due time).
-pub(crate) fn defer(connection: &mut BlockingConnection, messages: &[(MessageId, i64)]) -> Result<()> {
+pub(crate) fn defer(connection: &Connection, messages: &[(MessageId, i64)]) -> Result<()> {
     connection.execute_each(
-        "UPDATE messages SET state = 5, due_at = ?, in_lane = order_key IS NOT NULL WHERE id = ?",
-        messages
-            .iter()
-            .map(|(id, due_ms)| [Value::from(*due_ms), Value::from(*id)]),
+        "UPDATE messages SET state = 5, due_at = ?2, in_lane = order_key IS NOT NULL WHERE id = ?1",
+        messages.iter().copied(),
     )
 }
 
 /// Makes the next blocked messages of order keys ready. Returns their number.
 pub(crate) fn unblock(
-    connection: &mut BlockingConnection,
+    connection: &Connection,
     queue: i64,
     order_keys: &HashSet<Arc<str>>,
     key_concurrency: u32,
 ) -> Result<u64> {
     let mut unblocked = 0;
     for order_key in order_keys {
-        unblocked += connection.execute(
+        unblocked += connection.execute_counted(
             "UPDATE messages SET state = 2 WHERE state = 6 AND id IN ( \
              SELECT id FROM messages INDEXED BY messages_lane \
              WHERE queue = ?1 AND order_key = ?2 AND in_lane = 1 AND state <> 3 ORDER BY id LIMIT ?3)",
-            &[queue.into(), (&**order_key).into(), key_concurrency.into()],
+            (queue, order_key, key_concurrency),
         )?;
     }
     Ok(unblocked)
 }
 
 /// Puts all ready messages with an order key into `messages_lane`. Necessary before one of them gets a priority.
-pub(crate) async fn index_lanes(connection: &mut SqliteConnection, queue: i64) -> Result<()> {
-    sqlx::query(
-        "UPDATE messages SET in_lane = 1 WHERE queue = ? AND state = 2 AND order_key IS NOT NULL AND in_lane = 0",
+pub(crate) fn index_lanes(connection: &Connection, queue: i64) -> Result<()> {
+    connection.execute(
+        "UPDATE messages SET in_lane = 1 \
+         WHERE queue = ? AND state = 2 AND order_key IS NOT NULL AND in_lane = 0",
+        [queue],
     )
-    .bind(queue)
-    .execute(connection)
-    .await
-    .map(drop)
 }
 
 /// Makes messages ready whose delay or backoff has ended, and returns their queues, one per message.
-pub(crate) fn promote(connection: &mut BlockingConnection, now_ms: i64) -> Result<Vec<i64>> {
-    connection.query(
+pub(crate) fn promote(connection: &Connection, now_ms: i64) -> Result<Vec<i64>> {
+    connection.values(
         "UPDATE messages SET state = 2 WHERE id IN ( \
          SELECT id FROM (SELECT id FROM messages WHERE state = 4 AND due_at <= ?1 ORDER BY due_at LIMIT ?2) \
          UNION ALL \
          SELECT id FROM (SELECT id FROM messages WHERE state = 5 AND due_at <= ?1 ORDER BY due_at LIMIT ?2)) \
          RETURNING queue",
-        &[now_ms.into(), ROWS_MAX.into()],
-        |row| row.get(0),
+        (now_ms, ROWS_MAX),
     )
 }
 
 /// Returns the time at which the next delay or backoff ends, or `i64::MAX` if no message waits.
-pub(crate) fn next_waiting(connection: &mut BlockingConnection) -> Result<i64> {
-    let next: Vec<Option<i64>> = connection.query(
+pub(crate) fn next_waiting(connection: &Connection) -> Result<i64> {
+    let next: Option<i64> = connection.value(
         "SELECT min(due) FROM (SELECT min(due_at) AS due FROM messages WHERE state = 4 \
          UNION ALL SELECT min(due_at) FROM messages WHERE state = 5)",
-        &[],
-        |row| row.get(0),
+        (),
     )?;
-    Ok(next.into_iter().flatten().next().unwrap_or(i64::MAX))
+    Ok(next.unwrap_or(i64::MAX))
 }
 
 /// A leased message, as far as its settlement needs it.
@@ -185,54 +174,45 @@ pub(crate) struct LeasedRow {
 }
 
 /// Returns all leased messages with their ids.
-pub(crate) async fn leased(connection: &mut SqliteConnection) -> Result<Vec<(MessageId, LeasedRow)>> {
-    let rows = sqlx::query(
+pub(crate) fn leased(connection: &Connection) -> Result<Vec<(MessageId, LeasedRow)>> {
+    connection.query(
         "SELECT m.id, m.queue, m.lease, m.attempt, m.tries, m.type, m.order_key, m.due_at \
          FROM queues q CROSS JOIN messages m ON m.queue = q.id AND m.state = 3",
-    )
-    .fetch_all(connection)
-    .await?;
-    rows.iter()
-        .map(|row| {
+        (),
+        |row| {
             let message = LeasedRow {
-                queue: row.try_get(1)?,
-                lease_number: row.try_get(2)?,
-                attempt: row.try_get(3)?,
-                tries: row.try_get(4)?,
-                type_id: row.try_get(5)?,
-                order_key: row.try_get::<Option<&str>, _>(6)?.map(Arc::from),
-                until_ms: row.try_get(7)?,
+                queue: row.get(1)?,
+                lease_number: row.get(2)?,
+                attempt: row.get(3)?,
+                tries: row.get(4)?,
+                type_id: row.get(5)?,
+                order_key: row.get(6)?,
+                until_ms: row.get(7)?,
             };
-            Ok((row.try_get(0)?, message))
-        })
-        .collect()
+            Ok((row.get(0)?, message))
+        },
+    )
 }
 
 /// Returns the times from which the next messages of order keys may start, if their rate is limited.
 pub(crate) fn key_starts(
-    connection: &mut BlockingConnection,
+    connection: &Connection,
     queue: i64,
     order_keys: &[&str],
 ) -> Result<HashMap<String, i64>> {
     let mut starts = HashMap::new();
     for order_key in order_keys {
-        let start: Vec<i64> = connection.query(
-            "SELECT next_at FROM key_starts WHERE queue = ? AND order_key = ?",
-            &[queue.into(), (*order_key).into()],
-            |row| row.get(0),
-        )?;
-        starts.extend(
-            start
-                .into_iter()
-                .map(|next_ms| ((*order_key).to_owned(), next_ms)),
-        );
+        starts.extend(connection.rows::<(String, i64)>(
+            "SELECT order_key, next_at FROM key_starts WHERE queue = ? AND order_key = ?",
+            (queue, order_key),
+        )?);
     }
     Ok(starts)
 }
 
 /// Stores the times from which the next messages of order keys may start.
 pub(crate) fn set_key_starts(
-    connection: &mut BlockingConnection,
+    connection: &Connection,
     queue: i64,
     starts: &HashMap<String, i64>,
 ) -> Result<()> {
@@ -241,6 +221,6 @@ pub(crate) fn set_key_starts(
          ON CONFLICT (queue, order_key) DO UPDATE SET next_at = excluded.next_at",
         starts
             .iter()
-            .map(|(order_key, next_ms)| [Value::from(queue), order_key.as_str().into(), (*next_ms).into()]),
+            .map(|(order_key, next_ms)| (queue, order_key, next_ms)),
     )
 }

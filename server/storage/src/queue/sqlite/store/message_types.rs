@@ -2,12 +2,23 @@
 
 use std::time::Duration;
 
+use cleave_db::Connection;
 use messaging::{Backoff, Growth, NewMessage};
-use protocol::{FunctionPath, HandlerName, TypeHash};
-use sqlx::Row;
-use sqlx::sqlite::{SqliteConnection, SqliteRow};
+use protocol::{FunctionPath, HandlerName, InterfaceName, TypeHash};
 
-use super::{Result, millis, parse_function, parse_handler, parse_name};
+use super::{Result, damaged, millis};
+
+/// Caller, handler, interface, function, type hash, backoff, growth and timeout.
+type Columns = (
+    String,
+    Option<String>,
+    Option<String>,
+    Option<String>,
+    Option<Vec<u8>>,
+    i64,
+    bool,
+    i64,
+);
 
 /// What many messages have in common: their sender, the function to call, and the settings of their attempts.
 ///
@@ -55,17 +66,20 @@ impl MessageType {
         }
     }
 
-    /// Reads a type from eight columns, the first of which is the caller.
-    pub(super) fn from_row(row: &SqliteRow, column: usize) -> Result<Self> {
-        let type_hash: Option<Vec<u8>> = row.try_get(column + 4)?;
+    pub(super) fn from_columns(columns: Columns) -> Result<Self> {
+        let (caller, handler, interface, function, type_hash, backoff_ms, is_backoff_fixed, timeout_ms) =
+            columns;
+        let handler = handler.as_deref().map(HandlerName::parse).transpose();
+        let interface = interface.as_deref().map(InterfaceName::parse).transpose();
+        let function = interface.map_err(damaged)?.zip(function.as_deref());
         Ok(Self {
-            caller: parse_name(row, column, HandlerName::parse)?,
-            handler: parse_handler(row, column + 1)?,
-            function: parse_function(row, column + 2)?,
+            caller: HandlerName::parse(&caller).map_err(damaged)?,
+            handler: handler.map_err(damaged)?,
+            function: function.map(|(interface, function)| FunctionPath::new(interface, function)),
             type_hash: type_hash.and_then(|bytes| bytes.try_into().ok()).map(TypeHash),
-            backoff_ms: row.try_get(column + 5)?,
-            is_backoff_fixed: row.try_get(column + 6)?,
-            timeout_ms: row.try_get(column + 7)?,
+            backoff_ms,
+            is_backoff_fixed,
+            timeout_ms,
         })
     }
 
@@ -76,37 +90,30 @@ impl MessageType {
 }
 
 /// Returns all types with their ids.
-pub(crate) async fn message_types(connection: &mut SqliteConnection) -> Result<Vec<(i64, MessageType)>> {
-    let rows = sqlx::query(
-        "SELECT id, caller, handler, interface, function, type_hash, backoff_ms, growth, timeout_ms \
+pub(crate) fn message_types(connection: &Connection) -> Result<Vec<(i64, MessageType)>> {
+    connection.query(
+        "SELECT caller, handler, interface, function, type_hash, backoff_ms, growth, timeout_ms, id \
          FROM message_types",
+        (),
+        |row| Ok((row.get(8)?, MessageType::from_columns(row.try_into()?)?)),
     )
-    .fetch_all(connection)
-    .await?;
-    rows.iter()
-        .map(|row| Ok((row.try_get(0)?, MessageType::from_row(row, 1)?)))
-        .collect()
 }
 
 /// Stores a type and returns its id.
-pub(crate) async fn insert_message_type(
-    connection: &mut SqliteConnection,
-    message_type: &MessageType,
-) -> Result<i64> {
+pub(crate) fn insert_message_type(connection: &Connection, message_type: &MessageType) -> Result<i64> {
     let function = message_type.function.as_ref();
-    let result = sqlx::query(
-        "INSERT INTO message_types (caller, handler, interface, function, type_hash, backoff_ms, growth, timeout_ms) \
-         VALUES (?, ?, ?, ?, ?, ?, ?, ?)",
+    connection.value(
+        "INSERT INTO message_types (caller, handler, interface, function, type_hash, backoff_ms, \
+         growth, timeout_ms) VALUES (?, ?, ?, ?, ?, ?, ?, ?) RETURNING id",
+        (
+            message_type.caller.as_str(),
+            message_type.handler.as_ref().map(HandlerName::as_str),
+            function.map(|function| function.interface.as_str()),
+            function.map(|function| &*function.function),
+            message_type.type_hash.map(|hash| hash.0),
+            message_type.backoff_ms,
+            message_type.is_backoff_fixed,
+            message_type.timeout_ms,
+        ),
     )
-    .bind(message_type.caller.as_str())
-    .bind(message_type.handler.as_ref().map(HandlerName::as_str))
-    .bind(function.map(|function| function.interface.as_str()))
-    .bind(function.map(|function| function.function.as_ref()))
-    .bind(message_type.type_hash.map(|hash| hash.0.to_vec()))
-    .bind(message_type.backoff_ms)
-    .bind(message_type.is_backoff_fixed)
-    .bind(message_type.timeout_ms)
-    .execute(connection)
-    .await?;
-    Ok(result.last_insert_rowid())
 }

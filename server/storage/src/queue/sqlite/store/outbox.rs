@@ -3,44 +3,48 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use cleave_db::Connection;
 use messaging::{Envelope, NewMessage};
 use protocol::QueueName;
 use sqlx::Row;
-use sqlx::sqlite::{SqliteConnection, SqlitePool, SqliteRow};
+use sqlx::sqlite::{SqlitePool, SqliteRow};
 
-use super::{Result, json, parse_name};
+use super::{Result, damaged, json, parse_queue};
 use crate::queue::schedule::Destination;
 
+const OUTBOX_LENGTH: &str = "SELECT count(*) FROM outbox";
+
 /// Stores a message and the time from which it can be processed.
-pub(crate) async fn insert_outgoing(
-    connection: &mut SqliteConnection,
+pub(crate) fn insert_outgoing(
+    connection: &Connection,
     (is_topic, message): (bool, &NewMessage),
     due_ms: i64,
 ) -> Result<()> {
-    sqlx::query(
-        "INSERT INTO outbox (is_topic, destination, tries, due_at, priority, dedupe_key, order_key, envelope, body) \
-         VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)",
+    connection.execute(
+        "INSERT INTO outbox (is_topic, destination, tries, due_at, priority, dedupe_key, order_key, \
+         envelope, body) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)",
+        (
+            is_topic,
+            message.queue.as_str(),
+            message.tries,
+            due_ms,
+            message.priority,
+            &message.dedupe_key,
+            &message.order_key,
+            Envelope::from_message(message).to_json(),
+            &*message.body,
+        ),
     )
-    .bind(is_topic)
-    .bind(message.queue.as_str())
-    .bind(message.tries)
-    .bind(due_ms)
-    .bind(message.priority)
-    .bind(message.dedupe_key.as_deref())
-    .bind(message.order_key.as_deref())
-    .bind(Envelope::from_message(message).to_json())
-    .bind(&*message.body)
-    .execute(connection)
-    .await
-    .map(drop)
 }
 
 /// Returns the number of stored messages. Reads the whole table.
-pub(crate) async fn outbox_length(connection: &mut SqliteConnection) -> Result<u64> {
-    let length: i64 = sqlx::query_scalar("SELECT count(*) FROM outbox")
-        .fetch_one(connection)
-        .await?;
-    Ok(length.unsigned_abs())
+pub(crate) fn outbox_length(connection: &Connection) -> Result<u64> {
+    connection.value(OUTBOX_LENGTH, ())
+}
+
+/// Like [`outbox_length`], for readers.
+pub(crate) async fn read_outbox_length(pool: &SqlitePool) -> Result<u64> {
+    Ok(sqlx::query_scalar(OUTBOX_LENGTH).fetch_one(pool).await?)
 }
 
 /// Returns the destinations of all waiting messages. Each takes one step in the index, however many messages it has.
@@ -59,7 +63,7 @@ pub(crate) async fn outbox_destinations(pool: &SqlitePool) -> Result<Vec<Destina
     .await?;
     rows.iter()
         .map(|row| {
-            let name = parse_name(row, 1, QueueName::parse)?;
+            let name = parse_queue(row.try_get(1)?)?;
             let is_topic: bool = row.try_get(0)?;
             Ok(if is_topic { Destination::Topic(name) } else { Destination::Queue(name) })
         })
@@ -88,8 +92,7 @@ pub(crate) async fn outgoing(
 }
 
 fn to_message(row: &SqliteRow, queue: &QueueName, now_ms: i64) -> Result<NewMessage> {
-    let envelope = Envelope::from_json(row.try_get::<&str, _>(1)?.as_bytes())
-        .map_err(|error| sqlx::Error::Decode(error.into()))?;
+    let envelope = Envelope::from_json(row.try_get::<&str, _>(1)?.as_bytes()).map_err(damaged)?;
     let due_ms: i64 = row.try_get(4)?;
     let body = Bytes::from(row.try_get::<Vec<u8>, _>(2)?);
     Ok(NewMessage {
@@ -103,27 +106,22 @@ fn to_message(row: &SqliteRow, queue: &QueueName, now_ms: i64) -> Result<NewMess
 }
 
 /// Makes messages wait until the next start.
-pub(crate) async fn refuse_outgoing(connection: &mut SqliteConnection, ids: &[i64]) -> Result<()> {
-    sqlx::query("UPDATE outbox SET is_refused = 1 WHERE id IN (SELECT value FROM json_each(?))")
-        .bind(json(ids))
-        .execute(connection)
-        .await
-        .map(drop)
+pub(crate) fn refuse_outgoing(connection: &Connection, ids: &[i64]) -> Result<()> {
+    connection.execute(
+        "UPDATE outbox SET is_refused = 1 WHERE id IN (SELECT value FROM json_each(?))",
+        [json(ids)],
+    )
 }
 
 /// Makes refused messages wait like all others.
-pub(crate) async fn retry_refused(connection: &mut SqliteConnection) -> Result<()> {
-    sqlx::query("UPDATE outbox SET is_refused = 0 WHERE is_refused = 1")
-        .execute(connection)
-        .await
-        .map(drop)
+pub(crate) fn retry_refused(connection: &Connection) -> Result<()> {
+    connection.execute("UPDATE outbox SET is_refused = 0 WHERE is_refused = 1", ())
 }
 
 /// Deletes messages that were sent. Returns their number.
-pub(crate) async fn delete_outgoing(connection: &mut SqliteConnection, ids: &[i64]) -> Result<u64> {
-    let result = sqlx::query("DELETE FROM outbox WHERE id IN (SELECT value FROM json_each(?))")
-        .bind(json(ids))
-        .execute(connection)
-        .await?;
-    Ok(result.rows_affected())
+pub(crate) fn delete_outgoing(connection: &Connection, ids: &[i64]) -> Result<u64> {
+    connection.execute_counted(
+        "DELETE FROM outbox WHERE id IN (SELECT value FROM json_each(?))",
+        [json(ids)],
+    )
 }

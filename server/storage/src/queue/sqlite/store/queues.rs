@@ -2,14 +2,14 @@
 
 use std::collections::HashMap;
 
-use cleave_db::{BlockingConnection, Value};
+use cleave_db::Connection;
 use messaging::{MessageId, QueueStatus};
 use protocol::QueueName;
 use protocol::api::queues::MessageState;
 use sqlx::Row;
-use sqlx::sqlite::{SqliteConnection, SqlitePool};
+use sqlx::sqlite::SqlitePool;
 
-use super::{Result, State, parse_name};
+use super::{Result, State, parse_queue};
 
 /// Numbers of a queue's messages by state.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -89,43 +89,31 @@ impl QueueRow {
 }
 
 /// Returns all queues.
-pub(crate) async fn queues(connection: &mut SqliteConnection) -> Result<Vec<QueueRow>> {
-    let rows = sqlx::query(
-        "SELECT id, name, calls, tries, paused, all_in_lane, last_id, ready, leased, waiting, blocked, done, dead \
-         FROM queues",
-    )
-    .fetch_all(connection)
-    .await?;
-    rows.iter()
-        .map(|row| {
-            let count = |column: usize| row.try_get::<i64, _>(column).map(i64::unsigned_abs);
+pub(crate) fn queues(connection: &Connection) -> Result<Vec<QueueRow>> {
+    connection.query(
+        "SELECT id, name, calls, tries, paused, all_in_lane, last_id, ready, leased, waiting, \
+         blocked, done, dead FROM queues",
+        (),
+        |row| {
             Ok(QueueRow {
-                id: row.try_get(0)?,
-                name: parse_name(row, 1, QueueName::parse)?,
-                calls: row.try_get(2)?,
-                tries: row.try_get(3)?,
-                paused: row.try_get(4)?,
-                all_in_lane: row.try_get(5)?,
-                last_id: row.try_get(6)?,
+                id: row.get(0)?,
+                name: parse_queue(row.get(1)?)?,
+                calls: row.get(2)?,
+                tries: row.get(3)?,
+                paused: row.get(4)?,
+                all_in_lane: row.get(5)?,
+                last_id: row.get(6)?,
                 counts: Counts {
-                    ready: count(7)?,
-                    leased: count(8)?,
-                    waiting: count(9)?,
-                    blocked: count(10)?,
-                    done: count(11)?,
-                    dead: count(12)?,
+                    ready: row.get(7)?,
+                    leased: row.get(8)?,
+                    waiting: row.get(9)?,
+                    blocked: row.get(10)?,
+                    done: row.get(11)?,
+                    dead: row.get(12)?,
                 },
             })
-        })
-        .collect()
-}
-
-/// Returns the ids of all queues by name.
-pub(crate) async fn queue_names(pool: &SqlitePool) -> Result<HashMap<QueueName, i64>> {
-    let rows = sqlx::query("SELECT name, id FROM queues").fetch_all(pool).await?;
-    rows.iter()
-        .map(|row| Ok((parse_name(row, 0, QueueName::parse)?, row.try_get(1)?)))
-        .collect()
+        },
+    )
 }
 
 /// Returns the highest id that a message ever had.
@@ -134,44 +122,40 @@ pub(crate) fn last_id(queues: &[QueueRow]) -> MessageId {
 }
 
 /// Creates an empty queue and returns its id.
-pub(crate) async fn insert_queue(
-    connection: &mut SqliteConnection,
+pub(crate) fn insert_queue(
+    connection: &Connection,
     name: &QueueName,
     calls: bool,
     tries: u32,
     now_ms: i64,
 ) -> Result<i64> {
-    let result = sqlx::query("INSERT INTO queues (name, calls, tries, created_at) VALUES (?, ?, ?, ?)")
-        .bind(name.as_str())
-        .bind(calls)
-        .bind(tries)
-        .bind(now_ms)
-        .execute(connection)
-        .await?;
-    Ok(result.last_insert_rowid())
+    connection.value(
+        "INSERT INTO queues (name, calls, tries, created_at) VALUES (?, ?, ?, ?) RETURNING id",
+        (name.as_str(), calls, tries, now_ms),
+    )
 }
 
 /// Saves changed queues.
-pub(crate) fn save_queues(connection: &mut BlockingConnection, queues: &[&QueueRow]) -> Result<()> {
+pub(crate) fn save_queues(connection: &Connection, queues: &[&QueueRow]) -> Result<()> {
     let rows = queues.iter().map(|queue| {
         let counts = &queue.counts;
-        [
-            Value::from(queue.tries),
-            queue.paused.into(),
-            queue.all_in_lane.into(),
-            queue.last_id.into(),
-            counts.ready.into(),
-            counts.leased.into(),
-            counts.waiting.into(),
-            counts.blocked.into(),
-            counts.done.into(),
-            counts.dead.into(),
-            queue.id.into(),
-        ]
+        (
+            queue.tries,
+            queue.paused,
+            queue.all_in_lane,
+            queue.last_id,
+            counts.ready,
+            counts.leased,
+            counts.waiting,
+            counts.blocked,
+            counts.done,
+            counts.dead,
+            queue.id,
+        )
     });
     connection.execute_each(
-        "UPDATE queues SET tries = ?, paused = ?, all_in_lane = ?, last_id = ?, ready = ?, leased = ?, waiting = ?, \
-         blocked = ?, done = ?, dead = ? WHERE id = ?",
+        "UPDATE queues SET tries = ?, paused = ?, all_in_lane = ?, last_id = ?, ready = ?, \
+         leased = ?, waiting = ?, blocked = ?, done = ?, dead = ? WHERE id = ?",
         rows,
     )
 }
@@ -195,15 +179,14 @@ pub(crate) async fn status(pool: &SqlitePool) -> Result<HashMap<QueueName, Queue
     .await?;
     rows.iter()
         .map(|row| {
-            let count = |column: usize| row.try_get::<i64, _>(column).map(i64::unsigned_abs);
             let status = QueueStatus {
-                ready: count(1)?,
-                waiting: count(2)?,
-                leased: count(3)?,
-                dead: count(4)?,
+                ready: row.try_get(1)?,
+                waiting: row.try_get(2)?,
+                leased: row.try_get(3)?,
+                dead: row.try_get(4)?,
                 oldest_ready_ms: row.try_get(5)?,
             };
-            Ok((parse_name(row, 0, QueueName::parse)?, status))
+            Ok((parse_queue(row.try_get(0)?)?, status))
         })
         .collect()
 }
@@ -232,10 +215,3 @@ pub(crate) async fn count_state(
 
 /// Number of priorities among which the oldest ready message is searched.
 const PRIORITIES_MAX: i64 = 100;
-
-/// Returns the version of SQLite.
-pub(crate) async fn sqlite_version(connection: &mut SqliteConnection) -> Result<String> {
-    sqlx::query_scalar("SELECT sqlite_version()")
-        .fetch_one(connection)
-        .await
-}

@@ -2,12 +2,11 @@
 
 use bytes::Bytes;
 use messaging::{FailedAttempt, MessageId, StoredMessage, link_to_span};
-use protocol::QueueName;
 use protocol::api::queues::{LastError, Message, MessageState};
-use sqlx::Row;
 use sqlx::sqlite::{SqlitePool, SqliteRow};
+use sqlx::{FromRow, Row};
 
-use super::{MessageType, Result, State, json, parse_headers, parse_name, parse_trace};
+use super::{MessageType, Result, State, json, parse_headers, parse_queue, parse_trace};
 
 /// Returns messages, newest first, without their failed attempts. Bodies above `body_bytes_max` are omitted.
 pub(crate) async fn messages(
@@ -16,10 +15,9 @@ pub(crate) async fn messages(
     body_bytes_max: i64,
 ) -> Result<Vec<StoredMessage>> {
     let rows = sqlx::query(
-        "SELECT m.id, q.name, m.state, m.due_at, m.attempt, m.tries, m.enqueued_at, m.priority, m.order_key, \
-         m.attempt_trace, t.caller, t.handler, t.interface, t.function, t.type_hash, t.backoff_ms, t.growth, \
-         t.timeout_ms, c.trace, c.headers, length(c.body), CASE WHEN length(c.body) <= ?2 THEN c.body END, a.code, \
-         a.message \
+        "SELECT t.caller, t.handler, t.interface, t.function, t.type_hash, t.backoff_ms, t.growth, t.timeout_ms, \
+         m.id, q.name, m.state, m.due_at, m.attempt, m.tries, m.enqueued_at, m.priority, m.order_key, m.attempt_trace, \
+         c.trace, c.headers, length(c.body), CASE WHEN length(c.body) <= ?2 THEN c.body END, a.code, a.message \
          FROM json_each(?1) j CROSS JOIN messages m ON m.id = j.value \
          CROSS JOIN queues q ON q.id = m.queue CROSS JOIN message_types t ON t.id = m.type \
          CROSS JOIN contents c ON c.id = m.id \
@@ -37,7 +35,7 @@ pub(crate) async fn messages(
 }
 
 fn message_from_row(row: &SqliteRow) -> Result<StoredMessage> {
-    let message_type = MessageType::from_row(row, 10)?;
+    let message_type = MessageType::from_columns(FromRow::from_row(row)?)?;
     let trace = parse_trace(row.try_get(18)?);
     let body: Option<Vec<u8>> = row.try_get(21)?;
     let error = row.try_get::<Option<String>, _>(22)?;
@@ -50,25 +48,25 @@ fn message_from_row(row: &SqliteRow) -> Result<StoredMessage> {
     };
     Ok(StoredMessage {
         message: Message {
-            id: row.try_get(0)?,
-            queue: parse_name(row, 1, QueueName::parse)?,
-            state: to_api_state(State::from_row(row, 2)?),
+            id: row.try_get(8)?,
+            queue: parse_queue(row.try_get(9)?)?,
+            state: to_api_state(State::from_number(row.try_get(10)?)?),
             function: message_type
                 .function
                 .as_ref()
                 .map(ToString::to_string)
                 .unwrap_or_default(),
-            attempt: row.try_get(4)?,
-            tries: row.try_get(5)?,
-            enqueued_unix_ms: row.try_get(6)?,
-            due_unix_ms: row.try_get(3)?,
+            attempt: row.try_get(12)?,
+            tries: row.try_get(13)?,
+            enqueued_unix_ms: row.try_get(14)?,
+            due_unix_ms: row.try_get(11)?,
             body_bytes: row.try_get::<i64, _>(20)?.unsigned_abs(),
             arguments: None,
             last_error,
             trace: trace.and_then(link_to_span),
-            attempt_trace: parse_trace(row.try_get(9)?).and_then(link_to_span),
-            priority: row.try_get(7)?,
-            order_key: row.try_get(8)?,
+            attempt_trace: parse_trace(row.try_get(17)?).and_then(link_to_span),
+            priority: row.try_get(15)?,
+            order_key: row.try_get(16)?,
         },
         type_hash: message_type.type_hash,
         backoff: message_type.backoff(),

@@ -165,7 +165,7 @@ pub(crate) async fn find(
         ),
     };
     let rows = scope.query(sql, limit).fetch_all(pool).await?;
-    rows.iter().map(|row| row.try_get(0)).collect()
+    rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
 }
 
 /// Returns the number of messages of a scope.
@@ -179,13 +179,13 @@ pub(crate) async fn count(pool: &SqlitePool, scope: &Scope<'_>) -> Result<u64> {
         ),
     };
     let row = scope.query(sql, 0).fetch_one(pool).await?;
-    row.try_get::<i64, _>(0).map(i64::unsigned_abs)
+    Ok(row.try_get(0)?)
 }
 
 /// Returns the first id from which all messages were sent at `time_ms` or later. It is exact unless the clock was set
 /// back between two messages, so the period is always checked too.
 pub(crate) async fn ids_since(pool: &SqlitePool, time_ms: i64) -> Result<MessageId> {
-    sqlx::query_scalar(
+    let search = sqlx::query_scalar(
         "WITH RECURSIVE search (low, high) AS ( \
            SELECT coalesce((SELECT min(id) FROM messages), 0), coalesce((SELECT max(id) FROM messages), 0) + 1 \
            UNION ALL \
@@ -195,8 +195,6 @@ pub(crate) async fn ids_since(pool: &SqlitePool, time_ms: i64) -> Result<Message
                THEN high ELSE (low + high) / 2 END \
            FROM search WHERE low < high) \
          SELECT low FROM search WHERE low >= high",
-    )
-    .bind(time_ms)
-    .fetch_one(pool)
-    .await
+    );
+    Ok(search.bind(time_ms).fetch_one(pool).await?)
 }

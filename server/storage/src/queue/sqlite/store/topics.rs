@@ -2,12 +2,12 @@
 
 use std::ops::RangeInclusive;
 
-use cleave_db::{BlockingConnection, Value};
+use cleave_db::Connection;
+use messaging::ReplayFrom;
 use protocol::QueueName;
-use sqlx::Row;
-use sqlx::sqlite::{SqliteConnection, SqliteExecutor, SqlitePool};
+use sqlx::sqlite::SqlitePool;
 
-use super::{Result, parse_name};
+use super::{Result, parse_queue};
 
 /// Offsets of a topic lie between two multiples of this number in the ids of `publications`.
 const OFFSETS_PER_TOPIC: i64 = 1 << 40;
@@ -43,76 +43,80 @@ impl TopicRow {
 }
 
 /// Returns all topics.
-pub(crate) async fn topics(executor: impl SqliteExecutor<'_>) -> Result<Vec<TopicRow>> {
-    let rows = sqlx::query("SELECT id, name, first_offset, last_offset FROM topics")
-        .fetch_all(executor)
-        .await?;
-    rows.iter()
-        .map(|row| {
+pub(crate) fn topics(connection: &Connection) -> Result<Vec<TopicRow>> {
+    connection.query(
+        "SELECT id, name, first_offset, last_offset FROM topics",
+        (),
+        |row| {
             Ok(TopicRow {
-                id: row.try_get(0)?,
-                name: parse_name(row, 1, QueueName::parse)?,
-                first_offset: row.try_get(2)?,
-                last_offset: row.try_get(3)?,
+                id: row.get(0)?,
+                name: parse_queue(row.get(1)?)?,
+                first_offset: row.get(2)?,
+                last_offset: row.get(3)?,
             })
-        })
-        .collect()
+        },
+    )
 }
 
 /// Creates a topic unless it exists.
-pub(crate) async fn insert_topic(connection: &mut SqliteConnection, name: &QueueName) -> Result<()> {
-    sqlx::query("INSERT INTO topics (name) VALUES (?) ON CONFLICT (name) DO NOTHING")
-        .bind(name.as_str())
-        .execute(connection)
-        .await
-        .map(drop)
+pub(crate) fn insert_topic(connection: &Connection, name: &QueueName) -> Result<()> {
+    connection.execute(
+        "INSERT INTO topics (name) VALUES (?) ON CONFLICT (name) DO NOTHING",
+        [name.as_str()],
+    )
 }
 
 /// Saves the offsets of topics.
-pub(crate) fn save_topics(connection: &mut BlockingConnection, topics: &[TopicRow]) -> Result<()> {
-    let rows = topics.iter().map(|topic| {
-        [
-            Value::from(topic.first_offset),
-            topic.last_offset.into(),
-            topic.id.into(),
-        ]
-    });
+pub(crate) fn save_topics(connection: &Connection, topics: &[TopicRow]) -> Result<()> {
     connection.execute_each(
         "UPDATE topics SET first_offset = ?, last_offset = ? WHERE id = ?",
-        rows,
+        topics
+            .iter()
+            .map(|topic| (topic.first_offset, topic.last_offset, topic.id)),
     )
 }
 
-/// Returns the publication times of the oldest kept messages of topics, as pairs of topic and time.
-pub(crate) async fn topic_times(pool: &SqlitePool) -> Result<Vec<(i64, i64)>> {
-    sqlx::query_as(
-        "SELECT t.id, p.published_at FROM topics t CROSS JOIN publications p ON p.id = t.id * ?1 + t.first_offset",
-    )
-    .bind(OFFSETS_PER_TOPIC)
-    .fetch_all(pool)
-    .await
+/// Returns all topics for readers, each with the publication time of its oldest kept message.
+pub(crate) async fn read_topics(pool: &SqlitePool) -> Result<Vec<(TopicRow, Option<i64>)>> {
+    let rows = sqlx::query_as(
+        "SELECT t.id, t.name, t.first_offset, t.last_offset, p.published_at \
+         FROM topics t LEFT JOIN publications p ON p.id = t.id * ? + t.first_offset",
+    );
+    let rows = rows.bind(OFFSETS_PER_TOPIC).fetch_all(pool).await?;
+    let to_topic = |(id, name, first_offset, last_offset, oldest_ms)| {
+        let name = parse_queue(name)?;
+        Ok((
+            TopicRow {
+                id,
+                name,
+                first_offset,
+                last_offset,
+            },
+            oldest_ms,
+        ))
+    };
+    rows.into_iter().map(to_topic).collect()
+}
+
+/// Returns all cursors for readers, as (name of the queue, topic, offset).
+pub(crate) async fn read_cursors(pool: &SqlitePool) -> Result<Vec<(String, i64, i64)>> {
+    let rows =
+        sqlx::query_as("SELECT q.name, c.topic, c.offset FROM cursors c JOIN queues q ON q.id = c.queue");
+    Ok(rows.fetch_all(pool).await?)
 }
 
 /// Returns all cursors as (queue, topic, offset).
-pub(crate) async fn cursors(executor: impl SqliteExecutor<'_>) -> Result<Vec<(i64, i64, i64)>> {
-    sqlx::query_as("SELECT queue, topic, offset FROM cursors")
-        .fetch_all(executor)
-        .await
+pub(crate) fn cursors(connection: &Connection) -> Result<Vec<(i64, i64, i64)>> {
+    connection.rows("SELECT queue, topic, offset FROM cursors", ())
 }
 
 /// Stores the offset of the last message that a queue has received from a topic.
-pub(crate) fn save_cursor(
-    connection: &mut BlockingConnection,
-    queue: i64,
-    topic: i64,
-    offset: i64,
-) -> Result<()> {
-    let saved = connection.execute(
+pub(crate) fn save_cursor(connection: &Connection, queue: i64, topic: i64, offset: i64) -> Result<()> {
+    connection.execute(
         "INSERT INTO cursors (queue, topic, offset) VALUES (?, ?, ?) \
          ON CONFLICT (queue, topic) DO UPDATE SET offset = excluded.offset",
-        &[queue.into(), topic.into(), offset.into()],
-    );
-    saved.map(drop)
+        (queue, topic, offset),
+    )
 }
 
 /// A stored message of a topic. Trace and headers are copied as they are stored.
@@ -130,7 +134,7 @@ pub(crate) struct Publication {
 
 /// Returns messages of a topic from the start of the range on: at least one, and fewer than asked for if they are large.
 pub(crate) fn publications(
-    connection: &mut BlockingConnection,
+    connection: &Connection,
     topic: i64,
     offsets: &RangeInclusive<i64>,
 ) -> Result<Vec<Publication>> {
@@ -139,11 +143,11 @@ pub(crate) fn publications(
          FROM (SELECT id, sum(bytes) OVER (ORDER BY id) - bytes AS bytes_before \
            FROM (SELECT id, length(body) AS bytes FROM publications WHERE id BETWEEN ?1 AND ?2)) s \
          CROSS JOIN publications p ON p.id = s.id WHERE s.bytes_before < ?3",
-        &[
-            publication_id(topic, *offsets.start()).into(),
-            publication_id(topic, *offsets.end()).into(),
-            PUBLICATION_BYTES_MAX.into(),
-        ],
+        (
+            publication_id(topic, *offsets.start()),
+            publication_id(topic, *offsets.end()),
+            PUBLICATION_BYTES_MAX,
+        ),
         |row| {
             Ok(Publication {
                 id: row.get(0)?,
@@ -164,47 +168,51 @@ pub(crate) fn publications(
 
 /// Deletes messages of a topic.
 pub(crate) fn delete_publications(
-    connection: &mut BlockingConnection,
+    connection: &Connection,
     topic: i64,
     offsets: &RangeInclusive<i64>,
 ) -> Result<()> {
-    let first = *offsets.start();
-    let last = *offsets.end();
-    let deleted = connection.execute(
+    connection.execute(
         "DELETE FROM publications WHERE id BETWEEN ? AND ?",
-        &[
-            publication_id(topic, first).into(),
-            publication_id(topic, last).into(),
-        ],
-    );
-    deleted.map(drop)
+        (
+            publication_id(topic, *offsets.start()),
+            publication_id(topic, *offsets.end()),
+        ),
+    )
 }
 
 /// Returns the offset of the last message in the range that was published before `before_ms`, if there is one.
-pub(crate) async fn expired_publications(
-    connection: &mut SqliteConnection,
+pub(crate) fn expired_publications(
+    connection: &Connection,
     topic: i64,
     offsets: &RangeInclusive<i64>,
     before_ms: i64,
 ) -> Result<Option<i64>> {
-    let last: Option<i64> =
-        sqlx::query_scalar("SELECT max(id) FROM publications WHERE id BETWEEN ? AND ? AND published_at < ?")
-            .bind(publication_id(topic, *offsets.start()))
-            .bind(publication_id(topic, *offsets.end()))
-            .bind(before_ms)
-            .fetch_one(connection)
-            .await?;
+    let last: Option<i64> = connection.value(
+        "SELECT max(id) FROM publications WHERE id BETWEEN ? AND ? AND published_at < ?",
+        (
+            publication_id(topic, *offsets.start()),
+            publication_id(topic, *offsets.end()),
+            before_ms,
+        ),
+    )?;
     Ok(last.map(|id| id - publication_id(topic, 0)))
+}
+
+/// Returns the offset of the first message that a queue receives. It can lie outside of the kept messages.
+pub(crate) fn first_offset(connection: &Connection, topic: &TopicRow, from: ReplayFrom) -> Result<i64> {
+    match from {
+        ReplayFrom::Earliest => Ok(0),
+        ReplayFrom::Latest => Ok(i64::MAX),
+        ReplayFrom::Offset(offset) => Ok(offset),
+        ReplayFrom::Time(time_ms) => offset_since(connection, topic, time_ms),
+    }
 }
 
 /// Returns the offset of the first kept message that was published at `time_ms` or later, or the next offset if there is
 /// none.
-pub(crate) async fn offset_since(
-    executor: impl SqliteExecutor<'_>,
-    topic: &TopicRow,
-    time_ms: i64,
-) -> Result<i64> {
-    let id: i64 = sqlx::query_scalar(
+fn offset_since(connection: &Connection, topic: &TopicRow, time_ms: i64) -> Result<i64> {
+    let id: i64 = connection.value(
         "WITH RECURSIVE search (low, high) AS ( \
            SELECT ?1, ?2 + 1 \
            UNION ALL \
@@ -212,11 +220,11 @@ pub(crate) async fn offset_since(
              CASE WHEN p.published_at < ?3 THEN high ELSE (low + high) / 2 END \
            FROM search CROSS JOIN publications p ON p.id = (low + high) / 2 WHERE low < high) \
          SELECT low FROM search WHERE low >= high",
-    )
-    .bind(publication_id(topic.id, topic.first_offset))
-    .bind(publication_id(topic.id, topic.last_offset))
-    .bind(time_ms)
-    .fetch_one(executor)
-    .await?;
+        (
+            publication_id(topic.id, topic.first_offset),
+            publication_id(topic.id, topic.last_offset),
+            time_ms,
+        ),
+    )?;
     Ok(id - publication_id(topic.id, 0))
 }

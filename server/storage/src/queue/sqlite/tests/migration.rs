@@ -30,15 +30,12 @@ INSERT INTO dedupe_keys (queue, key, message_id, until_at) VALUES ('mail', 'once
 async fn with_old_database() -> Harness {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("queue.db");
-    let (db, mut writer) = Db::open(&path, &store::MIGRATIONS[..1], Synchronous::Full)
+    let (db, writer) = Db::open(&path, &store::MIGRATIONS[..1], Synchronous::Full)
         .await
         .unwrap();
-    sqlx::raw_sql(OLD_ROWS)
-        .execute(writer.connection())
-        .await
-        .unwrap();
+    writer.connection().execute_batch(OLD_ROWS).unwrap();
     db.close().await;
-    writer.close().await.unwrap();
+    writer.close().unwrap();
     Harness::in_dir(dir, EngineOptions::default(), Clock::test(1_000_000)).await
 }
 

@@ -1,7 +1,8 @@
 //! Power cuts during random operations: no acknowledged operation gets lost, and the file stays intact.
 //!
 //! A seed decides the operations, the moments of the cuts, and what they leave on the disk. `cargo xtask soak` runs
-//! more of them, and `CLEAVE_POWER_CUT_SEED` repeats those of one seed.
+//! more of them, and `CLEAVE_POWER_CUT_SEED` repeats those of one seed. Which operations share a commit also depends on
+//! the timing of the writer's thread, so a failure can need several runs.
 
 use std::cell::RefCell;
 use std::io::Write;
@@ -25,8 +26,8 @@ use super::*;
 const CUTS: u64 = 300;
 /// Number of power cuts that a file outlives before the next one is tested.
 const CUTS_PER_FILE: u64 = 10;
-/// Maximum number of changes on the disk between two power cuts. Most commits make two.
-const CHANGES_MAX: u32 = 400;
+/// Maximum number of changes on the disk between two power cuts. A commit makes two for each page, and a sync.
+const CHANGES_MAX: u32 = 1_200;
 const KEYS: u32 = 4;
 const START_MS: u64 = 1_000_000;
 

@@ -45,7 +45,7 @@ async fn newer_schema_is_refused() {
     let migrations = [store::MIGRATIONS, &[newer]].concat();
     let (db, writer) = Db::open(&path, &migrations, Synchronous::Full).await.unwrap();
     db.close().await;
-    writer.close().await.unwrap();
+    writer.close().unwrap();
     let opened = SqliteEngine::open(&path, EngineOptions::default(), Clock::test(0), &Tasks::new()).await;
     let refused = opened.unwrap_err().to_string();
     assert!(refused.contains("newer version"), "{refused}");
@@ -67,12 +67,10 @@ async fn interrupted_settlement_changes_nothing() {
     let id = harness.enqueue(message()).await;
     harness.lease_one().await;
     let clock = harness.clock.clone();
-    let (dir, db, mut writer) = open_writer(harness).await;
-    {
-        let connection = writer.begin_blocking(Synchronous::Full).await.unwrap();
-        // Simulates a crash: the message is deleted, but the transaction is not committed.
-        store::delete(connection, &[id], &[id]).unwrap();
-    }
+    let (dir, db, writer) = open_writer(harness).await;
+    // Simulates a crash: the message is deleted, but the transaction is not committed.
+    writer.connection().execute_batch("BEGIN IMMEDIATE").unwrap();
+    store::delete(writer.connection(), &[id], &[id]).unwrap();
     drop(writer);
     db.close().await;
     let harness = Harness::in_dir(dir, EngineOptions::default(), clock).await;
@@ -82,7 +80,7 @@ async fn interrupted_settlement_changes_nothing() {
 
 #[tokio::test]
 async fn hot_statements_use_their_indexes() {
-    let (_dir, db, mut writer) = open_writer(Harness::new().await).await;
+    let (_dir, db, writer) = open_writer(Harness::new().await).await;
     let plans = [
         (
             "SELECT id FROM messages WHERE queue = 1 AND state = 2 ORDER BY priority DESC, id LIMIT 9",
@@ -111,10 +109,8 @@ async fn hot_statements_use_their_indexes() {
         ),
     ];
     for (sql, index) in plans {
-        let rows = sqlx::query(sqlx::AssertSqlSafe(format!("EXPLAIN QUERY PLAN {sql}")))
-            .fetch_all(writer.connection())
-            .await
-            .unwrap();
+        let explain = sqlx::query(sqlx::AssertSqlSafe(format!("EXPLAIN QUERY PLAN {sql}")));
+        let rows = explain.fetch_all(db.readers()).await.unwrap();
         let plan: Vec<String> = rows.iter().map(|row| row.get(3)).collect();
         let plan = plan.join("; ");
         assert!(
@@ -123,7 +119,7 @@ async fn hot_statements_use_their_indexes() {
         );
     }
     db.close().await;
-    writer.close().await.unwrap();
+    writer.close().unwrap();
 }
 
 #[tokio::test]
@@ -131,16 +127,16 @@ async fn failed_write_does_not_fail_its_batch() {
     let harness = Harness::new().await;
     let first = harness.enqueue(message()).await;
     let clock = harness.clock.clone();
-    let (dir, db, mut writer) = open_writer(harness).await;
-    sqlx::query(
-        "CREATE TRIGGER refuse BEFORE INSERT ON contents WHEN NEW.body = x'ff' \
+    let (dir, db, writer) = open_writer(harness).await;
+    writer
+        .connection()
+        .execute_batch(
+            "CREATE TRIGGER refuse BEFORE INSERT ON contents WHEN NEW.body = x'ff' \
          BEGIN SELECT RAISE(ABORT, 'refused by the test'); END",
-    )
-    .execute(writer.connection())
-    .await
-    .unwrap();
+        )
+        .unwrap();
     db.close().await;
-    writer.close().await.unwrap();
+    writer.close().unwrap();
     let harness = Harness::in_dir(dir, EngineOptions::default(), clock).await;
     let enqueued = futures_util::future::join_all((0..9).map(|number| {
         let body = Bytes::from_static(if number == 4 { b"\xff" } else { b"fine" });
@@ -236,17 +232,15 @@ async fn message_that_waits_for_long_does_not_fill_the_outbox() {
     let harness = Harness::new().await;
     assert_eq!(send_out(&harness, "first").await, CommitOutcome::Stored);
     let clock = harness.clock.clone();
-    let (dir, db, mut writer) = open_writer(harness).await;
+    let (dir, db, writer) = open_writer(harness).await;
     // As after two million messages that were sent in the meantime.
-    sqlx::query(
+    writer.connection().execute_batch(
         "INSERT INTO outbox SELECT 2000000, is_topic, destination, is_refused, tries, due_at, priority, 'later', \
          order_key, envelope, body FROM outbox",
     )
-    .execute(writer.connection())
-    .await
     .unwrap();
     db.close().await;
-    writer.close().await.unwrap();
+    writer.close().unwrap();
     let harness = Harness::in_dir(dir, EngineOptions::default(), clock).await;
     assert_eq!(send_out(&harness, "last").await, CommitOutcome::Stored);
     assert_eq!(harness.engine.outbox_length().await.unwrap(), 3);

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use cleave_db::BlockingConnection;
+use cleave_db::Connection;
 use messaging::EngineOptions;
 
 use super::{AfterCommit, Op, QueueState, SweepResult};
@@ -18,7 +18,7 @@ pub(super) struct Batch<'a> {
     pub now_ms: i64,
     /// The same moment on the clock that never jumps.
     pub steady_ms: i64,
-    pub connection: &'a mut BlockingConnection,
+    pub connection: &'a Connection,
     pub options: &'a EngineOptions,
     pub state: &'a mut QueueState,
     /// Writer of the handlers' state, which is in the same database.
@@ -26,37 +26,37 @@ pub(super) struct Batch<'a> {
     pub after_commit: &'a mut AfterCommit,
 }
 
-pub(super) type SqlResult = Result<(), sqlx::Error>;
+pub(super) type SqlResult<T = ()> = store::Result<T>;
 
 impl Batch<'_> {
     /// Applies the operations and stores their results in them.
-    pub(super) async fn apply(&mut self, ops: &mut [Op]) -> SqlResult {
+    pub(super) fn apply(&mut self, ops: &mut [Op]) -> SqlResult {
         // Leases of earlier operations of this transaction, which the statements below must see.
         self.mark_new_leases()?;
         self.settle(ops)?;
-        self.commit(ops).await?;
+        self.commit(ops)?;
         self.extend(ops)?;
         for op in ops.iter_mut() {
             match op {
                 Op::Sweep(request) => {
-                    let result = self.sweep().await?;
+                    let result = self.sweep()?;
                     request.set(result);
                 }
                 Op::Retry(request) => {
                     let (queue, ids) = &request.input;
-                    let count = self.retry(queue, ids).await?;
+                    let count = self.retry(queue, ids)?;
                     request.set(count);
                 }
                 Op::Delete(request) => {
-                    let count = self.delete(&request.input).await?;
+                    let count = self.delete(&request.input)?;
                     request.set(count);
                 }
                 Op::Edit(request) => {
-                    let is_edited = self.edit(&request.input).await?;
+                    let is_edited = self.edit(&request.input)?;
                     request.set(is_edited);
                 }
                 Op::Create(request) => {
-                    let accepted = self.accept(&request.input).await?;
+                    let accepted = self.accept(&request.input)?;
                     request.set(accepted.map(drop));
                 }
                 Op::Pause(request) => {
@@ -65,12 +65,12 @@ impl Batch<'_> {
                     request.set(exists);
                 }
                 Op::Replay(request) => {
-                    let (queue, offset) = &request.input;
-                    let count = self.replay(queue, *offset)?;
+                    let (queue, from) = &request.input;
+                    let count = self.replay(queue, *from)?;
                     request.set(count);
                 }
                 Op::RemoveOutgoing(request) => {
-                    self.remove_outgoing(&request.input).await?;
+                    self.remove_outgoing(&request.input)?;
                     request.set(());
                 }
                 Op::Enqueue(_)
@@ -82,9 +82,9 @@ impl Batch<'_> {
                 | Op::State(_) => {}
             }
         }
-        self.enqueue(ops).await?;
-        self.publish(ops).await?;
-        self.feed().await?;
+        self.enqueue(ops)?;
+        self.publish(ops)?;
+        self.feed()?;
         self.lease(ops)
     }
 
@@ -105,10 +105,10 @@ impl Batch<'_> {
         store::extend(self.connection, &extended)
     }
 
-    async fn sweep(&mut self) -> Result<SweepResult, sqlx::Error> {
+    fn sweep(&mut self) -> SqlResult<SweepResult> {
         let expired = self.expire_leases()?;
         self.promote()?;
-        let has_more = self.apply_retention().await?;
+        let has_more = self.apply_retention()?;
         let next_lease_ms = self.state.leased.next_end_ms().unwrap_or(i64::MAX);
         let next_due_ms = if has_more {
             self.now_ms

@@ -7,29 +7,29 @@ use std::time::Duration;
 use messaging::MessageId;
 use protocol::QueueName;
 
-use super::batch::Batch;
+use super::batch::{Batch, SqlResult};
 use super::{DeleteRequest, EditRequest};
 use crate::queue::sqlite::store::{self, Edited, State};
 
 impl Batch<'_> {
     /// Makes dead messages ready again. Returns their number.
-    pub(super) async fn retry(&mut self, queue: &QueueName, ids: &[MessageId]) -> Result<u64, sqlx::Error> {
+    pub(super) fn retry(&mut self, queue: &QueueName, ids: &[MessageId]) -> SqlResult<u64> {
         let Some(queue) = self.state.queue_id(queue) else {
             return Ok(0);
         };
-        let retried = store::retry(self.connection, queue, ids, self.now_ms).await?;
+        let retried = store::retry(self.connection, queue, ids, self.now_ms)?;
         self.state
             .count(queue, Some(State::Dead), Some(State::Ready), retried);
         Ok(retried)
     }
 
     /// Deletes messages. Those that are being processed lose their lease. Returns their number.
-    pub(super) async fn delete(&mut self, request: &DeleteRequest) -> Result<u64, sqlx::Error> {
+    pub(super) fn delete(&mut self, request: &DeleteRequest) -> SqlResult<u64> {
         let Some(queue) = self.state.queue_id(&request.queue) else {
             return Ok(0);
         };
         let states = store::states(request.state);
-        let messages = store::selected(self.connection, queue, &request.ids, states).await?;
+        let messages = store::selected(self.connection, queue, &request.ids, states)?;
         let ids: Vec<MessageId> = messages.iter().map(|message| message.id).collect();
         if ids.is_empty() {
             return Ok(0);
@@ -46,7 +46,7 @@ impl Batch<'_> {
     }
 
     /// Changes a message that is neither leased nor done. Returns false if there is no such message.
-    pub(super) async fn edit(&mut self, request: &EditRequest) -> Result<bool, sqlx::Error> {
+    pub(super) fn edit(&mut self, request: &EditRequest) -> SqlResult<bool> {
         let Some(queue) = self.state.queue_id(&request.queue) else {
             return Ok(false);
         };
@@ -57,14 +57,13 @@ impl Batch<'_> {
             State::Blocked,
             State::Dead,
         ];
-        let found = store::selected(self.connection, queue, &[request.id], &editable).await?;
+        let found = store::selected(self.connection, queue, &[request.id], &editable)?;
         let Some(message) = found.into_iter().next() else {
             return Ok(false);
         };
         let edit = &request.edit;
         if let Some(priority) = edit.priority {
-            self.prepare_priority(queue, message.order_key.as_deref(), priority)
-                .await?;
+            self.prepare_priority(queue, message.order_key.as_deref(), priority)?;
         }
         // A dead message has no next attempt that could be delayed.
         let due_ms = edit
@@ -85,10 +84,10 @@ impl Batch<'_> {
             tries: edit.tries,
             body: edit.body.as_deref(),
         };
-        store::edit(self.connection, &edited).await?;
+        store::edit(self.connection, &edited)?;
         self.state.count(queue, Some(message.state), Some(state), 1);
         if let Some(history) = &edit.history {
-            store::set_history(self.connection, request.id, history).await?;
+            store::set_history(self.connection, request.id, history)?;
         }
         if becomes_dead {
             let order_key = message.order_key.map(Arc::<str>::from);

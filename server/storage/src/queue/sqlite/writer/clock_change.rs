@@ -6,11 +6,11 @@
 //!   then corrected as far as the stored times allow.
 
 use cleave_core::clock::Adjustment;
-use cleave_db::BlockingConnection;
+use cleave_db::Connection;
 use messaging::{EngineOptions, MessageId};
-use sqlx::sqlite::SqliteConnection;
 
 use super::QueueState;
+use super::batch::SqlResult;
 use crate::queue::sqlite::store::{self, DelayedMessages};
 
 /// Minimum clock change that shifts stored times.
@@ -41,14 +41,14 @@ struct FutureMessages {
 
 impl ClockChange {
     /// Corrects impossible times at the start of a process, with the clock at `now_ms`.
-    pub(crate) async fn start(
-        connection: &mut SqliteConnection,
+    pub(crate) fn start(
+        connection: &Connection,
         applied: Adjustment,
         now_ms: i64,
         options: &EngineOptions,
-    ) -> Result<Self, sqlx::Error> {
+    ) -> SqlResult<Self> {
         let dedupe_window_ms = dedupe_window_ms(options);
-        let shifted_ms = store::clamp_times(connection, now_ms, dedupe_window_ms).await?;
+        let shifted_ms = store::clamp_times(connection, now_ms, dedupe_window_ms)?;
         Ok(Self {
             applied,
             future: FutureMessages {
@@ -61,13 +61,13 @@ impl ClockChange {
     }
 
     /// Shifts the stored times if the clock was changed or the machine slept. `now_ms` includes `adjustment`.
-    pub(super) async fn apply(
+    pub(super) fn apply(
         &mut self,
-        connection: &mut BlockingConnection,
+        connection: &Connection,
         adjustment: Adjustment,
         now_ms: i64,
         state: &mut QueueState,
-    ) -> Result<(), sqlx::Error> {
+    ) -> SqlResult {
         let last_earlier_id = *self.last_earlier_id.get_or_insert(state.last_id);
         let change = adjustment.since(self.applied);
         let by_ms = change.total_ms;
@@ -80,7 +80,7 @@ impl ClockChange {
             clock.slept_ms = change.slept_ms,
             "clock changed or machine slept; adjusting times of queued messages"
         );
-        store::shift_leases(connection, by_ms).await?;
+        store::shift_leases(connection, by_ms)?;
         state.leased.shift(by_ms);
         // These are not marked in the database yet.
         state.new_leases.until_ms += by_ms;
@@ -88,24 +88,23 @@ impl ClockChange {
         // Keys of the previous process were clamped to this process's clock at the start. If that clock was behind,
         // they move too.
         let keys_after = if by_ms > 0 { 0 } else { last_earlier_id };
-        store::shift_dedupe_keys(connection, by_ms, from_ms, keys_after).await?;
-        self.shift_delays(connection, change, now_ms, last_earlier_id)
-            .await?;
+        store::shift_dedupe_keys(connection, by_ms, from_ms, keys_after)?;
+        self.shift_delays(connection, change, now_ms, last_earlier_id)?;
         if by_ms < 0 {
-            store::clamp_times(connection, now_ms, self.dedupe_window_ms).await?;
+            store::clamp_times(connection, now_ms, self.dedupe_window_ms)?;
         }
         state.next_waiting_ms = store::next_waiting(connection)?;
         Ok(())
     }
 
     /// Shifts unfinished delays that come from a wrong clock.
-    async fn shift_delays(
+    fn shift_delays(
         &mut self,
-        connection: &mut SqliteConnection,
+        connection: &Connection,
         change: Adjustment,
         now_ms: i64,
         last_earlier_id: MessageId,
-    ) -> Result<(), sqlx::Error> {
+    ) -> SqlResult {
         let correction_ms = change.correction_ms();
         let due_after_ms = now_ms.min(now_ms - change.total_ms);
         let own = DelayedMessages {
@@ -113,7 +112,7 @@ impl ClockChange {
             enqueued_ms: i64::MIN..=i64::MAX,
             due_after_ms,
         };
-        store::shift_delays(connection, correction_ms, &own).await?;
+        store::shift_delays(connection, correction_ms, &own)?;
         let earlier = |enqueued_ms| DelayedMessages {
             ids: MessageId::MIN..=last_earlier_id,
             enqueued_ms,
@@ -121,14 +120,14 @@ impl ClockChange {
         };
         let FutureMessages { enqueued_ms, by_ms } = self.future;
         let back_ms = correction_ms.min(by_ms);
-        store::shift_delays(connection, back_ms, &earlier(enqueued_ms..=enqueued_ms)).await?;
+        store::shift_delays(connection, back_ms, &earlier(enqueued_ms..=enqueued_ms))?;
         self.future = FutureMessages {
             enqueued_ms: enqueued_ms + back_ms,
             by_ms: by_ms - back_ms,
         };
         if correction_ms < 0 {
             // The previous process had the same wrong clock.
-            store::shift_delays(connection, correction_ms, &earlier(now_ms + 1..=i64::MAX)).await?;
+            store::shift_delays(connection, correction_ms, &earlier(now_ms + 1..=i64::MAX))?;
         }
         Ok(())
     }

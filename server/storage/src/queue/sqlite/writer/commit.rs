@@ -5,6 +5,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use cleave_db::SqlError;
 use messaging::{
     CommitOutcome, Error, Fence, NewMessage, OUTBOX_LENGTH_MAX, RejectReason, Settled, Settlement,
 };
@@ -32,16 +33,16 @@ pub(in crate::queue) struct Commit {
 }
 
 impl Batch<'_> {
-    pub(super) async fn commit(&mut self, ops: &mut [Op]) -> SqlResult {
+    pub(super) fn commit(&mut self, ops: &mut [Op]) -> SqlResult {
         for op in ops {
             let Op::Commit(request) = op else { continue };
-            let outcome = self.commit_attempt(&request.input).await?;
+            let outcome = self.commit_attempt(&request.input)?;
             request.set(outcome);
         }
         Ok(())
     }
 
-    async fn commit_attempt(&mut self, attempt: &Commit) -> Result<CommitOutcome, sqlx::Error> {
+    fn commit_attempt(&mut self, attempt: &Commit) -> SqlResult<CommitOutcome> {
         if let Some(fence) = attempt.fence
             && !self.state.leased.is_current(fence, self.now_ms)
         {
@@ -62,22 +63,22 @@ impl Batch<'_> {
         };
         self.handler_state
             .write_effects(self.connection, &attempt.effects, self.now_ms)?;
-        self.send_all(attempt).await?;
+        self.send_all(attempt)?;
         Ok(outcome)
     }
 
-    async fn send_all(&mut self, attempt: &Commit) -> SqlResult {
+    fn send_all(&mut self, attempt: &Commit) -> SqlResult {
         let messages: Vec<&NewMessage> = attempt.messages.iter().collect();
-        let added = self.add_messages(&messages).await?;
+        let added = self.add_messages(&messages)?;
         let publications: Vec<&NewMessage> = attempt.publications.iter().collect();
-        let appended = self.append_messages(&publications).await?;
+        let appended = self.append_messages(&publications)?;
         if added.iter().any(Result::is_err) || appended.iter().any(Result::is_err) {
             // Impossible after the check. The error rolls the attempt back.
-            return Err(sqlx::Error::Protocol("a message was rejected too late".into()));
+            return Err(SqlError::Unexpected("a message was rejected too late".into()));
         }
         for (is_topic, message) in &attempt.outgoing {
             let due_ms = self.after(message.delay);
-            store::insert_outgoing(self.connection, (*is_topic, message), due_ms).await?;
+            store::insert_outgoing(self.connection, (*is_topic, message), due_ms)?;
             self.state.outbox_length += 1;
         }
         self.after_commit.has_outgoing |= !attempt.outgoing.is_empty();
@@ -85,13 +86,13 @@ impl Batch<'_> {
     }
 
     /// Removes messages from the outbox that were sent, and sets those aside that cannot be sent.
-    pub(super) async fn remove_outgoing(&mut self, sent: &Sent) -> SqlResult {
-        let removed = store::delete_outgoing(self.connection, &sent.ids).await?;
+    pub(super) fn remove_outgoing(&mut self, sent: &Sent) -> SqlResult {
+        let removed = store::delete_outgoing(self.connection, &sent.ids)?;
         self.state.outbox_length = self.state.outbox_length.saturating_sub(removed);
         if sent.refused.is_empty() {
             return Ok(());
         }
-        store::refuse_outgoing(self.connection, &sent.refused).await
+        store::refuse_outgoing(self.connection, &sent.refused)
     }
 
     /// Returns the reason why one of the messages cannot be stored.

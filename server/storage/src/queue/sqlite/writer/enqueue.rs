@@ -23,7 +23,7 @@ struct Accepted<'m> {
 }
 
 impl Batch<'_> {
-    pub(super) async fn enqueue(&mut self, ops: &mut [Op]) -> SqlResult {
+    pub(super) fn enqueue(&mut self, ops: &mut [Op]) -> SqlResult {
         let messages: Vec<&NewMessage> = ops
             .iter()
             .filter_map(|op| match op {
@@ -31,7 +31,7 @@ impl Batch<'_> {
                 _ => None,
             })
             .collect();
-        let outcomes = self.add_messages(&messages).await?;
+        let outcomes = self.add_messages(&messages)?;
         let requests = ops.iter_mut().filter_map(|op| match op {
             Op::Enqueue(request) => Some(request),
             _ => None,
@@ -43,10 +43,10 @@ impl Batch<'_> {
     }
 
     /// Adds messages to their queues. Returns the id of each, or the reason if it is rejected.
-    pub(super) async fn add_messages(
+    pub(super) fn add_messages(
         &mut self,
         messages: &[&NewMessage],
-    ) -> Result<Vec<Result<MessageId, RejectReason>>, sqlx::Error> {
+    ) -> SqlResult<Vec<Result<MessageId, RejectReason>>> {
         let mut seen = self.known_keys(messages)?;
         let mut accepted = Vec::new();
         let mut outcomes = Vec::with_capacity(messages.len());
@@ -55,7 +55,7 @@ impl Batch<'_> {
                 outcomes.push(Ok(first));
                 continue;
             }
-            let queue = match self.accept(message).await? {
+            let queue = match self.accept(message)? {
                 Ok(queue) => queue,
                 Err(reason) => {
                     outcomes.push(Err(reason));
@@ -69,10 +69,9 @@ impl Batch<'_> {
             if let Some(key) = &message.dedupe_key {
                 seen.insert((queue, key.clone()), id);
             }
-            self.prepare_priority(queue, message.order_key.as_deref(), message.priority)
-                .await?;
+            self.prepare_priority(queue, message.order_key.as_deref(), message.priority)?;
             let message_type = MessageType::from_message(message);
-            let type_id = self.state.types.id_of(self.connection, message_type).await?;
+            let type_id = self.state.types.id_of(self.connection, message_type)?;
             accepted.push(Accepted {
                 message,
                 id,
@@ -128,7 +127,7 @@ impl Batch<'_> {
     }
 
     /// Finds the dedupe keys of new messages that their queues remember.
-    fn known_keys(&mut self, messages: &[&NewMessage]) -> Result<HashMap<DedupeKey, MessageId>, sqlx::Error> {
+    fn known_keys(&mut self, messages: &[&NewMessage]) -> SqlResult<HashMap<DedupeKey, MessageId>> {
         let keys: Vec<(i64, &str)> = messages
             .iter()
             .filter_map(|message| {
@@ -140,19 +139,13 @@ impl Batch<'_> {
     }
 
     /// Returns the id of a message's queue, which is created if necessary, or the reason if the message is rejected.
-    pub(super) async fn accept(
-        &mut self,
-        message: &NewMessage,
-    ) -> Result<Result<i64, RejectReason>, sqlx::Error> {
+    pub(super) fn accept(&mut self, message: &NewMessage) -> SqlResult<Result<i64, RejectReason>> {
         let calls = message.function.is_some();
         let Some(id) = self.state.queue_id(&message.queue) else {
             if self.state.free_places() == 0 {
                 return Ok(Err(RejectReason::TooManyQueues(QUEUES_MAX)));
             }
-            return self
-                .create_queue(&message.queue, calls, message.tries)
-                .await
-                .map(Ok);
+            return self.create_queue(&message.queue, calls, message.tries).map(Ok);
         };
         let queue = self.state.queue(id);
         let messages_max = queue.options.messages_max;
@@ -169,8 +162,8 @@ impl Batch<'_> {
         Ok(Ok(id))
     }
 
-    async fn create_queue(&mut self, name: &QueueName, calls: bool, tries: u32) -> Result<i64, sqlx::Error> {
-        let id = store::insert_queue(self.connection, name, calls, tries, self.now_ms).await?;
+    fn create_queue(&mut self, name: &QueueName, calls: bool, tries: u32) -> SqlResult<i64> {
+        let id = store::insert_queue(self.connection, name, calls, tries, self.now_ms)?;
         let row = QueueRow::new(id, name.clone(), calls, tries);
         self.state.insert_queue(row, self.options);
         self.after_commit.settings_changed = true;
@@ -181,7 +174,7 @@ impl Batch<'_> {
     ///
     /// The message could overtake earlier ones with the same key, unless these are all in the index `messages_lane`. So
     /// the first message with an order key and a priority brings them there.
-    pub(super) async fn prepare_priority(
+    pub(super) fn prepare_priority(
         &mut self,
         queue: i64,
         order_key: Option<&str>,
@@ -190,7 +183,7 @@ impl Batch<'_> {
         if priority == 0 || order_key.is_none() || self.state.queue(queue).row.all_in_lane {
             return Ok(());
         }
-        store::index_lanes(self.connection, queue).await?;
+        store::index_lanes(self.connection, queue)?;
         self.state.row_mut(queue).all_in_lane = true;
         Ok(())
     }

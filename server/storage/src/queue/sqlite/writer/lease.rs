@@ -2,6 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use messaging::{Lease, MessageId};
 
@@ -106,18 +107,14 @@ impl Batch<'_> {
     }
 
     /// Leases the next messages of a queue that may start.
-    fn lease_from(&mut self, group: &LeaseGroup) -> Result<Vec<Lease>, sqlx::Error> {
+    fn lease_from(&mut self, group: &LeaseGroup) -> SqlResult<Vec<Lease>> {
         let mut leases = Vec::new();
         let mut examined = 0;
         loop {
             let steady_ms = self.steady_ms;
             let queue = self.state.queue_mut(group.queue);
-            let allowed = queue
-                .rate
-                .as_mut()
-                .map_or(u32::MAX, |rate| rate.allowance(steady_ms));
             let ready = u32::try_from(queue.row.counts.ready).unwrap_or(u32::MAX);
-            let wanted = (group.count - leases.len() as u32).min(allowed).min(ready);
+            let (wanted, _) = queue.starts(steady_ms, (group.count - leases.len() as u32).min(ready));
             let key_concurrency = queue.key_concurrency();
             if wanted == 0 || examined >= MESSAGES_PER_READ {
                 break;
@@ -140,9 +137,8 @@ impl Batch<'_> {
             }
             examined += candidates.len() as u32;
             let started = self.start(group, candidates, wanted as usize)?;
-            if let Some(rate) = &mut self.state.queue_mut(group.queue).rate {
-                rate.count(steady_ms, started.len() as u32);
-            }
+            let queue = self.state.queue_mut(group.queue);
+            (_, queue.free_us) = queue.starts(steady_ms, started.len() as u32);
             leases.extend(started);
         }
         if !leases.is_empty() {
@@ -158,7 +154,7 @@ impl Batch<'_> {
         group: &LeaseGroup,
         candidates: Vec<Candidate>,
         wanted: usize,
-    ) -> Result<Vec<Lease>, sqlx::Error> {
+    ) -> SqlResult<Vec<Lease>> {
         let mut key_starts = self.key_starts(group.queue, &candidates)?;
         let key_concurrency = self.state.queue(group.queue).key_concurrency();
         let interval_ms = self.key_interval_ms(group.queue);
@@ -201,7 +197,7 @@ impl Batch<'_> {
         group: &LeaseGroup,
         candidate: Candidate,
         order_key: Option<Arc<str>>,
-    ) -> Result<Lease, sqlx::Error> {
+    ) -> SqlResult<Lease> {
         let known = self.state.types.get(candidate.type_id)?;
         let lease = Lease {
             id: candidate.id,
@@ -275,15 +271,14 @@ impl Batch<'_> {
     /// Returns the minimum time between two starts of messages with the same order key, if their rate is limited.
     fn key_interval_ms(&self, queue: i64) -> Option<i64> {
         let rate = self.state.queue(queue).options.key_rate?;
-        Some(store::millis(rate.interval()))
+        // Rounded up, so that the rate is never exceeded.
+        Some(store::millis(
+            rate.interval().saturating_add(Duration::from_nanos(999_999)),
+        ))
     }
 
     /// Returns the times from which messages with the order keys of the candidates may start.
-    fn key_starts(
-        &mut self,
-        queue: i64,
-        candidates: &[Candidate],
-    ) -> Result<HashMap<String, i64>, sqlx::Error> {
+    fn key_starts(&mut self, queue: i64, candidates: &[Candidate]) -> SqlResult<HashMap<String, i64>> {
         let keys: Vec<&str> = candidates
             .iter()
             .filter_map(|candidate| candidate.order_key.as_deref())

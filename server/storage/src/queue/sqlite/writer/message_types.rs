@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use cleave_db::{Connection, SqlError};
 use protocol::FunctionPath;
 use rustc_hash::FxHashMap;
-use sqlx::sqlite::SqliteConnection;
 
+use super::batch::SqlResult;
 use crate::queue::sqlite::store::{self, MessageType};
 
 /// A message type as leases use it.
@@ -23,9 +24,9 @@ pub(super) struct MessageTypes {
 }
 
 impl MessageTypes {
-    pub(super) async fn load(connection: &mut SqliteConnection) -> Result<Self, sqlx::Error> {
+    pub(super) fn load(connection: &Connection) -> SqlResult<Self> {
         let mut types = Self::default();
-        for (id, message_type) in store::message_types(connection).await? {
+        for (id, message_type) in store::message_types(connection)? {
             types.insert(id, message_type);
         }
         Ok(types)
@@ -41,22 +42,18 @@ impl MessageTypes {
     }
 
     /// Returns the number of a type, and stores the type if it is new.
-    pub(super) async fn id_of(
-        &mut self,
-        connection: &mut SqliteConnection,
-        message_type: MessageType,
-    ) -> Result<i64, sqlx::Error> {
+    pub(super) fn id_of(&mut self, connection: &Connection, message_type: MessageType) -> SqlResult<i64> {
         if let Some(id) = self.ids.get(&message_type) {
             return Ok(*id);
         }
-        let id = store::insert_message_type(connection, &message_type).await?;
+        let id = store::insert_message_type(connection, &message_type)?;
         self.insert(id, message_type);
         Ok(id)
     }
 
     /// Returns a stored type. A missing one means that the file is damaged.
-    pub(super) fn get(&self, id: i64) -> Result<&KnownType, sqlx::Error> {
+    pub(super) fn get(&self, id: i64) -> SqlResult<&KnownType> {
         let known = self.types.get(&id);
-        known.ok_or_else(|| sqlx::Error::Decode(format!("unknown message type {id}").into()))
+        known.ok_or_else(|| SqlError::Unexpected(format!("unknown message type {id}")))
     }
 }

@@ -3,14 +3,14 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use cleave_db::BlockingConnection;
+use cleave_db::Connection;
 use messaging::{EngineOptions, MessageId, QueueOptions};
 use protocol::QueueName;
 use rustc_hash::FxHashMap;
 
+use super::batch::SqlResult;
 use super::leased::LeasedMessages;
 use super::message_types::MessageTypes;
-use super::rate_limit::RateLimit;
 use super::topics::Topics;
 use crate::queue::sqlite::store::{self, NewLeases, QueueRow, State};
 use crate::queue::sqlite::{QUEUE_NAMES_MAX, QUEUES_MAX};
@@ -33,10 +33,10 @@ pub(super) struct Queue {
     is_configured: bool,
     /// True if the row must be saved.
     is_changed: bool,
-    /// Limit of the attempts that start.
-    pub rate: Option<RateLimit>,
-    /// Limit of the done messages that are kept.
-    pub done_rate: RateLimit,
+    /// Time of the steady clock from which the rate allows the next attempt.
+    pub free_us: i64,
+    /// End of the current [`DONE_WINDOW_MS`] on the steady clock, and the number of done messages in it.
+    done_window: (i64, u32),
     /// Order keys that can have blocked messages, or `None` if they are not known.
     blocked_keys: Option<HashSet<Arc<str>>>,
 }
@@ -48,12 +48,30 @@ impl Queue {
         Self {
             is_configured,
             is_changed: true,
-            rate: options.rate.map(RateLimit::from_rate),
-            done_rate: RateLimit::new(DONE_PER_WINDOW_MAX, DONE_WINDOW_MS),
+            free_us: 0,
+            done_window: (0, 0),
             blocked_keys: (row.counts.blocked == 0).then(HashSet::new),
             row,
             options,
         }
+    }
+
+    /// Returns how many of the wanted attempts the rate allows now, and the value of `free_us` after them.
+    pub(super) fn starts(&self, steady_ms: i64, wanted: u32) -> (u32, i64) {
+        match self.options.rate {
+            Some(rate) => rate.take_starts(self.free_us, steady_ms * 1_000, wanted),
+            None => (wanted, 0),
+        }
+    }
+
+    /// Counts a done message. Returns true if it is kept for inspection.
+    pub(super) fn keep_done(&mut self, steady_ms: i64) -> bool {
+        let (end_ms, count) = &mut self.done_window;
+        if *end_ms <= steady_ms {
+            (*end_ms, *count) = (steady_ms + DONE_WINDOW_MS, 0);
+        }
+        *count = count.saturating_add(1);
+        !self.options.keep_done.is_zero() && *count <= DONE_PER_WINDOW_MAX
     }
 
     /// Returns true if the queue counts towards the maximum. A mistyped name does not, once its messages are deleted.
@@ -110,24 +128,21 @@ pub(super) struct QueueState {
 }
 
 impl QueueState {
-    pub(super) async fn load(
-        connection: &mut BlockingConnection,
-        options: &EngineOptions,
-    ) -> Result<Self, sqlx::Error> {
-        let rows = store::queues(connection).await?;
+    pub(super) fn load(connection: &Connection, options: &EngineOptions) -> SqlResult<Self> {
+        let rows = store::queues(connection)?;
         let mut leased = LeasedMessages::default();
-        for (id, message) in store::leased(connection).await? {
+        for (id, message) in store::leased(connection)? {
             leased.insert(id, message);
         }
         let mut state = Self {
             last_id: store::last_id(&rows),
             queues: FxHashMap::default(),
             ids: FxHashMap::default(),
-            types: MessageTypes::load(connection).await?,
+            types: MessageTypes::load(connection)?,
             leased,
             new_leases: NewLeases::default(),
-            topics: Topics::load(connection).await?,
-            outbox_length: store::outbox_length(connection).await?,
+            topics: Topics::load(connection)?,
+            outbox_length: store::outbox_length(connection)?,
             next_waiting_ms: store::next_waiting(connection)?,
             retention_checked_ms: 0,
             dedupe_checked_ms: 0,

@@ -19,18 +19,17 @@ const DONE_MESSAGES_MAX: u64 = 10_000;
 impl Batch<'_> {
     /// Deletes what is older than the settings allow, if the last check was long enough ago. Returns true if there is
     /// more to delete than one batch may.
-    pub(super) async fn apply_retention(&mut self) -> Result<bool, sqlx::Error> {
+    pub(super) fn apply_retention(&mut self) -> SqlResult<bool> {
         // A negative value means that the clock was set back since the last check. Retention is applied then too.
         let since_check_ms = self.now_ms - self.state.retention_checked_ms;
         let interval_ms = RETENTION_CHECK_INTERVAL.as_millis() as i64;
         if (0..interval_ms).contains(&since_check_ms) {
             return Ok(false);
         }
-        let mut has_more = self.delete_old_done().await?;
-        has_more |= self.delete_old_publications().await?;
-        has_more |=
-            store::delete_expired_key_starts(self.connection, self.now_ms).await? >= u64::from(ROWS_MAX);
-        has_more |= self.delete_expired_keys().await?;
+        let mut has_more = self.delete_old_done()?;
+        has_more |= self.delete_old_publications()?;
+        has_more |= store::delete_expired_key_starts(self.connection, self.now_ms)? >= u64::from(ROWS_MAX);
+        has_more |= self.delete_expired_keys()?;
         if has_more {
             return Ok(true);
         }
@@ -44,11 +43,11 @@ impl Batch<'_> {
     }
 
     /// Deletes expired dedupe keys of finished messages. Returns true if some were deleted, so that there may be more.
-    async fn delete_expired_keys(&mut self) -> Result<bool, sqlx::Error> {
+    fn delete_expired_keys(&mut self) -> SqlResult<bool> {
         // Unfinished messages keep their keys, and there can be millions of them before one that can be deleted.
         for _ in 0..KEY_STEPS_MAX {
             let from_ms = self.state.dedupe_checked_ms;
-            let keys = store::delete_expired_keys(self.connection, from_ms, self.now_ms).await?;
+            let keys = store::delete_expired_keys(self.connection, from_ms, self.now_ms)?;
             self.state.dedupe_checked_ms = keys.next_ms.unwrap_or(0);
             if keys.deleted > 0 || keys.next_ms.is_none() {
                 return Ok(keys.deleted > 0);
@@ -58,7 +57,7 @@ impl Batch<'_> {
     }
 
     /// Deletes done messages that ended too long ago.
-    async fn delete_old_done(&mut self) -> Result<bool, sqlx::Error> {
+    fn delete_old_done(&mut self) -> SqlResult<bool> {
         let limits: Vec<(i64, i64)> = self
             .state
             .queues()
@@ -68,7 +67,7 @@ impl Batch<'_> {
         if limits.is_empty() {
             return Ok(false);
         }
-        let expired = store::expired_done(self.connection, &limits).await?;
+        let expired = store::expired_done(self.connection, &limits)?;
         let ids: Vec<MessageId> = expired.iter().map(|(id, _)| *id).collect();
         self.delete_done(&ids)?;
         for (_, queue) in &expired {

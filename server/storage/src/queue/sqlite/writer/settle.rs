@@ -51,11 +51,7 @@ impl Batch<'_> {
     }
 
     /// Ends a single lease.
-    pub(super) fn settle_one(
-        &mut self,
-        fence: Fence,
-        settlement: &Settlement,
-    ) -> Result<Settled, sqlx::Error> {
+    pub(super) fn settle_one(&mut self, fence: Fence, settlement: &Settlement) -> SqlResult<Settled> {
         let mut ended = EndedAttempts::default();
         let settled = self.end_lease(&mut ended, fence, settlement)?;
         self.write_ended(ended)?;
@@ -67,7 +63,7 @@ impl Batch<'_> {
         ended: &mut EndedAttempts,
         fence: Fence,
         settlement: &Settlement,
-    ) -> Result<Settled, sqlx::Error> {
+    ) -> SqlResult<Settled> {
         // The first settlement removes the lease, so a second one in the same batch is stale.
         let Some(message) = self.state.leased.settle(fence, self.now_ms) else {
             return Ok(Settled::Stale);
@@ -81,7 +77,7 @@ impl Batch<'_> {
     }
 
     /// Ends expired leases as failed attempts. Returns their number.
-    pub(super) fn expire_leases(&mut self) -> Result<u64, sqlx::Error> {
+    pub(super) fn expire_leases(&mut self) -> SqlResult<u64> {
         let expired = self.state.leased.take_expired(self.now_ms, ROWS_MAX as usize);
         let count = expired.len() as u64;
         let mut ended = EndedAttempts::default();
@@ -103,7 +99,7 @@ impl Batch<'_> {
         ended: &mut EndedAttempts,
         attempt: Attempt,
         settlement: &Settlement,
-    ) -> Result<Settled, sqlx::Error> {
+    ) -> SqlResult<Settled> {
         let message = &attempt.message;
         let backoff = self.state.types.get(message.type_id)?.message_type.backoff();
         let (state, due_ms) = match settlement {
@@ -134,7 +130,7 @@ impl Batch<'_> {
             let keys = ended.order_keys.entry(message.queue).or_default();
             keys.insert(Arc::clone(key));
         }
-        if state == State::Done && !self.keep_done(message.queue) {
+        if state == State::Done && !self.state.queue_mut(message.queue).keep_done(self.steady_ms) {
             self.state.count(message.queue, Some(State::Leased), None, 1);
             ended.deleted.push(attempt.id);
             if message.lease_number > 1 {
@@ -169,17 +165,6 @@ impl Batch<'_> {
         self.wait_until(due_ms);
         let retry_ms = BACKOFF_MAX.max(first_backoff).as_millis() as i64;
         if due_ms - self.now_ms > retry_ms { State::Delayed } else { State::Retrying }
-    }
-
-    /// Returns true if a done message is kept for inspection.
-    fn keep_done(&mut self, queue: i64) -> bool {
-        let steady_ms = self.steady_ms;
-        let queue = self.state.queue_mut(queue);
-        let is_kept = !queue.options.keep_done.is_zero() && queue.done_rate.allowance(steady_ms) > 0;
-        if is_kept {
-            queue.done_rate.count(steady_ms, 1);
-        }
-        is_kept
     }
 
     fn write_ended(&mut self, ended: EndedAttempts) -> SqlResult {

@@ -10,10 +10,10 @@
 use std::collections::HashMap;
 use std::ops::RangeInclusive;
 
-use messaging::{EngineOptions, NewMessage, RejectReason, TOPIC_HEADER, TopicOptions};
+use cleave_db::Connection;
+use messaging::{EngineOptions, NewMessage, RejectReason, ReplayFrom, TOPIC_HEADER, TopicOptions};
 use protocol::QueueName;
 use rustc_hash::FxHashMap;
-use sqlx::sqlite::SqliteConnection;
 
 use super::Op;
 use super::batch::{Batch, SqlResult};
@@ -53,10 +53,10 @@ struct Accepted<'m> {
 }
 
 impl Topics {
-    pub(super) async fn load(connection: &mut SqliteConnection) -> Result<Self, sqlx::Error> {
-        let cursors = store::cursors(&mut *connection).await?;
+    pub(super) fn load(connection: &Connection) -> SqlResult<Self> {
+        let cursors = store::cursors(connection)?;
         Ok(Self {
-            rows: store::topics(&mut *connection).await?,
+            rows: store::topics(connection)?,
             cursors: cursors
                 .into_iter()
                 .map(|(queue, topic, offset)| ((queue, topic), offset))
@@ -98,7 +98,7 @@ impl Topics {
 }
 
 impl Batch<'_> {
-    pub(super) async fn publish(&mut self, ops: &mut [Op]) -> SqlResult {
+    pub(super) fn publish(&mut self, ops: &mut [Op]) -> SqlResult {
         let messages: Vec<&NewMessage> = ops
             .iter()
             .filter_map(|op| match op {
@@ -106,7 +106,7 @@ impl Batch<'_> {
                 _ => None,
             })
             .collect();
-        let outcomes = self.append_messages(&messages).await?;
+        let outcomes = self.append_messages(&messages)?;
         let requests = ops.iter_mut().filter_map(|op| match op {
             Op::Publish(request) => Some(request),
             _ => None,
@@ -118,10 +118,10 @@ impl Batch<'_> {
     }
 
     /// Appends messages to their topics. Returns the offset of each, or the reason if it is rejected.
-    pub(super) async fn append_messages(
+    pub(super) fn append_messages(
         &mut self,
         messages: &[&NewMessage],
-    ) -> Result<Vec<Result<i64, RejectReason>>, sqlx::Error> {
+    ) -> SqlResult<Vec<Result<i64, RejectReason>>> {
         if messages.is_empty() {
             return Ok(Vec::new());
         }
@@ -146,7 +146,7 @@ impl Batch<'_> {
             }
             self.remember_publication(topic, message)?;
             let message_type = MessageType::from_message(message);
-            let type_id = self.state.types.id_of(self.connection, message_type).await?;
+            let type_id = self.state.types.id_of(self.connection, message_type)?;
             let row = &mut self.state.topics.rows[topic];
             row.last_offset += 1;
             accepted.push(Accepted {
@@ -219,7 +219,7 @@ impl Batch<'_> {
     }
 
     /// Returns the offset of the first message with the same dedupe key, if the topic remembers it.
-    fn find_publication(&mut self, topic: usize, message: &NewMessage) -> Result<Option<i64>, sqlx::Error> {
+    fn find_publication(&mut self, topic: usize, message: &NewMessage) -> SqlResult<Option<i64>> {
         let Some(key) = message.dedupe_key.as_deref() else {
             return Ok(None);
         };
@@ -273,7 +273,7 @@ impl Batch<'_> {
     }
 
     /// Copies messages into the subscribed queues that have few left.
-    pub(super) async fn feed(&mut self) -> SqlResult {
+    pub(super) fn feed(&mut self) -> SqlResult {
         for index in 0..self.state.topics.subscriptions.len() {
             let Some((queue, topic, offsets)) = self.next_offsets(index) else {
                 continue;
@@ -284,7 +284,7 @@ impl Batch<'_> {
                 0 => *offsets.end(),
                 copies => offsets.start() - 1 + copies as i64,
             };
-            self.copy(queue, publications).await?;
+            self.copy(queue, publications)?;
             self.state.topics.subscriptions[index].cursor = cursor;
             store::save_cursor(self.connection, queue, topic, cursor)?;
             if self.next_offsets(index).is_some() {
@@ -313,16 +313,15 @@ impl Batch<'_> {
     }
 
     /// Stores published messages in a queue, with the settings of the queue.
-    async fn copy(&mut self, queue: i64, publications: Vec<Publication>) -> SqlResult {
+    fn copy(&mut self, queue: i64, publications: Vec<Publication>) -> SqlResult {
         let options = self.state.queue(queue).options.clone();
         let mut rows = Vec::with_capacity(publications.len());
         for publication in &publications {
             let published = &self.state.types.get(publication.type_id)?.message_type;
             let message_type = published.clone().with_settings(options.backoff, options.timeout);
-            let type_id = self.state.types.id_of(self.connection, message_type).await?;
+            let type_id = self.state.types.id_of(self.connection, message_type)?;
             let order_key = publication.order_key.as_deref();
-            self.prepare_priority(queue, order_key, publication.priority)
-                .await?;
+            self.prepare_priority(queue, order_key, publication.priority)?;
             let state = if publication.due_ms > self.now_ms { State::Delayed } else { State::Ready };
             self.state.count(queue, None, Some(state), 1);
             self.state.last_id += 1;
@@ -351,9 +350,9 @@ impl Batch<'_> {
         self.insert(rows)
     }
 
-    /// Makes a queue receive the messages of its topic from an offset on. Returns their number, or `None` if it has no
+    /// Makes a queue receive the messages of its topic again. Returns their number, or `None` if it has no
     /// subscription.
-    pub(super) fn replay(&mut self, queue: &QueueName, offset: i64) -> Result<Option<u64>, sqlx::Error> {
+    pub(super) fn replay(&mut self, queue: &QueueName, from: ReplayFrom) -> SqlResult<Option<u64>> {
         let Some(queue) = self.state.queue_id(queue) else {
             return Ok(None);
         };
@@ -363,6 +362,7 @@ impl Batch<'_> {
             return Ok(None);
         };
         let topic = &topics.rows[subscription.topic];
+        let offset = store::first_offset(self.connection, topic, from)?;
         let cursor = topic.clamp_cursor(offset.saturating_sub(1));
         subscription.cursor = cursor;
         store::save_cursor(self.connection, queue, topic.id, cursor)?;
@@ -371,7 +371,7 @@ impl Batch<'_> {
 
     /// Deletes published messages that are older than their topic allows, or too many after its maximum was lowered.
     /// Returns true if there is more to delete.
-    pub(super) async fn delete_old_publications(&mut self) -> Result<bool, sqlx::Error> {
+    pub(super) fn delete_old_publications(&mut self) -> SqlResult<bool> {
         let mut has_more = false;
         let mut is_changed = false;
         for index in 0..self.state.topics.rows.len() {
@@ -385,7 +385,7 @@ impl Batch<'_> {
             }
             let options = self.topic_options(index);
             let before_ms = self.before(options.retention);
-            let expired = store::expired_publications(self.connection, row.id, &offsets, before_ms).await?;
+            let expired = store::expired_publications(self.connection, row.id, &offsets, before_ms)?;
             let surplus = row.last_offset.saturating_sub_unsigned(options.messages_max);
             let last = expired.unwrap_or(0).max(surplus.min(end));
             if last >= row.first_offset {
