@@ -19,7 +19,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     container:
-      # Debian, because the tests install its packages of Chromium, Redis, Postgres and NATS.
+      # Debian, because the tests install its packages of Chromium, Redis, Postgres, NATS and ZooKeeper.
       image: rust:1-bookworm
       # The tests run as root, and create network namespaces and mounts. They also kill processes, whose children
       # need an init process that reaps them.

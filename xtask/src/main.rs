@@ -68,7 +68,7 @@ struct Cli {
     #[command(subcommand)]
     command: Option<Command>,
 
-    /// Let `test`, `lint` and `soak` install missing Debian packages, such as Chromium, Redis, Postgres and NATS
+    /// Let `test`, `lint` and `soak` install missing Debian packages, such as Chromium and the servers of queues
     #[arg(long, global = true)]
     install: bool,
 }

@@ -21,10 +21,11 @@ pub const BROWSER: &str = "browser";
 pub const QUIET: &str = "quiet";
 
 /// Needs that can take long, and do not depend on the server. So they can be provided while it is compiled.
-pub const EARLY: [&str; 8] = [
+pub const EARLY: [&str; 9] = [
     "redis",
     "postgres",
     "nats",
+    "zookeeper",
     "namespaces",
     "delay",
     COMPONENTS,

@@ -70,6 +70,14 @@ const NATS: SoakTest = SoakTest {
     count: 6,
 };
 
+const ZOOKEEPER: SoakTest = SoakTest {
+    name: "zookeeper",
+    binary: &["--package", "messaging", "--test", "zookeeper"],
+    test: "ensemble::",
+    variable: "CLEAVE_ZOOKEEPER_ROUNDS",
+    count: 5,
+};
+
 const MACHINES: SoakTest = SoakTest {
     name: "machines",
     binary: INTEGRATION,
@@ -142,11 +150,12 @@ const LABS: SoakTest = SoakTest {
     count: 1,
 };
 
-const TESTS: [&SoakTest; 13] = [
+const TESTS: [&SoakTest; 14] = [
     &POWER_CUTS,
     &KILLS,
     &SERVERS,
     &NATS,
+    &ZOOKEEPER,
     &MACHINES,
     &FAILOVERS,
     &BACKUPS,
@@ -169,8 +178,9 @@ Names (default: all):
   power-cuts  30,000 power cuts of a simulated disk, with the SQLite engine
   kills       200 kills of the home node and of a handler's node
   servers     50 rounds with a lost connection, a restart and a frozen server, for each of Redis,
-              Postgres and NATS
+              Postgres, NATS and ZooKeeper
   nats        6 frozen servers in a NATS cluster of three, a start without one, and a full store
+  zookeeper   5 rounds in which an ensemble of three loses its leader, is frozen and restarts
   machines    50 failures of a machine in a cluster: lost power, a freeze, and cuts of the network.
               Prints how long the detection and the recovery took, and how many calls failed
               (about eight minutes; needs root)

@@ -15,6 +15,7 @@ use messaging::conformance::servers::{self, Server};
 use messaging::conformance::workload::Workload;
 use messaging::{
     Durability, Engine, EngineOptions, Error, NewMessage, QueueOptions, Settlement, nats, postgres, redis,
+    zookeeper,
 };
 use protocol::{HandlerName, QueueName};
 use tokio::time::sleep;
@@ -56,6 +57,15 @@ async fn nats_keeps_its_promises() {
         Box::pin(async move { nats::open(&url, EngineOptions::default(), Durability::Process).await })
     };
     test_rounds(servers::nats(&[]), open).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs zookeeper"]
+async fn zookeeper_keeps_its_promises() {
+    let open = |url: String| -> BoxFuture<'static, _> {
+        Box::pin(async move { zookeeper::open(&url, EngineOptions::default(), Durability::Disk).await })
+    };
+    test_rounds(servers::zookeeper::single(&[]), open).await;
 }
 
 /// Returns the engines of two machines. The second one reaches the server through the network.

@@ -9,7 +9,7 @@ use serde_json::json;
 use crate::support::{ClosedPort, Home, Req, cleave, cleave_in};
 
 const MARK: &str = "pelican";
-const SCHEMES: [&str; 5] = ["http", "https", "redis", "postgres", "nats"];
+const SCHEMES: [&str; 6] = ["http", "https", "redis", "postgres", "nats", "zookeeper"];
 
 /// Returns addresses of a closed port with a password, in all forms that some driver accepts.
 fn addresses(port: &ClosedPort) -> Vec<String> {

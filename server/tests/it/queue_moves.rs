@@ -30,8 +30,8 @@ fn run(home: &Home, arguments: &[&str]) -> CommandOutput {
     cleave(&[arguments, &["--server", &home.url()]].concat())
 }
 
-/// Moves a queue to a server. The node is killed meanwhile.
-fn check_move(server: &Server, engine: &str) {
+/// Moves a queue to a server. The node is killed meanwhile. Returns it.
+fn check_move(server: &Server, engine: &str) -> Home {
     let mut home = Home::with(&["currency"]).start();
     for number in 0..MESSAGES {
         let key = (number % KEYS).to_string();
@@ -78,6 +78,7 @@ fn check_move(server: &Server, engine: &str) {
     let forgotten = run(&home, &["queue", "move", "orders"]).failed(1);
     assert!(forgotten.stderr.contains("was not moved"), "{}", forgotten.stderr);
     assert_eq!(messages(&home).len(), MESSAGES + 2);
+    home
 }
 
 #[test]
@@ -90,6 +91,26 @@ fn queue_moves_to_redis() {
 #[ignore = "needs postgres"]
 fn queue_moves_to_postgres() {
     check_move(&servers::postgres(&[]), "Postgres");
+}
+
+#[test]
+#[ignore = "needs zookeeper"]
+fn queue_moves_to_zookeeper_and_back() {
+    let mut server = servers::zookeeper::single(&[]);
+    let home = check_move(&server, "ZooKeeper");
+    let by_key = || {
+        let mut messages = messages(&home);
+        messages.sort_by_key(|message| message.order_key.clone());
+        Vec::from_iter(
+            messages
+                .into_iter()
+                .map(|message| (message.order_key, message.arguments)),
+        )
+    };
+    let before = by_key();
+    run(&home, &["queue", "move", "orders", "--to", "sqlite"]).ok();
+    server.kill();
+    assert_eq!(by_key(), before);
 }
 
 #[test]

@@ -27,20 +27,26 @@ fn row(home: &Home, kind: &str, name: &str) -> String {
 #[test]
 #[ignore = "needs redis"]
 fn numbers_of_a_silent_redis_are_unknown() {
-    check_silence(&servers::redis(&[]));
+    check_silence(&servers::redis(&[]), "");
 }
 
 #[test]
 #[ignore = "needs nats"]
 fn numbers_of_a_silent_nats_are_unknown() {
-    check_silence(&servers::nats(&[]));
+    check_silence(&servers::nats(&[]), "");
+}
+
+#[test]
+#[ignore = "needs zookeeper"]
+fn numbers_of_a_silent_zookeeper_are_unknown() {
+    check_silence(&servers::zookeeper::single(&[]), "/shop");
 }
 
 /// Checks that the numbers of a frozen server are unknown, and that those of SQLite remain.
-fn check_silence(server: &Server) {
+fn check_silence(server: &Server, path: &str) {
     let rules = format!(
         "[queue]\ndurability = \"process\"\n\
-         [queue.far]\nengine = \"{}\"\ntopic = \"there\"\nconsume = false\n\
+         [queue.far]\nengine = \"{}{path}\"\ntopic = \"there\"\nconsume = false\n\
          [queue.near]\ntopic = \"here\"\nconsume = false\n",
         server.url()
     );
@@ -51,7 +57,7 @@ fn check_silence(server: &Server) {
         assert!(home.api.send(request).status.is_success());
     }
     let ready = |queue: &str| format!("cleave_queue_messages{{queue=\"{queue}\",state=\"ready\"}} 1\n");
-    let up = |value: u8| format!("{}\"}} {value}\n", server.port());
+    let up = |value: u8| format!("{}{path}\"}} {value}\n", server.port());
     wait_metrics(&home, &[&ready("far"), &up(1)]);
 
     server.freeze();

@@ -1,11 +1,13 @@
-//! `Server`: real Redis, Postgres and NATS servers for tests and benchmarks.
+//! `Server`: real Redis, Postgres, NATS and ZooKeeper servers for tests and benchmarks.
 //!
 //! - Each server has its data in a temporary directory and listens on a free port of 127.0.0.1. Dropping it ends its
 //!   process and deletes its data.
-//! - A missing program is a panic. So tests declare it with `#[ignore = "needs redis"]`, `postgres` or `nats`.
-//! - The functions block the thread: starting Postgres takes one to two seconds, the others a few milliseconds.
+//! - A missing program is a panic. So tests declare it with `#[ignore = "needs redis"]`, `postgres`, `nats` or
+//!   `zookeeper`.
+//! - The functions block the thread: starting Postgres or ZooKeeper takes one to two seconds, the others a few milliseconds.
 
 pub mod pooler;
+pub mod zookeeper;
 
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
@@ -32,6 +34,7 @@ pub enum Program {
     Redis,
     Postgres,
     Nats,
+    ZooKeeper,
 }
 
 impl Program {
@@ -40,12 +43,13 @@ impl Program {
         find(self).is_some()
     }
 
-    /// Returns the names of suitable executables, the preferred one first.
+    /// Returns the names or absolute paths of suitable executables, the preferred one first.
     fn names(self) -> &'static [&'static str] {
         match self {
             Self::Redis => &["redis-server", "valkey-server"],
             Self::Postgres => &["postgres"],
             Self::Nats => &["nats-server"],
+            Self::ZooKeeper => &[zookeeper::JAR],
         }
     }
 }
@@ -132,7 +136,13 @@ impl Server {
             Program::Redis => format!("redis://127.0.0.1:{port}"),
             Program::Postgres => format!("postgres://postgres@127.0.0.1:{port}/postgres"),
             Program::Nats => format!("nats://127.0.0.1:{port}"),
+            Program::ZooKeeper => format!("zookeeper://127.0.0.1:{port}"),
         }
+    }
+
+    /// Returns host and port, as `127.0.0.1:2181`.
+    pub fn host(&self) -> String {
+        format!("127.0.0.1:{}", self.port)
     }
 
     /// Returns true if the program can write every change to the disk before it answers. Only old versions of NATS
@@ -226,7 +236,8 @@ impl Server {
     }
 
     fn command(&self) -> Command {
-        let mut command = self.new_command(&self.executable);
+        let is_java = self.program == Program::ZooKeeper;
+        let mut command = self.new_command(if is_java { Path::new("java") } else { &self.executable });
         let port = self.port.to_string();
         let directory = self.directory.path();
         match self.program {
@@ -269,6 +280,7 @@ impl Server {
                 fs::write(&config, self.nats_config()).expect("the temporary directory is writable");
                 command.arg("--config").arg(config);
             }
+            Program::ZooKeeper => zookeeper::configure(self, &mut command),
         }
         command
     }
@@ -333,6 +345,7 @@ impl Server {
                 .first_answer(b"PING\r\n")
                 .is_ok_and(|answer| answer == *b"+PONG"),
             Program::Nats => self.first_answer(b"").is_ok_and(|answer| answer == *b"INFO "),
+            Program::ZooKeeper => zookeeper::is_ready(self),
             Program::Postgres => {
                 // Its first line is the process id, and its eighth is the state.
                 let file = fs::read_to_string(self.data_path().join("postmaster.pid")).unwrap_or_default();
@@ -345,12 +358,17 @@ impl Server {
 
     /// Sends a request and returns the first bytes of the answer.
     fn first_answer(&self, request: &[u8]) -> io::Result<[u8; 5]> {
+        let mut answer = [0; 5];
+        self.request(request)?.read_exact(&mut answer)?;
+        Ok(answer)
+    }
+
+    /// Sends a request over a new connection.
+    fn request(&self, request: &[u8]) -> io::Result<TcpStream> {
         let mut connection = TcpStream::connect((Ipv4Addr::LOCALHOST, self.port))?;
         connection.set_read_timeout(Some(Duration::from_secs(5)))?;
         connection.write_all(request)?;
-        let mut answer = [0; 5];
-        connection.read_exact(&mut answer)?;
-        Ok(answer)
+        Ok(connection)
     }
 }
 
