@@ -6,6 +6,7 @@
 mod load_levelling;
 mod redis_queue;
 mod retry_storm;
+mod zookeeper_queue;
 
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
