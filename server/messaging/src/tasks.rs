@@ -64,7 +64,12 @@ impl Tasks {
                     Ok(()) => interval.mul_f64(0.75 + rand::random::<f64>() / 2.0),
                     Err(error) => {
                         tracing::debug!(%error, "upkeep of queues failed; trying again");
-                        UPKEEP_RETRY_DELAY
+                        // Work without an interval waits by itself, but not if it fails.
+                        if interval.is_zero() {
+                            UPKEEP_RETRY_DELAY
+                        } else {
+                            interval.min(UPKEEP_RETRY_DELAY)
+                        }
                     }
                 };
             }

@@ -35,6 +35,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(15);
 const LOADING_INTERVAL: Duration = Duration::from_millis(100);
 /// Time without records after which the server is asked whether the consumer exists. Its server can have vanished.
 const IDLE_INTERVAL: Duration = Duration::from_secs(3);
+/// Time after which a consumer is given up that has records left, but sends none.
+const STALL_MAX: Duration = Duration::from_secs(15);
 /// Time after which the server removes the consumer of a machine that has vanished.
 const INACTIVE_MAX: Duration = Duration::from_secs(60);
 
@@ -65,6 +67,8 @@ struct Follower<'a> {
     last_at_start: u64,
     /// Number of records that must have arrived until the last gap is closed.
     gap_closed_at: u64,
+    /// Since when the server has had records to send, although none has arrived.
+    stalled_since: Option<Instant>,
     progress: Progress,
 }
 
@@ -90,6 +94,7 @@ pub(super) async fn follow(nats: &Nats, queues: &Queues) -> Result<Infallible, B
         received: 0,
         last_at_start: state.last_sequence,
         gap_closed_at: 0,
+        stalled_since: None,
         progress: queues.progress(),
     };
     // Other machines of a version without steps would show other ids. While they follow the stream, it has lost nothing.
@@ -158,6 +163,7 @@ impl Follower<'_> {
     fn apply(&mut self, message: &Message) -> Result<(), BoxError> {
         let info = message.info()?;
         self.received += 1;
+        self.stalled_since = None;
         if info.consumer_sequence != self.received {
             return Err("a record was lost on the way".into());
         }
@@ -206,7 +212,10 @@ impl Follower<'_> {
         let state = self.consumer_state().await?;
         // Records that the server has sent can still be on the way.
         if state.num_pending == 0 && state.delivered.consumer_seq <= self.received {
+            self.stalled_since = None;
             self.report(0, 0);
+        } else if self.stalled_since.get_or_insert_with(Instant::now).elapsed() > STALL_MAX {
+            return Err("the server has records left, but sends none".into());
         }
         Ok(())
     }

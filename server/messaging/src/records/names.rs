@@ -70,6 +70,11 @@ impl Names {
         format!("{}{}.message.{token}", self.prefix, to_token(queue))
     }
 
+    /// Returns true if a later message can get the same subject, because it has a dedupe key.
+    pub(crate) fn is_reused(subject: &str) -> bool {
+        subject.contains(".message.key.") || subject.contains(".message.published.")
+    }
+
     /// Returns the subject of a queue's only record of this kind.
     pub(crate) fn record(&self, queue: &QueueName, kind: Kind) -> String {
         let kind = match kind {

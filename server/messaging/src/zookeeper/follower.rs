@@ -27,7 +27,7 @@ const READS_MAX: usize = 128;
 impl ZooKeeper {
     /// Follows the znodes until a change may be missing.
     pub(super) async fn follow_session(&self, queues: &Queues) -> Result<Infallible, BoxError> {
-        *self.znodes.lock() = Znodes::default();
+        *self.znodes.lock() = Znodes::new(self.topics.keys().map(|topic| self.range_path(topic)));
         // Also without a loss, because a session cannot reliably remove its watch.
         let client = self.health.reconnect(|| self.connect()).await;
         *self.client.lock() = Some(client.clone());
@@ -47,7 +47,6 @@ impl ZooKeeper {
 
     async fn read_changes(&self, client: &Client, queues: &Queues) -> Result<Infallible, BoxError> {
         let last_seq = self.tick(queues).await?;
-        queues.raise_ids_at_start(last_seq).await?;
         let mut watcher = client
             .watch(&self.directory, AddWatchMode::PersistentRecursive)
             .await?;
@@ -57,6 +56,10 @@ impl ZooKeeper {
         let mut progress = queues.progress();
         loop {
             let mut records = self.read_all(client, paths).await?;
+            // Only now, or each start that fails would leave a record behind.
+            if !progress.is_loaded {
+                queues.raise_ids_at_start(last_seq).await?;
+            }
             paths = HashSet::new();
             add_reported(&mut watcher, &mut paths)?;
             records.sort_unstable_by_key(|(record, _)| record.seq);
@@ -104,20 +107,18 @@ impl ZooKeeper {
     /// Applies a record. All changes up to `known` have been read.
     fn apply(&self, queues: &Queues, record: &Record, stat: &Stat, known: u64) {
         let head = record.head::<Head>().ok();
-        // It could overtake an earlier message that is still unknown. The next round reads it again.
-        if head
+        let first_seq = head
             .as_ref()
-            .is_some_and(|head| head.first_seq(record.seq) > known)
-        {
+            .map_or(stat.czxid.unsigned_abs(), |head| head.first_seq(record.seq));
+        // It could overtake an earlier message that is still unknown. The next round reads it again.
+        if first_seq > known {
             return;
         }
         let phase = head.map(|head| head.phase);
         let znode = Znode::new(stat, phase.is_some_and(|phase| phase != Phase::Finished));
-        if self
-            .znodes
-            .lock()
-            .insert(&record.subject, znode, self.is_of_topic(&record.subject))
-        {
+        let path = &record.subject;
+        let is_findable = self.names.parse(path).is_some() || path.starts_with(&self.names.step(""));
+        if self.znodes.lock().insert(path, znode, is_findable) {
             queues.apply(record);
             // Deletions are reported too, so every machine can take care of them, and only the first one acts.
             if phase == Some(Phase::Finished) {

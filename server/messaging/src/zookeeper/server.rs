@@ -6,36 +6,79 @@ use std::time::Instant;
 
 use futures_util::future::BoxFuture;
 use protocol::QueueName;
-use zookeeper_client::Error;
+use zookeeper_client::{Error, MultiWriteResult, MultiWriter};
 
 use super::znodes::{self, encode, seq_of};
 use super::{ZooKeeper, failed};
 use crate::health::Health;
 use crate::records::Queues;
+use crate::records::names::Names;
 use crate::records::server::{BoxError, Failure, NoSpace, Server, TopicState, Tried};
 use crate::records::store::{Draft, Record, Store};
 use crate::{Guarantee, Result};
 
-/// A message takes at least this much of `max_bytes`, because a list of the znodes and each start grow with their number.
-const MESSAGE_BYTES_MIN: u64 = 2 << 10;
-const NO_SPACE: NoSpace = NoSpace(
+/// Number of znodes that count deletions. With more, fewer deletions conflict.
+const GUARDS: usize = 256;
+pub(super) const NO_SPACE: NoSpace = NoSpace(
     "the path holds as many messages or bytes as `max_bytes` allows; process or purge messages, or give the servers more \
      memory and raise `max_bytes` in the URL",
 );
 
 impl ZooKeeper {
-    /// Returns the version of a znode if it still has this record.
-    async fn version(&self, path: &str, seq: u64) -> Tried<i32> {
-        let known = self.znodes.lock().find(seq);
-        if let Some((_, version)) = known {
-            return Ok(version);
+    /// Replaces the record with this sequence number, or deletes it if there are no data. Returns the new sequence number.
+    async fn change(&self, path: &str, seq: u64, data: Option<&[u8]>) -> Tried<u64> {
+        let client = self.client()?;
+        let known = self.znodes.lock().find(seq).map(|(_, znode)| znode);
+        // A message is deleted only a minute after its end, and a session does not survive a pause of that length.
+        let known = known.filter(|znode| znode.is_message || !Names::is_reused(path));
+        loop {
+            let mut multi = client.new_multi_writer();
+            let version = match known {
+                Some(znode) => znode.version,
+                // The versions of a path begin again when it is created again. So each deletion also raises the version
+                // of a guard, which is read before the record is checked.
+                None => {
+                    let number = path
+                        .bytes()
+                        .fold(0, |sum, byte| (sum * 31 + usize::from(byte)) % GUARDS);
+                    let guard = self.names.other(&format!("guard.{number}"));
+                    let deletions = client.check_stat(&guard).await?.map(|stat| stat.version);
+                    self.add_write(&mut multi, &guard, &[], deletions)?;
+                    let stat = client.check_stat(path).await?.filter(|stat| seq_of(stat) == seq);
+                    stat.ok_or(Failure::Conflict)?.version
+                }
+            };
+            match data {
+                Some(data) => multi.add_set_data(path, data, Some(version))?,
+                None => multi.add_delete(path, Some(version))?,
+            }
+            match multi.commit().await.map_err(Error::from) {
+                Ok(results) => {
+                    return Ok(match results.last() {
+                        Some(MultiWriteResult::SetData { stat }) => seq_of(stat),
+                        _ => 0,
+                    });
+                }
+                // If it was not the guard that changed, the next check shows that.
+                Err(Error::BadVersion | Error::NodeExists) if known.is_none() => {}
+                Err(Error::NoNode) => return Err(Failure::Conflict),
+                Err(error) => return Err(error.into()),
+            }
         }
-        let stat = self
-            .client()?
-            .check_stat(path)
-            .await?
-            .filter(|stat| seq_of(stat) == seq);
-        Ok(stat.ok_or(Failure::Conflict)?.version)
+    }
+
+    /// Adds a write of a znode that has this version, or that does not exist.
+    pub(super) fn add_write(
+        &self,
+        multi: &mut MultiWriter<'_>,
+        path: &str,
+        data: &[u8],
+        version: Option<i32>,
+    ) -> std::result::Result<(), Error> {
+        match version {
+            Some(_) => multi.add_set_data(path, data, version),
+            None => multi.add_create(path, data, &self.creation()),
+        }
     }
 
     /// Sets the clock by a write, which only a majority can confirm. Returns its sequence number.
@@ -63,8 +106,7 @@ impl Server for ZooKeeper {
     }
 
     fn lack_of_space(&self) -> Option<NoSpace> {
-        let znodes = self.znodes.lock();
-        (znodes.bytes.max(znodes.messages * MESSAGE_BYTES_MIN) >= self.bytes_max).then_some(NO_SPACE)
+        (self.znodes.lock().bytes >= self.bytes_max).then_some(NO_SPACE)
     }
 
     // Changes of stored messages are never refused, so they need no reserve.
@@ -76,15 +118,12 @@ impl Server for ZooKeeper {
 
     fn write<'a>(&'a self, subject: &'a str, replaced: u64, draft: &'a Draft) -> BoxFuture<'a, Tried<u64>> {
         Box::pin(async move {
-            let client = self.client()?;
-            if replaced == 0 {
-                let (stat, _) = client.create(subject, &encode(draft), &self.creation()).await?;
-                return Ok(seq_of(&stat));
-            }
-            let version = self.version(subject, replaced).await?;
-            match client.set_data(subject, &encode(draft), Some(version)).await {
-                Err(Error::NoNode) => Err(Failure::Conflict),
-                written => Ok(seq_of(&written?)),
+            let data = encode(draft);
+            match replaced {
+                0 => Ok(seq_of(
+                    &self.client()?.create(subject, &data, &self.creation()).await?.0,
+                )),
+                _ => self.change(subject, replaced, Some(&data)).await,
             }
         })
     }
@@ -108,8 +147,8 @@ impl Server for ZooKeeper {
 
     fn remove(&self, seq: u64) -> BoxFuture<'_, Tried<()>> {
         Box::pin(async move {
-            let (path, version) = self.znodes.lock().find(seq).ok_or(Failure::Conflict)?;
-            Ok(self.client()?.delete(&path, Some(version)).await?)
+            let (path, _) = self.znodes.lock().find(seq).ok_or(Failure::Conflict)?;
+            self.change(&path, seq, None).await.map(drop)
         })
     }
 
@@ -154,3 +193,6 @@ impl Server for ZooKeeper {
         Box::pin(ready(()))
     }
 }
+
+#[cfg(test)]
+mod tests;

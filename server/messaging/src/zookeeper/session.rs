@@ -60,14 +60,11 @@ impl ZooKeeper {
             Err(Error::NoNode) => return client.mkdir(&self.directory, &self.creation()).await,
             written => written?,
         };
-        if self.address.credentials != Credentials::None {
-            let (acls, stat) = client.get_acl(&self.directory).await?;
-            // It was created without a user. Anybody could add and delete messages.
-            if acls.iter().eq(Acls::anyone_all().iter()) {
-                client
-                    .set_acl(&self.directory, &Acls::creator_all(), Some(stat.aversion))
-                    .await?;
-            }
+        // Anybody could add and delete messages. Closing the directory would leave its znodes open, and lock out other nodes.
+        if self.address.credentials != Credentials::None
+            && client.get_acl(&self.directory).await?.0 == *Acls::anyone_all()
+        {
+            return Err(Error::InvalidAcl);
         }
         Ok(())
     }
@@ -76,7 +73,10 @@ impl ZooKeeper {
     fn explain(&self, error: &Error) -> Obstacle {
         let describe = |remedy: &str| failed(format!("cannot use `{}`: {error}; {remedy}", self.directory));
         match error {
-            Error::NoAuth | Error::AuthFailed | Error::InvalidAcl => Obstacle::Permanent(describe(
+            Error::InvalidAcl => Obstacle::Permanent(describe(
+                "it is open to all, although the URL has a user; choose a new path, or close it with `setAcl -R` in zkCli",
+            )),
+            Error::NoAuth | Error::AuthFailed => Obstacle::Permanent(describe(
                 "check the user and password in the URL, and the ACL of the path",
             )),
             Error::BadArguments(_) | Error::UnexpectedError(_) => {

@@ -4,12 +4,13 @@
 //! which remove it when its time is over.
 
 use bytes::Bytes;
-use futures_util::future::join_all;
+use futures_util::{StreamExt, TryStreamExt, stream};
 use protocol::QueueName;
 use serde::{Deserialize, Serialize};
-use zookeeper_client::{Client, Error, MultiWriter};
+use zookeeper_client::{Client, Error};
 
 use super::ZooKeeper;
+use super::server::NO_SPACE;
 use super::znodes::{self, encode};
 use crate::records::names::{Token, to_token};
 use crate::records::record::{Head, is_remembered};
@@ -17,7 +18,7 @@ use crate::records::server::{BoxError, Failure, Server, TopicState, Tried};
 use crate::records::store::Draft;
 
 /// Number of messages that are deleted at the same time.
-const DELETED_TOGETHER: u64 = 256;
+const DELETED_TOGETHER: usize = 256;
 
 /// The offsets after `deleted` and up to `last` exist.
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
@@ -27,16 +28,12 @@ struct Range {
 }
 
 impl ZooKeeper {
-    fn range_path(&self, topic: &QueueName) -> String {
+    pub(super) fn range_path(&self, topic: &QueueName) -> String {
         self.names.other(&format!("topic.{}", to_token(topic)))
     }
 
     pub(super) fn message_path(&self, topic: &QueueName, offset: u64) -> String {
         format!("{}.{offset}", self.range_path(topic))
-    }
-
-    pub(super) fn is_of_topic(&self, path: &str) -> bool {
-        path.starts_with(&self.names.other("topic."))
     }
 
     /// Returns the range of a topic, and its version if it exists.
@@ -95,18 +92,38 @@ impl ZooKeeper {
                     write: draft.write.clone(),
                     ..Draft::new(&head, range.last.to_string().into())
                 };
-                self.add_write(&mut multi, &path, &offset, known.map(|(_, stat)| stat.version))?;
+                self.add_write(
+                    &mut multi,
+                    &path,
+                    &encode(&offset),
+                    known.map(|(_, stat)| stat.version),
+                )?;
             }
             if range.last - range.deleted > options.messages_max {
                 return Err(Failure::Full);
             }
+            // Only a publication makes its topic delete delivered messages. So these must not take the space of others.
+            let bytes = self
+                .znodes
+                .lock()
+                .topic_bytes
+                .get(&self.range_path(topic))
+                .copied();
+            if bytes >= Some(self.bytes_max / 2 / self.topics.len() as u64) {
+                return Err(Failure::NoSpace(NO_SPACE));
+            }
             self.add_write(
                 &mut multi,
                 &self.range_path(topic),
-                &Draft::new(&range, Bytes::new()),
+                &encode(&Draft::new(&range, Bytes::new())),
                 version,
             )?;
-            self.add_write(&mut multi, &self.message_path(topic, range.last), draft, None)?;
+            self.add_write(
+                &mut multi,
+                &self.message_path(topic, range.last),
+                &encode(draft),
+                None,
+            )?;
             match multi.commit().await.map_err(Error::from) {
                 Ok(_) => return Ok(range.last),
                 // Another machine was faster.
@@ -120,43 +137,32 @@ impl ZooKeeper {
         }
     }
 
-    fn add_write(
-        &self,
-        multi: &mut MultiWriter<'_>,
-        path: &str,
-        draft: &Draft,
-        version: Option<i32>,
-    ) -> Result<(), Error> {
-        match version {
-            Some(_) => multi.add_set_data(path, &encode(draft), version),
-            None => multi.add_create(path, &encode(draft), &self.creation()),
-        }
-    }
-
     /// Deletes the messages before it changes the range, so that an interruption leaves none behind.
     pub(super) async fn delete_messages(&self, topic: &QueueName, before: u64) -> Tried<()> {
         let client = self.client()?;
-        loop {
-            let _turn = self.topic_turn.acquire().await;
-            let (range, version) = self.range(&client, topic).await?;
-            let deleted = (before - 1).min(range.last).min(range.deleted + DELETED_TOGETHER);
-            if deleted <= range.deleted {
-                return Ok(());
-            }
-            let paths: Vec<String> = (range.deleted + 1..=deleted)
-                .map(|offset| self.message_path(topic, offset))
-                .collect();
-            let deletions: Vec<_> = paths.iter().map(|path| client.delete(path, None)).collect();
-            let mut errors = join_all(deletions).await.into_iter().filter_map(Result::err);
-            if let Some(error) = errors.find(|error| *error != Error::NoNode) {
-                return Err(error.into());
-            }
+        let (mut range, mut version) = self.range(&client, topic).await?;
+        let deleted = (before - 1).min(range.last);
+        let mut deletions = stream::iter(range.deleted + 1..=deleted)
+            .map(|offset| self.delete_message(&client, self.message_path(topic, offset)))
+            .buffer_unordered(DELETED_TOGETHER);
+        while deletions.try_next().await?.is_some() {}
+        let _turn = self.topic_turn.acquire().await;
+        while range.deleted < deleted {
             let data = encode(&Draft::new(&Range { deleted, ..range }, Bytes::new()));
             match client.set_data(&self.range_path(topic), &data, version).await {
-                Ok(_) | Err(Error::BadVersion) => {}
-                Err(error) => return Err(error.into()),
+                Err(Error::BadVersion) => (range, version) = self.range(&client, topic).await?,
+                written => return Ok(written.map(drop)?),
             }
         }
+        Ok(())
+    }
+
+    async fn delete_message(&self, client: &Client, path: String) -> Result<(), Error> {
+        let deleted = client.delete(&path, None).await;
+        deleted.or_else(|error| if error == Error::NoNode { Ok(()) } else { Err(error) })?;
+        // The follower comes too late for a publication that waits for the space.
+        self.znodes.lock().remove(&path);
+        Ok(())
     }
 }
 

@@ -13,6 +13,8 @@ use crate::records::store::{Draft, Record};
 
 /// Memory that the server needs for a znode besides its data, roughly.
 const ZNODE_BYTES: u64 = 400;
+/// A message counts as at least this much, because a list of the znodes and each start grow with their number.
+const MESSAGE_BYTES_MIN: u64 = 2 << 10;
 
 /// What is known about a znode.
 #[derive(Debug, Clone, Copy)]
@@ -29,7 +31,11 @@ impl Znode {
         Self {
             seq: seq_of(stat),
             version: stat.version,
-            bytes: u64::from(stat.data_length.unsigned_abs()) + ZNODE_BYTES,
+            bytes: (u64::from(stat.data_length.unsigned_abs()) + ZNODE_BYTES).max(if is_message {
+                MESSAGE_BYTES_MIN
+            } else {
+                0
+            }),
             is_message,
         }
     }
@@ -41,27 +47,37 @@ pub(super) struct Znodes {
     /// Paths of the records that are read or removed by their sequence number.
     paths: HashMap<u64, Arc<str>>,
     pub bytes: u64,
-    pub messages: u64,
+    /// Sizes by the path of a topic's range.
+    pub topic_bytes: HashMap<String, u64>,
 }
 
 impl Znodes {
-    /// Returns the path and the version of the record with this sequence number.
-    pub(super) fn find(&self, seq: u64) -> Option<(Arc<str>, i32)> {
-        let path = self.paths.get(&seq)?;
-        Some((Arc::clone(path), self.by_path.get(path)?.version))
+    /// Returns an empty list that adds up the messages of the topics with these ranges.
+    pub(super) fn new(ranges: impl Iterator<Item = String>) -> Self {
+        Self {
+            topic_bytes: ranges.map(|range| (range, 0)).collect(),
+            ..Self::default()
+        }
     }
 
-    /// Returns false if this state of the znode is already known. A transaction of a topic writes several znodes, so
-    /// these cannot be found.
-    pub(super) fn insert(&mut self, path: &str, znode: Znode, is_of_topic: bool) -> bool {
+    /// Returns the znode of the record with this sequence number.
+    pub(super) fn find(&self, seq: u64) -> Option<(Arc<str>, Znode)> {
+        let path = self.paths.get(&seq)?;
+        Some((Arc::clone(path), *self.by_path.get(path)?))
+    }
+
+    /// Returns false if this state of the znode is already known. Only one znode of a transaction can be findable.
+    pub(super) fn insert(&mut self, path: &str, znode: Znode, is_findable: bool) -> bool {
         let known = self.remove(path);
         let path: Arc<str> = path.into();
-        if !is_of_topic {
+        if is_findable {
             self.paths.insert(znode.seq, Arc::clone(&path));
+        }
+        if let Some(bytes) = self.bytes_of_topic(&path) {
+            *bytes += znode.bytes;
         }
         self.by_path.insert(path, znode);
         self.bytes += znode.bytes;
-        self.messages += u64::from(znode.is_message);
         known.is_none_or(|known| known.seq != znode.seq)
     }
 
@@ -71,8 +87,14 @@ impl Znodes {
             self.paths.remove(&znode.seq);
         }
         self.bytes -= znode.bytes;
-        self.messages -= u64::from(znode.is_message);
+        if let Some(bytes) = self.bytes_of_topic(path) {
+            *bytes -= znode.bytes;
+        }
         Some(znode)
+    }
+
+    fn bytes_of_topic(&mut self, message_path: &str) -> Option<&mut u64> {
+        self.topic_bytes.get_mut(message_path.rsplit_once('.')?.0)
     }
 }
 
