@@ -125,6 +125,7 @@ impl PolicyApi for HomePolicies {
             defaults,
             edges: edges.collect(),
             routes: self.route_limits.list(),
+            route_names: self.route_limits.names(),
         }
     }
 

@@ -5,13 +5,13 @@ use std::time::Duration;
 use clap::{Args, Subcommand, ValueEnum};
 use protocol::api::endpoints;
 use protocol::api::policies::{EdgePolicyChange, PolicyChange, PolicySettings, RouteLimit};
-use protocol::format;
 use protocol::policy::{ALL_FUNCTIONS, Fallback, RateLimit};
+use protocol::{did_you_mean, format};
 
 use super::Remote;
 use super::client::Client;
 use super::edge::{self, Spelling};
-use super::error::{Error, usage};
+use super::error::{Error, failed, usage};
 use super::fault::milliseconds;
 use super::output::Table;
 
@@ -200,7 +200,15 @@ async fn applying(client: &Client, target: &Target) -> Result<PolicySettings, Er
             }
             Vec::from_iter(own.cloned())
         }
-        Target::Route(route) if route.starts_with('/') => Vec::new(),
+        Target::Route(route) if settings.route_names.contains(route) => Vec::new(),
+        Target::Route(route) if route.starts_with('/') && settings.route_names.is_empty() => Vec::new(),
+        Target::Route(route) if route.starts_with('/') => {
+            let known = settings.route_names.join("`, `");
+            let hint = did_you_mean(route, settings.route_names.iter().map(String::as_str));
+            return Err(failed!(
+                "the ingress has no route `{route}`; its routes are `{known}`{hint}"
+            ));
+        }
         Target::Route(text) => {
             return Err(usage!(
                 "`{text}` is neither an edge, as 'CALLER -> CALLEE', nor a route, as /api"

@@ -172,6 +172,9 @@ fn check_unknown_names(home: &Home) {
             "{arguments:?}: {error}"
         );
     }
+    let error = run_against(home, &["policy", "show", "/nope"]).failed(1).stderr;
+    assert!(error.contains("no route `/nope`"), "{error}");
+    run_against(home, &["policy", "show", "/"]).ok();
     // A consumer can start before the first message creates its queue.
     let warning = run_against(home, &["queue", "work", "checkout.emial", "--stop-when-empty"]).stderr;
     assert!(warning.contains("did you mean `checkout.email`?"), "{warning}");

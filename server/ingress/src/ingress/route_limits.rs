@@ -73,6 +73,12 @@ impl RouteLimits {
         limited.collect()
     }
 
+    /// Returns all routes, also those without a limit.
+    pub fn names(&self) -> Vec<String> {
+        let state = self.state.lock();
+        Vec::from_iter(state.routes.iter().map(|route| route.pattern.to_string()))
+    }
+
     /// Turns all limits on or off.
     pub fn set_enabled(&self, is_enabled: bool) {
         self.update(|state| state.is_enabled = is_enabled);
