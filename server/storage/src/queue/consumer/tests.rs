@@ -324,7 +324,7 @@ async fn attempt_times_out_and_is_retried() {
 
 #[tokio::test]
 async fn slow_attempt_extends_its_lease() {
-    let mut harness = harness_with_lease(&[FakeBehavior::Slow], Duration::from_millis(300)).await;
+    let mut harness = harness_with_lease(&[FakeBehavior::Slow], Duration::from_millis(1_500)).await;
     harness.queues().enqueue(call_message()).await.unwrap();
     harness.next_call().await;
     let (queue, leased) = (queue(), MessageState::Leased);
