@@ -21,8 +21,9 @@ use crate::records::record::{Head, Phase};
 use crate::records::server::BoxError;
 use crate::records::store::Record;
 
-/// Number of znodes that are read at the same time.
-const READS_MAX: usize = 128;
+/// Number of znodes that one request reads, and number of such requests at the same time.
+const READ_TOGETHER: usize = 16;
+const REQUESTS_MAX: usize = 8;
 
 impl ZooKeeper {
     /// Follows the znodes until a change may be missing.
@@ -87,17 +88,22 @@ impl ZooKeeper {
         client: &Client,
         paths: HashSet<String>,
     ) -> Result<Vec<(Record, Stat)>, BoxError> {
-        let read = |path: String| async move { (znodes::read(client, &path).await, path) };
-        let mut reads = stream::iter(paths).map(read).buffer_unordered(READS_MAX);
+        let read = |paths: Vec<String>| async move { (znodes::read_together(client, &paths).await, paths) };
+        let mut reads = stream::iter(paths)
+            .chunks(READ_TOGETHER)
+            .map(read)
+            .buffer_unordered(REQUESTS_MAX);
         let mut records = Vec::new();
-        while let Some((read, path)) = reads.next().await {
-            if let Some((mut record, stat)) = read? {
-                record.data.payload = Bytes::new();
-                records.push((record, stat));
-            } else if let Some(znode) = self.znodes.lock().remove(&path) {
-                let is_needed = |(_, kind)| kind != Kind::Message || znode.is_message;
-                if path == self.directory || self.names.parse(&path).is_some_and(is_needed) {
-                    return Err(format!("`{path}` was deleted").into());
+        while let Some((read, paths)) = reads.next().await {
+            for (read, path) in read?.into_iter().zip(paths) {
+                if let Some((mut record, stat)) = read {
+                    record.data.payload = Bytes::new();
+                    records.push((record, stat));
+                } else if let Some(znode) = self.znodes.lock().remove(&path) {
+                    let is_needed = |(_, kind)| kind != Kind::Message || znode.is_message;
+                    if path == self.directory || self.names.parse(&path).is_some_and(is_needed) {
+                        return Err(format!("`{path}` was deleted").into());
+                    }
                 }
             }
         }

@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use zookeeper_client::{Client, Error, Stat};
+use zookeeper_client::{Client, Error, MultiReadResult, Stat};
 
 use crate::EngineKind;
 use crate::records::store::{Draft, Record};
@@ -107,25 +107,43 @@ pub(super) fn encode(draft: &Draft) -> Vec<u8> {
     [draft.head.as_bytes(), draft.write.as_bytes(), &draft.payload].join(&b'\n')
 }
 
-/// Reads a znode. Data of other programs give a record whose head cannot be decoded.
+/// Reads a znode.
 pub(super) async fn read(client: &Client, path: &str) -> Result<Option<(Record, Stat)>, Error> {
-    let (data, stat) = match client.get_data(path).await {
-        Err(Error::NoNode) => return Ok(None),
-        read => read?,
-    };
+    Ok(read_together(client, &[path.to_owned()]).await?.pop().flatten())
+}
+
+/// Reads znodes with one request, which costs the server much less than one for each.
+pub(super) async fn read_together(
+    client: &Client,
+    paths: &[String],
+) -> Result<Vec<Option<(Record, Stat)>>, Error> {
+    let mut multi = client.new_multi_reader();
+    for path in paths {
+        multi.add_get_data(path)?;
+    }
+    let results = multi.commit().await?.into_iter().zip(paths);
+    let records = results.map(|(result, path)| match result {
+        MultiReadResult::Data { data, stat } => Ok(Some((decode(path, data, &stat), stat))),
+        MultiReadResult::Error { err } if err != Error::NoNode => Err(err),
+        _ => Ok(None),
+    });
+    records.collect()
+}
+
+/// Data of other programs give a record whose head cannot be decoded.
+fn decode(path: &str, data: Vec<u8>, stat: &Stat) -> Record {
     let data = Bytes::from(data);
     let mut lines = data.splitn(3, |byte| *byte == b'\n');
     let mut line = || lines.next().unwrap_or_default();
-    let record = Record {
+    Record {
         engine: EngineKind::ZooKeeper,
         subject: path.to_owned(),
-        seq: seq_of(&stat),
+        seq: seq_of(stat),
         stored_ms: stat.mtime,
         data: Draft {
             head: String::from_utf8_lossy(line()).into_owned(),
             write: String::from_utf8_lossy(line()).into_owned(),
             payload: data.slice_ref(line()),
         },
-    };
-    Ok(Some((record, stat)))
+    }
 }
