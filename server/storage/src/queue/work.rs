@@ -23,6 +23,8 @@ use super::{LeasedMessage, Queues};
 
 /// Interval at which an idle consumer reports that it is still there.
 const IDLE_INTERVAL: Duration = Duration::from_secs(15);
+/// Interval at which a consumer that stops when the queue is empty looks again. Another one can take the last message.
+const EMPTY_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 impl Consumers {
     /// Starts a foreground consumer. Fails if there is no handler for its messages.
@@ -228,6 +230,7 @@ impl Worker {
                 () = self.tasks.cancelled() => return false,
                 () = self.events.closed() => return false,
                 () = &mut ready => return true,
+                () = tokio::time::sleep(EMPTY_CHECK_INTERVAL), if self.stops_when_empty => return true,
                 () = tokio::time::sleep_until(idle_report.unwrap_or_else(Instant::now)), if idle_report.is_some() => {
                     // If there is no room, the client has events to read and knows that the consumer is there.
                     let _ = self.events.try_send(WorkEvent::Idle);

@@ -413,7 +413,7 @@ async fn drain_finishes_running_attempts_only() {
 #[tokio::test]
 async fn panicking_attempt_does_not_stop_queue() {
     let behaviors = [FakeBehavior::Panic, FakeBehavior::Ok];
-    let mut harness = harness_with_lease(&behaviors, Duration::from_millis(100)).await;
+    let mut harness = harness_with_lease(&behaviors, Duration::from_secs(1)).await;
     harness.queues().enqueue(call_message()).await.unwrap();
     harness.next_call().await;
     harness.queues().enqueue(call_message()).await.unwrap();

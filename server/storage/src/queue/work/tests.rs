@@ -10,17 +10,20 @@ use crate::queue::test_harness::{WATCHDOG, handler, name, plain_message};
 use crate::queue::{ConsumerSettings, QueueSettings};
 
 /// Returns consumers that leave the messages of `jobs` to foreground consumers.
-async fn harness(behaviors: &[FakeBehavior]) -> ConsumerHarness {
+fn settings() -> QueueSettings {
     let jobs = ConsumerSettings {
         handler: Some(handler("worker")),
         consume: false,
         ..ConsumerSettings::default()
     };
-    let settings = QueueSettings {
+    QueueSettings {
         consumers: [(name("jobs"), jobs)].into(),
         ..QueueSettings::default()
-    };
-    ConsumerHarness::new(behaviors, settings, LEASE).await
+    }
+}
+
+async fn harness(behaviors: &[FakeBehavior]) -> ConsumerHarness {
+    ConsumerHarness::new(behaviors, settings(), LEASE).await
 }
 
 async fn next(events: &mut mpsc::Receiver<WorkEvent>) -> Option<WorkEvent> {
@@ -84,6 +87,32 @@ async fn fewer_tries_make_message_dead() {
     next(&mut events).await;
     assert_eq!(outcome(next(&mut events).await), WorkOutcome::Dead);
     assert_eq!(next(&mut events).await, None, "it stops when the queue is empty");
+}
+
+#[tokio::test]
+async fn consumer_stops_if_the_message_that_it_waits_for_vanishes() {
+    let mut settings = settings();
+    settings.options.default.rate = Some(messaging::RatePerSecond(0.001));
+    let harness = ConsumerHarness::new(&[FakeBehavior::Ok], settings, LEASE).await;
+    for _ in 0..2 {
+        harness.queues().enqueue(plain_message("jobs")).await.unwrap();
+    }
+    let request = WorkRequest {
+        stop_when_empty: true,
+        ..WorkRequest::default()
+    };
+    let mut events = harness.consumers.work(name("jobs"), request).unwrap();
+    next(&mut events).await;
+    assert_eq!(outcome(next(&mut events).await), WorkOutcome::Done);
+    assert_eq!(
+        next(&mut events).await,
+        Some(WorkEvent::Idle),
+        "the rate withholds the second"
+    );
+    let all = messaging::Selection::all(name("jobs"));
+    let engine = harness.queues().connected(&name("jobs"));
+    engine.call(|engine| engine.delete(&all)).await.unwrap();
+    assert_eq!(next(&mut events).await, None);
 }
 
 #[tokio::test]
