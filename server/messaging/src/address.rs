@@ -38,10 +38,12 @@ pub(crate) enum InvalidAddress {
     #[error("the URL must begin with {}://, or with {}:// for TLS", .0[0], .0[1])]
     Scheme([&'static str; 2]),
     #[error(
-        "in passwords and settings, write `@` as %40, `#` as %23, `/` as %2F, `?` as %3F and `&` as %26; each setting \
-         needs `=`, and a fragment such as `#insecure` is not supported, but `ca=FILE` is"
+        "in passwords and settings, write `@` as %40, `#` as %23, `/` as %2F, `?` as %3F and `&` as %26; a \
+         fragment such as `#insecure` is not supported, but `ca=FILE` is"
     )]
     Unescaped,
+    #[error("a setting has no `=`; in a password or a value, write `?` as %3F and `&` as %26")]
+    NoValue,
     #[error(
         "a host is missing or invalid; the URL needs a host as `HOST:PORT`, or as `[::1]:PORT` for IPv6, without `#` \
          and without a path that the engine does not use; separate several with commas"
@@ -103,7 +105,7 @@ impl Host {
             None => text.split_at(text.find(':').unwrap_or(text.len())),
         };
         let is_valid = |c: char| c.is_ascii_alphanumeric() || ".-_:".contains(c);
-        if name.is_empty() || !name.chars().all(is_valid) {
+        if name.is_empty() || port.contains('/') || !name.chars().all(is_valid) {
             return Err(InvalidAddress::Host);
         }
         let port = match port {
@@ -152,7 +154,8 @@ pub(crate) struct Address {
 
 impl Address {
     pub(crate) fn parse(text: &str, syntax: &Syntax) -> Result<Self, InvalidAddress> {
-        let (scheme, rest) = text.split_once("://").unwrap_or_default();
+        // A variable that was filled from a file often ends with a line break.
+        let (scheme, rest) = text.trim_end().split_once("://").unwrap_or_default();
         let schemes = syntax.schemes.iter().find(|pair| pair.contains(&scheme));
         let schemes = *schemes.ok_or(InvalidAddress::Scheme(syntax.schemes[0]))?;
         let tail = &rest[rest.find(['/', '?', '#']).unwrap_or(rest.len())..];
@@ -202,9 +205,13 @@ impl Address {
     /// Returns a setting in bytes.
     pub(crate) fn size(&self, name: &'static str) -> Result<Option<i64>, InvalidAddress> {
         let parse = |text: &str| {
-            let in_unit = |(unit, bytes): (&str, i64)| text.strip_suffix(unit)?.parse::<i64>().ok()?.checked_mul(bytes);
-            let size = [("MiB", 1 << 20), ("GiB", 1 << 30), ("", 1)].into_iter().find_map(in_unit);
-            size.filter(|size| *size >= SIZE_MIN).ok_or(InvalidAddress::Size(name))
+            let in_unit =
+                |(unit, bytes): (&str, i64)| text.strip_suffix(unit)?.parse::<i64>().ok()?.checked_mul(bytes);
+            let size = [("MiB", 1 << 20), ("GiB", 1 << 30), ("", 1)]
+                .into_iter()
+                .find_map(in_unit);
+            size.filter(|size| *size >= SIZE_MIN)
+                .ok_or(InvalidAddress::Size(name))
         };
         self.setting(name).map(parse).transpose()
     }
@@ -230,7 +237,7 @@ fn parse_settings(query: &str, syntax: &Syntax) -> Result<HashMap<&'static str, 
     let known = [syntax.settings, &COMMON_SETTINGS].concat();
     let mut settings = HashMap::new();
     for pair in query.split('&').filter(|pair| !pair.is_empty()) {
-        let (name, value) = pair.split_once('=').ok_or(InvalidAddress::Unescaped)?;
+        let (name, value) = pair.split_once('=').ok_or(InvalidAddress::NoValue)?;
         let name = match known.iter().find(|known| **known == name) {
             Some(name) => *name,
             // With an `@` behind it, the name can be a part of a password.

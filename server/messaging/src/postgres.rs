@@ -207,7 +207,9 @@ impl Engine for PostgresEngine {
     }
 
     fn ready<'a>(&'a self, queue: &'a QueueName) -> BoxFuture<'a, ()> {
-        Box::pin(self.shared.wakeups.ready(queue))
+        let options = self.shared.catalog.options.queue(queue);
+        let has_rate = options.rate.or(options.key_rate).is_some();
+        Box::pin(self.shared.wakeups.ready(queue, has_rate))
     }
 
     fn extend(&self, fence: Fence, length: Duration) -> BoxFuture<'_, Result<bool>> {

@@ -45,7 +45,7 @@ pub(super) struct Address {
 
 impl Address {
     pub(super) fn parse(text: &str) -> Result<Self, InvalidAddress> {
-        let (list, query) = text.split_once('?').unwrap_or((text, ""));
+        let (list, query) = text.split_once('?').unwrap_or((text.trim_end(), ""));
         let mut servers = Vec::new();
         let mut credentials = Credentials::None;
         let mut parse = |url: &str| {
@@ -138,6 +138,10 @@ mod tests {
             (address.name.as_str(), address.replicas, address.stated),
             ("shop", Some(3), Some(Durability::Disk))
         );
+        assert_eq!(
+            Address::parse("nats://one:4222\n").unwrap().servers,
+            ["nats://one:4222"]
+        );
         let url = "tls://t0ken@host?monitor=a:8222,b:8222&ca=/etc/ca.pem&certificate=c&key=k";
         let token = Address::parse(url).unwrap();
         assert!(token.credentials == Credentials::Token("t0ken".into()));
@@ -171,6 +175,8 @@ mod tests {
             ("nats://me:secret?x@host", "%3F"),
             ("nats://me:secret@host:99999", "port"),
             ("nats://host/secret", "path"),
+            ("nats://host:4222/secret", "path"),
+            ("nats://host?name", "no `=`"),
             ("nats://host#secret", "`#`"),
             ("nats://a:secret@one,nats://b:secret@two", "different users"),
             ("nats://host?name=a&name=b", "one value"),

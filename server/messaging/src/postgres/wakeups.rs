@@ -50,11 +50,12 @@ pub(super) struct Wakeups {
 }
 
 impl Wakeups {
-    /// Waits until a message of the queue may be ready, or the engine is closed.
-    pub async fn ready(&self, queue: &QueueName) {
+    /// Waits until a message of the queue may be ready, or the engine is closed. With a rate, the server is asked at once
+    /// when the next attempt may start, because a pause would lower the rate.
+    pub async fn ready(&self, queue: &QueueName, has_rate: bool) {
         let mut signal = self.subscribe(queue);
         if !signal.borrow().may_be_ready() {
-            self.poll_within(PAUSE_MIN);
+            self.poll_within(if has_rate { Duration::ZERO } else { PAUSE_MIN });
         }
         let arrived = async { drop(signal.wait_for(Signal::may_be_ready).await) };
         self.closed.run_until_cancelled(arrived).await;
@@ -191,7 +192,7 @@ mod tests {
     fn consumer_waits_only_after_it_found_nothing() {
         let wakeups = Wakeups::default();
         let queue = QueueName::parse("mail").unwrap();
-        let is_ready = || wakeups.ready(&queue).now_or_never().is_some();
+        let is_ready = || wakeups.ready(&queue, false).now_or_never().is_some();
         assert!(is_ready(), "a new consumer asks first");
         let before = wakeups.arrivals(&queue);
         wakeups.exhausted(&queue, before);

@@ -57,9 +57,11 @@ impl ZooKeeper {
     /// Creates the directory. The server accepts any password, so only a write shows whether it is the right one.
     async fn prepare(&self, client: &Client) -> Result<(), Error> {
         match client.set_data(&self.directory, &[], None).await {
-            Err(Error::NoNode) => return client.mkdir(&self.directory, &self.creation()).await,
-            written => written?,
-        };
+            Err(Error::NoNode) => client.mkdir(&self.directory, &self.creation()).await?,
+            written => drop(written?),
+        }
+        // This request came with the same version as persistent watches.
+        client.list_ephemerals(&self.directory).await?;
         // Anybody could add and delete messages. Closing the directory would leave its znodes open, and lock out other nodes.
         if self.address.credentials != Credentials::None
             && client.get_acl(&self.directory).await?.0 == *Acls::anyone_all()
@@ -79,6 +81,9 @@ impl ZooKeeper {
             Error::NoAuth | Error::AuthFailed => Obstacle::Permanent(describe(
                 "check the user and password in the URL, and the ACL of the path",
             )),
+            Error::Unimplemented => {
+                Obstacle::Permanent(describe("update the servers to version 3.6 or later"))
+            }
             Error::BadArguments(_) | Error::UnexpectedError(_) => {
                 Obstacle::Permanent(describe("check the path and the files in the URL"))
             }
@@ -87,7 +92,7 @@ impl ZooKeeper {
                 "check `ca`, `certificate` and `key`, the `secureClientPort`, and whether a majority of the servers runs",
             )),
             _ => Obstacle::Temporary(describe(
-                "check the address, and whether a majority of the servers runs",
+                "check the address, whether a majority of the servers runs, and whether the port needs zookeepers://",
             )),
         }
     }
