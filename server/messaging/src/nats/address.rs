@@ -45,7 +45,8 @@ pub(super) struct Address {
 
 impl Address {
     pub(super) fn parse(text: &str) -> Result<Self, InvalidAddress> {
-        let (list, query) = text.split_once('?').unwrap_or((text.trim_end(), ""));
+        let text = text.trim_end();
+        let (list, query) = text.split_once('?').unwrap_or((text, ""));
         let mut servers = Vec::new();
         let mut credentials = Credentials::None;
         let mut parse = |url: &str| {

@@ -115,7 +115,7 @@ impl ZooKeeper {
         let head = record.head::<Head>().ok();
         let first_seq = head
             .as_ref()
-            .map_or(stat.czxid.unsigned_abs(), |head| head.first_seq(record.seq));
+            .map_or_else(|| stat.czxid.unsigned_abs(), |head| head.first_seq(record.seq));
         // It could overtake an earlier message that is still unknown. The next round reads it again.
         if first_seq > known {
             return;
