@@ -63,7 +63,15 @@ pub struct Options {
 
 /// Packages that together enable the same features of dependencies as the whole workspace does. Selecting them too
 /// keeps cargo from compiling dependencies a second time.
-pub const WITH_ALL_FEATURES: [&str; 6] = ["cleave", "cleave-db", "protocol", "sdk", "ui-bundler", "xtask"];
+pub const WITH_ALL_FEATURES: [&str; 7] = [
+    "cleave",
+    "cleave-db",
+    "lab-checker",
+    "protocol",
+    "sdk",
+    "ui-bundler",
+    "xtask",
+];
 
 /// Test binary of the style rules.
 const TIDY: &str = "tidy";
