@@ -211,7 +211,8 @@ fn cargo_test(project: &Project, options: &Options, packages: &[Package]) -> Com
         cargo.args(WITH_ALL_FEATURES.map(|name| format!("--package={name}")));
         cargo.arg("--lib");
     } else if options.fast {
-        cargo.args(["--workspace", "--lib", "--bins"]);
+        // `--lib` ignores `test = false`, and the test binary of a procedural macro starts only through cargo.
+        cargo.args(["--workspace", "--exclude=sdk-macros", "--lib", "--bins"]);
     } else {
         cargo.args(["--workspace", "--tests"]);
     }
