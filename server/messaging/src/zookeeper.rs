@@ -54,8 +54,8 @@ pub fn open(
     Box::pin(async move {
         let server = ZooKeeper::new(url, &options).map_err(failed)?;
         server.guarantee.clone().require(required)?;
-        let client = health::open(EngineKind::ZooKeeper, || server.connect()).await?;
-        *server.client.lock() = Some(client);
+        // This session only checks the address. The follower opens the one that operations use.
+        health::open(EngineKind::ZooKeeper, || server.connect()).await?;
         let names = server.names.clone();
         records::start(Arc::new(server), names, options).await
     })
@@ -64,7 +64,7 @@ pub fn open(
 /// The znodes of one installation.
 struct ZooKeeper {
     address: Address,
-    /// Parent of all records. Its own time of change is the clock.
+    /// Parent of all records. Its modification time serves as the clock.
     directory: String,
     names: Names,
     bytes_max: u64,

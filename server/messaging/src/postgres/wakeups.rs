@@ -50,8 +50,8 @@ pub(super) struct Wakeups {
 }
 
 impl Wakeups {
-    /// Waits until a message of the queue may be ready, or the engine is closed. With a rate, the server is asked at once
-    /// when the next attempt may start, because a pause would lower the rate.
+    /// Waits until a message of the queue may be ready, or the engine is closed. For a queue with a rate, it asks the
+    /// server without a pause for the time of the next attempt. A pause would lower the rate.
     pub async fn ready(&self, queue: &QueueName, has_rate: bool) {
         let mut signal = self.subscribe(queue);
         if !signal.borrow().may_be_ready() {

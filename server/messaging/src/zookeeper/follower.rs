@@ -15,6 +15,7 @@ use zookeeper_client::{AddWatchMode, Client, Error, EventType, PersistentWatcher
 
 use super::ZooKeeper;
 use super::znodes::{self, Znode, Znodes};
+use crate::health::SILENT;
 use crate::records::Queues;
 use crate::records::names::Kind;
 use crate::records::record::{Head, Phase};
@@ -29,7 +30,7 @@ impl ZooKeeper {
     /// Follows the znodes until a change may be missing.
     pub(super) async fn follow_session(&self, queues: &Queues) -> Result<Infallible, BoxError> {
         *self.znodes.lock() = Znodes::new(self.topics.keys().map(|topic| self.range_path(topic)));
-        // Also without a loss, because a session cannot reliably remove its watch.
+        // Each start opens a new session, because a session cannot reliably remove its watch.
         let client = self.health.reconnect(|| self.connect()).await;
         *self.client.lock() = Some(client.clone());
         self.health.set_connected();
@@ -42,7 +43,7 @@ impl ZooKeeper {
             },
         }
         self.client.lock().take();
-        self.health.set_lost("the server does not answer");
+        self.health.set_lost(SILENT);
         Err("the connection was lost".into())
     }
 
@@ -57,7 +58,7 @@ impl ZooKeeper {
         let mut progress = queues.progress();
         loop {
             let mut records = self.read_all(client, paths).await?;
-            // Only now, or each start that fails would leave a record behind.
+            // The ids are raised after the first read. Otherwise each failed start would leave a record behind.
             if !progress.is_loaded {
                 queues.raise_ids_at_start(last_seq).await?;
             }
@@ -116,7 +117,7 @@ impl ZooKeeper {
         let first_seq = head
             .as_ref()
             .map_or_else(|| stat.czxid.unsigned_abs(), |head| head.first_seq(record.seq));
-        // It could overtake an earlier message that is still unknown. The next round reads it again.
+        // A later message could overtake one that is still unknown. The next round reads it again.
         if first_seq > known {
             return;
         }

@@ -10,7 +10,8 @@ use crate::address::Credentials;
 use crate::health::Obstacle;
 use crate::records::server::{Failure, Tried};
 
-/// Nothing depends on a session, so this only limits how long the servers keep that of a vanished machine.
+/// Time after which the servers end the session of a silent machine. It must be shorter than the time for which finished
+/// records are kept, so that a paused machine cannot change a znode that was deleted and created again.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time without an answer after which a server counts as lost.
 const SILENCE_MAX: Duration = Duration::from_secs(4);
@@ -60,9 +61,10 @@ impl ZooKeeper {
             Err(Error::NoNode) => client.mkdir(&self.directory, &self.creation()).await?,
             written => drop(written?),
         }
-        // This request came with the same version as persistent watches.
+        // Servers before 3.6 refuse this request. They also lack persistent watches.
         client.list_ephemerals(&self.directory).await?;
-        // Anybody could add and delete messages. Closing the directory would leave its znodes open, and lock out other nodes.
+        // In an open directory, anybody can add and delete messages. Changing its ACL would leave the existing znodes open,
+        // and would lock out other nodes.
         if self.address.credentials != Credentials::None
             && client.get_acl(&self.directory).await?.0 == *Acls::anyone_all()
         {

@@ -102,7 +102,7 @@ impl ZooKeeper {
             if range.last - range.deleted > options.messages_max {
                 return Err(Failure::Full);
             }
-            // Only a publication makes its topic delete delivered messages. So these must not take the space of others.
+            // A topic deletes delivered messages only when it needs space itself. So each topic has a share of the path.
             let bytes = self
                 .znodes
                 .lock()

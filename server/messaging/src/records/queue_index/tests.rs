@@ -6,7 +6,7 @@ use protocol::{HandlerName, QueueName};
 use super::*;
 use crate::{NewMessage, QueueOptions};
 
-/// An index with a simulated stream.
+/// An index with a simulated server.
 struct Fixture {
     index: QueueIndex,
     last_seq: u64,
