@@ -16,6 +16,7 @@ use crate::artifact::Artifact;
 use crate::engine::EngineKind;
 use cleave_core::dispatch::{Call, Reply};
 use futures_util::FutureExt as _;
+use protocol::value::Value;
 use protocol::{CallError, FunctionPath, Grants};
 use wasmtime::component::{ComponentType, Lift, Linker, Resource};
 
@@ -23,7 +24,7 @@ use super::interface::Interface;
 use crate::store_state::StoreState;
 
 use container::Container;
-use messages::{Function, INTERFACE, ObjectId, Request, Response, decode_reply};
+use messages::{Function, INTERFACE, ObjectId, Request};
 
 /// The interfaces that this module implements.
 const TYPES: &str = "wasi:blobstore/types@0.2.0-draft";
@@ -100,57 +101,46 @@ pub(super) fn link(linker: &mut Linker<StoreState>, engine: EngineKind) -> wasmt
 
 async fn create_container(guest: &mut StoreState, (name,): (String,)) -> Fallible<Resource<Container>> {
     let container = name.clone();
-    match call_store(guest, &Request::CreateContainer { container }).await {
-        Ok(_) => Ok(Ok(guest.table.push(Container { name })?)),
-        Err(reason) => Ok(Err(reason)),
-    }
+    let created = call_store(guest, &Request::CreateContainer { container }).await;
+    to_resource(guest, created.map(|()| Container { name }))
 }
 
 async fn get_container(guest: &mut StoreState, (name,): (String,)) -> Fallible<Resource<Container>> {
-    match container::created_at(guest, &name).await {
-        Ok(_) => Ok(Ok(guest.table.push(Container { name })?)),
-        Err(reason) => Ok(Err(reason)),
-    }
+    let found = container::created_at(guest, &name).await;
+    to_resource(guest, found.map(|_| Container { name }))
 }
 
 async fn container_exists(guest: &mut StoreState, (container,): (String,)) -> Fallible<bool> {
-    Ok(
-        match call_store(guest, &Request::GetContainer { container }).await {
-            Ok(Response::Container(created_at)) => Ok(created_at.is_some()),
-            Ok(other) => Err(unexpected(&other)),
-            Err(reason) => Err(reason),
-        },
-    )
+    let found = call_store::<Option<u64>>(guest, &Request::GetContainer { container }).await;
+    Ok(found.map(|created_at| created_at.is_some()))
+}
+
+fn to_resource<T: Send + 'static>(guest: &mut StoreState, value: Result<T, String>) -> Fallible<Resource<T>> {
+    match value {
+        Ok(value) => Ok(Ok(guest.table.push(value)?)),
+        Err(reason) => Ok(Err(reason)),
+    }
 }
 
 /// Executes a request whose reply has no value.
 async fn change(guest: &mut StoreState, request: Request) -> Fallible<()> {
-    Ok(call_store(guest, &request).await.map(|_| ()))
+    Ok(call_store(guest, &request).await)
 }
 
-/// Executes a request as a call through the router.
-async fn call_store(guest: &mut StoreState, request: &Request) -> Result<Response, String> {
+/// Executes a request as a call through the router. `T` is the result of its function.
+async fn call_store<T: for<'a> Value<'a>>(guest: &mut StoreState, request: &Request) -> Result<T, String> {
     let function = request.function().as_str();
-    let decode = |value: &[u8]| decode_response(request, value);
-    let called = guest.call_built_in(INTERFACE, function, request.encode(), decode);
+    let called = guest.call_built_in(INTERFACE, function, request.encode(), decode_reply);
     called.await.map_err(|error| error.to_string())?
 }
 
-fn read_reply(request: &Request, outcome: &Result<Reply, CallError>) -> Result<Response, String> {
-    let reply = outcome.as_ref().map_err(ToString::to_string)?;
-    decode_response(request, &reply.value)
+fn read_reply<T: for<'a> Value<'a>>(outcome: &Result<Reply, CallError>) -> Result<T, String> {
+    decode_reply(&outcome.as_ref().map_err(ToString::to_string)?.value)
 }
 
-fn decode_response(request: &Request, value: &[u8]) -> Result<Response, String> {
-    decode_reply(request.function(), value).unwrap_or_else(|error| {
-        Err(format!(
-            "the reply of the object store cannot be decoded: {error}"
-        ))
-    })
-}
-
-fn unexpected(response: &Response) -> String {
-    format!("unexpected reply of the object store: {response:?}")
+fn decode_reply<T: for<'a> Value<'a>>(value: &[u8]) -> Result<T, String> {
+    Result::from_bytes(value)
+        .map_err(|error| format!("the reply of the object store cannot be decoded: {error}"))?
 }
 
 /// Creates the call that transfers the content of an object. It can take longer than the call of the guest.

@@ -1,12 +1,12 @@
 //! `wasi:blobstore/container`: the objects of a container and their names.
 
-use crate::host::blobstore::messages::{ObjectId, Request, Response};
+use crate::host::blobstore::messages::{NamePage, ObjectId, ObjectInfo, Request};
 use futures_util::FutureExt as _;
 use wasmtime::component::{ComponentType, Lower, Resource};
 
 use super::incoming_value::{self, IncomingValue};
 use super::outgoing_value::{self, OutgoingValue};
-use super::{Fallible, call_store, change, unexpected};
+use super::{Fallible, call_store, change, to_resource};
 use crate::host::interface::Interface;
 use crate::store_state::StoreState;
 
@@ -89,11 +89,8 @@ pub(super) fn define(container: &mut Interface<'_>) -> wasmtime::Result<()> {
 /// Returns the time at which a container was created in seconds since 1970, or an error if it does not exist.
 pub(super) async fn created_at(guest: &mut StoreState, name: &str) -> Result<u64, String> {
     let container = name.to_owned();
-    match call_store(guest, &Request::GetContainer { container }).await? {
-        Response::Container(Some(created_at)) => Ok(created_at),
-        Response::Container(None) => Err(format!("there is no container `{name}`")),
-        other => Err(unexpected(&other)),
-    }
+    let created_at: Option<u64> = call_store(guest, &Request::GetContainer { container }).await?;
+    created_at.ok_or_else(|| format!("there is no container `{name}`"))
 }
 
 fn name(
@@ -142,10 +139,8 @@ async fn list_objects(
         container: guest.table.get(&container)?.name.clone(),
         ..ObjectNames::default()
     };
-    match names.receive(guest).await {
-        Ok(()) => Ok(Ok(guest.table.push(names)?)),
-        Err(reason) => Ok(Err(reason)),
-    }
+    let received = names.receive(guest).await;
+    to_resource(guest, received.map(|()| names))
 }
 
 async fn delete_objects(
@@ -161,11 +156,8 @@ async fn has_object(
     (container, name): (Resource<Container>, String),
 ) -> Fallible<bool> {
     let object = object_id(guest, &container, name)?;
-    Ok(match call_store(guest, &Request::GetObject { object }).await {
-        Ok(Response::Object(info)) => Ok(info.is_some()),
-        Ok(other) => Err(unexpected(&other)),
-        Err(reason) => Err(reason),
-    })
+    let found = call_store::<Option<ObjectInfo>>(guest, &Request::GetObject { object }).await;
+    Ok(found.map(|info| info.is_some()))
 }
 
 async fn object_info(
@@ -177,19 +169,18 @@ async fn object_info(
         object: object.clone(),
     };
     let ObjectId { container, name } = object;
-    Ok(match call_store(guest, &request).await {
-        Ok(Response::Object(Some(info))) => Ok(ObjectMetadata {
+    let found = call_store(guest, &request).await;
+    Ok(found.and_then(|info| match info {
+        Some(ObjectInfo { created_at, size }) => Ok(ObjectMetadata {
             name,
             container,
-            created_at: info.created_at,
-            size: info.size,
+            created_at,
+            size,
         }),
-        Ok(Response::Object(None)) => Err(format!(
+        None => Err(format!(
             "there is no object `{name}` in the container `{container}`"
         )),
-        Ok(other) => Err(unexpected(&other)),
-        Err(reason) => Err(reason),
-    })
+    }))
 }
 
 async fn clear(guest: &mut StoreState, (container,): (Resource<Container>,)) -> Fallible<()> {
@@ -204,14 +195,10 @@ impl ObjectNames {
             container: self.container.clone(),
             after: self.after.clone(),
         };
-        match call_store(guest, &request).await? {
-            Response::Names(page) => {
-                self.after = page.names.last().cloned().filter(|_| page.has_more);
-                self.names.extend(page.names);
-                Ok(())
-            }
-            other => Err(unexpected(&other)),
-        }
+        let page: NamePage = call_store(guest, &request).await?;
+        self.after = page.names.last().cloned().filter(|_| page.has_more);
+        self.names.extend(page.names);
+        Ok(())
     }
 }
 

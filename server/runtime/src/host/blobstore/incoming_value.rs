@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::host::blobstore::messages::{Request, Response};
+use crate::host::blobstore::messages::Request;
 use bytes::Bytes;
 use cleave_core::dispatch::{BodyError, BodyStream, BoxedBody};
 use futures_util::FutureExt as _;
@@ -11,7 +11,7 @@ use wasmtime::component::Resource;
 use wasmtime_wasi::async_trait;
 use wasmtime_wasi::p2::{DynInputStream, InputStream, Pollable, StreamError, StreamResult};
 
-use super::{Fallible, read_reply, transfer_call, unexpected, wait};
+use super::{Fallible, read_reply, to_resource, transfer_call, wait};
 use crate::host::interface::Interface;
 use crate::store_state::StoreState;
 
@@ -37,15 +37,12 @@ pub(super) async fn open(guest: &mut StoreState, request: &Request) -> Fallible<
     let call = transfer_call(guest, request);
     let router = Arc::clone(&guest.router);
     let outcome = wait(guest, router.dispatch(call)).await;
-    let size = match read_reply(request, &outcome) {
-        Ok(Response::Content(size)) => size,
-        Ok(other) => return Ok(Err(unexpected(&other))),
-        Err(reason) => return Ok(Err(reason)),
-    };
-    match outcome.ok().and_then(|reply| reply.body) {
-        Some(content) => Ok(Ok(guest.table.push(IncomingValue { size, content })?)),
-        None => Ok(Err("the reply of the object store has no content".to_owned())),
-    }
+    let value = read_reply(&outcome).and_then(|size| {
+        let content = outcome.ok().and_then(|reply| reply.body);
+        let content = content.ok_or("the reply of the object store has no content")?;
+        Ok(IncomingValue { size, content })
+    });
+    to_resource(guest, value)
 }
 
 fn size(guest: &mut StoreState, (value,): (Resource<IncomingValue>,)) -> wasmtime::Result<(u64,)> {

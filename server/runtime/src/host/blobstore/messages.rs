@@ -147,37 +147,10 @@ pub fn encode_reply(reply: &Result<Response, String>) -> Bytes {
     out.into()
 }
 
-/// Decodes a reply of this function.
-pub fn decode_reply(function: Function, value: &[u8]) -> Result<Result<Response, String>, ValueError> {
-    let mut reader = Reader::new(value);
-    let reply = if reader.bool()? {
-        Err(reader.string()?)
-    } else {
-        Ok(decode_response(&mut reader, function)?)
-    };
-    reader.finish()?;
-    Ok(reply)
-}
-
-fn decode_response(reader: &mut Reader<'_>, function: Function) -> Result<Response, ValueError> {
-    Ok(match function {
-        Function::GetContainer => Response::Container(reader.value()?),
-        Function::GetObject => Response::Object(reader.value()?),
-        Function::ListObjects => Response::Names(reader.value()?),
-        Function::Read => Response::Content(reader.value()?),
-        Function::CreateContainer
-        | Function::DeleteContainer
-        | Function::ClearContainer
-        | Function::DeleteObjects
-        | Function::CopyObject
-        | Function::MoveObject
-        | Function::Write => Response::Nothing,
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::host::blobstore::tests::decode_reply;
 
     fn object(name: &str) -> ObjectId {
         ObjectId {

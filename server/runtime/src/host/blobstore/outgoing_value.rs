@@ -133,10 +133,7 @@ impl Upload {
         let progress = Progress::new(call.deadline);
         call.body = Some(BodyStream::new(StreamBody::new(body), progress));
         let router = Arc::clone(&guest.router);
-        let stored = async move {
-            let outcome = router.dispatch(call).await;
-            read_reply(&Request::Write, &outcome).map(|_| ())
-        };
+        let stored = async move { read_reply(&router.dispatch(call).await) };
         Self {
             frames,
             stored: stored.boxed().shared(),

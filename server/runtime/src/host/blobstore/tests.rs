@@ -1,5 +1,8 @@
 //! Test that both engines define every function of the interfaces, with their exact types.
 
+use protocol::value::{Value as _, ValueError};
+
+use super::messages::{Function, Response};
 use crate::host::interface::tests::assert_both_engines_define;
 
 const COMPONENT: &str = r#"(component
@@ -81,4 +84,15 @@ const COMPONENT: &str = r#"(component
 #[test]
 fn both_engines_define_every_function() {
     assert_both_engines_define(COMPONENT);
+}
+
+/// Decodes a reply with the type that the host expects of this function.
+pub(super) fn decode_reply(function: Function, value: &[u8]) -> Result<Result<Response, String>, ValueError> {
+    Ok(match function {
+        Function::GetContainer => Result::from_bytes(value)?.map(Response::Container),
+        Function::GetObject => Result::from_bytes(value)?.map(Response::Object),
+        Function::ListObjects => Result::from_bytes(value)?.map(Response::Names),
+        Function::Read => Result::from_bytes(value)?.map(Response::Content),
+        _ => Result::from_bytes(value)?.map(|()| Response::Nothing),
+    })
 }

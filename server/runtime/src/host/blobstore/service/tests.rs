@@ -1,6 +1,7 @@
 //! Tests of the object store with real files.
 
-use crate::host::blobstore::messages::{INTERFACE, NamePage, ObjectInfo, decode_reply};
+use crate::host::blobstore::messages::{INTERFACE, NamePage, ObjectInfo};
+use crate::host::blobstore::tests::decode_reply;
 use bytes::Bytes;
 use cleave_core::clock::Clock;
 use cleave_core::telemetry::unsampled_context;
