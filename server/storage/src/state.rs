@@ -175,8 +175,7 @@ impl StateStore {
             None => {
                 let write = Write {
                     handler: caller.handler.clone(),
-                    bucket: entry.bucket,
-                    key: entry.key,
+                    entry,
                     kind,
                     synchronous: self.synchronous,
                 };

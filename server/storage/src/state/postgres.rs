@@ -43,8 +43,8 @@ impl StateDatabase for HomeDatabase {
         let write = StateWrite {
             entry: EntryName {
                 handler: write.handler,
-                bucket: write.bucket,
-                key: write.key,
+                bucket: write.entry.bucket,
+                key: write.entry.key,
             },
             kind: write.kind,
         };

@@ -51,13 +51,13 @@ impl StateReader {
     async fn read(&self, handler: &HandlerName, entry: &EntryKey) -> Result<Option<Entry>, sqlx::Error> {
         let Ok(mut kept) = self.kept.try_lock() else {
             let mut pooled = self.db.readers().acquire().await?;
-            return store::get(&mut pooled, handler, &entry.bucket, &entry.key).await;
+            return store::get(&mut pooled, handler, entry).await;
         };
         let connection = match &mut *kept {
             Some(connection) => connection,
             none => none.insert(self.db.readers().acquire().await?.detach()),
         };
-        let stored = store::get(connection, handler, &entry.bucket, &entry.key).await;
+        let stored = store::get(connection, handler, entry).await;
         if stored.is_err() {
             close(kept.take()).await;
         }

@@ -25,13 +25,12 @@ const SELECT_ENTRY: &str = "SELECT value, version FROM entries WHERE handler = ?
 pub(super) async fn get(
     connection: &mut SqliteConnection,
     handler: &HandlerName,
-    bucket: &str,
-    key: &str,
+    entry: &EntryKey,
 ) -> sqlx::Result<Option<Entry>> {
     let row = sqlx::query_as(SELECT_ENTRY)
         .bind(handler.as_str())
-        .bind(bucket)
-        .bind(key)
+        .bind(&entry.bucket)
+        .bind(&entry.key)
         .fetch_optional(connection)
         .await?;
     Ok(row.map(to_entry))
@@ -41,11 +40,14 @@ pub(super) async fn get(
 pub(super) fn get_in_transaction(
     connection: &Connection,
     handler: &HandlerName,
-    bucket: &str,
-    key: &str,
+    entry: &EntryKey,
 ) -> Result<Option<Entry>> {
-    let mut found: Vec<(Vec<u8>, u64)> = connection.rows(SELECT_ENTRY, (handler.as_str(), bucket, key))?;
+    let mut found: Vec<(Vec<u8>, u64)> = connection.rows(SELECT_ENTRY, key_columns(handler, entry))?;
     Ok(found.pop().map(to_entry))
+}
+
+fn key_columns<'a>(handler: &'a HandlerName, entry: &'a EntryKey) -> (&'a str, &'a str, &'a str) {
+    (handler.as_str(), &entry.bucket, &entry.key)
 }
 
 fn to_entry((value, version): (Vec<u8>, u64)) -> Entry {
@@ -59,13 +61,12 @@ fn to_entry((value, version): (Vec<u8>, u64)) -> Entry {
 pub(super) fn version(
     connection: &Connection,
     handler: &HandlerName,
-    bucket: &str,
-    key: &str,
+    entry: &EntryKey,
 ) -> Result<Option<u64>> {
     Ok(connection
         .values(
             "SELECT version FROM entries WHERE handler = ? AND bucket = ? AND key = ?",
-            (handler.as_str(), bucket, key),
+            key_columns(handler, entry),
         )?
         .pop())
 }
@@ -96,9 +97,7 @@ pub(super) async fn entries_after(
     limit: i64,
 ) -> sqlx::Result<Vec<(HandlerName, EntryKey, Bytes)>> {
     // Names are never empty, so this is before all of them.
-    let last = last.map_or(("", "", ""), |(handler, entry)| {
-        (handler.as_str(), entry.bucket.as_str(), entry.key.as_str())
-    });
+    let last = last.map_or(("", "", ""), |(handler, entry)| key_columns(handler, entry));
     let rows: Vec<(String, String, String, Vec<u8>)> = sqlx::query_as(
         "SELECT handler, bucket, key, value FROM entries WHERE (handler, bucket, key) > (?, ?, ?) \
          ORDER BY handler, bucket, key LIMIT ?",
@@ -116,37 +115,33 @@ pub(super) async fn entries_after(
     rows.into_iter().map(convert).collect()
 }
 
-#[derive(Debug)]
-pub(super) struct NewEntry<'a> {
-    pub handler: &'a HandlerName,
-    pub bucket: &'a str,
-    pub key: &'a str,
-    pub version: u64,
-    pub written_at: i64,
-    pub value: &'a [u8],
-}
-
 /// Inserts or replaces a value.
-pub(super) fn put(connection: &Connection, entry: &NewEntry<'_>) -> Result<()> {
+pub(super) fn put(
+    connection: &Connection,
+    handler: &HandlerName,
+    entry: &EntryKey,
+    new: &Entry,
+    now_ms: i64,
+) -> Result<()> {
     connection.execute(
         "INSERT INTO entries (handler, bucket, key, version, written_at, value) VALUES (?, ?, ?, ?, ?, ?) \
          ON CONFLICT (handler, bucket, key) DO UPDATE SET version = excluded.version, \
          written_at = excluded.written_at, value = excluded.value",
         (
-            entry.handler.as_str(),
-            entry.bucket,
-            entry.key,
-            entry.version,
-            entry.written_at,
-            entry.value,
+            handler.as_str(),
+            &entry.bucket,
+            &entry.key,
+            new.version,
+            now_ms,
+            &*new.value,
         ),
     )
 }
 
-pub(super) fn delete(connection: &Connection, handler: &HandlerName, bucket: &str, key: &str) -> Result<()> {
+pub(super) fn delete(connection: &Connection, handler: &HandlerName, entry: &EntryKey) -> Result<()> {
     connection.execute(
         "DELETE FROM entries WHERE handler = ? AND bucket = ? AND key = ?",
-        (handler.as_str(), bucket, key),
+        key_columns(handler, entry),
     )
 }
 

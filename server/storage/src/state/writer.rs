@@ -11,15 +11,14 @@ use protocol::HandlerName;
 use protocol::builtin::state::{Change, Entry, WriteKind, WriteOutcome};
 
 use super::cache::{ChangedEntries, PendingCommit, StateCache, StateKey};
-use super::store::{self, NewEntry};
+use super::store;
 use crate::transactions::{Effects, EntryKey};
 
 /// A write of a handler, outside of the attempts of queues.
 #[derive(Debug)]
 pub struct Write {
     pub handler: HandlerName,
-    pub bucket: String,
-    pub key: String,
+    pub entry: EntryKey,
     pub kind: WriteKind,
     /// Durability that it needs before its reply.
     pub synchronous: Synchronous,
@@ -28,7 +27,7 @@ pub struct Write {
 impl Write {
     /// Returns the approximate size.
     pub fn bytes(&self) -> usize {
-        self.kind.value_bytes() + self.bucket.len() + self.key.len() + 64
+        self.kind.value_bytes() + self.entry.bucket.len() + self.entry.key.len() + 64
     }
 }
 
@@ -66,14 +65,10 @@ impl StateWriter {
         now_ms: i64,
     ) -> Result<WriteOutcome, SqlError> {
         let Write {
-            handler,
-            bucket,
-            key,
-            kind,
-            ..
+            handler, entry, kind, ..
         } = write;
         let current = if kind.reads_entry() {
-            store::get_in_transaction(connection, handler, bucket, key)?
+            store::get_in_transaction(connection, handler, entry)?
         } else {
             None
         };
@@ -84,11 +79,7 @@ impl StateWriter {
             Change::Delete => None,
             Change::Put(value) => Some(value),
         };
-        let entry = EntryKey {
-            bucket: bucket.clone(),
-            key: key.clone(),
-        };
-        self.change_entry(connection, (handler.clone(), entry), value, now_ms)?;
+        self.change_entry(connection, (handler.clone(), entry.clone()), value, now_ms)?;
         Ok(outcome)
     }
 
@@ -103,10 +94,8 @@ impl StateWriter {
         };
         for write in writes {
             let Some(expected) = write.expected else { continue };
-            let bucket = &write.entry.bucket;
-            let key = &write.entry.key;
-            if store::version(connection, handler, bucket, key)? != expected {
-                return Ok(Some(key.clone()));
+            if store::version(connection, handler, write.entry)? != expected {
+                return Ok(Some(write.entry.key.clone()));
             }
         }
         Ok(None)
@@ -171,29 +160,22 @@ impl StateWriter {
         value: Option<&Bytes>,
         now_ms: i64,
     ) -> Result<(), SqlError> {
-        let (handler, EntryKey { bucket, key: name }) = &key;
+        let (handler, name) = &key;
         let entry = match value {
             None => {
-                store::delete(connection, handler, bucket, name)?;
+                store::delete(connection, handler, name)?;
                 None
             }
             Some(value) => {
                 let version = self.next_version(connection)?;
-                let entry = NewEntry {
-                    handler,
-                    bucket,
-                    key: name,
-                    version,
-                    written_at: now_ms,
-                    value,
-                };
-                store::put(connection, &entry)?;
-                self.last_version = Some(version);
-                self.is_changed = true;
-                Some(Entry {
+                let entry = Entry {
                     value: value.clone(),
                     version,
-                })
+                };
+                store::put(connection, handler, name, &entry, now_ms)?;
+                self.last_version = Some(version);
+                self.is_changed = true;
+                Some(entry)
             }
         };
         self.changed.insert(key, entry);
