@@ -47,7 +47,7 @@ use cleave_db::Synchronous;
 use messaging::postgres::home::HomeLease;
 use messaging::{
     Edit, Fence, Lease, MessageId, NewMessage, QueueOptions, ReplayFrom, Result, Selection, Settled,
-    Settlement, StoredMessage, TOPIC_HEADER, WatchedQueue,
+    Settlement, StoredMessage, TOPIC_HEADER,
 };
 use parking_lot::Mutex;
 use protocol::{HandlerName, QueueName, TraceContext};
@@ -365,14 +365,11 @@ impl Queues {
 
     /// Returns true if the queue has plain messages that its handler cannot process.
     fn is_blocked(&self, queue: &QueueName) -> bool {
-        let is_plain = |watched: &WatchedQueue| !watched.calls;
         self.shared.handler_problems.borrow().contains_key(queue)
             && self
                 .connected(queue)
-                .watch()
-                .borrow()
-                .get(queue)
-                .is_some_and(is_plain)
+                .watched(queue)
+                .is_some_and(|watched| !watched.calls)
     }
 
     /// Finishes accepted operations and closes all connections. Call this before draining the tasks.

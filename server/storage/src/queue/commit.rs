@@ -121,7 +121,7 @@ impl Queues {
             (!is_known).then_some(RejectReason::NoSuchTopic)
         } else {
             let connected = routes.of_queue(queue);
-            let calls = connected.watch().borrow().get(queue).map(|known| known.calls);
+            let calls = connected.watched(queue).map(|known| known.calls);
             if calls.is_some_and(|calls| calls != message.function.is_some()) {
                 Some(RejectReason::KindMismatch)
             } else if connected.is_home() && engines.home().is_full(queue) {

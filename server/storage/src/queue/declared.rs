@@ -51,7 +51,7 @@ impl Queues {
 
     /// Returns a queue as its engine knows it, or else as it is declared.
     pub(super) fn watched(&self, queue: &QueueName) -> Option<WatchedQueue> {
-        let known = self.connected(queue).watch().borrow().get(queue).cloned();
+        let known = self.connected(queue).watched(queue);
         known.or_else(|| self.declared(queue))
     }
 

@@ -215,10 +215,8 @@ impl Engines {
 
     /// Starts a task that ends with the engines.
     pub(super) fn spawn(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
-        let token = self.tasks.token();
-        self.tasks.spawn(name, async move {
-            token.run_until_cancelled(task).await;
-        });
+        self.tasks
+            .spawn(name, self.tasks.token().run_until_cancelled_owned(task));
     }
 
     /// Finishes accepted operations and closes all connections.

@@ -109,12 +109,7 @@ impl HomeEngine {
             Self::Postgres(database) => database,
         };
         let destinations = database.outbox_destinations().await?.into_iter();
-        let destinations =
-            destinations.map(
-                |(is_topic, name)| {
-                    if is_topic { Destination::Topic(name) } else { Destination::Queue(name) }
-                },
-            );
+        let destinations = destinations.map(|(is_topic, name)| Destination::new(is_topic, name));
         Ok(destinations.collect())
     }
 

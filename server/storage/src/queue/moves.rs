@@ -142,9 +142,8 @@ impl Queues {
         let refused = |reason: String| MoveError::Refused(format!("`{queue}` cannot move: {reason}"));
         check_queue(self.settings(), queue, &target.guarantee())
             .map_err(|error| refused(error.to_string()))?;
-        let state = |connected: &ConnectedEngine| connected.watch().borrow().get(queue).cloned();
-        let old = state(source);
-        let new = state(target);
+        let old = source.watched(queue);
+        let new = target.watched(queue);
         if let (Some(old), Some(new)) = (&old, &new)
             && old.calls != new.calls
         {

@@ -9,6 +9,7 @@ mod runner;
 mod sent_times;
 
 use bytes::Bytes;
+use common::InvalidInput;
 use croner::Cron;
 use croner::parser::{CronParser, FixedTimeRule, Year};
 use jiff::tz::TimeZone;
@@ -43,6 +44,10 @@ pub enum Destination {
 }
 
 impl Destination {
+    pub(super) fn new(is_topic: bool, name: QueueName) -> Self {
+        if is_topic { Self::Topic(name) } else { Self::Queue(name) }
+    }
+
     /// Returns the name of the queue or topic.
     pub fn name(&self) -> &QueueName {
         match self {
@@ -52,12 +57,12 @@ impl Destination {
 }
 
 /// Parses a cron expression with five fields, or six with the seconds first.
-pub fn parse_cron(text: &str) -> Result<Cron, String> {
+pub fn parse_cron(text: &str) -> Result<Cron, InvalidInput> {
     let fields = text.split_whitespace().count();
     // An alias such as `@daily` is a single word.
     if !text.starts_with('@') && !(5..=6).contains(&fields) {
         let reason = "write minute, hour, day, month and weekday, such as `30 9 * * MON-FRI`";
-        return Err(reason.to_owned());
+        return Err(reason.into());
     }
     // In cron, day and weekday are alternatives only if neither begins with `*`. croner also takes `*/2` as one.
     let mut day_fields = text.split_whitespace().rev().step_by(2).take(2);
@@ -75,14 +80,14 @@ pub fn parse_cron(text: &str) -> Result<Cron, String> {
     let start = Timestamp::UNIX_EPOCH.to_zoned_datetime(TimeZone::UTC);
     match cron.find_next_occurrence(&start, false) {
         Ok(_) => Ok(cron),
-        Err(_) => Err("there is no such date; correct the day or the month".to_owned()),
+        Err(_) => Err("there is no such date; correct the day or the month".into()),
     }
 }
 
 /// Parses the name of a time zone in the IANA database.
-pub fn parse_time_zone(name: &str) -> Result<TimeZone, String> {
+pub fn parse_time_zone(name: &str) -> Result<TimeZone, InvalidInput> {
     TimeZone::get(name)
-        .map_err(|_| "not a time zone; write an IANA name, such as `Europe/Berlin` or `UTC`".to_owned())
+        .map_err(|_| "not a time zone; write an IANA name, such as `Europe/Berlin` or `UTC`".into())
 }
 
 impl Schedule {

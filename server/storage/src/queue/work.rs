@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use cleave_core::shutdown::Tasks;
 use common::backoff::Backoff;
-use messaging::{Error, Settled, WatchedQueue};
+use messaging::{Error, Settled};
 use protocol::api::queues::{WorkEvent, WorkOutcome, WorkRequest};
 use protocol::{CallError, ErrorCode, QueueName};
 use tokio::sync::mpsc::{self, OwnedPermit};
@@ -244,8 +244,7 @@ impl Worker {
     async fn has_ready_messages(&self) -> bool {
         let queue = &self.context.queue;
         let engine = self.context.queues.connected(queue);
-        let is_paused = |watched: &WatchedQueue| watched.paused;
-        if engine.watch().borrow().get(queue).is_some_and(is_paused) {
+        if engine.watched(queue).is_some_and(|watched| watched.paused) {
             return false;
         }
         let status = engine.call(|engine| engine.status()).await;

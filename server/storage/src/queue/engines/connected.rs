@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use messaging::{Engine, EngineKind, Error, Guarantee, Lease, WatchedQueues};
+use messaging::{Engine, EngineKind, Error, Guarantee, Lease, WatchedQueue, WatchedQueues};
 use protocol::QueueName;
 use tokio::sync::watch;
 
@@ -71,6 +71,11 @@ impl ConnectedEngine {
     pub(in crate::queue) fn watch(&self) -> watch::Receiver<WatchedQueues> {
         self.engine()
             .map_or_else(|absent| absent.queues.subscribe(), Engine::watch)
+    }
+
+    /// Returns the state of a queue, if the engine has it.
+    pub(in crate::queue) fn watched(&self, queue: &QueueName) -> Option<WatchedQueue> {
+        self.watch().borrow().get(queue).cloned()
     }
 
     pub(in crate::queue) fn has_queue(&self, queue: &QueueName) -> bool {

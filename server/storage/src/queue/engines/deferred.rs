@@ -52,22 +52,17 @@ impl DeferredEngine {
         });
         let connecting = Arc::clone(&deferred);
         let closing = deferred.closing.clone();
-        tasks.spawn("queue-engine", async move {
-            closing
-                .run_until_cancelled(connecting.run(&plan, index, &url, &settings))
-                .await;
-        });
-        deferred
-    }
-
-    async fn run(&self, plan: &EnginePlan, index: usize, url: &EngineUrl, settings: &QueueSettings) {
-        loop {
-            tokio::time::sleep(RETRY_DELAY).await;
-            match self.connect(plan, index, url, settings).await {
-                Ok(engine) => return self.adopt(engine),
-                Err(problem) => self.set_problem(problem),
+        let retry = async move {
+            loop {
+                tokio::time::sleep(RETRY_DELAY).await;
+                match connecting.connect(&plan, index, &url, &settings).await {
+                    Ok(engine) => return connecting.adopt(engine),
+                    Err(problem) => connecting.set_problem(problem),
+                }
             }
-        }
+        };
+        tasks.spawn("queue-engine", closing.run_until_cancelled_owned(retry));
+        deferred
     }
 
     /// Connects once, and checks the server as at the start of the node.

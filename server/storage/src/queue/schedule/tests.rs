@@ -70,10 +70,15 @@ fn invalid_expressions_are_explained() {
         ("0 0 1 1 * * 2030", "such as"),
         ("0 0 30 2 *", "there is no such date"),
     ] {
-        let error = parse_cron(wrong).unwrap_err();
+        let error = parse_cron(wrong).unwrap_err().reason;
         assert!(error.contains(reason), "{wrong}: {error}");
     }
-    assert!(parse_time_zone("Berlin").unwrap_err().contains("Europe/Berlin"));
+    assert!(
+        parse_time_zone("Berlin")
+            .unwrap_err()
+            .reason
+            .contains("Europe/Berlin")
+    );
 }
 
 struct RunnerHarness {

@@ -69,6 +69,35 @@ pub(super) enum Op {
     State(Request<Write, WriteOutcome>),
 }
 
+impl Op {
+    /// Sends the outcome, or the reason why the operation was not committed.
+    fn reply(self, commit: Result<(), db::Error>) {
+        fn send<In, Out>(request: Request<In, Out>, commit: Result<(), db::Error>) {
+            match commit {
+                Ok(()) => request.send_outcome(),
+                Err(error) => request.fail(error),
+            }
+        }
+        match self {
+            Self::Enqueue(request) => send(request, commit),
+            Self::Publish(request) => send(request, commit),
+            Self::Lease(request) => send(request, commit),
+            Self::Settle(request) => send(request, commit),
+            Self::Commit(request) => send(request, commit),
+            Self::Extend(request) => send(request, commit),
+            Self::Sweep(request) => send(request, commit),
+            Self::Create(request) => send(request, commit),
+            Self::Pause(request) => send(request, commit),
+            Self::Retry(request) => send(request, commit),
+            Self::Delete(request) => send(request, commit),
+            Self::Edit(request) => send(request, commit),
+            Self::Replay(request) => send(request, commit),
+            Self::RemoveOutgoing(request) => send(request, commit),
+            Self::State(request) => send(request, commit),
+        }
+    }
+}
+
 #[derive(Debug)]
 pub(super) struct LeaseRequest {
     pub queue: QueueName,
@@ -234,23 +263,7 @@ impl BatchWriter for QueueBatchWriter {
         self.handler_state.committed();
         self.publish();
         for op in ops {
-            match op {
-                Op::Enqueue(request) => request.send_outcome(),
-                Op::Publish(request) => request.send_outcome(),
-                Op::Lease(request) => request.send_outcome(),
-                Op::Settle(request) => request.send_outcome(),
-                Op::Commit(request) => request.send_outcome(),
-                Op::Extend(request) => request.send_outcome(),
-                Op::Create(request) => request.send_outcome(),
-                Op::Pause(request) => request.send_outcome(),
-                Op::Sweep(request) => request.send_outcome(),
-                Op::Retry(request) => request.send_outcome(),
-                Op::Delete(request) => request.send_outcome(),
-                Op::Edit(request) => request.send_outcome(),
-                Op::Replay(request) => request.send_outcome(),
-                Op::RemoveOutgoing(request) => request.send_outcome(),
-                Op::State(request) => request.send_outcome(),
-            }
+            op.reply(Ok(()));
         }
     }
 
@@ -262,23 +275,7 @@ impl BatchWriter for QueueBatchWriter {
     }
 
     fn failed(&mut self, op: Op, error: db::Error) {
-        match op {
-            Op::Enqueue(request) => request.fail(error),
-            Op::Publish(request) => request.fail(error),
-            Op::Lease(request) => request.fail(error),
-            Op::Settle(request) => request.fail(error),
-            Op::Commit(request) => request.fail(error),
-            Op::Extend(request) => request.fail(error),
-            Op::Create(request) => request.fail(error),
-            Op::Pause(request) => request.fail(error),
-            Op::Sweep(request) => request.fail(error),
-            Op::Retry(request) => request.fail(error),
-            Op::Delete(request) => request.fail(error),
-            Op::Edit(request) => request.fail(error),
-            Op::Replay(request) => request.fail(error),
-            Op::RemoveOutgoing(request) => request.fail(error),
-            Op::State(request) => request.fail(error),
-        }
+        op.reply(Err(error));
     }
 }
 

@@ -62,11 +62,7 @@ pub(crate) async fn outbox_destinations(pool: &SqlitePool) -> Result<Vec<Destina
     .fetch_all(pool)
     .await?;
     rows.iter()
-        .map(|row| {
-            let name = parse_queue(row.try_get(1)?)?;
-            let is_topic: bool = row.try_get(0)?;
-            Ok(if is_topic { Destination::Topic(name) } else { Destination::Queue(name) })
-        })
+        .map(|row| Ok(Destination::new(row.try_get(0)?, parse_queue(row.try_get(1)?)?)))
         .collect()
 }
 

@@ -38,36 +38,24 @@ impl Batch<'_> {
         self.extend(ops)?;
         for op in ops.iter_mut() {
             match op {
-                Op::Sweep(request) => {
-                    let result = self.sweep()?;
-                    request.set(result);
-                }
+                Op::Sweep(request) => request.set(self.sweep()?),
                 Op::Retry(request) => {
                     let (queue, ids) = &request.input;
-                    let count = self.retry(queue, ids)?;
-                    request.set(count);
+                    request.set(self.retry(queue, ids)?);
                 }
-                Op::Delete(request) => {
-                    let count = self.delete(&request.input)?;
-                    request.set(count);
-                }
-                Op::Edit(request) => {
-                    let is_edited = self.edit(&request.input)?;
-                    request.set(is_edited);
-                }
+                Op::Delete(request) => request.set(self.delete(&request.input)?),
+                Op::Edit(request) => request.set(self.edit(&request.input)?),
                 Op::Create(request) => {
                     let accepted = self.accept(&request.input)?;
                     request.set(accepted.map(drop));
                 }
                 Op::Pause(request) => {
                     let (queue, paused) = &request.input;
-                    let exists = self.pause(queue, *paused);
-                    request.set(exists);
+                    request.set(self.pause(queue, *paused));
                 }
                 Op::Replay(request) => {
                     let (queue, from) = &request.input;
-                    let count = self.replay(queue, *from)?;
-                    request.set(count);
+                    request.set(self.replay(queue, *from)?);
                 }
                 Op::RemoveOutgoing(request) => {
                     self.remove_outgoing(&request.input)?;
