@@ -172,7 +172,7 @@ async fn search(app: AppState, Query(parameters): Query<Parameters>) -> TempoRes
     if filters != Condition::All {
         query = match query {
             traces::Query::Spans(condition) => traces::Query::Spans(condition.and(filters)),
-            sets => traces::Query::And(Box::new(sets), Box::new(traces::Query::Spans(filters))),
+            sets => sets.combine(traces::SetOp::And, traces::Query::Spans(filters)),
         };
     }
     let wanted = TraceSearch {

@@ -2,7 +2,7 @@
 //!
 //! Accepting a span never waits. A span that does not fit is dropped and counted.
 
+pub(super) mod batch_queue;
 pub(super) mod exemplars;
-pub(super) mod export_stream;
 pub(super) mod tail_sampling;
 pub(super) mod writer;

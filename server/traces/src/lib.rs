@@ -16,9 +16,11 @@
 
 mod ingest;
 pub mod logs;
+mod numbers;
 pub mod otlp;
 mod query;
 pub mod service_calls;
+mod stages;
 mod store;
 #[cfg(test)]
 mod test_harness;
@@ -27,13 +29,15 @@ mod tests;
 mod view;
 
 use std::collections::HashMap;
+use std::fmt::Display;
+use std::ops::RangeInclusive;
 use std::path::Path;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use cleave_core::shutdown::Tasks;
-use cleave_core::telemetry::{Recorder, SPAN_QUEUE_SIZE};
+use cleave_core::telemetry::Recorder;
 use cleave_db::{self as db, Db, run_on_own_thread};
 use parking_lot::Mutex;
 use protocol::api::SpanCounts;
@@ -43,13 +47,13 @@ use sqlx::Sqlite;
 use sqlx::pool::PoolConnection;
 use tokio::sync::{broadcast, mpsc, oneshot};
 
+use ingest::batch_queue::BatchQueue;
 use ingest::exemplars::Exemplars;
 pub use ingest::exemplars::{BUCKET_BOUNDS_NS, Exemplar};
-pub use ingest::export_stream::ExportSubscription;
 use ingest::tail_sampling::TailSampler;
 pub use ingest::tail_sampling::policy::{SlowThreshold, TailSamplingPolicy};
 use ingest::writer::{Flush, Inputs, TraceStats, TraceWriter};
-pub use query::{Column, Condition, Field, KINDS, Literal, Op, Query};
+pub use query::{Column, Condition, Field, KINDS, Literal, Op, Query, SetOp};
 use store::column_cache::ColumnCache;
 use store::confirmed_time::ConfirmedTime;
 pub use store::span_columns::SpanColumns;
@@ -87,8 +91,6 @@ impl Default for Retention {
 /// Minimum size limit: some minutes of traffic of a busy shop.
 pub const RETENTION_BYTES_MIN: u64 = 1 << 20;
 
-/// Maximum number of queued batches from other nodes. Their spans also count against [`SPAN_QUEUE_SIZE`].
-const BATCHES_WAITING_MAX: usize = 1_024;
 /// Maximum number of summary batches that a subscriber can fall behind.
 const LIVE_BATCHES_MAX: usize = 64;
 /// Cached traces are evicted if they were not used during such an interval.
@@ -109,7 +111,7 @@ pub enum Error {
     Query {
         field: &'static str,
         value: String,
-        expected: &'static str,
+        expected: String,
     },
     /// The query text has a syntax error.
     #[error("the query is not valid: {0}")]
@@ -124,6 +126,29 @@ pub enum Error {
     TooLarge { trace_id: TraceId, spans: u32 },
 }
 
+impl Error {
+    /// Returns the error for an invalid query parameter.
+    pub fn query(field: &'static str, value: impl Display, expected: &str) -> Self {
+        Self::Query {
+            field,
+            value: value.to_string(),
+            expected: expected.to_owned(),
+        }
+    }
+}
+
+/// Returns the value of a query parameter if it is in its range.
+fn check_range(field: &'static str, value: u32, range: RangeInclusive<u32>) -> Result<u32, Error> {
+    if range.contains(&value) {
+        return Ok(value);
+    }
+    let expected = format!("number from {} to {}", range.start(), range.end());
+    Err(Error::query(field, value, &expected))
+}
+
+/// The store's end of the stream of stored spans for an exporter.
+pub type ExportSubscription = BatchQueue;
+
 /// Traces of all nodes. Cloning is cheap.
 #[derive(Debug, Clone)]
 pub struct Traces(Arc<Inner>);
@@ -135,7 +160,6 @@ struct Inner {
     column_cache: ColumnCache,
     retention: Retention,
     recorder: Arc<Recorder>,
-    batches: mpsc::Sender<Vec<Span>>,
     flushes: mpsc::Sender<Flush>,
     stats: Arc<TraceStats>,
     /// Span counts that other nodes reported.
@@ -180,7 +204,7 @@ impl Traces {
             bytes: retention.bytes.max(RETENTION_BYTES_MIN),
             ..retention
         };
-        let (batches, batches_out) = mpsc::channel(BATCHES_WAITING_MAX);
+        let (batches, batches_out) = BatchQueue::new();
         let (flushes, flushes_out) = mpsc::channel(FLUSHES_MAX);
         let stats = Arc::new(TraceStats {
             recorded: AtomicU64::new(0),
@@ -188,9 +212,9 @@ impl Traces {
             sampled_out_spans: AtomicU64::new(0),
             sampled_out_traces: AtomicU64::new(0),
             stored: Mutex::default(),
-            waiting: AtomicUsize::new(0),
+            batches,
             summaries: broadcast::Sender::new(LIVE_BATCHES_MAX),
-            export: ingest::export_stream::ExportSlot::new(),
+            export: OnceLock::new(),
             exemplars: Exemplars::default(),
         });
         let clock = recorder.clock().clone();
@@ -205,7 +229,6 @@ impl Traces {
             column_cache: ColumnCache::default(),
             retention,
             recorder,
-            batches,
             flushes,
             stats: Arc::clone(&stats),
             nodes: Mutex::default(),
@@ -253,14 +276,23 @@ impl Traces {
 
     /// Accepts spans from another node. Never waits: if the queue is full, the spans are dropped and counted.
     pub fn ingest(&self, spans: Vec<Span>) {
-        let stats = &self.0.stats;
-        let count = spans.len();
-        let waiting = stats.waiting.fetch_add(count, Ordering::Relaxed);
-        let is_taken = waiting + count <= SPAN_QUEUE_SIZE && self.0.batches.try_send(spans).is_ok();
-        if !is_taken {
-            stats.waiting.fetch_sub(count, Ordering::Relaxed);
-            stats.dropped.fetch_add(count as u64, Ordering::Relaxed);
-        }
+        self.0.stats.batches.send(spans);
+    }
+
+    /// Accepts the spans if there is room for all of them. Otherwise returns them, so that the sender can retry.
+    pub fn try_ingest(&self, mut spans: Vec<Span>) -> Result<(), Vec<Span>> {
+        spans
+            .iter_mut()
+            .for_each(|span| self.0.recorder.redact_span(span));
+        self.0.stats.batches.try_send(spans)
+    }
+
+    /// Subscribes to all spans that are stored from now on. Returns `None` if a subscription already exists.
+    pub fn subscribe_export(&self) -> Option<(Arc<ExportSubscription>, mpsc::Receiver<Vec<Span>>)> {
+        let (queue, receiver) = BatchQueue::new();
+        let subscription = Arc::new(queue);
+        self.0.stats.export.set(Arc::clone(&subscription)).ok()?;
+        Some((subscription, receiver))
     }
 
     /// Records how many spans another node has finished and dropped since its start.
@@ -293,10 +325,11 @@ impl Traces {
     pub fn counts(&self) -> SpanCounts {
         let inner = &self.0;
         let stored = *inner.stats.stored.lock();
+        let (_, refused) = inner.stats.batches.counts();
         let mut counts = SpanCounts {
             finished: inner.recorder.finished(),
             recorded: inner.stats.recorded.load(Ordering::Relaxed),
-            dropped: inner.recorder.dropped() + inner.stats.dropped.load(Ordering::Relaxed),
+            dropped: inner.recorder.dropped() + refused + inner.stats.dropped.load(Ordering::Relaxed),
             stored_bytes: stored.bytes,
             stored_traces: stored.traces,
             stored_spans: stored.spans,
@@ -379,11 +412,8 @@ impl Traces {
     /// Returns the typical stages of calls from a handler to a function, by transport. Transports without a stored call
     /// are omitted.
     pub async fn typical_stages(&self, query: &StepsQuery) -> Result<Vec<TypicalSteps>, Error> {
-        let fault = || Error::Query {
-            field: "function",
-            value: query.function.clone(),
-            expected: "full function name such as `shop:cart/cart.get-cart`",
-        };
+        let expected = "full function name such as `shop:cart/cart.get-cart`";
+        let fault = || Error::query("function", &query.function, expected);
         let (interface, _) = query.function.rsplit_once('.').ok_or_else(fault)?;
         let interface = InterfaceName::parse(interface).map_err(|_| fault())?;
         let edge = edge_name(&query.caller, &interface);

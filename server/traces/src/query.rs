@@ -18,8 +18,10 @@ mod service_names;
 #[cfg(test)]
 mod tests;
 
+use std::cmp::Ordering;
 use std::fmt;
 
+pub(crate) use field::PLACEMENTS;
 pub use field::{Column, Field, KINDS};
 
 /// Maximum length of a query in bytes.
@@ -30,14 +32,21 @@ pub const QUERY_BYTES_MAX: usize = 4_096;
 pub enum Query {
     /// Spans that match a condition.
     Spans(Condition),
+    /// Two sets and their operator.
+    Combined(Box<Self>, SetOp, Box<Self>),
+}
+
+/// An operator on two sets of spans.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SetOp {
     /// Spans of both sets, if neither is empty.
-    And(Box<Self>, Box<Self>),
+    And,
     /// Spans of either set.
-    Or(Box<Self>, Box<Self>),
+    Or,
     /// Spans of the second set whose parent is in the first.
-    Child(Box<Self>, Box<Self>),
+    Child,
     /// Spans of the second set that have an ancestor in the first.
-    Descendant(Box<Self>, Box<Self>),
+    Descendant,
 }
 
 /// A condition on one span.
@@ -96,33 +105,22 @@ impl Query {
 
     /// Replaces each condition of the query.
     pub fn rewrite<E>(self, change: &mut impl FnMut(Condition) -> Result<Condition, E>) -> Result<Self, E> {
-        let mut both = |left: Box<Self>, right: Box<Self>| -> Result<_, E> {
-            let left = Box::new(left.rewrite(change)?);
-            Ok((left, Box::new(right.rewrite(change)?)))
-        };
         Ok(match self {
             Self::Spans(condition) => Self::Spans(condition.rewrite(change)?),
-            Self::And(left, right) => both(left, right).map(|(left, right)| Self::And(left, right))?,
-            Self::Or(left, right) => both(left, right).map(|(left, right)| Self::Or(left, right))?,
-            Self::Child(left, right) => both(left, right).map(|(left, right)| Self::Child(left, right))?,
-            Self::Descendant(left, right) => {
-                both(left, right).map(|(left, right)| Self::Descendant(left, right))?
-            }
+            Self::Combined(left, op, right) => left.rewrite(change)?.combine(op, right.rewrite(change)?),
         })
+    }
+
+    /// Joins two queries.
+    pub fn combine(self, op: SetOp, right: Self) -> Self {
+        Self::Combined(Box::new(self), op, Box::new(right))
     }
 
     /// Returns the conditions in the order of the text.
     pub(super) fn conditions(&self) -> Vec<&Condition> {
         match self {
             Self::Spans(condition) => vec![condition],
-            Self::And(left, right)
-            | Self::Or(left, right)
-            | Self::Child(left, right)
-            | Self::Descendant(left, right) => {
-                let mut all = left.conditions();
-                all.extend(right.conditions());
-                all
-            }
+            Self::Combined(left, _, right) => [left.conditions(), right.conditions()].concat(),
         }
     }
 }
@@ -150,12 +148,20 @@ impl Condition {
                 let left = Box::new(left.rewrite(change)?);
                 Self::And(left, Box::new(right.rewrite(change)?))
             }
-            Self::Or(left, right) => {
-                let left = Box::new(left.rewrite(change)?);
-                Self::Or(left, Box::new(right.rewrite(change)?))
-            }
+            Self::Or(left, right) => left.rewrite(change)?.or(right.rewrite(change)?),
             compare @ Self::Compare(..) => change(compare)?,
         })
+    }
+}
+
+impl SetOp {
+    fn sign(self) -> &'static str {
+        match self {
+            Self::And => "&&",
+            Self::Or => "||",
+            Self::Child => ">",
+            Self::Descendant => ">>",
+        }
     }
 }
 
@@ -190,14 +196,14 @@ impl Op {
 
     /// Returns true if the comparison holds for this ordering. For values that cannot be compared, only negative
     /// operators hold.
-    pub(super) fn holds(self, ordering: Option<std::cmp::Ordering>) -> bool {
+    pub(super) fn holds(self, ordering: Option<Ordering>) -> bool {
         match self {
-            Self::Equal | Self::Like => ordering.is_some_and(std::cmp::Ordering::is_eq),
-            Self::Unequal | Self::Unlike => ordering.is_none_or(std::cmp::Ordering::is_ne),
-            Self::Less => ordering.is_some_and(std::cmp::Ordering::is_lt),
-            Self::AtMost => ordering.is_some_and(std::cmp::Ordering::is_le),
-            Self::More => ordering.is_some_and(std::cmp::Ordering::is_gt),
-            Self::AtLeast => ordering.is_some_and(std::cmp::Ordering::is_ge),
+            Self::Equal | Self::Like => ordering.is_some_and(Ordering::is_eq),
+            Self::Unequal | Self::Unlike => ordering.is_none_or(Ordering::is_ne),
+            Self::Less => ordering.is_some_and(Ordering::is_lt),
+            Self::AtMost => ordering.is_some_and(Ordering::is_le),
+            Self::More => ordering.is_some_and(Ordering::is_gt),
+            Self::AtLeast => ordering.is_some_and(Ordering::is_ge),
         }
     }
 
@@ -213,47 +219,31 @@ impl fmt::Display for Query {
         let (left, sign, right) = match self {
             Self::Spans(Condition::All) => return f.write_str("{ }"),
             Self::Spans(condition) => return write!(f, "{{ {condition} }}"),
-            Self::And(left, right) => (left, "&&", right),
-            Self::Or(left, right) => (left, "||", right),
-            Self::Child(left, right) => (left, ">", right),
-            Self::Descendant(left, right) => (left, ">>", right),
+            Self::Combined(left, op, right) => (left, op.sign(), right),
         };
         // Operators of equal precedence are left-associative.
-        let operand = |f: &mut fmt::Formatter<'_>, operand: &Self| match operand {
-            Self::Spans(_) => write!(f, "{operand}"),
-            _ => write!(f, "({operand})"),
+        let operand = |operand: &Self| match operand {
+            Self::Spans(_) => operand.to_string(),
+            _ => format!("({operand})"),
         };
-        operand(f, left)?;
-        write!(f, " {sign} ")?;
-        operand(f, right)
+        write!(f, "{} {sign} {}", operand(left), operand(right))
     }
 }
 
 impl fmt::Display for Condition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let operand = |f: &mut fmt::Formatter<'_>, operand: &Self| match operand {
-            Self::And(..) | Self::Or(..) => write!(f, "({operand})"),
-            _ => write!(f, "{operand}"),
+        let operand = |operand: &Self| match operand {
+            Self::And(..) | Self::Or(..) => format!("({operand})"),
+            _ => operand.to_string(),
         };
         match self {
             Self::All => f.write_str("true"),
-            Self::Not(inner) => {
-                f.write_str("!")?;
-                match inner.as_ref() {
-                    Self::All | Self::Not(_) => write!(f, "{inner}"),
-                    _ => write!(f, "({inner})"),
-                }
-            }
-            Self::And(left, right) => {
-                operand(f, left)?;
-                f.write_str(" && ")?;
-                operand(f, right)
-            }
-            Self::Or(left, right) => {
-                operand(f, left)?;
-                f.write_str(" || ")?;
-                operand(f, right)
-            }
+            Self::Not(inner) => match inner.as_ref() {
+                Self::All | Self::Not(_) => write!(f, "!{inner}"),
+                _ => write!(f, "!({inner})"),
+            },
+            Self::And(left, right) => write!(f, "{} && {}", operand(left), operand(right)),
+            Self::Or(left, right) => write!(f, "{} || {}", operand(left), operand(right)),
             Self::Compare(field, op, value) => write!(f, "{field} {} {value}", op.sign()),
         }
     }

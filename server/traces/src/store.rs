@@ -39,6 +39,7 @@ use protocol::api::traces::TraceSummary;
 use protocol::{Span, TraceId};
 use rustc_hash::FxHashMap;
 
+use crate::numbers::saturating_i64;
 use crate::store::block::{BLOCK_SPANS_MAX, StringIds};
 use crate::store::retention::TRACE_SPANS_MAX;
 
@@ -245,7 +246,7 @@ impl Store {
     /// Deletes a slice of the traces that ended and arrived before a time, up to the first later one. The newest trace
     /// can be deleted too. Returns true if any were deleted.
     pub(super) fn prune_ended_before(&mut self, before_ns: u64) -> Result<bool, db::Error> {
-        let outcome = self.prune_slice(row::saturating_i64(before_ns), i64::MAX);
+        let outcome = self.prune_slice(saturating_i64(before_ns), i64::MAX);
         outcome.map_err(|error| self.writer.error(error))
     }
 

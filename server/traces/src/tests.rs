@@ -15,6 +15,7 @@ mod typical_stages;
 use std::time::Duration;
 
 use cleave_core::clock::Clock;
+use cleave_core::telemetry::SPAN_QUEUE_SIZE;
 use proptest::prelude::*;
 use protocol::api::traces::{TraceDetail, TraceQuery};
 use protocol::{HandlerName, SpanId, TraceId};

@@ -29,11 +29,8 @@ fn parse_grid_size(text: &str) -> Result<(HeatmapQuery, TraceQuery), Failure> {
                 continue;
             }
         };
-        *place = Some(value.parse().map_err(|_| Error::Query {
-            field,
-            value: value.chars().take(40).collect(),
-            expected: "whole number",
-        })?);
+        let invalid = |_| Error::query(field, format_args!("{value:.40}"), "whole number");
+        *place = Some(value.parse().map_err(invalid)?);
     }
     Ok((size, parse_query_text(&others.join("&"))?))
 }

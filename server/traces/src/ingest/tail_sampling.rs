@@ -28,7 +28,7 @@ const SPANS_MAX: usize = 65_536;
 const DECIDED_MAX: usize = 65_536;
 
 /// Buffer of traces that are not decided yet.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct TailSampler {
     policy: TailSamplingPolicy,
     latencies: Latencies,
@@ -50,7 +50,7 @@ pub(crate) struct SampledOut {
     pub(crate) traces: u64,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct PendingTrace {
     spans: Vec<Span>,
     has_failed: bool,
@@ -64,14 +64,7 @@ impl TailSampler {
     pub(crate) fn new(keep: TailSamplingPolicy) -> Self {
         Self {
             policy: keep,
-            latencies: Latencies::default(),
-            traces: FxHashMap::default(),
-            deadlines: VecDeque::new(),
-            ended: VecDeque::new(),
-            buffered_spans: 0,
-            decided: FxHashMap::default(),
-            decided_order: VecDeque::new(),
-            sampled_out: SampledOut::default(),
+            ..Self::default()
         }
     }
 
@@ -166,12 +159,7 @@ impl TailSampler {
         let deadlines = &mut self.deadlines;
         let pending = self.traces.entry(trace_id).or_insert_with(|| {
             deadlines.push_back((now + ROOT_WAIT_MAX, trace_id));
-            PendingTrace {
-                spans: Vec::new(),
-                has_failed: false,
-                continued_trace: None,
-                root: None,
-            }
+            PendingTrace::default()
         });
         pending.has_failed |= matches!(span.status, SpanStatus::Failed { .. });
         if is_root && pending.root.is_none() {

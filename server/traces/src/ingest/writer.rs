@@ -9,8 +9,8 @@
 //!   when the next trace expires.
 
 use std::borrow::Cow;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use cleave_core::clock::Clock;
@@ -22,8 +22,8 @@ use tokio::sync::{broadcast, mpsc, oneshot};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use super::batch_queue::BatchQueue;
 use super::exemplars::Exemplars;
-use super::export_stream;
 use super::tail_sampling::TailSampler;
 use crate::Retention;
 use crate::store::confirmed_time::ConfirmedTime;
@@ -56,12 +56,12 @@ pub(crate) struct TraceStats {
     pub(crate) sampled_out_spans: AtomicU64,
     pub(crate) sampled_out_traces: AtomicU64,
     pub(crate) stored: Mutex<StoreSize>,
-    /// Number of spans in queued batches.
-    pub(crate) waiting: AtomicUsize,
+    /// Batches that wait for the writer.
+    pub(crate) batches: BatchQueue,
     pub(crate) exemplars: Exemplars,
     pub(crate) summaries: broadcast::Sender<Arc<[TraceSummary]>>,
     /// Subscription that receives the stored spans.
-    pub(crate) export: export_stream::ExportSlot,
+    pub(crate) export: OnceLock<Arc<BatchQueue>>,
 }
 
 /// Input channels of the writer.
@@ -140,7 +140,7 @@ impl TraceWriter {
                 }
                 Wake::Span(span) => self.collect_and_write(vec![*span], &cancelled).await,
                 Wake::Batch(batch) => {
-                    self.stats.remove_waiting(&batch);
+                    self.stats.batches.mark_received(batch.len());
                     self.collect_and_write(batch, &cancelled).await;
                 }
                 Wake::Timer => {
@@ -193,7 +193,7 @@ impl TraceWriter {
             while batch.len() < BATCH_SPANS && batches > 0 {
                 batches -= 1;
                 if let Ok(more) = self.inputs.batches.try_recv() {
-                    self.stats.remove_waiting(&more);
+                    self.stats.batches.mark_received(more.len());
                     batch.extend(more);
                 }
             }
@@ -379,15 +379,8 @@ impl Inputs {
         while batch.len() < BATCH_SPANS
             && let Ok(more) = self.batches.try_recv()
         {
-            stats.remove_waiting(&more);
+            stats.batches.mark_received(more.len());
             batch.extend(more);
         }
-    }
-}
-
-impl TraceStats {
-    /// Subtracts the spans of a batch from the number of queued spans.
-    pub(crate) fn remove_waiting(&self, batch: &[Span]) {
-        self.waiting.fetch_sub(batch.len(), Ordering::Relaxed);
     }
 }

@@ -13,6 +13,8 @@ use protocol::{HandlerName, NodeName, SpanId, TraceId};
 use sqlx::sqlite::{SqlitePool, SqliteRow};
 use sqlx::{QueryBuilder, Row, Sqlite};
 
+use crate::numbers::{ms_to_ns, saturating_i64};
+
 pub(super) const MIGRATIONS: &[Migration] = &[
     Migration {
         version: 2_026_122_101,
@@ -116,13 +118,12 @@ pub(super) async fn search(pool: &SqlitePool, query: &LogQuery, limit: u32) -> s
         sql.push(" AND logged_at < ").push_bind(ms_to_ns(to));
     }
     if let Some(before) = query.before {
-        sql.push(" AND id < ")
-            .push_bind(before.min(i64::MAX as u64).cast_signed());
+        sql.push(" AND id < ").push_bind(saturating_i64(before));
     }
     match query.after {
         Some(after) => sql
             .push(" AND id > ")
-            .push_bind(after.min(i64::MAX as u64).cast_signed())
+            .push_bind(saturating_i64(after))
             .push(" ORDER BY id"),
         None => sql.push(" ORDER BY id DESC"),
     };
@@ -144,10 +145,6 @@ fn forms(text: &str) -> BTreeSet<String> {
 /// Escapes the wildcards of `LIKE`.
 fn escape_pattern(text: &str) -> String {
     text.replace('\\', r"\\").replace('%', r"\%").replace('_', r"\_")
-}
-
-fn ms_to_ns(ms: u64) -> i64 {
-    i64::try_from(ms.saturating_mul(1_000_000)).unwrap_or(i64::MAX)
 }
 
 fn read_line(row: &SqliteRow) -> sqlx::Result<LogLine> {

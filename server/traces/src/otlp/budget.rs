@@ -11,69 +11,50 @@ pub const SPANS_MAX: usize = 65_536;
 pub const VALUES_MAX: usize = 524_288;
 
 thread_local! {
-    static REMAINING: Cell<Remaining> = const { Cell::new(Remaining::NONE) };
-}
-
-#[derive(Debug, Clone, Copy)]
-struct Remaining {
-    spans: usize,
-    values: usize,
-    dropped: u64,
-    is_exceeded: bool,
-}
-
-impl Remaining {
-    const NONE: Self = Self {
-        spans: 0,
-        values: 0,
-        dropped: 0,
-        is_exceeded: false,
-    };
+    static SPANS_LEFT: Cell<usize> = const { Cell::new(0) };
+    static VALUES_LEFT: Cell<usize> = const { Cell::new(0) };
+    static DROPPED: Cell<u64> = const { Cell::new(0) };
+    static IS_EXCEEDED: Cell<bool> = const { Cell::new(false) };
 }
 
 /// Resets the counters for a new body.
 pub(super) fn reset() {
-    REMAINING.set(Remaining {
-        spans: SPANS_MAX,
-        values: VALUES_MAX,
-        ..Remaining::NONE
-    });
+    SPANS_LEFT.set(SPANS_MAX);
+    VALUES_LEFT.set(VALUES_MAX);
+    DROPPED.set(0);
+    IS_EXCEEDED.set(false);
 }
 
 /// Counts a span, a scope or a resource. Returns false if the body has too many.
 pub(super) fn take_span() -> bool {
-    let mut remaining = REMAINING.get();
-    match remaining.spans.checked_sub(1) {
-        Some(spans) => remaining.spans = spans,
-        None => remaining.is_exceeded = true,
+    match SPANS_LEFT.get() {
+        0 => IS_EXCEEDED.set(true),
+        left => SPANS_LEFT.set(left - 1),
     }
-    REMAINING.set(remaining);
-    !remaining.is_exceeded
+    !is_exceeded()
 }
 
 /// Counts a value. Returns false if it must be left out because the body has too many.
 pub(super) fn take_value() -> bool {
-    let mut remaining = REMAINING.get();
-    let is_allowed = remaining.values > 0;
-    match remaining.values.checked_sub(1) {
-        Some(values) => remaining.values = values,
-        None => remaining.dropped += 1,
+    let left = VALUES_LEFT.get();
+    match left {
+        0 => DROPPED.set(dropped() + 1),
+        _ => VALUES_LEFT.set(left - 1),
     }
-    REMAINING.set(remaining);
-    is_allowed
+    left > 0
 }
 
 /// Returns true if another value is allowed.
 pub(super) fn has_value_left() -> bool {
-    REMAINING.get().values > 0
+    VALUES_LEFT.get() > 0
 }
 
 /// Returns true if the body had too many spans, scopes and resources.
 pub(super) fn is_exceeded() -> bool {
-    REMAINING.get().is_exceeded
+    IS_EXCEEDED.get()
 }
 
 /// Returns the number of values that were left out.
 pub(super) fn dropped() -> u64 {
-    REMAINING.get().dropped
+    DROPPED.get()
 }

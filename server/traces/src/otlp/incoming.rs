@@ -13,14 +13,15 @@ use common::characters::is_unsafe;
 use parking_lot::Mutex;
 use protocol::name::traced::TRACED_NAME_BYTES_MAX;
 use protocol::readable::decode_letters;
-use protocol::span::{Attribute, CallerStages, Link, Stages, Value};
+use protocol::span::{Attribute, Link, Stages, Value};
 use protocol::{
-    CalleeStages, EdgeName, ErrorCode, HandlerName, NodeName, Span, SpanId, SpanKind, SpanStatus, TraceId,
-    Transport,
+    EdgeName, ErrorCode, HandlerName, NodeName, Span, SpanId, SpanKind, SpanStatus, TraceId, Transport,
 };
 
 use super::conventions::SCOPE;
 use super::model::{self, InstrumentationScope, KeyValue, Resource, TracesData, find_text};
+use crate::stages::{self, CALLEE_KEYS, CALLER_KEYS};
+use crate::store::span_limits::{ATTRIBUTES_MAX, NAME_BYTES_MAX, TEXT_BYTES_MAX, truncate};
 
 mod logs;
 mod shared_ids;
@@ -29,13 +30,8 @@ mod values;
 
 use shared_ids::SharedIds;
 use slug::{service_slug, slug};
-use values::{BoundedAttributes, own_attribute, text_value, truncate};
+use values::{BoundedAttributes, own_attribute, text_value};
 
-/// Maximum number of attributes per span, including those that preserve a foreign span. The same as OpenTelemetry's
-/// default.
-const ATTRIBUTES_MAX: usize = 128;
-/// Maximum length of a span's name. Longer ones are truncated.
-const NAME_BYTES_MAX: usize = 1_024;
 /// Maximum number of links per span.
 const LINKS_MAX: usize = 32;
 /// Maximum number of new names (services, hosts, edges and placements) that senders can add until the next restart.
@@ -457,7 +453,7 @@ fn kind(number: i32) -> SpanKind {
 fn failed(code: ErrorCode, message: &str) -> SpanStatus {
     SpanStatus::Failed {
         code,
-        message: truncate(message, values::TEXT_BYTES_MAX).to_owned(),
+        message: truncate(message, TEXT_BYTES_MAX).to_owned(),
     }
 }
 
@@ -473,30 +469,20 @@ fn link(link: &model::Link) -> Option<Link> {
 }
 
 fn stages(attributes: &[KeyValue]) -> Option<Stages> {
-    let ns = |key| {
-        attributes
+    let callee = durations(attributes, CALLEE_KEYS)?;
+    Some(stages::from_lists(durations(attributes, CALLER_KEYS), callee))
+}
+
+/// Returns the values of these attributes, if all of them exist.
+fn durations<const N: usize>(attributes: &[KeyValue], keys: [&str; N]) -> Option<[u64; N]> {
+    let mut durations = [0; N];
+    for (duration, key) in durations.iter_mut().zip(keys) {
+        *duration = attributes
             .iter()
             .find_map(|pair| match model::attribute_value(pair) {
                 Some(model::Value::IntValue(ns)) if pair.key == key => u64::try_from(*ns).ok(),
                 _ => None,
-            })
-    };
-    let callee = CalleeStages {
-        total: ns(fields::STAGE_TOTAL)?,
-        decode: ns(fields::STAGE_DECODE)?,
-        wait: ns(fields::STAGE_WAIT)?,
-        run: ns(fields::STAGE_RUN)?,
-        outgoing: ns(fields::STAGE_OUTGOING)?,
-        encode: ns(fields::STAGE_ENCODE)?,
-    };
-    let caller = || {
-        Some(CallerStages {
-            lift: ns(fields::STAGE_LIFT)?,
-            send: ns(fields::STAGE_SEND)?,
-            travel: ns(fields::STAGE_TRAVEL)?,
-            lower: ns(fields::STAGE_LOWER)?,
-            callee,
-        })
-    };
-    Some(caller().map_or(Stages::Callee(callee), Stages::Caller))
+            })?;
+    }
+    Some(durations)
 }

@@ -25,6 +25,7 @@ use super::{Error, budget};
 pub(super) use plain::{Pairs, Plain};
 pub use scalar::decode_base64;
 pub(super) use scalar::{Id, Number, OrDefault, Scalar, decode_hex};
+pub(super) use writer::Hex;
 pub use writer::{JsonFormat, JsonMessage};
 
 /// Reads the body of a request. The caller resets the budget.
@@ -70,6 +71,25 @@ macro_rules! fields {
     };
 }
 pub(super) use fields;
+
+/// Defines structs that implement [`Fields`]. A field has its JSON names, its type, and the wrapper type that reads it.
+macro_rules! messages {
+    ($(
+        $(#[$doc:meta])*
+        $visibility:vis struct $message:ident {
+            $($(#[$field_doc:meta])* $($name:literal)|+ => $place:ident: $type:ty as $how:ident,)*
+        }
+    )+) => {$(
+        $(#[$doc])*
+        #[derive(Default)]
+        $visibility struct $message {
+            $($(#[$field_doc])* $place: $type,)*
+        }
+
+        $crate::otlp::json::fields!($message { $($($name)|+ => $place: $how),* });
+    )+};
+}
+pub(super) use messages;
 
 fields!(TracesData {
     "resourceSpans" => resource_spans: Groups,
@@ -224,13 +244,9 @@ impl<'de, T: Fields> Deserialize<'de> for Values<Vec<T>> {
 }
 
 /// Reads a list. The function is called for each element: `None` rejects the body, `false` leaves the element out.
-struct List<F, T>(F, PhantomData<T>);
+struct List<T>(fn() -> Option<bool>, PhantomData<T>);
 
-impl<'de, F, T> Visitor<'de> for List<F, T>
-where
-    F: Fn() -> Option<bool>,
-    T: Fields,
-{
+impl<'de, T: Fields> Visitor<'de> for List<T> {
     type Value = Vec<T>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -243,7 +259,7 @@ where
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<Vec<T>, A::Error> {
         let mut list = Vec::new();
-        while let Some(element) = seq.next_element_seed(Element(&self.0, PhantomData))? {
+        while let Some(element) = seq.next_element_seed(Element(self.0, PhantomData))? {
             list.extend(element);
         }
         Ok(list)
@@ -251,13 +267,9 @@ where
 }
 
 /// Reads one element. It is counted only if it exists, so an empty list costs nothing.
-struct Element<'f, F, T>(&'f F, PhantomData<T>);
+struct Element<T>(fn() -> Option<bool>, PhantomData<T>);
 
-impl<'de, F, T> DeserializeSeed<'de> for Element<'_, F, T>
-where
-    F: Fn() -> Option<bool>,
-    T: Fields,
-{
+impl<'de, T: Fields> DeserializeSeed<'de> for Element<T> {
     type Value = Option<T>;
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Option<T>, D::Error> {

@@ -184,10 +184,9 @@ fn length(remaining: &mut &[u8]) -> Result<usize, Error> {
 }
 
 fn take_bytes<'a>(remaining: &mut &'a [u8], length: usize) -> Result<&'a [u8], Error> {
-    let parts = remaining.split_at_checked(length);
-    let (bytes, tail) = parts.ok_or_else(|| Error::Protobuf("it is truncated".to_owned()))?;
-    *remaining = tail;
-    Ok(bytes)
+    remaining
+        .split_off(..length)
+        .ok_or_else(|| Error::Protobuf("it is truncated".to_owned()))
 }
 
 #[cfg(test)]

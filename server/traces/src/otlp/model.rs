@@ -47,6 +47,37 @@ pub fn find_text<'a>(attributes: &'a [KeyValue], key: &str) -> Option<&'a str> {
     })
 }
 
+/// Returns the text of an attribute, and removes the attribute if it has one.
+pub(super) fn take_text(attributes: &mut Vec<KeyValue>, key: &str) -> Option<String> {
+    let text = find_text(attributes, key)?.to_owned();
+    attributes.retain(|pair| pair.key != key);
+    Some(text)
+}
+
+/// Returns a resource that has no spans yet.
+pub(super) fn resource_spans(attributes: Vec<KeyValue>) -> ResourceSpans {
+    ResourceSpans {
+        resource: Some(Resource {
+            attributes,
+            ..Resource::default()
+        }),
+        ..ResourceSpans::default()
+    }
+}
+
+/// Adds a span to the group of its scope. A new group gets the schema of the resource.
+pub(super) fn add_span(resource: &mut ResourceSpans, scope: InstrumentationScope, span: Span) {
+    let scope = Some(scope);
+    match resource.scope_spans.iter_mut().find(|group| group.scope == scope) {
+        Some(group) => group.spans.push(span),
+        None => resource.scope_spans.push(ScopeSpans {
+            scope,
+            spans: vec![span],
+            schema_url: resource.schema_url.clone(),
+        }),
+    }
+}
+
 /// Parses a trace id: 16 bytes that are not all zero.
 pub fn trace_id(bytes: &[u8]) -> Option<TraceId> {
     let id = u128::from_be_bytes(bytes.try_into().ok()?);

@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 
 use cleave_core::telemetry::fields;
-use protocol::span::{Log, Stages, Value};
-use protocol::{CalleeStages, ErrorCode, Span, SpanKind, SpanStatus};
+use protocol::span::{Log, Value};
+use protocol::{ErrorCode, Span, SpanKind, SpanStatus};
 
 use super::conventions::{EVENT_LEVEL, LOG_EVENT, SCHEMA_URL, SCOPE, SYSTEM};
 use super::model::{
-    self, Event, InstrumentationScope, KeyValue, Link, Resource, ResourceSpans, ScopeSpans, Status,
-    StatusCode, TracesData,
+    self, Event, InstrumentationScope, KeyValue, Link, ResourceSpans, Status, StatusCode, TracesData,
 };
+use crate::stages::{self, CALLEE_KEYS, CALLER_KEYS};
 
 mod preserved_attributes;
 
@@ -31,27 +31,10 @@ pub fn traces_data(spans: &[Span]) -> TracesData {
         let resource_spans = resources
             .entry(key + schema_url)
             .or_insert_with(|| ResourceSpans {
-                resource: Some(Resource {
-                    attributes,
-                    ..Resource::default()
-                }),
-                scope_spans: Vec::new(),
                 schema_url: schema_url.to_owned(),
+                ..model::resource_spans(attributes)
             });
-        let scope = scope(span);
-        let index = resource_spans
-            .scope_spans
-            .iter()
-            .position(|existing| existing.scope.as_ref() == Some(&scope))
-            .unwrap_or_else(|| {
-                resource_spans.scope_spans.push(ScopeSpans {
-                    scope: Some(scope),
-                    spans: Vec::new(),
-                    schema_url: schema_url.to_owned(),
-                });
-                resource_spans.scope_spans.len() - 1
-            });
-        resource_spans.scope_spans[index].spans.push(to_otlp_span(span));
+        model::add_span(resource_spans, scope(span), to_otlp_span(span));
     }
     TracesData {
         resource_spans: resources.into_values().collect(),
@@ -222,23 +205,10 @@ fn push_derived_attributes(attributes: &mut Vec<KeyValue>, span: &Span) {
             attributes.push(model::text_attribute(fields::ERROR_TYPE, error_type(span, *code)))
         }
     }
-    let callee = match &span.stages {
-        None => return,
-        Some(Stages::Callee(callee)) => callee,
-        Some(Stages::Caller(caller)) => {
-            for (name, ns) in [
-                (fields::STAGE_LIFT, caller.lift),
-                (fields::STAGE_SEND, caller.send),
-                (fields::STAGE_TRAVEL, caller.travel),
-                (fields::STAGE_LOWER, caller.lower),
-            ] {
-                attributes.push(model::int_attribute(name, ns));
-            }
-            &caller.callee
-        }
-    };
-    for (name, ns) in callee_stages(callee) {
-        attributes.push(model::int_attribute(name, ns));
+    if let Some((caller, callee)) = span.stages.as_ref().map(stages::to_lists) {
+        let caller = CALLER_KEYS.into_iter().zip(caller.into_iter().flatten());
+        let all = caller.chain(CALLEE_KEYS.into_iter().zip(callee));
+        attributes.extend(all.map(|(name, ns)| model::int_attribute(name, ns)));
     }
 }
 
@@ -248,15 +218,4 @@ fn error_type(span: &Span, code: ErrorCode) -> String {
         Some(status) if code == ErrorCode::Internal => status.to_string(),
         _ => code.as_str().to_owned(),
     }
-}
-
-fn callee_stages(stages: &CalleeStages) -> [(&'static str, u64); 6] {
-    [
-        (fields::STAGE_TOTAL, stages.total),
-        (fields::STAGE_DECODE, stages.decode),
-        (fields::STAGE_WAIT, stages.wait),
-        (fields::STAGE_RUN, stages.run),
-        (fields::STAGE_OUTGOING, stages.outgoing),
-        (fields::STAGE_ENCODE, stages.encode),
-    ]
 }

@@ -52,11 +52,12 @@ pub enum ValueKind {
     Any,
 }
 
-pub(super) const STATUSES: &[&str] = &["ok", "err", "error"];
+pub(super) const STATUSES: [&str; 3] = ["ok", "err", "error"];
 /// Names in the order of [`protocol::SpanKind`].
-pub const KINDS: &[&str] = &["internal", "server", "client", "producer", "consumer"];
+pub const KINDS: [&str; 5] = ["internal", "server", "client", "producer", "consumer"];
 const TRANSPORTS: &[&str] = &["direct", "quic", "queue", "codec", "uds", "tcp", "external"];
-const PLACEMENTS: &[&str] = &["together", "apart", "groups"];
+/// Placements in their stored form.
+pub(crate) const PLACEMENTS: [&str; 3] = ["together", "apart", "groups"];
 
 /// Names of each column. The first one is used for printing; the others are from TraceQL and OpenTelemetry.
 const NAMES: [(Column, &[&str]); 21] = [
@@ -127,10 +128,10 @@ impl Field {
         };
         match column {
             Column::Duration | Column::RootDuration | Column::TraceDuration => ValueKind::Duration,
-            Column::Status | Column::RootStatus => ValueKind::Keywords(STATUSES),
-            Column::Kind => ValueKind::Keywords(KINDS),
+            Column::Status | Column::RootStatus => ValueKind::Keywords(&STATUSES),
+            Column::Kind => ValueKind::Keywords(&KINDS),
             Column::Transport => ValueKind::Keywords(TRANSPORTS),
-            Column::Placement => ValueKind::Keywords(PLACEMENTS),
+            Column::Placement => ValueKind::Keywords(&PLACEMENTS),
             Column::Cold => ValueKind::Bool,
             Column::TraceSpans | Column::TraceErrors => ValueKind::Number,
             Column::Name

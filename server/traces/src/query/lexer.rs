@@ -78,16 +78,18 @@ pub(super) fn tokenize(text: &str) -> Result<Vec<(usize, Token)>, ParseError> {
     }
 }
 
+/// Splits a text before the first character that is no part of its beginning.
+fn split_while(text: &str, is_part: impl Fn(char) -> bool) -> (&str, &str) {
+    text.split_at(text.find(|char| !is_part(char)).unwrap_or(text.len()))
+}
+
 fn is_name_char(char: char) -> bool {
     char.is_alphanumeric() || matches!(char, '_' | '.' | ':' | '/' | '@' | '*' | '?')
 }
 
 /// Reads a name. A part of it can be quoted, as in `attr."key with blanks"`.
 fn name(text: &str, at: usize) -> Result<(Token, &str), ParseError> {
-    let end = text
-        .find(|char| !is_name_char(char) && char != '-')
-        .unwrap_or(text.len());
-    let (plain, rest) = text.split_at(end);
+    let (plain, rest) = split_while(text, |char| is_name_char(char) || char == '-');
     if plain.ends_with('.') && rest.starts_with('"') {
         let (key, rest) = quoted(rest, '"', at + plain.chars().count())?;
         if let Token::Text(key) = key {
@@ -131,21 +133,13 @@ fn quoted(text: &str, quote: char, at: usize) -> Result<(Token, &str), ParseErro
 
 /// Reads a number, or a duration if a unit follows.
 fn number(text: &str, at: usize) -> Result<(Token, &str), ParseError> {
-    let digits = text
-        .find(|char: char| !char.is_ascii_digit() && char != '.' && char != '-')
-        .unwrap_or(text.len());
-    let (mut plain, mut rest) = text.split_at(digits);
+    let (mut plain, mut rest) = split_while(text, |char| char.is_ascii_digit() || char == '.' || char == '-');
     // An exponent, as in printed floats that are very small or large.
     if let Some(power) = rest.strip_prefix('e') {
-        let end = power
-            .find(|char: char| !char.is_ascii_digit() && char != '-')
-            .unwrap_or(power.len());
-        (plain, rest) = text.split_at(digits + 1 + end);
+        let (power, _) = split_while(power, |char| char.is_ascii_digit() || char == '-');
+        (plain, rest) = text.split_at(plain.len() + 1 + power.len());
     }
-    let end = rest
-        .find(|char: char| !char.is_alphanumeric())
-        .unwrap_or(rest.len());
-    let (unit, left) = rest.split_at(end);
+    let (unit, left) = split_while(rest, char::is_alphanumeric);
     let fault = |expected: &str| ParseError {
         at,
         found: format!("`{plain}{unit}`"),

@@ -2,7 +2,7 @@
 
 use super::field::{STATUSES, ValueKind};
 use super::lexer::{Token, tokenize};
-use super::{Condition, Field, Literal, Op, ParseError, QUERY_BYTES_MAX, Query};
+use super::{Condition, Field, Literal, Op, ParseError, QUERY_BYTES_MAX, Query, SetOp};
 
 /// Maximum nesting depth of brackets.
 const DEPTH_MAX: usize = 32;
@@ -95,32 +95,28 @@ impl Parser {
     }
 
     fn query(&mut self) -> Result<Query, ParseError> {
-        let mut left = self.and_query()?;
-        while self.consume_sign("||") {
-            left = Query::Or(Box::new(left), Box::new(self.and_query()?));
-        }
-        Ok(left)
+        self.combined(&[SetOp::Or], Self::and_query)
     }
 
     fn and_query(&mut self) -> Result<Query, ParseError> {
-        let mut left = self.structural_query()?;
-        while self.consume_sign("&&") {
-            left = Query::And(Box::new(left), Box::new(self.structural_query()?));
-        }
-        Ok(left)
+        self.combined(&[SetOp::And], Self::structural_query)
     }
 
     fn structural_query(&mut self) -> Result<Query, ParseError> {
-        let mut left = self.spanset()?;
-        loop {
-            if self.consume_sign(">>") {
-                left = Query::Descendant(Box::new(left), Box::new(self.spanset()?));
-            } else if self.consume_sign(">") {
-                left = Query::Child(Box::new(left), Box::new(self.spanset()?));
-            } else {
-                return Ok(left);
-            }
+        self.combined(&[SetOp::Descendant, SetOp::Child], Self::spanset)
+    }
+
+    /// Parses operands that are joined by operators of equal precedence.
+    fn combined(
+        &mut self,
+        ops: &[SetOp],
+        operand: fn(&mut Self) -> Result<Query, ParseError>,
+    ) -> Result<Query, ParseError> {
+        let mut left = operand(self)?;
+        while let Some(op) = ops.iter().find(|op| self.consume_sign(op.sign())) {
+            left = left.combine(*op, operand(self)?);
         }
+        Ok(left)
     }
 
     fn spanset(&mut self) -> Result<Query, ParseError> {
@@ -147,7 +143,7 @@ impl Parser {
     fn condition(&mut self) -> Result<Condition, ParseError> {
         let mut left = self.and_condition()?;
         while self.consume_sign("||") {
-            left = Condition::Or(Box::new(left), Box::new(self.and_condition()?));
+            left = left.or(self.and_condition()?);
         }
         Ok(left)
     }
@@ -200,7 +196,7 @@ impl Parser {
         let op = self.op(level)?;
         // TraceQL's status of a span that did not fail.
         let is_unset = matches!(self.peek(), Token::Name(word) | Token::Text(word) if word == "unset");
-        if is_unset && level == ValueKind::Keywords(STATUSES) {
+        if is_unset && level == ValueKind::Keywords(&STATUSES) {
             self.next_token();
             let op = match op {
                 Op::Unequal => Op::Equal,

@@ -48,10 +48,10 @@ fn reject_pagination(query: &TraceQuery) -> Result<(), Error> {
     let before = query.before.clone().map(|before| ("before", before));
     match limit.or(before) {
         None => Ok(()),
-        Some((field, value)) => Err(Error::Query {
+        Some((field, value)) => Err(Error::query(
             field,
             value,
-            expected: "filter: the result has no pages, omit the parameter",
-        }),
+            "filter: the result has no pages, omit the parameter",
+        )),
     }
 }

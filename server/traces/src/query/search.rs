@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use rustc_hash::FxHashMap;
 
-use crate::query::{Condition, Query};
+use crate::query::{Condition, Query, SetOp};
 use crate::store::block::{CorruptBlock, Details, Head, Record};
 use crate::store::span_columns::SpanColumns;
 
@@ -84,7 +84,7 @@ impl Search {
                 let mut detail_tests = Vec::new();
                 let predicate = Predicate::from_condition(condition, &columns, facts, &mut detail_tests);
                 let results = (0..columns.len())
-                    .map(|at| predicate.evaluate_columns(&columns, at, &detail_tests))
+                    .map(|at| predicate.evaluate(&columns, at, &detail_tests, &|_| Ternary::Unknown))
                     .collect();
                 Evaluation {
                     predicate,
@@ -128,36 +128,31 @@ impl Search {
             return Ok(());
         };
         let mut record = Record::default();
-        for evaluation in &mut self.evaluations {
-            let block_tests: Vec<BlockTest> = evaluation
-                .detail_tests
+        for Evaluation {
+            predicate,
+            detail_tests,
+            results,
+        } in &mut self.evaluations
+        {
+            let block_tests: Vec<BlockTest> = detail_tests
                 .iter()
                 .map(|test| BlockTest::new(test, details))
                 .collect();
-            for at in 0..head.len() {
-                let Some(result) = evaluation.results.get_mut(first + at) else {
-                    break;
+            for (at, result) in results.iter_mut().skip(first).take(head.len()).enumerate() {
+                let evaluate = |record: Option<&Record>| {
+                    predicate.evaluate(&self.columns, first + at, detail_tests, &|index| match record {
+                        _ if block_tests[index].never_holds() => Ternary::No,
+                        Some(record) => block_tests[index].holds(&detail_tests[index], record).into(),
+                        None => Ternary::Unknown,
+                    })
                 };
-                if *result != Ternary::Unknown {
-                    continue;
+                // The dictionary of the block often decides, and then the record is not read.
+                if *result == Ternary::Unknown {
+                    *result = evaluate(None);
                 }
-                let index = first + at;
-                *result = evaluation.predicate.evaluate_block(
-                    &self.columns,
-                    index,
-                    &evaluation.detail_tests,
-                    &block_tests,
-                    None,
-                );
                 if *result == Ternary::Unknown {
                     details.read_record(head, at, &mut record)?;
-                    *result = evaluation.predicate.evaluate_block(
-                        &self.columns,
-                        index,
-                        &evaluation.detail_tests,
-                        &block_tests,
-                        Some(&record),
-                    );
+                    *result = evaluate(Some(&record));
                 }
             }
         }
@@ -186,29 +181,12 @@ impl Predicate {
         facts: &TraceFacts,
         detail_tests: &mut Vec<DetailTest>,
     ) -> Self {
-        let mut both = |left: &Condition, right: &Condition| {
-            let left = Box::new(Self::from_condition(left, columns, facts, detail_tests));
-            (
-                left,
-                Box::new(Self::from_condition(right, columns, facts, detail_tests)),
-            )
-        };
+        let mut operand = |condition| Box::new(Self::from_condition(condition, columns, facts, detail_tests));
         match condition {
             Condition::All => Self::Constant(true),
-            Condition::And(left, right) => {
-                let (left, right) = both(left, right);
-                Self::And(left, right)
-            }
-            Condition::Or(left, right) => {
-                let (left, right) = both(left, right);
-                Self::Or(left, right)
-            }
-            Condition::Not(inner) => Self::Not(Box::new(Self::from_condition(
-                inner,
-                columns,
-                facts,
-                detail_tests,
-            ))),
+            Condition::And(left, right) => Self::And(operand(left), operand(right)),
+            Condition::Or(left, right) => Self::Or(operand(left), operand(right)),
+            Condition::Not(inner) => Self::Not(operand(inner)),
             Condition::Compare(field, op, value) => {
                 if let Some(holds) = compare::compare_trace(field, *op, value, facts, columns) {
                     return Self::Constant(holds);
@@ -224,58 +202,35 @@ impl Predicate {
         }
     }
 
-    /// Evaluates the condition with the span columns only.
-    fn evaluate_columns(&self, columns: &SpanColumns, at: usize, detail_tests: &[DetailTest]) -> Ternary {
-        self.evaluate(&mut |predicate| match predicate {
-            Self::Column(test) => test.holds(columns, at).into(),
-            Self::Details(index) => match detail_tests[*index].holds_without_details(columns, at) {
-                Some(holds) => holds.into(),
-                None => Ternary::Unknown,
-            },
-            _ => Ternary::No,
-        })
-    }
-
-    /// Evaluates the condition with the dictionary of the block and, if given, the record of the span.
-    fn evaluate_block(
+    /// Evaluates the condition for a span. `details` answers the detail tests that the columns cannot decide.
+    fn evaluate(
         &self,
         columns: &SpanColumns,
         at: usize,
         detail_tests: &[DetailTest],
-        block_tests: &[BlockTest],
-        record: Option<&Record>,
+        details: &impl Fn(usize) -> Ternary,
     ) -> Ternary {
-        self.evaluate(&mut |predicate| match predicate {
-            Self::Column(test) => test.holds(columns, at).into(),
-            Self::Details(index) => match detail_tests[*index].holds_without_details(columns, at) {
-                Some(holds) => holds.into(),
-                None => match (block_tests[*index].never_holds(), record) {
-                    (true, _) => Ternary::No,
-                    (false, Some(record)) => block_tests[*index].holds(&detail_tests[*index], record).into(),
-                    (false, None) => Ternary::Unknown,
-                },
-            },
-            _ => Ternary::No,
-        })
-    }
-
-    fn evaluate(&self, leaf: &mut impl FnMut(&Self) -> Ternary) -> Ternary {
+        let evaluate = |operand: &Self| operand.evaluate(columns, at, detail_tests, details);
         match self {
             Self::Constant(holds) => (*holds).into(),
-            Self::Not(inner) => match inner.evaluate(leaf) {
+            Self::Not(inner) => match evaluate(inner) {
                 Ternary::Yes => Ternary::No,
                 Ternary::Unknown => Ternary::Unknown,
                 Ternary::No => Ternary::Yes,
             },
-            Self::And(left, right) => match left.evaluate(leaf) {
+            Self::And(left, right) => match evaluate(left) {
                 Ternary::No => Ternary::No,
-                left => left.min(right.evaluate(leaf)),
+                left => left.min(evaluate(right)),
             },
-            Self::Or(left, right) => match left.evaluate(leaf) {
+            Self::Or(left, right) => match evaluate(left) {
                 Ternary::Yes => Ternary::Yes,
-                left => left.max(right.evaluate(leaf)),
+                left => left.max(evaluate(right)),
             },
-            Self::Column(_) | Self::Details(_) => leaf(self),
+            Self::Column(test) => test.holds(columns, at).into(),
+            Self::Details(index) => match detail_tests[*index].holds_without_details(columns, at) {
+                Some(holds) => holds.into(),
+                None => details(*index),
+            },
         }
     }
 }
@@ -341,29 +296,27 @@ impl Ancestry {
 fn needs_ancestry(query: &Query) -> bool {
     match query {
         Query::Spans(_) => false,
-        Query::Child(..) | Query::Descendant(..) => true,
-        Query::And(left, right) | Query::Or(left, right) => needs_ancestry(left) || needs_ancestry(right),
+        Query::Combined(_, SetOp::Child | SetOp::Descendant, _) => true,
+        Query::Combined(left, _, right) => needs_ancestry(left) || needs_ancestry(right),
     }
 }
 
 /// Evaluates the query from the results of its conditions, which are in the order of [`Query::conditions`].
 fn combine(query: &Query, masks: &mut impl Iterator<Item = Vec<bool>>, ancestry: &Ancestry) -> Vec<bool> {
-    let (left, right) = match query {
-        Query::Spans(_) => return masks.next().unwrap_or_default(),
-        Query::And(left, right)
-        | Query::Or(left, right)
-        | Query::Child(left, right)
-        | Query::Descendant(left, right) => (combine(left, masks, ancestry), combine(right, masks, ancestry)),
+    let Query::Combined(left, op, right) = query else {
+        return masks.next().unwrap_or_default();
     };
+    let left = combine(left, masks, ancestry);
+    let right = combine(right, masks, ancestry);
     let pairs = left.iter().zip(&right);
-    match query {
-        Query::And(..) if !left.contains(&true) || !right.contains(&true) => vec![false; left.len()],
-        Query::Child(..) => {
+    match op {
+        SetOp::And if !left.contains(&true) || !right.contains(&true) => vec![false; left.len()],
+        SetOp::Child => {
             let is_child = |parent: &Option<u32>| parent.is_some_and(|parent| left[parent as usize]);
             let pairs = ancestry.0.iter().zip(&right);
             pairs.map(|(parent, right)| *right && is_child(parent)).collect()
         }
-        Query::Descendant(..) => {
+        SetOp::Descendant => {
             let below = ancestry.has_ancestor_in(&left);
             below
                 .iter()
@@ -371,6 +324,6 @@ fn combine(query: &Query, masks: &mut impl Iterator<Item = Vec<bool>>, ancestry:
                 .map(|(below, right)| *below && *right)
                 .collect()
         }
-        _ => pairs.map(|(left, right)| *left || *right).collect(),
+        SetOp::And | SetOp::Or => pairs.map(|(left, right)| *left || *right).collect(),
     }
 }

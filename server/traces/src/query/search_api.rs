@@ -13,11 +13,12 @@ use sqlx::sqlite::SqliteConnection;
 
 use self::search_run::SearchRun;
 use super::search::{Search, TraceFacts, build_prefilter};
-use super::{Column, Condition, Field, Literal, Op, Query, service_names};
+use super::{Column, Condition, Field, Literal, Op, Query, SetOp, service_names};
+use crate::numbers::{ms_to_ns, saturating_i64, saturating_u32};
 use crate::store::read::{Filter, Position, StoredTrace};
 use crate::store::span_columns::SpanColumns;
 use crate::store::{blocks, read};
-use crate::{Error, Inner, Traces};
+use crate::{Error, Inner, Traces, check_range};
 
 /// Default and maximum number of traces on a page.
 const PAGE_DEFAULT: u32 = 50;
@@ -50,7 +51,7 @@ impl Traces {
                 // The first string drives the query. Edges are rarer than handlers, so they come first.
                 filter.strings.push(handler.to_string());
             } else {
-                let both = |left, right| Query::And(Box::new(left), Box::new(right));
+                let both = |left: Query, right| left.combine(SetOp::And, right);
                 search = search.into_iter().chain([resolved]).reduce(both);
             }
         }
@@ -94,20 +95,16 @@ impl Traces {
         trace_id: TraceId,
         query: &FindQuery,
     ) -> Result<Option<FoundSpans>, Error> {
-        let fault = |field, value: &str, expected| Error::Query {
-            field,
-            value: value.to_owned(),
-            expected,
-        };
-        let limit = query.limit.unwrap_or(SPANS_PAGE_DEFAULT);
-        if !(1..=SPANS_PAGE_MAX).contains(&limit) {
-            return Err(fault("limit", &limit.to_string(), "number from 1 to 10000"));
-        }
+        let limit = check_range(
+            "limit",
+            query.limit.unwrap_or(SPANS_PAGE_DEFAULT),
+            1..=SPANS_PAGE_MAX,
+        )?;
         let after = match &query.after {
             None => 0,
             Some(cursor) => cursor
                 .parse::<usize>()
-                .map_err(|_| fault("after", cursor, "cursor of a page of spans"))?,
+                .map_err(|_| Error::query("after", cursor, "cursor of a page of spans"))?,
         };
         let Some((columns, mut found)) = self.find(trace_id, &query.q).await? else {
             return Ok(None);
@@ -122,7 +119,7 @@ impl Traces {
             .collect();
         let end = after.saturating_add(spans.len());
         Ok(Some(FoundSpans {
-            total: u32::try_from(found.len()).unwrap_or(u32::MAX),
+            total: saturating_u32(found.len()),
             next: (end < found.len()).then(|| end.to_string()),
             spans,
         }))
@@ -207,7 +204,7 @@ fn apply_prefilter(filter: &mut Filter, query: &Query) {
         }
     }
     if prefilter.min_ns > 0 {
-        let min_ns = i64::try_from(prefilter.min_ns).unwrap_or(i64::MAX);
+        let min_ns = saturating_i64(prefilter.min_ns);
         filter.min_ns = Some(filter.min_ns.unwrap_or(0).max(min_ns));
     }
     if prefilter.has_failed && filter.has_failed.is_none() {
@@ -219,44 +216,36 @@ fn apply_prefilter(filter: &mut Filter, query: &Query) {
 }
 
 fn filter_from_query(query: &TraceQuery) -> Result<Filter, Error> {
-    let fault = |field, value: &str, expected| Error::Query {
-        field,
-        value: value.to_owned(),
-        expected,
-    };
-    let limit = query.limit.unwrap_or(PAGE_DEFAULT);
-    if !(1..=PAGE_MAX).contains(&limit) {
-        return Err(fault("limit", &limit.to_string(), "number from 1 to 500"));
-    }
+    let limit = check_range("limit", query.limit.unwrap_or(PAGE_DEFAULT), 1..=PAGE_MAX)?;
     let sort = query.sort.unwrap_or_default();
     let after = match &query.before {
         None => None,
         Some(cursor) => Some(
             Position::parse(cursor, sort)
-                .ok_or_else(|| fault("before", cursor, "cursor of a page of traces in this order"))?,
+                .ok_or_else(|| Error::query("before", cursor, "cursor of a page of traces in this order"))?,
         ),
     };
     let has_failed = match query.status.as_deref() {
         None => None,
         Some("error") => Some(true),
         Some("ok") => Some(false),
-        Some(other) => return Err(fault("status", other, "status: write `ok` or `error`")),
+        Some(other) => return Err(Error::query("status", other, "status: write `ok` or `error`")),
     };
-    let ns = |ms: u64| i64::try_from(ms.saturating_mul(1_000_000)).unwrap_or(i64::MAX);
-    let fine = |us: u64| i64::try_from(us.saturating_mul(1_000)).unwrap_or(i64::MAX);
+
+    let fine = |us: u64| saturating_i64(us.saturating_mul(1_000));
     Ok(Filter {
         strings: query.edge.clone().into_iter().collect(),
-        min_ns: query.min_ms.map(ns).max(query.min_us.map(fine)),
+        min_ns: query.min_ms.map(ms_to_ns).max(query.min_us.map(fine)),
         max_ns: query
             .max_ms
-            .map(ns)
+            .map(ms_to_ns)
             .into_iter()
             .chain(query.max_us.map(fine))
             .min(),
         has_failed,
         placement: query.placement.clone(),
-        from_ns: query.from.map(ns),
-        to_ns: query.to.map(ns),
+        from_ns: query.from.map(ms_to_ns),
+        to_ns: query.to.map(ms_to_ns),
         sort,
         after,
         limit,

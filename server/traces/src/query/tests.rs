@@ -173,13 +173,13 @@ fn any_query() -> impl Strategy<Value = Query> {
         .prop_map(Query::Spans)
         .prop_recursive(3, 6, 2, |inner| {
             (inner.clone(), inner, 0..4).prop_map(|(a, b, form)| {
-                let (a, b) = (Box::new(a), Box::new(b));
-                match form {
-                    0 => Query::And(a, b),
-                    1 => Query::Or(a, b),
-                    2 => Query::Child(a, b),
-                    _ => Query::Descendant(a, b),
-                }
+                let op = match form {
+                    0 => SetOp::And,
+                    1 => SetOp::Or,
+                    2 => SetOp::Child,
+                    _ => SetOp::Descendant,
+                };
+                a.combine(op, b)
             })
         })
 }

@@ -111,6 +111,18 @@ impl StoredBlock {
         Details::read(&self.details, spans).map_err(|damage| self.corrupt_error(&damage))
     }
 
+    /// Decodes all spans.
+    pub(crate) fn spans(
+        &self,
+        resolver: &mut NameResolver<'_>,
+    ) -> Result<Vec<(Span, StringIds)>, sqlx::Error> {
+        let head = self.head()?;
+        let details = self.details(head.len())?;
+        let read = |at| Ok((details.read_span(&head, at, resolver)?, head.string_ids(at)));
+        let spans: Result<_, _> = (0..head.len()).map(read).collect();
+        spans.map_err(|damage| self.corrupt_error(&damage))
+    }
+
     pub(crate) fn corrupt_error(&self, damage: &block::CorruptBlock) -> sqlx::Error {
         corrupt_block(self.id, damage)
     }
@@ -223,16 +235,7 @@ pub(super) fn merge_blocks(
     let mut spans: Vec<(Span, StringIds)> = Vec::new();
     let stored = "SELECT id, head, rest FROM blocks WHERE id BETWEEN ? AND ? ORDER BY id";
     for (id, head, details) in connection.rows(stored, (first, last))? {
-        let block = StoredBlock { id, head, details };
-        let head = block.head()?;
-        let details = block.details(head.len())?;
-        for at in 0..head.len() {
-            let span = details.read_span(&head, at, &mut resolver);
-            spans.push((
-                span.map_err(|damage| block.corrupt_error(&damage))?,
-                head.string_ids(at),
-            ));
-        }
+        spans.extend(StoredBlock { id, head, details }.spans(&mut resolver)?);
     }
     debug_assert!(spans.len() <= BLOCK_SPANS_MAX, "small blocks are few and small");
     let rows: Vec<_> = spans.iter().map(|(span, numbers)| (span, *numbers)).collect();

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use cleave_db::{Connection, SqlError, Synchronous, Writer};
 
-use super::row::saturating_i64;
+use crate::numbers::saturating_i64;
 
 /// Minimum forward jump of the clock that must be confirmed.
 const JUMP_MIN: Duration = Duration::from_secs(60 * 60);

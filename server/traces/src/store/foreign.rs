@@ -4,7 +4,8 @@ use cleave_db::{Connection, SqlError};
 use protocol::Span;
 use sqlx::sqlite::SqliteConnection;
 
-use super::row::{saturating_i64, trace_id};
+use super::row::trace_id;
+use crate::numbers::saturating_i64;
 use crate::otlp::is_foreign;
 
 /// Time between the end of a span and its arrival, from which its age counts from the arrival.

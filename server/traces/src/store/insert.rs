@@ -6,7 +6,8 @@ use cleave_db::{Connection, Insertion, SqlError, params};
 use protocol::TraceId;
 
 use super::active::ActiveTrace;
-use super::row::{saturating_i64, trace_bytes};
+use super::row::trace_bytes;
+use crate::numbers::saturating_i64;
 
 static BLOCKS: Insertion = Insertion::new(
     "INSERT OR FAIL INTO blocks (id, spans, head, rest)",

@@ -5,14 +5,15 @@
 
 use cleave_core::telemetry::fields;
 use cleave_db::{Connection, Row, SqlError};
-use protocol::span::{Attribute, CallerStages, Link, Stages, Value};
-use protocol::{CalleeStages, ErrorCode, Span, SpanKind, SpanStatus, TraceId, Transport};
+use protocol::span::{Attribute, Link, Stages, Value};
+use protocol::{ErrorCode, Span, SpanKind, SpanStatus, TraceId, Transport};
 
 use super::active::ActiveTrace;
 use super::insert;
 use super::pending_blocks::PendingBlocks;
 use super::row::{corrupt_value, handler, node, span_id, trace_id};
 use super::strings::StringTable;
+use crate::stages;
 use crate::store::block::BLOCK_SPANS_MAX;
 
 /// Number of spans that are packed in one transaction.
@@ -155,41 +156,18 @@ fn status(row: &Row<'_>) -> Result<SpanStatus, SqlError> {
 }
 
 fn stages(row: &Row<'_>) -> Result<Option<Stages>, SqlError> {
-    let mut numbers = [None; 10];
-    for (at, number) in numbers.iter_mut().enumerate() {
-        *number = row.get::<_, Option<i64>>(STAGES_AT + at)?.map(i64::unsigned_abs);
+    let caller = durations(row, STAGES_AT)?;
+    let callee = durations(row, STAGES_AT + stages::CALLER_KEYS.len())?;
+    Ok(callee.map(|callee| stages::from_lists(caller, callee)))
+}
+
+/// Reads adjacent columns. Returns `None` if the first one has no value.
+fn durations<const N: usize>(row: &Row<'_>, first: usize) -> Result<Option<[u64; N]>, SqlError> {
+    let mut numbers = [None; N];
+    for (number, at) in numbers.iter_mut().zip(first..) {
+        *number = row.get::<_, Option<i64>>(at)?.map(i64::unsigned_abs);
     }
-    let [
-        lift,
-        send,
-        travel,
-        lower,
-        total,
-        decode,
-        wait,
-        run,
-        outgoing,
-        encode,
-    ] = numbers;
-    let Some(total) = total else { return Ok(None) };
-    let callee = CalleeStages {
-        total,
-        decode: decode.unwrap_or_default(),
-        wait: wait.unwrap_or_default(),
-        run: run.unwrap_or_default(),
-        outgoing: outgoing.unwrap_or_default(),
-        encode: encode.unwrap_or_default(),
-    };
-    Ok(Some(match lift {
-        None => Stages::Callee(callee),
-        Some(lift) => Stages::Caller(CallerStages {
-            lift,
-            send: send.unwrap_or_default(),
-            travel: travel.unwrap_or_default(),
-            lower: lower.unwrap_or_default(),
-            callee,
-        }),
-    }))
+    Ok(numbers[0].map(|_| numbers.map(Option::unwrap_or_default)))
 }
 
 fn link(row: &Row<'_>) -> Result<Option<Link>, SqlError> {

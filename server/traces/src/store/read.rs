@@ -6,7 +6,7 @@ use std::sync::Arc;
 use protocol::api::traces::{TraceSort, TraceSummary};
 use protocol::{SpanId, TraceId};
 use sqlx::sqlite::{SqliteConnection, SqliteRow};
-use sqlx::{AssertSqlSafe, Row};
+use sqlx::{AssertSqlSafe, QueryBuilder, Row, Sqlite};
 
 use super::insert::TRACE_COLUMNS;
 use super::row::{corrupt_value, handler, span_id, trace_bytes, trace_id};
@@ -102,75 +102,56 @@ pub(crate) async fn list(
             None => return Ok(Vec::new()),
         },
     };
-    let mut query = sqlx::query(AssertSqlSafe(list_statement(filter, parts.len())));
-    if let Some(string_id) = parts.first() {
-        query = query.bind(*string_id);
-    }
-    if let Some(after) = filter.after {
-        query = match after.key {
-            Some(key) => query.bind(key).bind(after.id),
-            None => query.bind(after.id),
-        };
-    }
-    for string_id in parts.iter().skip(1) {
-        query = query.bind(*string_id);
-    }
-    let bounds = [
-        filter.min_ns,
-        filter.max_ns,
-        placement,
-        filter.from_ns,
-        filter.to_ns,
-    ];
-    for bound in bounds.into_iter().flatten() {
-        query = query.bind(bound);
-    }
-    let rows = query.bind(filter.limit).fetch_all(connection).await?;
-    rows.iter().map(|row| trace_from_row(row, strings)).collect()
-}
-
-fn list_statement(filter: &Filter, parts: usize) -> String {
-    let columns = trace_columns();
-    let mut statement = match (parts, filter.has_failed) {
-        (0, Some(true)) => {
-            format!("SELECT {columns} FROM traces t INDEXED BY traces_failed WHERE t.errors > 0")
-        }
-        (0, _) => format!("SELECT {columns} FROM traces t WHERE true"),
-        _ => {
-            format!("SELECT {columns} FROM parts p CROSS JOIN traces t ON t.id = p.trace WHERE p.word = ?")
-        }
+    let mut sql = QueryBuilder::<Sqlite>::new(format!("SELECT {} FROM ", trace_columns()));
+    match (parts.first(), filter.has_failed) {
+        (None, Some(true)) => sql.push("traces t INDEXED BY traces_failed WHERE t.errors > 0"),
+        (None, _) => sql.push("traces t WHERE true"),
+        (Some(string_id), _) => sql
+            .push("parts p CROSS JOIN traces t ON t.id = p.trace WHERE p.word = ")
+            .push_bind(*string_id),
     };
-    let id = if parts > 0 { "p.trace" } else { "t.id" };
+    let id = if parts.is_empty() { "t.id" } else { "p.trace" };
     let key = match filter.sort {
         TraceSort::Newest => None,
         TraceSort::Duration => Some("t.end_at - t.start_at"),
         TraceSort::Errors => Some("t.errors"),
         TraceSort::Spans => Some("t.spans"),
     };
-    if filter.after.is_some() {
-        statement.push_str(&match key {
-            None => format!(" AND {id} < ?"),
-            Some(key) => format!(" AND ({key}, {id}) < (?, ?)"),
-        });
+    if let Some(after) = filter.after {
+        match key.zip(after.key) {
+            None => sql.push(format!(" AND {id} < ")).push_bind(after.id),
+            Some((key, value)) => sql
+                .push(format!(" AND ({key}, {id}) < ("))
+                .push_bind(value)
+                .push(", ")
+                .push_bind(after.id)
+                .push(")"),
+        };
     }
-    for _ in 1..parts {
-        statement.push_str(" AND EXISTS (SELECT 1 FROM parts q WHERE q.word = ? AND q.trace = t.id)");
+    for string_id in parts.iter().skip(1) {
+        sql.push(" AND EXISTS (SELECT 1 FROM parts q WHERE q.word = ")
+            .push_bind(*string_id)
+            .push(" AND q.trace = t.id)");
     }
-    let bounds = [
-        (filter.min_ns.is_some(), " AND t.end_at - t.start_at >= ?"),
-        (filter.max_ns.is_some(), " AND t.end_at - t.start_at <= ?"),
-        (filter.placement.is_some(), " AND t.placement = ?"),
-        (filter.from_ns.is_some(), " AND t.start_at >= ?"),
-        (filter.to_ns.is_some(), " AND t.start_at < ?"),
-        (filter.has_failed == Some(true), " AND t.errors > 0"),
-        (filter.has_failed == Some(false), " AND t.errors = 0"),
-    ];
-    for (_, bound) in bounds.into_iter().filter(|(is_asked, _)| *is_asked) {
-        statement.push_str(bound);
+    for (condition, bound) in [
+        (" AND t.end_at - t.start_at >= ", filter.min_ns),
+        (" AND t.end_at - t.start_at <= ", filter.max_ns),
+        (" AND t.placement = ", placement),
+        (" AND t.start_at >= ", filter.from_ns),
+        (" AND t.start_at < ", filter.to_ns),
+    ] {
+        if let Some(bound) = bound {
+            sql.push(condition).push_bind(bound);
+        }
+    }
+    if let Some(has_failed) = filter.has_failed {
+        sql.push(if has_failed { " AND t.errors > 0" } else { " AND t.errors = 0" });
     }
     let key = key.map(|key| format!("{key} DESC, ")).unwrap_or_default();
-    statement.push_str(&format!(" ORDER BY {key}{id} DESC LIMIT ?"));
-    statement
+    sql.push(format!(" ORDER BY {key}{id} DESC LIMIT "))
+        .push_bind(filter.limit);
+    let rows = sql.build().fetch_all(connection).await?;
+    rows.iter().map(|row| trace_from_row(row, strings)).collect()
 }
 
 /// Returns one trace, using the index on its id.

@@ -28,11 +28,6 @@ pub(super) fn corrupt_block(id: i64, damage: &CorruptBlock) -> sqlx::Error {
     sqlx::Error::Decode(format!("block {number} of trace {trace} is damaged: {damage}").into())
 }
 
-/// Converts a count or a time. Larger values are clamped.
-pub(super) fn saturating_i64(value: u64) -> i64 {
-    i64::try_from(value).unwrap_or(i64::MAX)
-}
-
 /// Encodes a trace id in 16 bytes.
 pub(super) fn trace_bytes(trace_id: TraceId) -> Vec<u8> {
     trace_id.0.to_be_bytes().to_vec()

@@ -11,11 +11,10 @@ use sqlx::sqlite::SqliteConnection;
 
 use super::blocks;
 use super::strings::StringTable;
+use crate::query::PLACEMENTS;
 use crate::store::block::{Details, Head, Record, flag};
 use crate::store::typical_stages::{SAMPLES_MAX, Sample};
 
-/// Placements in their stored form.
-const PLACEMENTS: [&str; 3] = ["together", "apart", "groups"];
 /// Maximum number of the edge's newest traces that are checked for a placement.
 const TRACES_SEEN_MAX: i64 = 20_000;
 /// Maximum number of traces read for each placement.

@@ -1,24 +1,25 @@
 //! Size limits of stored spans. Longer values are truncated and the number of dropped items is recorded. Pure.
 //!
 //! Spans of this system are always within the limits. Spans from other sources can have any size.
+//! The import of OTLP stays within the same limits, including the attributes that preserve a foreign span.
 
 use cleave_core::telemetry::fields;
 use protocol::span::{Attribute, LOG_BYTES_MAX, LOGS_MAX, Value};
 use protocol::{Span, SpanStatus};
 
 /// Maximum length of a name in bytes. Names of requests contain the path.
-const NAME_BYTES_MAX: usize = 1_024;
+pub(crate) const NAME_BYTES_MAX: usize = 1_024;
 /// Maximum length of failure messages and text attributes in bytes.
-const TEXT_BYTES_MAX: usize = 4_096;
+pub(crate) const TEXT_BYTES_MAX: usize = 4_096;
 /// Maximum length of an attribute key in bytes.
-const KEY_BYTES_MAX: usize = 256;
+pub(crate) const KEY_BYTES_MAX: usize = 256;
 /// Maximum number of attributes of a span, equal to OpenTelemetry's default.
-const ATTRIBUTES_MAX: usize = 128;
+pub(crate) const ATTRIBUTES_MAX: usize = 128;
 
 /// Truncates a span to the limits. Two attributes count the dropped attributes and log lines.
 pub(crate) fn truncate_span(span: &mut Span) {
     if span.name.len() > NAME_BYTES_MAX {
-        span.name = truncated(&span.name, NAME_BYTES_MAX).into();
+        span.name = truncate(&span.name, NAME_BYTES_MAX).into();
     }
     if let SpanStatus::Failed { message, .. } = &mut span.status {
         truncate_string(message, TEXT_BYTES_MAX);
@@ -28,19 +29,19 @@ pub(crate) fn truncate_span(span: &mut Span) {
     for log in &mut span.logs {
         truncate_string(&mut log.message, LOG_BYTES_MAX);
         if log.level.len() > KEY_BYTES_MAX {
-            log.level = truncated(&log.level, KEY_BYTES_MAX).into();
+            log.level = truncate(&log.level, KEY_BYTES_MAX).into();
         }
     }
     let attributes = span.attributes.len().saturating_sub(ATTRIBUTES_MAX);
     span.attributes.truncate(ATTRIBUTES_MAX);
     for (key, value) in &mut span.attributes {
         if key.len() > KEY_BYTES_MAX {
-            *key = truncated(key, KEY_BYTES_MAX).to_owned().into();
+            *key = truncate(key, KEY_BYTES_MAX).to_owned().into();
         }
         if let Value::Text(text) = value
             && text.len() > TEXT_BYTES_MAX
         {
-            *text = truncated(text, TEXT_BYTES_MAX).into();
+            *text = truncate(text, TEXT_BYTES_MAX).into();
         }
     }
     add_dropped_count(&mut span.attributes, fields::ATTRIBUTES_DROPPED, attributes);
@@ -60,7 +61,7 @@ fn add_dropped_count(attributes: &mut Vec<Attribute>, key: &'static str, more: u
     }
 }
 
-fn truncated(text: &str, bytes: usize) -> &str {
+pub(crate) fn truncate(text: &str, bytes: usize) -> &str {
     &text[..text.floor_char_boundary(bytes)]
 }
 

@@ -21,6 +21,7 @@ use protocol::{SpanId, TraceId, Transport};
 use self::routes::Routes;
 use self::shift::{median_of, shift};
 use super::rows::TraceLayout;
+use crate::numbers::saturating_u32;
 use crate::store::span_columns::NONE;
 
 /// A trace of one side.
@@ -289,10 +290,6 @@ fn to_path_side(calls: &mut Calls, traces: usize) -> Option<PathSide> {
         ways: calls.transports.clone(),
         slowest: (trace, span),
     })
-}
-
-fn saturating_u32(count: usize) -> u32 {
-    u32::try_from(count).unwrap_or(u32::MAX)
 }
 
 #[cfg(test)]

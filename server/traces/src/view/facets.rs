@@ -3,7 +3,7 @@
 //! Values from the trace rows are counted for all traces. Nodes and edges need the spans, so they are counted for the
 //! newest traces only, and the result has their number. A trace counts once per value, even if several spans have it.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{HashMap, HashSet};
 use std::hash::Hash;
 
 use protocol::TraceId;
@@ -130,19 +130,12 @@ fn count<T: Eq + Hash>(counts: &mut Counts<T>, value: T) {
 
 /// Sorts the values by number of traces, then by name.
 fn facet(counts: Counts<String>) -> Facet {
-    let sorted: BTreeMap<(std::cmp::Reverse<u32>, String), ()> = counts
-        .into_iter()
-        .map(|(value, count)| ((std::cmp::Reverse(count), value), ()))
-        .collect();
+    let mut sorted = Vec::from_iter(counts);
+    sorted.sort_by(|a, b| (b.1, &a.0).cmp(&(a.1, &b.0)));
     let left_out = sorted.len().saturating_sub(VALUES_MAX) as u32;
-    let values = sorted.into_keys().take(VALUES_MAX);
+    let values = sorted.into_iter().take(VALUES_MAX);
     Facet {
-        values: values
-            .map(|(count, value)| FacetValue {
-                value,
-                count: count.0,
-            })
-            .collect(),
+        values: values.map(|(value, count)| FacetValue { value, count }).collect(),
         left_out,
     }
 }

@@ -5,6 +5,7 @@ use protocol::{Span, TraceId};
 use sqlx::Connection;
 
 use super::detail::run_blocking;
+use crate::numbers::ms_to_ns;
 use crate::store::block::NameResolver;
 use crate::store::blocks::{self, StoredBlock};
 use crate::store::{StringTable, foreign};
@@ -31,8 +32,7 @@ impl Traces {
         traces_max: u32,
         spans_max: usize,
     ) -> Result<ForeignTraces, Error> {
-        let ns = |ms: u64| i64::try_from(ms.saturating_mul(1_000_000)).unwrap_or(i64::MAX);
-        let period = (since_ms.map_or(0, ns), until_ms.map_or(i64::MAX, ns));
+        let period = (since_ms.map_or(0, ms_to_ns), until_ms.map_or(i64::MAX, ms_to_ns));
         let fault = |error| self.0.db.error(error);
         let mut connection = self.0.reader().await?;
         let mut moment = connection.begin().await.map_err(fault)?;
@@ -77,12 +77,7 @@ fn unpack(
     let mut resolver = NameResolver::new(trace_id, &resolve);
     let mut spans = Vec::new();
     for block in blocks {
-        let head = block.head()?;
-        let details = block.details(head.len())?;
-        for at in 0..head.len() {
-            let span = details.read_span(&head, at, &mut resolver);
-            spans.push(span.map_err(|damage| block.corrupt_error(&damage))?);
-        }
+        spans.extend(block.spans(&mut resolver)?.into_iter().map(|(span, _)| span));
     }
     Ok(spans)
 }

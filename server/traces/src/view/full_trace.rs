@@ -1,8 +1,5 @@
-//! Ingestion of external spans with backpressure, and traces with all their spans.
+//! Traces with all their spans.
 
-use std::sync::atomic::Ordering;
-
-use cleave_core::telemetry::SPAN_QUEUE_SIZE;
 use protocol::api::traces::TraceSummary;
 use protocol::{Span, TraceId};
 
@@ -21,26 +18,6 @@ pub struct FullTrace {
 }
 
 impl Traces {
-    /// Accepts the spans if there is room for all of them. Otherwise returns them, so that the sender can retry.
-    pub fn try_ingest(&self, mut spans: Vec<Span>) -> Result<(), Vec<Span>> {
-        spans
-            .iter_mut()
-            .for_each(|span| self.0.recorder.redact_span(span));
-        let stats = &self.0.stats;
-        let count = spans.len();
-        let waiting = stats.waiting.fetch_add(count, Ordering::Relaxed);
-        let refused = if waiting + count > SPAN_QUEUE_SIZE {
-            spans
-        } else {
-            match self.0.batches.try_send(spans) {
-                Ok(()) => return Ok(()),
-                Err(error) => error.into_inner(),
-            }
-        };
-        stats.waiting.fetch_sub(count, Ordering::Relaxed);
-        Err(refused)
-    }
-
     /// Returns a trace with all its spans. Fails if it has more than [`FULL_TRACE_SPANS_MAX`].
     pub async fn full_trace(&self, trace_id: TraceId) -> Result<Option<FullTrace>, Error> {
         let Some(stored) = self.stored_trace(trace_id).await? else {

@@ -17,7 +17,7 @@ use protocol::api::heatmap::{
 };
 use protocol::api::traces::TraceQuery;
 
-use crate::{Error, Traces, run_blocking};
+use crate::{Error, Traces, check_range, run_blocking};
 
 /// Maximum number of traces in a map, the newest ones: some seconds at full load, or hours of a shop.
 const TRACES_MAX: usize = 50_000;
@@ -39,8 +39,12 @@ struct Point {
 impl Traces {
     /// Returns the heatmap of the newest traces that match a query.
     pub async fn heatmap(&self, query: &TraceQuery, size: &HeatmapQuery) -> Result<Heatmap, Error> {
-        let columns = validate_count("columns", size.columns, COLUMNS_DEFAULT, COLUMNS_MAX)?;
-        let rows = validate_count("rows", size.rows, ROWS_DEFAULT, ROWS_MAX)?;
+        let columns = check_range(
+            "columns",
+            size.columns.unwrap_or(COLUMNS_DEFAULT),
+            1..=COLUMNS_MAX,
+        )?;
+        let rows = check_range("rows", size.rows.unwrap_or(ROWS_DEFAULT), 1..=ROWS_MAX)?;
         let mut points = Vec::new();
         let cut = self.scan_newest(query, TRACES_MAX, |trace| {
             points.push(Point {
@@ -67,21 +71,6 @@ impl Traces {
         map.cut_unix_ms = cut_unix_ms;
         Ok(map)
     }
-}
-
-fn validate_count(field: &'static str, requested: Option<u32>, default: u32, max: u32) -> Result<u32, Error> {
-    let count = requested.unwrap_or(default);
-    if (1..=max).contains(&count) {
-        return Ok(count);
-    }
-    Err(Error::Query {
-        field,
-        value: count.to_string(),
-        expected: match field {
-            "columns" => "number from 1 to 240",
-            _ => "number from 1 to 60",
-        },
-    })
 }
 
 /// Builds the map from points, which are sorted from new to old. `range` is the requested time range.

@@ -10,7 +10,7 @@ use std::ops::Range;
 use protocol::api::rows::{CELLS_MAX, COLUMNS_MAX, Overview, OverviewQuery, Run};
 
 use super::rows::{ResponseStrings, TraceLayout};
-use crate::Error;
+use crate::{Error, check_range};
 
 const COLUMNS_DEFAULT: u32 = 256;
 const COLUMNS_MIN: u32 = 16;
@@ -27,13 +27,7 @@ type Call = (u64, u64, u32);
 /// Computes the overview.
 pub(crate) fn overview(layout: &TraceLayout, query: &OverviewQuery) -> Result<Overview, Error> {
     let columns = query.columns.unwrap_or(COLUMNS_DEFAULT);
-    if !(COLUMNS_MIN..=COLUMNS_MAX).contains(&columns) {
-        return Err(Error::Query {
-            field: "columns",
-            value: columns.to_string(),
-            expected: "number from 16 to 1024",
-        });
-    }
+    check_range("columns", columns, COLUMNS_MIN..=COLUMNS_MAX)?;
     let focus = query.focus.and_then(|span| layout.row_of_span(span.0));
     let (rows, base) = match focus {
         Some(row) => (

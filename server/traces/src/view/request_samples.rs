@@ -13,6 +13,8 @@ use protocol::{HandlerName, Span, SpanId, SpanKind};
 
 use super::critical;
 use super::rows::TraceLayout;
+use crate::numbers::ms_to_ns;
+use crate::query::PLACEMENTS;
 use crate::store::read;
 use crate::store::read::Filter;
 use crate::{Error, Traces};
@@ -21,8 +23,6 @@ use crate::{Error, Traces};
 const REQUESTS_PER_EDGE_MAX: u32 = 10;
 /// Maximum number of requests for each placement, the newest ones.
 const REQUESTS_PER_PLACEMENT_MAX: u32 = 60;
-/// Placements in their stored form.
-const PLACEMENTS: [&str; 3] = ["together", "apart", "groups"];
 /// Maximum number of requests.
 const REQUESTS_MAX: usize = 300;
 /// Maximum number of requests of a period, the newest ones. Rare calls need many requests.
@@ -75,10 +75,9 @@ impl Traces {
         since_ms: Option<u64>,
         until_ms: Option<u64>,
     ) -> Result<Vec<RequestSample>, Error> {
-        let ns = |ms: u64| i64::try_from(ms.saturating_mul(1_000_000)).unwrap_or(i64::MAX);
         let filter = Filter {
-            from_ns: since_ms.map(ns),
-            to_ns: until_ms.map(ns),
+            from_ns: since_ms.map(ms_to_ns),
+            to_ns: until_ms.map(ms_to_ns),
             limit: PERIOD_REQUESTS_MAX,
             ..Filter::default()
         };

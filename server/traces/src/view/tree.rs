@@ -14,6 +14,7 @@ mod span_index;
 use protocol::SpanKind;
 
 pub(crate) use self::span_index::SpanIndex;
+use crate::numbers::{saturating_i64, saturating_u32};
 use crate::store::block::Columns;
 use crate::store::span_columns::NONE;
 
@@ -98,7 +99,7 @@ impl Tree {
             .iter()
             .filter(|at| Some(**at as usize) != tree.root && spans.parent[**at as usize] != 0)
             .count();
-        tree.orphans = u32::try_from(orphans + cut).unwrap_or(u32::MAX);
+        tree.orphans = saturating_u32(orphans + cut);
         tree
     }
 
@@ -114,7 +115,7 @@ impl Tree {
     /// Returns the correction of a span's start, if it was moved.
     pub(crate) fn moved_ns(&self, spans: &Columns, at: usize) -> Option<i64> {
         let start = self.start_unix_ns.saturating_add_unsigned(self.offset_ns[at]);
-        Some(start.saturating_sub(signed(spans.start_ns[at]))).filter(|ns| *ns != 0)
+        Some(start.saturating_sub(saturating_i64(spans.start_ns[at]))).filter(|ns| *ns != 0)
     }
 
     /// Returns at most `max` indices in tree order. Upper levels are chosen first, so the parent of each span is
@@ -209,7 +210,7 @@ impl<'a> TreeBuilder<'a> {
     fn add_subtree(&mut self, top: u32) {
         let at = top as usize;
         let shift = self.clock_offsets[self.clock_index(at)];
-        self.starts[at] = signed(self.spans.start_ns[at]).saturating_add(shift);
+        self.starts[at] = saturating_i64(self.spans.start_ns[at]).saturating_add(shift);
         self.seen[at] = true;
         self.waiting.push(top);
         while let Some(next) = self.waiting.pop() {
@@ -244,9 +245,9 @@ impl<'a> TreeBuilder<'a> {
 
     fn align_clock(&mut self, child: usize, parent: usize) {
         let spans = self.spans;
-        let raw = signed(spans.start_ns[child]);
+        let raw = saturating_i64(spans.start_ns[child]);
         if spans.node[child] == spans.node[parent] {
-            let shift = self.starts[parent].saturating_sub(signed(spans.start_ns[parent]));
+            let shift = self.starts[parent].saturating_sub(saturating_i64(spans.start_ns[parent]));
             self.starts[child] = raw.saturating_add(shift);
             return;
         }
@@ -257,8 +258,8 @@ impl<'a> TreeBuilder<'a> {
         let clock = self.clock_index(child);
         let start = raw.saturating_add(self.clock_offsets[clock]);
         let after_ns = start.saturating_sub(self.starts[parent]);
-        let parent_ns = signed(spans.duration_ns[parent]);
-        let spare_ns = parent_ns - signed(spans.duration_ns[child]);
+        let parent_ns = saturating_i64(spans.duration_ns[parent]);
+        let spare_ns = parent_ns - saturating_i64(spans.duration_ns[child]);
         // A client that failed alone has given up, for example after a timeout.
         let is_awaited = spans.kind(parent) == SpanKind::Client
             && spans.kind(child) == SpanKind::Server
@@ -275,14 +276,14 @@ impl<'a> TreeBuilder<'a> {
     /// Returns the part of a span's duration that no child covers. The children are sorted by start.
     fn self_time(&self, at: usize, children: std::ops::Range<usize>) -> u64 {
         let start = self.starts[at];
-        let end = start.saturating_add(signed(self.spans.duration_ns[at]));
+        let end = start.saturating_add(saturating_i64(self.spans.duration_ns[at]));
         let mut covered_to = start;
         let mut uncovered = 0;
         for child in &self.tree.children.list[children] {
             let child = *child as usize;
             let from = self.starts[child].clamp(start, end);
             let to = self.starts[child]
-                .saturating_add(signed(self.spans.duration_ns[child]))
+                .saturating_add(saturating_i64(self.spans.duration_ns[child]))
                 .clamp(start, end);
             uncovered += (from - covered_to).max(0);
             covered_to = covered_to.max(to);
@@ -325,11 +326,6 @@ fn children(parents: &[u32]) -> Children {
         }
     }
     Children { first, count, list }
-}
-
-/// Converts a time to a signed number. Times more than three centuries after the epoch are clamped.
-fn signed(ns: u64) -> i64 {
-    i64::try_from(ns).unwrap_or(i64::MAX)
 }
 
 #[cfg(test)]

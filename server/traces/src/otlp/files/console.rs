@@ -6,124 +6,67 @@ use std::fmt;
 use serde::de::{MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 
-use super::super::json::{Nested, OrDefault, Pairs, Plain, Values, decode_hex, fields};
+use super::super::json::{Nested, OrDefault, Pairs, Plain, Values, decode_hex, messages};
 use super::super::model::{
-    AnyValue, Event, InstrumentationScope, KeyValue, Link, Resource, ResourceSpans, ScopeSpans, Span,
-    SpanKind, Status, StatusCode, Value, attribute_value,
+    AnyValue, Event, InstrumentationScope, KeyValue, Link, ResourceSpans, Span, SpanKind, Status, StatusCode,
+    Value, add_span, attribute_value, resource_spans,
 };
 use super::super::parse_rfc3339;
 
-/// A printed span with its resource and scope.
-#[derive(Default)]
-pub(super) struct ConsoleSpan {
-    resource: Vec<KeyValue>,
-    scope: Option<Scope>,
-    name: String,
-    context: Option<Context>,
-    parent_id: Vec<u8>,
-    parent: Option<Context>,
-    kind: i32,
-    start: u64,
-    end: u64,
-    attributes: Vec<KeyValue>,
-    events: Vec<ConsoleEvent>,
-    links: Vec<ConsoleLink>,
-    status: Option<ConsoleStatus>,
+messages! {
+    /// A printed span with its resource and scope.
+    pub(super) struct ConsoleSpan {
+        "resource" | "Resource" => resource: Vec<KeyValue> as Attributes,
+        "instrumentation_scope" | "InstrumentationScope" | "InstrumentationLibrary" => scope: Option<Scope> as Nested,
+        "name" | "Name" => name: String as OrDefault,
+        "context" | "SpanContext" => context: Option<Context> as Nested,
+        "parent_id" => parent_id: Vec<u8> as HexId,
+        "Parent" => parent: Option<Context> as Nested,
+        "kind" | "SpanKind" => kind: i32 as Kind,
+        "start_time" | "StartTime" => start: u64 as Timestamp,
+        "end_time" | "EndTime" => end: u64 as Timestamp,
+        "attributes" | "Attributes" => attributes: Vec<KeyValue> as Attributes,
+        "events" | "Events" => events: Vec<ConsoleEvent> as Values,
+        "links" | "Links" => links: Vec<ConsoleLink> as Values,
+        "status" | "Status" => status: Option<ConsoleStatus> as Nested,
+    }
+
+    struct Scope {
+        "name" | "Name" => name: String as OrDefault,
+        "version" | "Version" => version: String as OrDefault,
+    }
+
+    struct Context {
+        "trace_id" | "TraceID" => trace: Vec<u8> as HexId,
+        "span_id" | "SpanID" => span: Vec<u8> as HexId,
+        "trace_state" | "TraceState" => state: String as OrDefault,
+    }
+
+    struct ConsoleEvent {
+        "name" | "Name" => name: String as OrDefault,
+        "timestamp" | "Time" => at: u64 as Timestamp,
+        "attributes" | "Attributes" => attributes: Vec<KeyValue> as Attributes,
+    }
+
+    struct ConsoleLink {
+        "context" | "SpanContext" => context: Option<Context> as Nested,
+    }
+
+    struct ConsoleStatus {
+        "status_code" | "Code" => code: String as OrDefault,
+        "description" | "Description" => message: String as OrDefault,
+    }
+
+    /// An attribute as Go prints it, with the type next to the value.
+    struct GoPair {
+        "Key" => key: String as OrDefault,
+        "Value" => value: Option<GoValue> as Nested,
+    }
+
+    struct GoValue {
+        "Value" => value: Option<AnyValue> as Plain,
+    }
 }
-
-fields!(ConsoleSpan {
-    "resource" | "Resource" => resource: Attributes,
-    "instrumentation_scope" | "InstrumentationScope" | "InstrumentationLibrary" => scope: Nested,
-    "name" | "Name" => name: OrDefault,
-    "context" | "SpanContext" => context: Nested,
-    "parent_id" => parent_id: HexId,
-    "Parent" => parent: Nested,
-    "kind" | "SpanKind" => kind: Kind,
-    "start_time" | "StartTime" => start: Timestamp,
-    "end_time" | "EndTime" => end: Timestamp,
-    "attributes" | "Attributes" => attributes: Attributes,
-    "events" | "Events" => events: Values,
-    "links" | "Links" => links: Values,
-    "status" | "Status" => status: Nested,
-});
-
-#[derive(Default)]
-struct Scope {
-    name: String,
-    version: String,
-}
-
-fields!(Scope {
-    "name" | "Name" => name: OrDefault,
-    "version" | "Version" => version: OrDefault,
-});
-
-#[derive(Default)]
-struct Context {
-    trace: Vec<u8>,
-    span: Vec<u8>,
-    state: String,
-}
-
-fields!(Context {
-    "trace_id" | "TraceID" => trace: HexId,
-    "span_id" | "SpanID" => span: HexId,
-    "trace_state" | "TraceState" => state: OrDefault,
-});
-
-#[derive(Default)]
-struct ConsoleEvent {
-    name: String,
-    at: u64,
-    attributes: Vec<KeyValue>,
-}
-
-fields!(ConsoleEvent {
-    "name" | "Name" => name: OrDefault,
-    "timestamp" | "Time" => at: Timestamp,
-    "attributes" | "Attributes" => attributes: Attributes,
-});
-
-#[derive(Default)]
-struct ConsoleLink {
-    context: Option<Context>,
-}
-
-fields!(ConsoleLink {
-    "context" | "SpanContext" => context: Nested,
-});
-
-#[derive(Default)]
-struct ConsoleStatus {
-    code: String,
-    message: String,
-}
-
-fields!(ConsoleStatus {
-    "status_code" | "Code" => code: OrDefault,
-    "description" | "Description" => message: OrDefault,
-});
-
-/// An attribute as Go prints it, with the type next to the value.
-#[derive(Default)]
-struct GoPair {
-    key: String,
-    value: Option<GoValue>,
-}
-
-fields!(GoPair {
-    "Key" => key: OrDefault,
-    "Value" => value: Nested,
-});
-
-#[derive(Default)]
-struct GoValue {
-    value: Option<AnyValue>,
-}
-
-fields!(GoValue {
-    "Value" => value: Plain,
-});
 
 /// Attributes: an object in Python's format, a list in Go's. Python nests those of a resource in `attributes`.
 struct Attributes<T>(T);
@@ -237,23 +180,14 @@ impl From<ConsoleSpan> for ResourceSpans {
             ..Span::default()
         };
         let scope = console_span.scope.unwrap_or_default();
-        let group = ScopeSpans {
-            scope: Some(InstrumentationScope {
-                name: scope.name,
-                version: scope.version,
-                ..InstrumentationScope::default()
-            }),
-            spans: vec![span],
-            ..ScopeSpans::default()
+        let scope = InstrumentationScope {
+            name: scope.name,
+            version: scope.version,
+            ..InstrumentationScope::default()
         };
-        Self {
-            resource: Some(Resource {
-                attributes: flatten_resource(console_span.resource),
-                ..Resource::default()
-            }),
-            scope_spans: vec![group],
-            ..Self::default()
-        }
+        let mut resource = resource_spans(flatten_resource(console_span.resource));
+        add_span(&mut resource, scope, span);
+        resource
     }
 }
 

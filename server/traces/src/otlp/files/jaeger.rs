@@ -11,11 +11,11 @@ use serde::de::{IgnoredAny, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 
 use super::super::json::{
-    self, Fields, Groups, Json, Name, Number, OrDefault, Plain, Values, decode_hex, fields,
+    self, Fields, Groups, Json, Name, Number, OrDefault, Plain, Values, decode_hex, messages,
 };
 use super::super::model::{
-    AnyValue, Event, InstrumentationScope, KeyValue, Link, Resource, ResourceSpans, ScopeSpans, Span,
-    SpanKind, Status, StatusCode, Value, find_text, text_attribute,
+    AnyValue, Event, InstrumentationScope, KeyValue, Link, ResourceSpans, Span, SpanKind, Status, StatusCode,
+    Value, add_span, attribute_value, find_text, resource_spans, take_text, text_attribute,
 };
 use super::super::{Error, budget};
 
@@ -29,49 +29,45 @@ struct JaegerFile {
     single_trace: Trace,
 }
 
-#[derive(Default)]
-struct Trace {
-    spans: Vec<JaegerSpan>,
-    processes: HashMap<String, Process>,
-}
+messages! {
+    struct Trace {
+        "spans" => spans: Vec<JaegerSpan> as Groups,
+        "processes" => processes: HashMap<String, Process> as Processes,
+    }
 
-#[derive(Default)]
-struct Process {
-    name: String,
-    tags: Vec<Tag>,
-}
+    struct Process {
+        "serviceName" => name: String as OrDefault,
+        "tags" => tags: Vec<Tag> as Values,
+    }
 
-#[derive(Default)]
-struct JaegerSpan {
-    trace: String,
-    id: String,
-    name: String,
-    references: Vec<Reference>,
-    start_us: u64,
-    duration_us: u64,
-    tags: Vec<Tag>,
-    logs: Vec<Log>,
-    process: String,
-}
+    struct JaegerSpan {
+        "traceID" => trace: String as OrDefault,
+        "spanID" => id: String as OrDefault,
+        "operationName" => name: String as OrDefault,
+        "references" => references: Vec<Reference> as Values,
+        "startTime" => start_us: u64 as Number,
+        "duration" => duration_us: u64 as Number,
+        "tags" => tags: Vec<Tag> as Values,
+        "logs" => logs: Vec<Log> as Values,
+        "processID" => process: String as OrDefault,
+    }
 
-#[derive(Default)]
-struct Reference {
-    kind: String,
-    trace: String,
-    span: String,
-}
+    struct Reference {
+        "refType" => kind: String as OrDefault,
+        "traceID" => trace: String as OrDefault,
+        "spanID" => span: String as OrDefault,
+    }
 
-#[derive(Default)]
-struct Log {
-    at_us: u64,
-    fields: Vec<Tag>,
-}
+    struct Log {
+        "timestamp" => at_us: u64 as Number,
+        "fields" => fields: Vec<Tag> as Values,
+    }
 
-#[derive(Default)]
-struct Tag {
-    key: String,
-    kind: String,
-    value: Option<AnyValue>,
+    struct Tag {
+        "key" => key: String as OrDefault,
+        "type" => kind: String as OrDefault,
+        "value" => value: Option<AnyValue> as Plain,
+    }
 }
 
 impl Fields for JaegerFile {
@@ -83,39 +79,6 @@ impl Fields for JaegerFile {
         Ok(true)
     }
 }
-fields!(Trace {
-    "spans" => spans: Groups,
-    "processes" => processes: Processes,
-});
-fields!(Process {
-    "serviceName" => name: OrDefault,
-    "tags" => tags: Values,
-});
-fields!(JaegerSpan {
-    "traceID" => trace: OrDefault,
-    "spanID" => id: OrDefault,
-    "operationName" => name: OrDefault,
-    "references" => references: Values,
-    "startTime" => start_us: Number,
-    "duration" => duration_us: Number,
-    "tags" => tags: Values,
-    "logs" => logs: Values,
-    "processID" => process: OrDefault,
-});
-fields!(Reference {
-    "refType" => kind: OrDefault,
-    "traceID" => trace: OrDefault,
-    "spanID" => span: OrDefault,
-});
-fields!(Log {
-    "timestamp" => at_us: Number,
-    "fields" => fields: Values,
-});
-fields!(Tag {
-    "key" => key: OrDefault,
-    "type" => kind: OrDefault,
-    "value" => value: Plain,
-});
 
 /// Processes by their key in the trace.
 struct Processes<T>(T);
@@ -196,52 +159,30 @@ impl Trace {
         let mut all: Vec<ResourceSpans> = Vec::new();
         for mut span in self.spans {
             let process = std::mem::take(&mut span.process);
-            let resource = processes.remove(&process).map(Resource::from);
+            let resource = processes.remove(&process).map(ResourceSpans::from);
             let index = *indices.entry(process).or_insert_with(|| {
-                all.push(ResourceSpans {
-                    resource,
-                    ..ResourceSpans::default()
-                });
+                all.push(resource.unwrap_or_default());
                 all.len() - 1
             });
-            let resource_spans = &mut all[index];
             let (scope, span) = span.into_span();
-            let index = resource_spans
-                .scope_spans
-                .iter()
-                .position(|group| group.scope.as_ref() == Some(&scope))
-                .unwrap_or_else(|| {
-                    resource_spans.scope_spans.push(ScopeSpans {
-                        scope: Some(scope),
-                        ..ScopeSpans::default()
-                    });
-                    resource_spans.scope_spans.len() - 1
-                });
-            resource_spans.scope_spans[index].spans.push(span);
+            add_span(&mut all[index], scope, span);
         }
         all
     }
 }
 
-impl From<Process> for Resource {
+impl From<Process> for ResourceSpans {
     fn from(process: Process) -> Self {
         let mut attributes = vec![text_attribute(fields::SERVICE_NAME, process.name)];
         attributes.extend(process.tags.into_iter().map(KeyValue::from));
-        Self {
-            attributes,
-            ..Self::default()
-        }
+        resource_spans(attributes)
     }
 }
 
 impl JaegerSpan {
     fn into_span(self) -> (InstrumentationScope, Span) {
         let mut attributes: Vec<KeyValue> = self.tags.into_iter().map(KeyValue::from).collect();
-        let mut take = |key: &str| {
-            let text = find_text(&attributes, key).map(str::to_owned);
-            attributes.retain(|pair| pair.key != key || text.is_none());
-            text.unwrap_or_default()
-        };
+        let mut take = |key| take_text(&mut attributes, key).unwrap_or_default();
         let scope = InstrumentationScope {
             name: take(fields::SCOPE_NAME),
             version: take(fields::SCOPE_VERSION),
@@ -300,7 +241,7 @@ impl JaegerSpan {
 
 /// Returns true for `true` as a boolean or as a string.
 fn is_true(pair: &KeyValue) -> bool {
-    match pair.value.as_ref().and_then(|value| value.value.as_ref()) {
+    match attribute_value(pair) {
         Some(Value::BoolValue(value)) => *value,
         Some(Value::StringValue(text)) => text == "true",
         _ => false,

@@ -7,69 +7,44 @@ use std::collections::{HashMap, HashSet};
 
 use cleave_core::telemetry::fields;
 
-use super::super::json::{self, Groups, Nested, Number, OrDefault, Pairs, Values, fields};
+use super::super::json::{self, Groups, Nested, Number, OrDefault, Pairs, Values, messages};
 use super::super::model::{
-    self, Event, InstrumentationScope, KeyValue, Resource, ResourceSpans, ScopeSpans, Span, SpanKind, Status,
-    StatusCode, find_text, text_attribute,
+    self, Event, InstrumentationScope, KeyValue, ResourceSpans, Span, SpanKind, Status, StatusCode,
+    find_text, text_attribute,
 };
 use super::super::{Error, budget};
 use super::jaeger::{parse_id, parse_kind};
 use crate::service_calls::SECOND_ID_MASK;
 
-/// A span as it is in the file.
-#[derive(Default)]
-pub(super) struct ZipkinSpan {
-    trace: String,
-    id: String,
-    parent: String,
-    name: String,
-    kind: String,
-    start_us: u64,
-    duration_us: u64,
-    /// True for a server's span that has the id of the client's span.
-    is_shared: bool,
-    local: Option<Endpoint>,
-    remote: Option<Endpoint>,
-    annotations: Vec<Annotation>,
-    tags: Vec<KeyValue>,
-}
+messages! {
+    /// A span as it is in the file.
+    pub(super) struct ZipkinSpan {
+        "traceId" => trace: String as OrDefault,
+        "id" => id: String as OrDefault,
+        "parentId" => parent: String as OrDefault,
+        "name" => name: String as OrDefault,
+        "kind" => kind: String as OrDefault,
+        "timestamp" => start_us: u64 as Number,
+        "duration" => duration_us: u64 as Number,
+        /// True for a server's span that has the id of the client's span.
+        "shared" => is_shared: bool as OrDefault,
+        "localEndpoint" => local: Option<Endpoint> as Nested,
+        "remoteEndpoint" => remote: Option<Endpoint> as Nested,
+        "annotations" => annotations: Vec<Annotation> as Values,
+        "tags" => tags: Vec<KeyValue> as Pairs,
+    }
 
-#[derive(Default)]
-struct Endpoint {
-    service: String,
-    address: String,
-    port: u64,
-}
+    struct Endpoint {
+        "serviceName" => service: String as OrDefault,
+        "ipv4" | "ipv6" => address: String as OrDefault,
+        "port" => port: u64 as Number,
+    }
 
-#[derive(Default)]
-struct Annotation {
-    at_us: u64,
-    text: String,
+    struct Annotation {
+        "timestamp" => at_us: u64 as Number,
+        "value" => text: String as OrDefault,
+    }
 }
-
-fields!(ZipkinSpan {
-    "traceId" => trace: OrDefault,
-    "id" => id: OrDefault,
-    "parentId" => parent: OrDefault,
-    "name" => name: OrDefault,
-    "kind" => kind: OrDefault,
-    "timestamp" => start_us: Number,
-    "duration" => duration_us: Number,
-    "shared" => is_shared: OrDefault,
-    "localEndpoint" => local: Nested,
-    "remoteEndpoint" => remote: Nested,
-    "annotations" => annotations: Values,
-    "tags" => tags: Pairs,
-});
-fields!(Endpoint {
-    "serviceName" => service: OrDefault,
-    "ipv4" | "ipv6" => address: OrDefault,
-    "port" => port: Number,
-});
-fields!(Annotation {
-    "timestamp" => at_us: Number,
-    "value" => text: OrDefault,
-});
 
 /// Reads the spans of a document.
 pub(super) fn read(document: &[u8]) -> Result<Vec<ZipkinSpan>, Error> {
@@ -93,17 +68,10 @@ pub(super) fn read(document: &[u8]) -> Result<Vec<ZipkinSpan>, Error> {
 pub(super) fn convert(spans: Vec<ZipkinSpan>) -> Vec<ResourceSpans> {
     let mut spans: Vec<Converted> = spans.into_iter().map(ZipkinSpan::convert).collect();
     separate_shared_ids(&mut spans);
-    let wrap = |one: Converted| ResourceSpans {
-        resource: Some(Resource {
-            attributes: vec![text_attribute(fields::SERVICE_NAME, one.service)],
-            ..Resource::default()
-        }),
-        scope_spans: vec![ScopeSpans {
-            scope: Some(one.scope),
-            spans: vec![one.span],
-            ..ScopeSpans::default()
-        }],
-        ..ResourceSpans::default()
+    let wrap = |one: Converted| {
+        let mut resource = model::resource_spans(vec![text_attribute(fields::SERVICE_NAME, one.service)]);
+        model::add_span(&mut resource, one.scope, one.span);
+        resource
     };
     spans.into_iter().map(wrap).collect()
 }
@@ -146,11 +114,7 @@ fn separate_shared_ids(spans: &mut [Converted]) {
 impl ZipkinSpan {
     fn convert(self) -> Converted {
         let mut attributes = self.tags;
-        let mut take = |key: &str| {
-            let text = find_text(&attributes, key).map(str::to_owned);
-            attributes.retain(|pair| pair.key != key || text.is_none());
-            text
-        };
+        let mut take = |key| model::take_text(&mut attributes, key);
         let scope = InstrumentationScope {
             name: take(fields::SCOPE_NAME)
                 .or_else(|| take("otel.library.name"))

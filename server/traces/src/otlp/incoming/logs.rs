@@ -9,7 +9,8 @@ use serde_json::Value as Json;
 
 use super::super::conventions::{EVENT_LEVEL, EXCEPTION, LOG_EVENT};
 use super::super::model::{Event, find_text};
-use super::values::{BoundedAttributes, attributes_to_json, own_attribute, text_value, truncate};
+use super::values::{BoundedAttributes, attributes_to_json, own_attribute, text_value};
+use crate::store::span_limits::truncate;
 
 /// Maximum length of a level.
 const LEVEL_BYTES_MAX: usize = 16;

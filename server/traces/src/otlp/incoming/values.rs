@@ -8,12 +8,9 @@ use cleave_core::telemetry::fields;
 use protocol::span::{Attribute, Value};
 use serde_json::{Map, Value as Json};
 
+use super::super::json::Hex;
 use super::super::model::{self, AnyValue, KeyValue};
-
-/// Maximum length of an attribute's name, in bytes.
-const KEY_BYTES_MAX: usize = 256;
-/// Maximum length of an attribute's text, in bytes. Longer ones are truncated.
-pub(super) const TEXT_BYTES_MAX: usize = 4_096;
+use crate::store::span_limits::{KEY_BYTES_MAX, TEXT_BYTES_MAX, truncate};
 
 /// A list of attributes with a maximum length.
 #[derive(Debug)]
@@ -81,7 +78,7 @@ fn value(pair: &KeyValue) -> (Value, Option<&'static str>) {
         Some(Given::DoubleValue(value)) if value.is_finite() => (Value::Float(*value), None),
         // JSON cannot represent infinities and NaN.
         Some(Given::DoubleValue(value)) => (text_value(&value.to_string()), Some("double")),
-        Some(Given::BytesValue(bytes)) => (text_value(&to_hex(bytes)), Some("bytes")),
+        Some(Given::BytesValue(bytes)) => (text_value(&Hex(bytes).to_string()), Some("bytes")),
         Some(Given::ArrayValue(_) | Given::KvlistValue(_)) => (
             text_value(&value_to_json(pair.value.as_ref()).to_string()),
             Some("json"),
@@ -104,7 +101,7 @@ pub(super) fn value_to_json(value: Option<&AnyValue>) -> Json {
             .map(|value| value_to_json(Some(value)))
             .collect(),
         Some(Given::KvlistValue(list)) => Json::Object(attributes_to_json(&list.values)),
-        Some(Given::BytesValue(bytes)) => to_hex(bytes).into(),
+        Some(Given::BytesValue(bytes)) => Hex(bytes).to_string().into(),
     }
 }
 
@@ -116,10 +113,6 @@ pub(super) fn attributes_to_json(pairs: &[KeyValue]) -> Map<String, Json> {
         .collect()
 }
 
-fn to_hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
 /// Creates an attribute with a static name.
 pub(super) fn own_attribute(key: &'static str, value: Value) -> Attribute {
     (Cow::Borrowed(key), value)
@@ -127,9 +120,4 @@ pub(super) fn own_attribute(key: &'static str, value: Value) -> Attribute {
 
 pub(super) fn text_value(text: &str) -> Value {
     Value::Text(Arc::from(truncate(text, TEXT_BYTES_MAX)))
-}
-
-/// Truncates a text at a character boundary.
-pub(super) fn truncate(text: &str, bytes_max: usize) -> &str {
-    &text[..text.floor_char_boundary(bytes_max)]
 }

@@ -4,22 +4,14 @@ use std::cmp::Ordering;
 
 use cleave_core::telemetry::fields::{RESOURCE, SPAN_ATTRIBUTE};
 use protocol::readable::decode_letters;
-use protocol::{ErrorCode, SpanKind, Transport};
+use protocol::{ErrorCode, Transport};
 
 use super::TraceFacts;
 use super::pattern::Pattern;
+use crate::query::field::{KINDS, STATUSES};
 use crate::query::{Column, Field, Literal, Op};
 use crate::store::block::{Details, PackedValue, Record, flag};
 use crate::store::span_columns::{NONE, SpanColumns};
-
-const KINDS: [(&str, SpanKind); 5] = [
-    ("internal", SpanKind::Internal),
-    ("server", SpanKind::Server),
-    ("client", SpanKind::Client),
-    ("producer", SpanKind::Producer),
-    ("consumer", SpanKind::Consumer),
-];
-const STATUSES: [&str; 3] = ["ok", "err", "error"];
 
 /// A prepared text comparison. A letter matches its percent-encoded form.
 #[derive(Debug, Clone)]
@@ -149,7 +141,7 @@ impl ColumnTest {
                 _ => Self::Flag(0, op == Op::Unequal),
             },
             Column::Status => Self::Status(STATUSES.map(compare)),
-            Column::Kind => Self::Kind(KINDS.map(|(name, _)| compare(name))),
+            Column::Kind => Self::Kind(KINDS.map(compare)),
             Column::Transport => {
                 let mut hits = [none; Transport::ALL.len() + 1];
                 for transport in Transport::ALL {

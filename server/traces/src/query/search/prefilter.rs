@@ -1,6 +1,6 @@
 //! Conditions that a whole trace must meet if a query can match in it. Other traces need not be read.
 
-use crate::query::{Column, Condition, Field, Literal, Op, Query};
+use crate::query::{Column, Condition, Field, Literal, Op, Query, SetOp};
 
 /// Conditions that are checked in SQL, with the tables `traces` and `parts`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -42,11 +42,11 @@ pub(crate) fn reads_details(query: &Query) -> bool {
 fn add_query(query: &Query, prefilter: &mut Prefilter) {
     match query {
         Query::Spans(condition) => add_condition(condition, prefilter),
-        Query::And(left, right) | Query::Child(left, right) | Query::Descendant(left, right) => {
+        Query::Combined(left, SetOp::And | SetOp::Child | SetOp::Descendant, right) => {
             add_query(left, prefilter);
             add_query(right, prefilter);
         }
-        Query::Or(..) => {}
+        Query::Combined(_, SetOp::Or, _) => {}
     }
 }
 

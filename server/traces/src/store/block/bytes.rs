@@ -51,6 +51,18 @@ impl<'a> Reader<'a> {
         self.values.take(count).map_err(|_| self.corrupt("ends early"))
     }
 
+    pub(super) fn array<const N: usize>(&mut self) -> Result<[u8; N], CorruptBlock> {
+        self.values.array().map_err(|_| self.corrupt("ends early"))
+    }
+
+    pub(super) fn varints<const N: usize>(&mut self) -> Result<[u64; N], CorruptBlock> {
+        let mut values = [0; N];
+        for value in &mut values {
+            *value = self.varint()?;
+        }
+        Ok(values)
+    }
+
     pub(super) fn varint(&mut self) -> Result<u64, CorruptBlock> {
         self.values.leb_truncated().map_err(|error| match error {
             ValueError::UnexpectedEnd => self.corrupt("ends early"),

@@ -7,14 +7,15 @@
 use std::sync::Arc;
 
 use cleave_core::telemetry::fields;
-use protocol::span::{Attribute, CallerStages, Link, Log, Stages, Value};
-use protocol::{CalleeStages, ErrorCode, HandlerName, NodeName, Span, SpanId, SpanStatus, TraceId};
+use protocol::span::{Attribute, Link, Log, Stages, Value};
+use protocol::{ErrorCode, HandlerName, NodeName, Span, SpanId, SpanStatus, TraceId};
 use rustc_hash::FxHashMap;
 
 use super::StringIds;
 use super::bytes::{CorruptBlock, Dictionary, Reader, put_signed_varint, put_varint};
 use super::columns::flag;
 use super::head::Head;
+use crate::stages;
 
 const PART: &str = "its details section";
 
@@ -85,26 +86,12 @@ fn put_record<'a>(out: &mut Vec<u8>, span: &'a Span, texts: &mut Dictionary<'a>)
         out.extend_from_slice(&link.trace_id.0.to_le_bytes());
         out.extend_from_slice(&link.span_id.0.to_le_bytes());
     }
-    let callee = match &span.stages {
-        None => return,
-        Some(Stages::Callee(callee)) => callee,
-        Some(Stages::Caller(caller)) => {
-            for stage in [caller.lift, caller.send, caller.travel, caller.lower] {
-                put_varint(out, stage);
-            }
-            &caller.callee
-        }
-    };
-    let CalleeStages {
-        total,
-        decode,
-        wait,
-        run,
-        outgoing,
-        encode,
-    } = *callee;
-    for stage in [total, decode, wait, run, outgoing, encode] {
-        put_varint(out, stage);
+    if let Some((caller, callee)) = span.stages.as_ref().map(stages::to_lists) {
+        caller
+            .into_iter()
+            .flatten()
+            .chain(callee)
+            .for_each(|ns| put_varint(out, ns));
     }
 }
 
@@ -272,10 +259,7 @@ impl<'a> Details<'a> {
         Ok(match from.byte()? {
             TEXT => PackedValue::Text(self.read_text_index(from)?),
             INT => PackedValue::Int(from.signed_varint()?),
-            FLOAT => {
-                let bytes = from.take(8)?.first_chunk::<8>().copied().unwrap_or_default();
-                PackedValue::Float(f64::from_bits(u64::from_le_bytes(bytes)))
-            }
+            FLOAT => PackedValue::Float(f64::from_le_bytes(from.array()?)),
             FALSE => PackedValue::Bool(false),
             TRUE => PackedValue::Bool(true),
             _ => return Err(from.corrupt("has an unknown kind of value")),
@@ -287,11 +271,9 @@ fn read_link(from: &mut Reader<'_>, flags: u8) -> Result<Option<Link>, CorruptBl
     if flags & flag::LINK == 0 {
         return Ok(None);
     }
-    let trace = from.take(16)?.first_chunk::<16>().copied().unwrap_or_default();
-    let span = from.take(8)?.first_chunk::<8>().copied().unwrap_or_default();
     Ok(Some(Link {
-        trace_id: TraceId(u128::from_le_bytes(trace)),
-        span_id: SpanId(u64::from_le_bytes(span)),
+        trace_id: TraceId(u128::from_le_bytes(from.array()?)),
+        span_id: SpanId(u64::from_le_bytes(from.array()?)),
     }))
 }
 
@@ -299,29 +281,8 @@ fn read_stages(from: &mut Reader<'_>, flags: u8) -> Result<Option<Stages>, Corru
     if flags & (flag::CALLER | flag::CALLEE) == 0 {
         return Ok(None);
     }
-    let caller = if flags & flag::CALLER != 0 {
-        Some((from.varint()?, from.varint()?, from.varint()?, from.varint()?))
-    } else {
-        None
-    };
-    let callee = CalleeStages {
-        total: from.varint()?,
-        decode: from.varint()?,
-        wait: from.varint()?,
-        run: from.varint()?,
-        outgoing: from.varint()?,
-        encode: from.varint()?,
-    };
-    Ok(Some(match caller {
-        None => Stages::Callee(callee),
-        Some((lift, send, travel, lower)) => Stages::Caller(CallerStages {
-            lift,
-            send,
-            travel,
-            lower,
-            callee,
-        }),
-    }))
+    let caller = (flags & flag::CALLER != 0).then(|| from.varints()).transpose()?;
+    Ok(Some(stages::from_lists(caller, from.varints()?)))
 }
 
 /// Resolves the string ids of one trace. Each name is created once and then shared.

@@ -4,7 +4,7 @@ use cleave_core::telemetry::percentiles::median;
 use common::statistics::{Difference, OBSERVATIONS_MIN, Series, Test};
 use protocol::api::diff::Shift;
 
-use super::saturating_u32;
+use crate::numbers::saturating_u32;
 
 /// Largest number of consecutive parts of a sample. Shorter parts would resemble each other, and hide a drift.
 const PARTS_MAX: usize = OBSERVATIONS_MIN;

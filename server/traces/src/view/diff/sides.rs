@@ -24,11 +24,7 @@ impl Traces {
         text: &str,
         read: fn(&str) -> Option<TraceQuery>,
     ) -> Result<Side, Error> {
-        let fault = |expected| Error::Query {
-            field,
-            value: text.chars().take(120).collect(),
-            expected,
-        };
+        let fault = |expected| Error::query(field, format_args!("{text:.120}"), expected);
         let mut side = Side::default();
         if let Ok(id) = text.parse::<TraceId>() {
             let loaded = self.layout(id).await?;

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use protocol::api::rows::{ROWS_DEFAULT, ROWS_MAX, RowKey, RowsQuery, TOGGLED_MAX};
 
 use super::{GROUP, RowTable};
-use crate::Error;
 use crate::store::span_columns::{NONE, SpanColumns};
 use crate::view::tree::Tree;
+use crate::{Error, check_range};
 
 /// Fold state and filters. Equal states have the same visible rows.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
@@ -35,14 +35,7 @@ pub(crate) struct View {
 impl View {
     /// Parses and checks a query.
     pub(crate) fn from_query(query: &RowsQuery) -> Result<Self, Error> {
-        let count = query.count.unwrap_or(ROWS_DEFAULT);
-        if !(1..=ROWS_MAX).contains(&count) {
-            return Err(Error::Query {
-                field: "count",
-                value: count.to_string(),
-                expected: "number from 1 to 500",
-            });
-        }
+        let count = check_range("count", query.count.unwrap_or(ROWS_DEFAULT), 1..=ROWS_MAX)?;
         let text = query.collapsed.as_deref().unwrap_or_default();
         let keys: Result<BTreeSet<RowKey>, _> = text
             .split(',')
@@ -51,11 +44,8 @@ impl View {
             .collect();
         let toggled = keys.ok().filter(|keys| keys.len() <= TOGGLED_MAX);
         let Some(toggled) = toggled else {
-            return Err(Error::Query {
-                field: "collapsed",
-                value: text.chars().take(80).collect(),
-                expected: "comma-separated list of at most 500 spans",
-            });
+            let expected = "comma-separated list of at most 500 spans";
+            return Err(Error::query("collapsed", format_args!("{text:.80}"), expected));
         };
         Ok(Self {
             folds: FoldState {
