@@ -66,8 +66,9 @@ pub fn decode_limited(
         (0, _) => Ok(body),
         (1, Some(b"gzip")) => {
             let mut message = Vec::new();
-            let mut reader = MultiGzDecoder::new(body.as_ref()).take(bytes_max as u64 + 1);
-            let read = reader.read_to_end(&mut message);
+            let read = MultiGzDecoder::new(body.as_ref())
+                .take(bytes_max as u64 + 1)
+                .read_to_end(&mut message);
             read.map_err(|error| Status::internal(format!("the message is not valid gzip: {error}")))?;
             check_length(message.len()).map(|()| message.into())
         }

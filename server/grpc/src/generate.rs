@@ -78,8 +78,12 @@ pub fn file_name(interface: &InterfaceName) -> String {
 
 /// Returns the name of an interface's service, without its package.
 pub(crate) fn service_name(interface: &InterfaceName) -> String {
-    let name = interface.unversioned().rsplit('/').next();
-    name.unwrap_or_default().to_upper_camel_case()
+    interface
+        .unversioned()
+        .rsplit('/')
+        .next()
+        .unwrap_or_default()
+        .to_upper_camel_case()
 }
 
 /// Returns true for the text of a file that [`proto`] has written.
@@ -180,8 +184,13 @@ impl Declaration {
             *self = before;
             return Ok(());
         }
-        let used = before.members.iter().map(|member| member.number);
-        let mut last = used.chain(before.reserved.iter().copied()).max().unwrap_or(0);
+        let mut last = before
+            .members
+            .iter()
+            .map(|member| member.number)
+            .chain(before.reserved.iter().copied())
+            .max()
+            .unwrap_or(0);
         for member in &mut self.members {
             if let Some(at) = before.members.iter().position(|old| old.name == member.name) {
                 let old = before.members.remove(at);

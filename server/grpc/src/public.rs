@@ -178,25 +178,27 @@ impl PublicApi {
 
     /// Returns the interfaces that have a gRPC service, each with it.
     pub fn services(&self) -> impl Iterator<Item = (&PublicInterface, &ServiceDescriptor)> {
-        let interfaces = self.interfaces.iter();
-        interfaces.filter_map(|interface| Some((interface, interface.service.as_ref()?)))
+        self.interfaces
+            .iter()
+            .filter_map(|interface| Some((interface, interface.service.as_ref()?)))
     }
 
     /// Returns what is left out of a handler's interfaces.
     pub fn notes<'a>(&'a self, handler: &'a HandlerName) -> impl Iterator<Item = &'a String> {
-        let own = self
-            .interfaces
+        self.interfaces
             .iter()
-            .filter(move |interface| interface.handler == *handler);
-        own.flat_map(|interface| &interface.notes)
+            .filter(move |interface| interface.handler == *handler)
+            .flat_map(|interface| &interface.notes)
     }
 
     /// Returns the function of a gRPC path, or the reason why there is none.
     pub fn method(&self, path: &str) -> Result<&Arc<PublicFunction>, InvalidInput> {
         self.by_method.get(path).ok_or_else(|| {
             let (service, method) = path.trim_start_matches('/').split_once('/').unwrap_or_default();
-            let interfaces = self.services().filter(|(_, known)| known.full_name() == service);
-            let mut functions = interfaces.flat_map(|(interface, _)| &interface.functions);
+            let mut functions = self
+                .services()
+                .filter(|(_, known)| known.full_name() == service)
+                .flat_map(|(interface, _)| &interface.functions);
             let function = functions.find(|function| key(&function.path.function) == key(method));
             match function.and_then(|function| function.binding.as_ref().err()) {
                 Some(reason) => invalid!("`{path}` does not match the function of its handler: {reason}"),

@@ -131,7 +131,7 @@ async fn ask(
         message_request: Some(request),
     };
     let body = frame::encode(|out| request.encode(out)).expect("a vector has room for every message");
-    let message = (channel.unary(path, metadata, body, deadline).await?).message;
+    let message = channel.unary(path, metadata, body, deadline).await?.message;
     *budget = budget.saturating_sub(message.len());
     if *budget == 0 || !is_within_limits(&message, 0, budget) {
         return Err(invalid("the descriptors are too large or too deeply nested"));

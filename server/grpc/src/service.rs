@@ -208,7 +208,8 @@ impl Service {
             *descriptor = descriptor.clone().map_err(|_| reason.clone());
             Stage::Unsent.failure(status.code(), reason)
         })?;
-        (*descriptor, *reflected) = (self.settings.find_in(&pool), Some(Instant::now()));
+        *descriptor = self.settings.find_in(&pool);
+        *reflected = Some(Instant::now());
         Ok(())
     }
 
@@ -300,7 +301,8 @@ impl Service {
             Stage::Unanswered => self.error(call, code, status.message()),
             Stage::Answered => {
                 let name = status_name(status.code());
-                (self.error(call, code, &format!("{name}: {}", status.message()))).with_detail(name)
+                self.error(call, code, &format!("{name}: {}", status.message()))
+                    .with_detail(name)
             }
         }
     }

@@ -98,8 +98,7 @@ impl<'r> Binder<'r> {
     /// Returns true if any of these fields or parameters has a partner in the message.
     pub(super) fn has_partner(self, parts: &[(String, WitType)], message: &MessageDescriptor) -> bool {
         let all = ProtoField::all(message);
-        let mut parts = parts.iter();
-        parts.any(|(name, ty)| {
+        parts.iter().any(|(name, ty)| {
             self.partner(name, &all).is_some() || self.oneof_fields(name, ty, message, &all).is_some()
         })
     }
@@ -161,8 +160,9 @@ impl<'r> Binder<'r> {
         message: &MessageDescriptor,
         all: &[ProtoField],
     ) -> Option<Vec<ProtoField>> {
-        let mut oneofs = message.oneofs();
-        let index = oneofs.position(|oneof| self.rules.key(message.name(), oneof.name()) == key(name));
+        let index = message
+            .oneofs()
+            .position(|oneof| self.rules.key(message.name(), oneof.name()) == key(name));
         if let Some(index) = index {
             let is_member = |field: &&ProtoField| field.declared.oneof_index == Some(index as i32);
             return Some(all.iter().filter(is_member).cloned().collect());
@@ -200,8 +200,12 @@ impl<'r> Binder<'r> {
         for field in further {
             self.note(no_partner(&field.to_string(), "the WIT"));
         }
-        let fields = types.iter().zip(first).map(|(ty, field)| self.field(ty, field));
-        fields.collect::<Bound<_>>().map(Message::new)
+        types
+            .iter()
+            .zip(first)
+            .map(|(ty, field)| self.field(ty, field))
+            .collect::<Bound<_>>()
+            .map(Message::new)
     }
 
     fn field(self, ty: &WitType, field: &ProtoField) -> Bound<Field> {

@@ -134,8 +134,8 @@ impl Declarations {
     }
 
     fn fields(&mut self, fields: &[wit::Member<Type>]) -> Vec<Part> {
-        let fields = fields.iter();
         fields
+            .iter()
             .map(|field| part(field, self.field_type(&field.ty)))
             .collect()
     }
@@ -201,8 +201,8 @@ impl Declarations {
         match &definition.kind {
             Kind::Record(fields) => self.declare(&name, docs, Form::Message, |all| all.fields(fields)),
             Kind::Variant(cases) => self.declare(&name, docs, Form::OneOf, |all| {
-                let cases = cases.iter();
                 cases
+                    .iter()
                     .map(|case| part(case, all.single_type(case.ty.as_ref())))
                     .collect()
             }),
@@ -232,14 +232,18 @@ impl Declarations {
         self.names.insert(key, name.clone());
         match ty {
             Some(Type::Tuple(types)) => self.declare(&name, None, Form::Message, |all| {
-                let items = types.iter().zip(1..);
-                items
+                types
+                    .iter()
+                    .zip(1..)
                     .map(|(ty, at)| (format!("item{at}"), None, all.field_type(ty)))
                     .collect()
             }),
             Some(Type::Result(..)) => self.declare(&name, None, Form::OneOf, |_| {
-                let cases = ["ok", "err"].into_iter().zip(inner);
-                cases.map(|(case, ty)| (case.to_owned(), None, ty)).collect()
+                ["ok", "err"]
+                    .into_iter()
+                    .zip(inner)
+                    .map(|(case, ty)| (case.to_owned(), None, ty))
+                    .collect()
             }),
             _ => {
                 let label = if kind == "List" { "repeated" } else { "optional" };

@@ -65,8 +65,8 @@ impl Decoder<'_> {
         }
         for (index, field) in message.fields.iter().enumerate() {
             let Found { number, range } = self.found[base + index].clone();
-            let written = self.field(&field.shape, number, &bytes[range]);
-            written.map_err(|error| error.within(field))?;
+            self.field(&field.shape, number, &bytes[range])
+                .map_err(|error| error.within(field))?;
         }
         self.found.truncate(base);
         // An empty message stands for all its zero values, so the output can be much longer than the input.
@@ -105,8 +105,7 @@ impl Decoder<'_> {
                 for_each_element(slot, bytes, |element| self.value(&slot.value, element))
             }
             Shape::OneOf { cases, .. } => {
-                let mut cases = cases.iter().enumerate();
-                let case = cases.find_map(|(case, slot)| {
+                let case = cases.iter().enumerate().find_map(|(case, slot)| {
                     Some((case, slot.as_ref().filter(|slot| slot.number == number)?))
                 });
                 let (case, slot) = case.ok_or_else(|| Error::new("no known field of the `oneof` is set"))?;

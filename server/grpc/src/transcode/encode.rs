@@ -14,8 +14,8 @@ impl Message {
     }
 
     fn write(&self, reader: &mut Reader<'_>, out: &mut Vec<u8>) -> Result<(), Error> {
-        let mut fields = self.fields.iter();
-        fields
+        self.fields
+            .iter()
             .try_for_each(|field| write_field(&field.shape, reader, out).map_err(|error| error.within(field)))
     }
 }
