@@ -124,7 +124,7 @@ impl Client {
         body: &B,
     ) -> Result<ResponseStream, Error> {
         let request = self.request(endpoint.route, endpoint.url(), JSON, to_json(body)?)?;
-        Ok(ResponseStream::new(&self.server, self.open(request).await?))
+        self.open(request).await
     }
 
     /// Subscribes to the events of the node.
@@ -135,7 +135,7 @@ impl Client {
             JSON,
             Bytes::new(),
         )?;
-        Ok(ResponseStream::new(&self.server, self.open(request).await?))
+        self.open(request).await
     }
 
     fn request(
@@ -169,8 +169,8 @@ impl Client {
     }
 
     /// Sends a request and waits until the response begins.
-    fn open(&self, request: Request<Bytes>) -> BoxFuture<'_, Result<Response<Incoming>, Error>> {
-        Box::pin(self.in_time(self.respond(request)))
+    fn open(&self, request: Request<Bytes>) -> BoxFuture<'_, Result<ResponseStream, Error>> {
+        Box::pin(self.in_time(async { Ok(ResponseStream::new(&self.server, self.respond(request).await?)) }))
     }
 
     async fn in_time<T>(&self, work: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {

@@ -38,11 +38,9 @@ impl ResponseStream {
 
     /// Returns the value of the next line, or `None` at the end.
     pub async fn next_line<T: DeserializeOwned>(&mut self) -> Result<Option<T>, Error> {
-        let value = self
-            .read_to(b"\n")
+        self.read_to(b"\n")
             .await?
-            .map(|line| serde_json::from_slice(&line));
-        value
+            .map(|line| serde_json::from_slice(&line))
             .transpose()
             .map_err(|error| Error::unexpected(&self.server, &error))
     }

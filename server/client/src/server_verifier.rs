@@ -69,8 +69,9 @@ impl ServerCertVerifier for ServerVerifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         let authority = self.authority.and_then(|hash| {
-            let mut sent = intermediates.iter();
-            sent.find(|certificate| *blake3::hash(certificate).as_bytes() == hash)
+            intermediates
+                .iter()
+                .find(|certificate| *blake3::hash(certificate).as_bytes() == hash)
         });
         if let Some(authority) = authority {
             return self.verify_home(end_entity, authority, now);
